@@ -4,12 +4,9 @@ import { existsSync } from 'node:fs';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadGenesis } from '../../daemon/config.ts';
-import { deferred } from '../../daemon/deferred.ts';
-import type { Between } from '../../daemon/node/epoch-run.ts';
+import type { Life } from '../../daemon/node/life.ts';
 import { asksToEnd, inWords, onSignals } from '../../daemon/signals.ts';
 import { createLogs, reloadLevel } from '../../daemon/telemetry/logging.ts';
-import { GuardError, KeyError } from '../../keys/errors.ts';
-import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
 import { findNode, nodeArgument } from '../shared/network.ts';
@@ -72,7 +69,7 @@ async function start(
   process.on('unhandledRejection', onBug);
 
   let stopping = false;
-  let stop: (() => Promise<void>) | undefined;
+  let life: Life | undefined;
   const onEnd = (reason: string) => {
     if (stopping) {
       logger.warn({ reason }, 'stopping at once');
@@ -81,8 +78,8 @@ async function start(
     stopping = true;
     logger.info({ reason }, 'stopping');
     // Before the replica runs there is nothing to finish.
-    if (stop === undefined) end(EXIT.ok);
-    stop?.().then(() => end(EXIT.ok), onBug);
+    if (life === undefined) end(EXIT.ok);
+    life?.stop().then(() => end(EXIT.ok), onBug);
   };
   onSignals((event) => {
     if (asksToEnd(event)) onEnd(event);
@@ -97,62 +94,14 @@ async function start(
 
   try {
     // Loaded only here: the other commands need neither the database nor the sockets.
-    const { MemberNode } = await import('../../daemon/node/member.ts');
-    const { bindFounder, loadKeys, placeIn } = await import('../../daemon/node/node-keys.ts');
-    const { EpochOver } = await import('../../daemon/node/epoch-files.ts');
-    const { askBeforeStart } = await import('../../daemon/node/epoch-scout.ts');
-    const keys = await loadKeys(config, logger);
-    if (await bindFounder(config, keys, genesis))
-      logger.info({ chain: genesis.name }, 'the key is now bound to this chain');
-    /** Returns false if following ended before the goal. */
-    const follow = async (until: 'member' | 'latest' | Epoch): Promise<boolean> => {
-      const ending = new AbortController();
-      const { promise: ended, resolve } = deferred<void>();
-      stop = () => {
-        ending.abort();
-        return ended;
-      };
-      const { observe } = await import('../../daemon/node/observer.ts');
-      const isThere = await observe({ config, keys, until, logger, signal: ending.signal });
-      resolve();
-      stop = undefined;
-      return isThere;
-    };
-    if (asObserver === true && !(await follow('member'))) return;
-    const laterEpochOf = (error: unknown): Epoch => {
-      if (error instanceof EpochOver) return error.latest;
-      // [REC-10] The marks are of a later epoch.
-      if (error instanceof GuardError && error.code === 'guard-epoch-passed') return asEpoch(Number(error.fields.file));
-      // [REC-7] A restored replica has only its current key, and the proofs of that key's epoch.
-      if (error instanceof KeyError && existsSync(config.epochsFile)) {
-        const { last } = loadEpochs(genesis, config.epochsFile);
-        if (last.epoch > Number(error.fields.epoch) && !('refused' in placeIn(last, config, keys))) return last.epoch;
-      }
-      throw error;
-    };
-    await askBeforeStart(config, genesis, logger);
-    /** [EPO-32] True if no reachable peer has the blocks that end the epoch. Its members may still have to decide them. */
-    let stays = false;
-    for (;;) {
-      const between: Between = { stays };
-      const node = await MemberNode.start(config, keys, logger, between).catch(laterEpochOf);
-      if (typeof node === 'number') {
-        // The log ends before this epoch. The replica follows the others there, without a vote.
-        stays = !(await follow(node));
-        if (stopping) return;
-        continue;
-      }
-      stop = () => node.stop();
-      const reason = await node.done;
-      if (typeof reason === 'number') end(reason);
-      if (stopping || typeof reason === 'number') return;
-      // The node has ended. The next start reports why it is no longer a member.
-      stop = undefined;
-      await node.stop();
-      // [EPO-19] Peers no longer accept its old identity, so it catches up as an observer.
-      if (reason === 'behind') stays = !(await follow(asObserver === true ? 'member' : 'latest'));
-      if (stopping) return;
-    }
+    const { Life } = await import('../../daemon/node/life.ts');
+    life = new Life(config, logger);
+    const outcome = await life.run(genesis, asObserver === true);
+    if (outcome === 'fatal') end(EXIT.failure);
+    if (typeof outcome === 'string') return;
+    // [REC-7] If the epochs file is invalid, that is the better explanation.
+    if (existsSync(config.epochsFile)) loadEpochs(genesis, config.epochsFile);
+    throw outcome.refused;
   } catch (error) {
     const { text, exit } = explainError(error);
     logger.fatal({ err: error }, 'not started');

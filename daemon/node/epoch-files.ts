@@ -20,17 +20,6 @@ import type { LogStore } from '../../storage/log-store.ts';
 import type { Logger } from '../ports.ts';
 import { forkedHistory, unknownRules } from './history-error.ts';
 
-/** [EPO-32] The epoch of the log has ended. The replica follows the others to this one before it votes. */
-export class EpochOver extends Error {
-  override readonly name = 'EpochOver';
-  readonly latest: Epoch;
-
-  constructor(latest: Epoch) {
-    super(`the epoch of this log has ended; the latest is ${latest}`);
-    this.latest = latest;
-  }
-}
-
 export interface EpochsOptions {
   readonly path: string;
   readonly genesis: Genesis;

@@ -38,8 +38,6 @@ const SEEN_SIGNATURES_MAX = 8_192;
 export interface Between {
   core?(core: Core, place: { readonly genesis: Genesis; readonly self: ReplicaId }): void;
   peers?(transport: PeerTransport): PeerTransport;
-  /** [EPO-32] If true, the replica starts in its log's epoch even if that has ended, because no node could serve the missing blocks. */
-  readonly stays?: boolean;
 }
 
 /** The parts that outlive an epoch. */

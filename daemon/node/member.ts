@@ -4,8 +4,10 @@
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
+import type { KeyError } from '../../keys/errors.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
 import { SecretKey } from '../../keys/keypair.ts';
+import { type Course, type Goal, nextRole, type Role } from '../../loop/role.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
@@ -28,7 +30,7 @@ import type { Replica } from '../replica/replica.ts';
 import type { TransportEpoch } from '../transport/peers.ts';
 import { CurrentReplica } from './current-replica.ts';
 import { DiskWatch, dropRecordings } from './disk.ts';
-import { addEpoch, EpochOver, keepEpochs, writeEpochs } from './epoch-files.ts';
+import { addEpoch, keepEpochs, writeEpochs } from './epoch-files.ts';
 import {
   type Beginning,
   type Between,
@@ -39,13 +41,16 @@ import {
 } from './epoch-run.ts';
 import { EpochScout, knownAddresses } from './epoch-scout.ts';
 import { forkedHistory, unknownRules } from './history-error.ts';
-import { guardOf, type OwnKey, openLatestGuard, openSpare, placeIn, readingKey } from './node-keys.ts';
+import { guardOf, listingIn, type OwnKey, openLatestGuard, openSpare, placeIn, readingKey } from './node-keys.ts';
 import { startBackfill } from './observer.ts';
 import { openNodeLog } from './own-log.ts';
 import { type NodeContext, openContext, openServices, type Services } from './services.ts';
 
-/** A number: the exit code of a fatal error. `ended`: not a member of the next epoch. `behind`: no peer helps it to finish its epoch (EPO-19). */
-export type NodeEnd = number | 'ended' | 'behind';
+/** How a member ends by itself. The cause of `fatal` is logged; loop/role.ts explains the others. */
+export type NodeEnd = 'fatal' | 'epoch-ended' | 'behind';
+
+/** The result of a start, if the files give the node another role than that of a member. */
+type NoMember = { readonly until: Goal } | { readonly refused: KeyError };
 
 /** After a fatal error, how long to wait until evidence and the recording are written. */
 const LAST_WORDS_MS_MAX = 2_000;
@@ -60,6 +65,7 @@ interface Guards {
 /** The parts of a member that outlive an epoch. */
 interface Parts extends NodeContext, LastingParts {
   readonly keys: readonly OwnKey[];
+  readonly mayObserve: boolean;
   readonly guards: Guards;
   readonly epochs: EpochChain;
   readonly disk: DiskWatch;
@@ -91,18 +97,24 @@ export class MemberNode {
   #entering: Promise<void> = Promise.resolve();
   #finishing: Promise<void> = Promise.resolve();
 
-  /** @throws EpochOver, KeyError, GuardError, StorageError, or a system error. Everything is closed again then. */
+  /**
+   * Starts the node if it is a member. Otherwise, and on an error, everything is closed again.
+   * @throws KeyError, GuardError, StorageError, or a system error
+   */
   static async start(
     config: NodeConfig,
     keys: readonly OwnKey[],
     logger: Logger,
+    course: Course,
     between: Between = {},
-  ): Promise<MemberNode> {
+  ): Promise<MemberNode | NoMember> {
     const context = await openContext(config, logger);
     try {
-      const node = await MemberNode.#open(context, keys, between);
-      await node.#listen();
-      node.#begin();
+      const node = await MemberNode.#open(context, keys, course, between);
+      if (node instanceof MemberNode) {
+        await node.#listen();
+        node.#begin();
+      } else await context.resources.close();
       return node;
     } catch (error) {
       await context.resources.close();
@@ -111,7 +123,12 @@ export class MemberNode {
   }
 
   /** Opens the node's files, and makes the core from them. */
-  static async #open(context: NodeContext, keys: readonly OwnKey[], between: Between): Promise<MemberNode> {
+  static async #open(
+    context: NodeContext,
+    keys: readonly OwnKey[],
+    { mayObserve, last }: Course,
+    between: Between,
+  ): Promise<MemberNode | NoMember> {
     const { config, genesis, document, metrics, logger, resources } = context;
     // The guard gives the position that the log must have reached, and the log gives the guard's epoch.
     const latest = await openLatestGuard(config, keys, genesis.chainId);
@@ -124,14 +141,16 @@ export class MemberNode {
 
     const own = epochOf(native.sha256, genesis, recovered);
     const place = placeIn(own, config, keys);
-    if ('refused' in place) throw place.refused;
-    const guard = await guardOf([latest], place.key, config, own);
-    guards.current = guard;
+    if (!('refused' in place)) guards.current = await guardOf([latest], place.key, config, own);
+    const guard = guards.current;
     if (latest !== guard) await latest.close();
+    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: own, logger });
+    const role = roleIn({ config, keys, epochs, mayObserve }, last, own, guard);
+    if (role.kind === 'observer') return role;
+    assert('refused' in place === (role.kind === 'refuse'), 'a node is refused for a reason');
+    if ('refused' in place) return place;
     // [GRD-10]
     if (guard.state.epoch !== own.epoch) guard.beginEpoch(own.epoch);
-    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: own, logger });
-    if (epochs.last.epoch > own.epoch && between.stays !== true) throw new EpochOver(epochs.last.epoch);
     // Record this key's votes from the log now, because following the chain overwrites them.
     if (guard.state.quarantined) await guard.abstain(tracesIn(recovered, own.epoch));
     guards.spare = await openSpare(guard, config, keys, genesis.chainId);
@@ -149,7 +168,19 @@ export class MemberNode {
     const recorder = recorderOf(config, { genesis, document, own, self: place.self, metrics, logger });
     const disk = resources.use(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
     return new MemberNode(
-      { ...context, keys, guards, epochs, log, clock: new Clock(), disk, evidence, recorder, between },
+      {
+        ...context,
+        keys,
+        mayObserve,
+        guards,
+        epochs,
+        log,
+        clock: new Clock(),
+        disk,
+        evidence,
+        recorder,
+        between,
+      },
       { own, from: { log: recovered }, guard, marks: guard.state, self: place.self },
     );
   }
@@ -239,20 +270,27 @@ export class MemberNode {
       return;
     }
     const place = placeIn(next, config, keys);
-    if ('refused' in place) {
+    const { current, spare } = guards;
+    let guard = current;
+    if (!('refused' in place)) {
+      addEpoch(epochs, end, logger);
+      // The file of a key that was replaced may still be open.
+      if (!equalBytes(current.publicKey, place.key.secret.publicKey)) await this.#finishing;
+      guard = await guardOf([current, spare], place.key, config, next);
+    }
+    const release = () => (guard === current || guard === spare ? undefined : guard.close());
+    if (roleIn(this.#parts, 'epoch-ended', next, guard).kind !== 'member') {
+      await release();
       if (!(await written)) return;
       this.#replica.over(end);
-      return this.#end('ended');
+      return this.#end('epoch-ended');
     }
-    const { current, spare } = guards;
-    addEpoch(epochs, end, logger);
-    // The file of a key that was replaced may still be open.
-    if (!equalBytes(current.publicKey, place.key.secret.publicKey)) await this.#finishing;
-    // [EPO-12] The next epoch is prepared while the end of the last one is written. Until then nothing is sent, signed or marked.
-    const guard = await guardOf([current, spare], place.key, config, next);
+    assert(!('refused' in place), 'a member is listed in its epoch');
+    // [EPO-12] The next epoch is prepared while the end of the last one is written.
+    // Until then nothing is sent, signed or marked.
     const isWritten = async () => {
       if ((await written) && !this.#stopping.signal.aborted) return true;
-      if (guard !== current && guard !== spare) await guard.close();
+      await release();
       return false;
     };
     let recovered: RecoveredLog | null = null;
@@ -336,7 +374,7 @@ export class MemberNode {
   #endFatally(): void {
     const { evidence, recorder } = this.#parts;
     const kept = Promise.allSettled([evidence.settle(), recorder?.close(this.#newest.core)]);
-    void Promise.race([kept, later(LAST_WORDS_MS_MAX)]).finally(() => this.#end(1));
+    void Promise.race([kept, later(LAST_WORDS_MS_MAX)]).finally(() => this.#end('fatal'));
   }
 
   /** Drains and closes. Resolves when everything is on disk and every port is free. */
@@ -350,6 +388,17 @@ export class MemberNode {
     await this.#parts.resources.close();
     this.#parts.logger.info({ height: this.#replica.head().height }, 'stopped');
   }
+}
+
+/** [EPO-35] If the document lists one of the keys, `guard` must be that key's. */
+function roleIn(
+  { config, keys, epochs, mayObserve }: Pick<Parts, 'config' | 'keys' | 'epochs' | 'mayObserve'>,
+  last: Course['last'],
+  document: EpochDocument,
+  guard: Guard,
+): Role {
+  const [own, latest] = [listingIn(document, config, keys), listingIn(epochs.last, config, keys)];
+  return nextRole({ mayObserve, last, own, latest, marks: own.isMember ? guard.state.epoch : null });
 }
 
 const marksIn = (guard: Guard, epoch: Epoch) => (guard.state.epoch === epoch ? guard.state : guard.stateIn(epoch));

@@ -10,6 +10,7 @@ import { bindSignState } from '../../keys/guard/sign-state-file.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
 import { readOnce } from '../../keys/passphrase.ts';
+import type { Listing } from '../../loop/role.ts';
 import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -119,6 +120,11 @@ export function placeIn(
   if (key === undefined) return { refused: new KeyError('key-not-member', { path, member: name, epoch }) };
   return { self: member.id, key };
 }
+
+export const listingIn = (document: EpochDocument, config: NodeConfig, keys: readonly OwnKey[]): Listing => ({
+  epoch: document.epoch,
+  isMember: !('refused' in placeIn(document, config, keys)),
+});
 
 /** [AUTH-6] Returns the key with which this node reads from others: its member's key in this epoch, or else its newest key. */
 export function readingKey(keys: readonly OwnKey[], { members }: EpochDocument): SecretKey {

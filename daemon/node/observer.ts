@@ -10,13 +10,12 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
-import type { Epoch } from '../../protocol/base/types.ts';
+import { type Goal, hasArrived, mayGiveUp } from '../../loop/role.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
-import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { bulkBytesMin } from '../../storage/bulk.ts';
 import { expectedKey, type NodeConfig } from '../config.ts';
@@ -26,7 +25,7 @@ import { Backfill, type BackfillParts } from './backfill.ts';
 import { DiskWatch } from './disk.ts';
 import { keepEpochs, writeEpochs } from './epoch-files.ts';
 import { forkedHistory, unknownHistory, unknownRules } from './history-error.ts';
-import { hasGuard, type OwnKey, readingKey } from './node-keys.ts';
+import { hasGuard, listingIn, type OwnKey, readingKey } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { openNodeLog } from './own-log.ts';
 import { type NodeContext, openContext, openServices } from './services.ts';
@@ -52,8 +51,7 @@ const answerMsMax = 10_000;
 export interface ObserveOptions {
   readonly config: NodeConfig;
   readonly keys: readonly OwnKey[];
-  /** When to stop. `member`: once this node is a member. `latest`: in the last known epoch. An epoch: like `latest`, but not before that epoch. */
-  readonly until: 'member' | 'latest' | Epoch;
+  readonly until: Goal;
   readonly logger: Logger;
   /** Stops the observer early. */
   readonly signal: AbortSignal;
@@ -76,12 +74,7 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
     const { log, recovered } = await openNodeLog(context, null);
     const observer = new Observer({ sha256, genesis }, recovered);
     const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: observer.document, logger });
-    const publicKeys = keys.map(({ secret }) => toHex(secret.publicKey));
-    const isMember = ({ members }: EpochDocument) =>
-      members.some((member) => member.name === config.member && publicKeys.includes(toHex(member.publicKey)));
-    const isThere = () =>
-      observer.document.epoch >= Math.max(epochs.last.epoch, typeof until === 'number' ? until : 0) &&
-      (until !== 'member' || isMember(observer.document));
+    const isThere = () => hasArrived(until, listingIn(observer.document, config, keys), epochs.last.epoch);
     if (isThere()) return true;
     const port = new ObserverPort({ observer, genesis, log, now: monotonicNow });
     await serveReaders(context, port, epochs, keys, key.secret);
@@ -94,7 +87,7 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
       },
       learnt: () => writeEpochs(config.epochsFile, epochs, genesis),
       isThere,
-      givesUp: until !== 'member',
+      givesUp: mayGiveUp(until),
       config,
       genesis,
       epochs,

@@ -14,6 +14,7 @@ import type {
   StoredBlock,
 } from '../../protocol/chain/log-records.ts';
 import { STATE_CHUNKS } from '../../protocol/engine/chain-state.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 
 interface StoredCheckpoint {
   readonly place: Bytes;
@@ -58,6 +59,8 @@ export class SimDisk {
   writes = 0;
   /** [LOG-3] Writes below this one may be forgotten. A guard that depends on one of them cannot start. */
   floor = 0;
+  /** The latest epoch in the epochs file, which lies beside the log. Null if there is no file. */
+  latestEpoch: EpochDocument | null = null;
   #head = asHeight(0);
   /** Retention has deleted everything below this height. */
   #trimmed = 1;
@@ -86,6 +89,7 @@ export class SimDisk {
     this.#trimmed = other.#trimmed;
     this.writes = other.writes;
     this.floor = other.floor;
+    this.latestEpoch = other.latestEpoch;
     this.#head = other.#head;
     this.#stable = other.#stable;
     this.#previousStable = other.#previousStable;

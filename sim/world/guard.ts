@@ -21,6 +21,7 @@ export interface Durably {
   /** An encoded certificate. */
   readonly lock: Bytes | null;
   readonly quarantined: boolean;
+  readonly floor: LogPosition;
 }
 
 /** The content of a file. It is encoded on demand, because most versions are overwritten unread. */
@@ -74,8 +75,7 @@ export class SimGuard {
 
   /** The state that would survive a crash now. */
   get durable(): Durably {
-    const { marks, lock, quarantined } = this.#content.state;
-    return { marks, lock, quarantined };
+    return this.#content.state;
   }
 
   /** Returns the content to write. */

@@ -1,7 +1,7 @@
 // The sign-state files of one replica, one for each key that it has had. Keys change with epochs, but a key's signatures stay binding.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import type { Epoch, Hash } from '../../protocol/base/types.ts';
+import type { Hash } from '../../protocol/base/types.ts';
 import { SimGuard } from './guard.ts';
 
 /** Files by key, in hex. */
@@ -21,11 +21,6 @@ export class Keyring {
     const guard = this.#guards.get(name) ?? new SimGuard({ publicKey, chainId: this.#chainId });
     this.#guards.set(name, guard);
     return guard;
-  }
-
-  /** Whether one of the keys has signed in a later epoch than this. */
-  isAhead(epoch: Epoch): boolean {
-    return [...this.#guards.values()].some(({ durable }) => durable.marks.epoch > epoch);
   }
 
   // ---- while no process runs ------------------------------------------------------------------------------------------

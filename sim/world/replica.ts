@@ -8,11 +8,21 @@ import { LOOP_LIMITS } from '../../loop/limits.ts';
 import { Loop } from '../../loop/loop.ts';
 import { LAZY_WRITE_MS_MAX } from '../../loop/pending.ts';
 import { Persister, type PersisterParts, type StoredIn } from '../../loop/persister.ts';
+import {
+  type Course,
+  type Goal,
+  hasArrived,
+  type Listing,
+  mayGiveUp,
+  nextRole,
+  type Role,
+  type Situation,
+} from '../../loop/role.ts';
 import { FetchServer } from '../../loop/server.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { undecidedMax } from '../../protocol/base/bounds.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
-import type { ReplicaId } from '../../protocol/base/types.ts';
+import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
@@ -40,6 +50,9 @@ const OBSERVE_MS = 40;
 
 /** The interval at which a member checks whether its epoch has ended (EPO-19). */
 const SCOUT_MS = 3_000;
+
+/** How long an observer that may give up waits for a block (EPO-32). The daemon's minute is longer than most runs. */
+const GIVE_UP_MS = 3_000;
 
 export type { CrashPoint, InterruptedWrites, Surroundings } from './surroundings.ts';
 
@@ -86,6 +99,10 @@ export class SimReplica {
   #alarmLife = 0;
   #turns = 0;
   #isObserving = false;
+  /** True if the operator starts this node with `--observe`, as after any refusal. */
+  #mayObserve = false;
+  /** How the last role of this process ended. `boot` takes it. */
+  #last: Course['last'] = 'none';
 
   constructor(id: ReplicaId, world: Surroundings) {
     this.id = id;
@@ -124,11 +141,15 @@ export class SimReplica {
     this.#ending = null;
     const log = this.disk.recover();
     this.#openEpoch(log);
-    // [EPO-19] If the marks are from a later epoch than the log, catch up as an observer first.
-    if (this.member === null || this.keyring.isAhead(this.epoch.epoch)) return this.#observe();
-    this.guard.open(this.epoch.epoch);
-    const lack = this.disk.lacks(this.guard.floor);
+    const lack = this.member === null ? null : this.disk.lacks(this.guard.durable.floor);
     if (lack !== null) fail('durable-before-spoken', `the log of node-${this.id} ${lack}`);
+    const last = this.#last;
+    this.#last = 'none';
+    if (last === 'none') this.#learnEpochs(); // EPO-32
+    const goal = this.#goalAfter(last);
+    if (goal !== null) return this.#observe(goal);
+    assert(this.member !== null, 'a member is listed in its epoch');
+    this.guard.open(this.epoch.epoch);
     if (endsQuarantine) {
       this.guard.rules.endQuarantine(); // REC-14
       this.guard.settle();
@@ -144,6 +165,41 @@ export class SimReplica {
     this.wake();
     // Without operators no epoch ends.
     if (this.world.genesis.initial.members[0]?.operatorKey !== undefined) this.#scout(null);
+  }
+
+  /** [EPO-35] Returns the goal if the next role is that of an observer, and null if the node is a member now. */
+  #goalAfter(last: Course['last']): Goal | null {
+    const [own, latest] = [this.#listingIn(this.epoch), this.#listingIn(this.disk.latestEpoch ?? this.epoch)];
+    const marks = own.isMember ? this.guard.durable.marks.epoch : null;
+    const role = this.roleIn({ mayObserve: this.#mayObserve, last, own, latest, marks });
+    if (role.kind === 'member') return null;
+    if (role.kind === 'observer')
+      return hasArrived(role.until, own, latest.epoch) ? this.#goalAfter('arrived') : role.until;
+    assert(!own.isMember, 'no member is refused');
+    this.#mayObserve = true;
+    return this.#goalAfter('none');
+  }
+
+  protected roleIn(situation: Situation): Role {
+    return nextRole(situation);
+  }
+
+  #listingIn(document: EpochDocument): Listing {
+    return { epoch: document.epoch, isMember: memberIn(document, this.id) !== null };
+  }
+
+  /** [EPO-18] Asks the reachable nodes for later epochs, and returns the latest that is known. */
+  #learnEpochs(): Epoch {
+    const heard = this.world.latestEpochFor(this);
+    const known = this.disk.latestEpoch ?? heard;
+    this.disk.latestEpoch = heard.epoch > known.epoch ? heard : known;
+    return this.disk.latestEpoch.epoch;
+  }
+
+  /** Ends the current role, and begins the next one. */
+  #goOn(last: Course['last'], inherited: Inheritance | null = null, endsQuarantine = false): void {
+    this.#last = last;
+    this.boot(inherited, endsQuarantine);
   }
 
   #runs(core: Core, self: ReplicaId): void {
@@ -232,8 +288,8 @@ export class SimReplica {
     this.guard = this.keyring.guardOf(publicKey);
   }
 
-  /** [EPO-17] Fetches blocks from any node until this one is a member of the latest provable epoch, as daemon/node/observer.ts does. */
-  #observe(): void {
+  /** [EPO-17] Fetches blocks from any node until the goal is reached, as daemon/node/observer.ts does. */
+  #observe(goal: Goal): void {
     const { genesis } = this.world;
     this.#isObserving = true;
     this.member = null;
@@ -241,7 +297,9 @@ export class SimReplica {
       { sha256: native.sha256, genesis },
       this.disk.writes === 0 ? null : this.disk.recover(),
     );
+    let progressAt = this.world.timeline.now;
     const pull = () => {
+      const { now } = this.world.timeline;
       const blocks = this.world.blocksFor(this, observer.height + 1);
       const state = blocks.length === 0 ? this.world.checkpointFor(this, observer.height) : null;
       if (state !== null) this.disk.write(observer.install(state)); // EPO-20
@@ -249,23 +307,21 @@ export class SimReplica {
         this.disk.write(observer.take(block, certificate));
         this.world.followed(this, block);
       }
-      const { document } = observer;
-      if (memberIn(document, this.id) === null || document.epoch < this.world.latestEpochFor(this))
-        return this.#soon(OBSERVE_MS, pull);
-      this.boot();
+      if (blocks.length > 0 || state !== null) progressAt = now;
+      if (hasArrived(goal, this.#listingIn(observer.document), this.#learnEpochs())) this.#goOn('arrived');
+      else if (mayGiveUp(goal) && now - progressAt >= GIVE_UP_MS) this.#goOn('gave-up');
+      else return this.#soon(OBSERVE_MS, pull);
       this.world.began(this);
     };
     this.#soon(OBSERVE_MS, pull);
   }
 
-  /** [EPO-19] Becomes an observer if the epoch has provably ended and the head is stuck, because this node and its peers reject each other's keys. */
+  /** [EPO-19] Ends the member's role if its epoch has provably ended, and no peer leads it to the end. */
   #scout(stuckAt: number | null): void {
     this.#soon(SCOUT_MS, () => {
-      if (this.core === null || this.world.latestEpochFor(this) <= this.epoch.epoch) return this.#scout(null);
+      if (this.core === null || this.#learnEpochs() <= this.epoch.epoch) return this.#scout(null);
       if (stuckAt !== this.disk.head) return this.#scout(this.disk.head);
-      this.#stops();
-      this.life += 1;
-      this.#observe();
+      this.#goOn('behind');
     });
   }
 
@@ -453,7 +509,11 @@ export class SimReplica {
     if (this.world.strikes(this, 'epoch-ended')) return;
     const chainState = this.core?.successor ?? null;
     const { bundles, frames } = this.#loop!.leave(); // it has ended, and did not crash
-    this.boot(chainState === null ? null : { chainState, lowest: contiguousFrom(this.disk) }, endsQuarantine);
+    this.#goOn(
+      'epoch-ended',
+      chainState === null ? null : { chainState, lowest: contiguousFrom(this.disk) },
+      endsQuarantine,
+    );
     for (const bundle of [...waiting, ...bundles])
       if (fits(bundle, this.epoch.parameters)) this.input({ type: 'bundle', bundle });
     this.world.began(this);

@@ -34,6 +34,7 @@ export function servingOf(world: ServingWorld): Pick<Surroundings, 'blocksFor' |
       return null;
     },
     // [EPO-18] Any node can supply the epoch proofs.
-    latestEpochFor: (replica) => Math.max(replica.epoch.epoch, ...inReach(replica).map(({ epoch }) => epoch.epoch)),
+    latestEpochFor: (replica) =>
+      inReach(replica).reduce((a, { epoch: b }) => (b.epoch > a.epoch ? b : a), replica.epoch),
   };
 }

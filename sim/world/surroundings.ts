@@ -7,6 +7,7 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { Audience, Ready } from '../../protocol/core.ts';
 import type { BlockSigner } from '../../protocol/engine/crash-proof.ts';
 import type { FetchedState } from '../../protocol/engine/observer.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { CertifiedBlock, ReplicaMessage, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
 import type { SimDisk } from './disk.ts';
 import type { SimReplica } from './replica.ts';
@@ -40,7 +41,7 @@ export interface Surroundings {
   /** Returns a stable checkpoint above this height, with its state. Null if no reachable node has one. */
   checkpointFor(replica: SimReplica, above: number): FetchedState | null;
   /** Returns the latest epoch that this replica or a reachable node can prove. */
-  latestEpochFor(replica: SimReplica): number;
+  latestEpochFor(replica: SimReplica): EpochDocument;
   /** Reports that the replica has begun a new epoch, with a new core and new connections. */
   began(replica: SimReplica): void;
   /** Reports that the core now counts its own pledge. */

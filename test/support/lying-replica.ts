@@ -101,13 +101,15 @@ const end = (code: number): never => {
   flush();
   process.exit(code);
 };
-const node = await MemberNode.start(config, await loadKeys(config, logger), logger, {
+const course = { mayObserve: false, last: 'none' } as const;
+const node = await MemberNode.start(config, await loadKeys(config, logger), logger, course, {
   core: (core) => liar.deceive(core),
   peers: (transport) => {
     mouth = new Mouth(transport);
     return mouth;
   },
 });
+if (!(node instanceof MemberNode)) throw new Error('a liar must be a member');
 const stop = () => {
   node.stop().then(
     () => end(0),
@@ -116,6 +118,6 @@ const stop = () => {
 };
 process.on('SIGTERM', stop);
 process.stdin.resume().on('end', stop).on('error', stop);
-const reason = await node.done;
-// Its network's epoch never ends.
-end(typeof reason === 'number' ? reason : 1);
+// Its network's epoch never ends, so only a fatal error ends the node.
+await node.done;
+end(1);
