@@ -12,7 +12,6 @@ import type { Audience, Input, Pledged, Ready } from '../protocol/core.ts';
 import { encodeCertificate, encodePayload } from '../protocol/wire/codec.ts';
 import type { ReplicaMessage, ReplicaPledge, SignedMessage, Verified } from '../protocol/wire/replica-messages.ts';
 import { gather, isEmpty, isUrgent, nothingPending, type Pending } from './pending.ts';
-import { WriteLag } from './write-lag.ts';
 
 /** A pledge with its encoded message. */
 export type EncodedPledge = Pledged & { readonly payload: Bytes };
@@ -205,4 +204,52 @@ export function sizeOf(records: readonly LogRecord[]): number {
     if (record.type === 'state-chunk') size += record.bytes.length;
   }
   return size;
+}
+
+/** A write within this share of the view timeout is not a stall. It only shows as slower rounds. */
+const QUIET_SHARE = 1 / 2;
+
+/** [STALL-1] Measures slow synced writes. Reports a stall while it lasts, and each millisecond only once. */
+export class WriteLag {
+  readonly #quietMs: number;
+  #began: number | null = null;
+  /** Reported milliseconds of the current write. */
+  #told = 0;
+  /** Unreported milliseconds of finished writes. */
+  #untold = 0;
+
+  constructor(viewTimeoutMs: number) {
+    this.#quietMs = viewTimeoutMs * QUIET_SHARE;
+  }
+
+  /** All times are milliseconds of the same clock. */
+  begin(at: number): void {
+    this.#began = at;
+    this.#told = 0;
+  }
+
+  end(at: number): void {
+    this.#untold += this.#lag(at);
+    this.#began = null;
+  }
+
+  /** Returns the duration of the current write so far; 0 if there is none. */
+  writingMs(at: number): number {
+    return this.#began === null ? 0 : at - this.#began;
+  }
+
+  /** Returns the whole milliseconds of stall that are not yet reported. */
+  take(at: number): number {
+    const running = this.#lag(at);
+    const ms = Math.floor(this.#untold + running);
+    if (ms === 0) return 0;
+    this.#told += running;
+    this.#untold = this.#untold + running - ms;
+    return ms;
+  }
+
+  #lag(at: number): number {
+    const ms = this.writingMs(at);
+    return ms > this.#quietMs ? ms - this.#told : 0;
+  }
 }

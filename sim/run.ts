@@ -5,6 +5,7 @@ import { toHex } from '../crypto/bytes.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
 import { isByzantine, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
+import { BUCKET_SESSIONS_MAX, SessionTable } from '../protocol/engine/client-sessions.ts';
 import { CheckFailure, type CheckName, fail } from './checks/checks.ts';
 import { KnownFailure } from './checks/failure.ts';
 import { holdProgress } from './checks/progress.ts';
@@ -15,14 +16,12 @@ import { Dawdler, type Dawdling } from './faults/dawdler.ts';
 import { brokenForEver, type Fault } from './faults/faults.ts';
 import { Injector } from './faults/injector.ts';
 import { tryOldKeys } from './faults/old-keys.ts';
-import { SMALL_TABLE_PLACES, shrinkTables } from './faults/small-table.ts';
 import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type PlanOptions } from './plan.ts';
 import { Dice, seedOf } from './random.ts';
 import { type Habits, PatientClient } from './users/clients.ts';
 import { Courier } from './users/courier.ts';
 import { fillWhileQuiet } from './users/fillers.ts';
 import { Issuers } from './users/issuers.ts';
-import { SimReader } from './users/readers.ts';
 import { Cluster } from './world/cluster.ts';
 import { nodeOf } from './world/membership.ts';
 import type { SimReplica } from './world/replica.ts';
@@ -85,6 +84,8 @@ const HEADS_AGREE_MS_MAX = 60_000;
 const SETTLE_MS = 2_000;
 /** A slow primary must be replaced within this multiple of the allowed lateness, which starts at two timeouts. */
 const PACE_PATIENCES = 2.5;
+/** No run can open a million sessions. The size is no parameter of a chain, so the other places count as taken. */
+const SMALL_TABLE_PLACES = 24;
 const FULL_BLOCKS_MAX = 300;
 /** Clients that always have a small bundle waiting, or soon. */
 const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
@@ -362,16 +363,29 @@ class Simulation {
       .join(', ');
   }
 
-  #readers(): SimReader[] {
-    const { readEveryMs: everyMs } = this.#plan;
-    if (everyMs === null) return [];
+  /** Starts two clients that keep asking a random running replica for a read point. */
+  #readers(): { stop(): void }[] {
+    const { readEveryMs } = this.#plan;
+    if (readEveryMs === null) return [];
     const cluster = this.#cluster;
-    const service = {
-      after: (delay: number, run: () => void) => cluster.after(delay, run),
-      live: () => cluster.live(),
-      read: (from: number) => cluster.nodes[from]!.input({ type: 'read', id: cluster.checks.history.begin() }),
-    };
-    return [0, 1].map((i) => new SimReader(service, { dice: new Dice(seedOf(this.#options.seed, 202, i)), everyMs }));
+    return [0, 1].map((i) => {
+      const dice = new Dice(seedOf(this.#options.seed, 202, i));
+      let isStopped = false;
+      const later = () => cluster.after(1 + dice.exponential(readEveryMs), read);
+      const read = () => {
+        if (isStopped) return;
+        const live = cluster.live();
+        if (live.length > 0)
+          cluster.nodes[dice.pick(live)]!.input({ type: 'read', id: cluster.checks.history.begin() });
+        later();
+      };
+      later();
+      return {
+        stop: () => {
+          isStopped = true;
+        },
+      };
+    });
   }
 
   #clients(prefix: string, habits: Habits): PatientClient[] {
@@ -396,4 +410,16 @@ class Simulation {
       return new PatientClient(service, { name, key: this.#keyOf(name), dice, habits });
     });
   }
+}
+
+/** [SES-5] Leaves only a few places in every table of this process. Returns a function that undoes this. */
+function shrinkTables(): () => void {
+  const { prototype } = SessionTable;
+  const { sizeOf } = prototype;
+  prototype.sizeOf = function (bucket) {
+    return sizeOf.call(this, bucket) + BUCKET_SESSIONS_MAX - (bucket === 0 ? SMALL_TABLE_PLACES : 0);
+  };
+  return () => {
+    prototype.sizeOf = sizeOf;
+  };
 }

@@ -22,8 +22,35 @@ import { Reporter } from '../telemetry/reporter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
 import { formats, version } from '../version.ts';
 import type { DiskWatch } from './disk.ts';
-import { Resources } from './resources.ts';
 import { socketLimits } from './sockets.ts';
+
+/** The things that a node has opened. They are closed in reverse order, after a stop and after a failed start. */
+class Resources {
+  readonly #closers: (() => unknown)[] = [];
+
+  /** Returns the resource, and closes it later. */
+  use<T extends { close(): unknown }>(resource: T): T {
+    this.defer(() => resource.close());
+    return resource;
+  }
+
+  defer(close: () => unknown): void {
+    this.#closers.push(close);
+  }
+
+  /** Closes each resource once, even if another one fails. Then throws the first error. */
+  async close(): Promise<void> {
+    const errors: unknown[] = [];
+    for (const close of this.#closers.splice(0).reverse()) {
+      try {
+        await close();
+      } catch (error) {
+        errors.push(error);
+      }
+    }
+    if (errors.length > 0) throw errors[0];
+  }
+}
 
 /** The things that a node has before it opens its log. */
 export interface NodeContext extends LoadedGenesis {

@@ -6,10 +6,11 @@ import { native } from '../../crypto/native.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import { InvariantViolation } from '../../protocol/base/assert.ts';
+import type { Protocol } from '../../protocol/base/modes.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { asHeight, asReplicaId, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { Genesis, GenesisDocument } from '../../protocol/chain/genesis.ts';
 import type { Audience, Decided, Ready } from '../../protocol/core.ts';
 import { type EpochDocument, genesisEpoch } from '../../protocol/epoch/document.ts';
 import { SeenSignatures } from '../../protocol/verify/verify.ts';
@@ -19,27 +20,74 @@ import { CheckFailure, Checks, fail } from '../checks/checks.ts';
 import { ModelChecks } from '../checks/model-checks.ts';
 import { Dice, seedOf } from '../random.ts';
 import { KnownEpochs } from './epochs.ts';
-import { ClusterEvent, type ClusterRefusal } from './events.ts';
 import { Hosts, isAmong, type Reaches } from './hosts.ts';
 import { deserved, memberIn, nodeOf } from './membership.ts';
 import { type Faults, SimNetwork, type Tamper, type Weather } from './network.ts';
-import type { ClusterOptions } from './options.ts';
 import { type CrashPoint, type InterruptedWrites, SimReplica, type Surroundings } from './replica.ts';
 import { Seals } from './seals.ts';
-import { servingOf } from './serving.ts';
 import { settingOf } from './setting.ts';
 import { keyPair, standInCrypto, standInKey } from './signatures.ts';
 import { EventQueue } from './timeline.ts';
-import { Trace } from './trace.ts';
 
 export { calm, type Faults, type Tamper } from './network.ts';
-export type { ClusterOptions } from './options.ts';
 
 /** Real signatures that are remembered as valid. */
 const SEEN_MAX = 32_768;
 
 /** The bounds of a replica are checked once in this many steps. */
 const STEPS_PER_LOOK = 32;
+
+export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
+  /** 4 to 128; 3 to 128 in crash-fault mode. Default: 4. */
+  readonly n?: number;
+  /** Additional nodes that start as observers. Default: none. */
+  readonly spare?: number;
+  readonly seed?: number;
+  /** Of the first epoch. Default: pbft. */
+  readonly protocol?: Protocol;
+  readonly parameters?: GenesisDocument['parameters'];
+  /** Default: the newest. */
+  readonly rules?: number;
+  /** Public keys in hex. Default: an open chain. */
+  readonly issuers?: string[] | undefined;
+  /** Uses Ed25519, and encodes and decodes every message. Default: stand-in signatures, and messages are passed as objects. */
+  readonly realSignatures?: boolean;
+  /** Whether each member has an operator, who may end the epoch. Default: no. */
+  readonly operators?: boolean;
+  /** Whether to record `delivered`, `executedAt`, `events`, `refusals` and `evidence`, which grow with time. Default: yes. */
+  readonly history?: boolean;
+  /** The class of the replicas. A planted bug is a subclass. */
+  readonly Replica?: typeof SimReplica;
+}
+
+/** An event that a core has reported. */
+class ClusterEvent {
+  readonly at: ReplicaId;
+  /** Milliseconds from the start. */
+  readonly time: number;
+  readonly type: string;
+  readonly #fields: object;
+
+  constructor(at: ReplicaId, time: number, type: string, fields: object) {
+    this.at = at;
+    this.time = time;
+    this.type = type;
+    this.#fields = fields;
+  }
+
+  /** The fields as JSON, built on demand. */
+  get detail(): string {
+    return JSON.stringify(this.#fields);
+  }
+}
+
+/** A message that one replica refused from another. */
+interface ClusterRefusal {
+  readonly at: ReplicaId;
+  readonly from: ReplicaId;
+  readonly code: string;
+  readonly kind: string;
+}
 
 export class Cluster {
   readonly genesis: Genesis;
@@ -190,7 +238,21 @@ export class Cluster {
       heard: ({ epoch }, signed) => this.epochs.asHeardIn(epoch.epoch, signed),
       send: (from, to, signed) => this.#send(from, to, signed),
       answer: (from, to, signed) => this.#answer(from, to, signed),
-      ...servingOf({ nodes: () => this.nodes, network: this.network, epochs: this.epochs }),
+      blocksFor: (replica, from) => {
+        for (const node of this.#inReach(replica)) {
+          const blocks = node.disk.decided.has(from) ? this.epochs.certified(node, from) : [];
+          if (blocks.length > 0) return blocks;
+        }
+        return [];
+      },
+      checkpointFor: (replica, above) => {
+        for (const node of this.#inReach(replica)) {
+          const state = node.disk.stable > above ? this.epochs.certifiedState(node) : null;
+          if (state !== null) return state;
+        }
+        return null;
+      },
+      latestEpochFor: (replica) => latestOf([replica, ...this.#inReach(replica)]),
       counted: ({ id }, signed) => this.byzantine.has(id) || this.rolledBack.has(id) || this.checks.counted(id, signed),
       observe: (replica, ready) => this.#observe(replica, this.#hasHistory ? ready : deserved(this, replica, ready)),
       followed: ({ id }, block) => this.byzantine.has(id) || this.checks.followed(id, block),
@@ -198,6 +260,11 @@ export class Cluster {
       broke: (replica, error) => this.#broke(replica, error),
       strikes: (replica, point) => this.strikes(replica, point),
     };
+  }
+
+  /** [EPO-18] [EPO-21] The nodes that may serve this one. Their answers carry proofs, so observers count too. */
+  #inReach({ id }: SimReplica): SimReplica[] {
+    return this.nodes.filter((node) => node.isUp && node.id !== id && !this.network.isCut(node.id, id));
   }
 
   // ---- time ---------------------------------------------------------------------------------------------------------
@@ -533,7 +600,7 @@ export class Cluster {
 
   /** The latest epoch that any replica has begun. */
   get latestEpoch(): EpochDocument {
-    return this.nodes.map(({ epoch }) => epoch).reduce((a, b) => (b.epoch > a.epoch ? b : a));
+    return latestOf(this.nodes);
   }
 
   /** The primary of the latest epoch and view that a running replica has reached. */
@@ -550,5 +617,43 @@ export class Cluster {
   /** Returns the bundle's height in the shared chain. */
   placeOf(digest: string): number | undefined {
     return this.checks.executed.get(digest);
+  }
+}
+
+const latestOf = (nodes: readonly SimReplica[]): EpochDocument =>
+  nodes.map(({ epoch }) => epoch).reduce((a, b) => (b.epoch > a.epoch ? b : a));
+
+/** A hash of a run: runs with the same hash are identical, message by message. May also write readable lines. */
+class Trace {
+  /** Four lanes of 32 bits: enough against accidental collisions, but not against an adversary. */
+  readonly #lanes = Uint32Array.of(0x9e3779b9, 0x243f6a88, 0xb7e15162, 0x8aed2a6b);
+  #turn = 0;
+  /** If set, receives each line. */
+  sink: ((line: string) => void) | null = null;
+
+  /** Adds one number, of 53 bits at most. */
+  add(value: number): void {
+    this.#mix(value | 0);
+    this.#mix(Math.floor(value / 0x1_0000_0000) | 0);
+  }
+
+  /** Adds the first eight bytes of a value that is already a digest. */
+  addDigest(bytes: Uint8Array): void {
+    this.#mix((bytes[0]! << 24) | (bytes[1]! << 16) | (bytes[2]! << 8) | bytes[3]!);
+    this.#mix((bytes[4]! << 24) | (bytes[5]! << 16) | (bytes[6]! << 8) | bytes[7]!);
+  }
+
+  #mix(word: number): void {
+    const lanes = this.#lanes;
+    const i = this.#turn & 3;
+    this.#turn += 1;
+    let h = Math.imul(lanes[i]! ^ word, 0x85ebca6b);
+    h = Math.imul(h ^ (h >>> 15), 0xc2b2ae35) ^ lanes[(i + 1) & 3]!;
+    lanes[i] = h ^ (h >>> 13);
+  }
+
+  /** 32 characters of hex. */
+  digest(): string {
+    return [...this.#lanes].map((lane) => lane.toString(16).padStart(8, '0')).join('');
   }
 }

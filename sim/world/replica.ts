@@ -3,6 +3,7 @@
 
 import { ascii, type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { PeerInbox } from '../../loop/inbox.ts';
 import { type FetchAnswer, type FetchRequest, isRequest } from '../../loop/kinds.ts';
 import { LOOP_LIMITS } from '../../loop/limits.ts';
 import { Loop } from '../../loop/loop.ts';
@@ -34,12 +35,12 @@ import type { Inheritance } from '../../protocol/engine/recover.ts';
 import type { CoreRecovery, QuarantineStart } from '../../protocol/engine/start.ts';
 import { type EpochDocument, genesisEpoch } from '../../protocol/epoch/document.ts';
 import { tracesIn } from '../../protocol/pbft/quarantine.ts';
+import { epochIn } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage, ReplicaPledge, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
 import { fail, type Held } from '../checks/checks.ts';
 import { SimClock } from './clock.ts';
 import { SimDisk } from './disk.ts';
 import type { Content, SimGuard } from './guard.ts';
-import { type Heard, type SimInbox, simInbox } from './inbox.ts';
 import { Keyring } from './keyring.ts';
 import { memberIn } from './membership.ts';
 import type { InterruptedWrites, Surroundings } from './surroundings.ts';
@@ -55,6 +56,12 @@ const SCOUT_MS = 3_000;
 const GIVE_UP_MS = 3_000;
 
 export type { CrashPoint, InterruptedWrites, Surroundings } from './surroundings.ts';
+
+/** A message, and the node that it came from. */
+interface Heard {
+  readonly signed: SignedMessage<ReplicaMessage>;
+  readonly from: ReplicaId;
+}
 
 export class SimReplica {
   /** The permanent node number. In the first epoch it is also the member number. */
@@ -85,7 +92,7 @@ export class SimReplica {
   protected readonly world: Surroundings;
   readonly #server: FetchServer;
   /** This field and the next three belong to the running core. */
-  #inbox: SimInbox | null = null;
+  #inbox: PeerInbox<Heard> | null = null;
   #loop: Loop<Heard> | null = null;
   #persister: Persister | null = null;
   /** The writes in progress. */
@@ -205,7 +212,20 @@ export class SimReplica {
   #runs(core: Core, self: ReplicaId): void {
     const { world, disk, clock } = this;
     const { timeline } = world;
-    const inbox = simInbox(this, core, { ...world, check: (signed) => this.accepts(signed) });
+    const inbox = new PeerInbox<Heard>({
+      core,
+      opener: {
+        epoch: this.epoch.epoch,
+        sizeOf: ({ signed }) => signed.payload.length,
+        kindOf: ({ signed }) => signed.message.kind,
+        open: ({ frame: { signed } }) => world.heard(this, signed) ?? { ofEpoch: epochIn(signed.message) },
+        check: (signed) => this.accepts(signed),
+      },
+      now: () => timeline.now,
+      refused: () => {},
+      requested: () => {}, // answered as they come
+      dropped: () => {},
+    });
     const persister = this.persisterOf({
       viewTimeoutMs: world.genesis.initial.parameters.viewTimeoutMs,
       now: () => timeline.now,

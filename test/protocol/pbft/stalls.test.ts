@@ -4,7 +4,7 @@
 import t from 'tap';
 import { Clock } from '../../../daemon/replica/clock.ts';
 import { LoopLag } from '../../../daemon/replica/loop-lag.ts';
-import { WriteLag } from '../../../loop/write-lag.ts';
+import { WriteLag } from '../../../loop/persister.ts';
 import { asMillis, asReplicaId } from '../../../protocol/base/types.ts';
 import { Stalls } from '../../../protocol/engine/stalls.ts';
 import {
