@@ -23,7 +23,7 @@ import { Courier } from './users/courier.ts';
 import { fillWhileQuiet } from './users/fillers.ts';
 import { Issuers } from './users/issuers.ts';
 import { Cluster } from './world/cluster.ts';
-import { nodeOf } from './world/membership.ts';
+import { memberIn, nodeOf } from './world/membership.ts';
 import type { SimReplica } from './world/replica.ts';
 import { keyPair, standInKey } from './world/signatures.ts';
 import type { Surroundings } from './world/surroundings.ts';
@@ -238,9 +238,11 @@ class Simulation {
   #awaitHeads(): void {
     const cluster = this.#cluster;
     const head = () => cluster.chain.size;
+    // [EPO-19] A removed node may still take itself for a member.
+    const isMember = (id: number) => memberIn(cluster.latestEpoch, id) !== null;
     const agree = () =>
       this.#healed.every((id) => cluster.height(id) === head()) &&
-      cluster.nodes.every(({ id, disk, member }) => this.#broken.has(id) || member !== null || disk.head === head());
+      cluster.nodes.every(({ id, disk }) => this.#broken.has(id) || isMember(id) || disk.head === head());
     if (!cluster.until(agree, HEADS_AGREE_MS_MAX))
       fail(
         'heads-agree',

@@ -56,6 +56,14 @@ function begin(options: ClusterOptions = {}) {
   return { cluster, operators, client, order, everywhere, epochs, inEpoch };
 }
 
+/** Runs `start` while no node is reachable. A replica that starts then learns of no later epoch, and so is a member at once (EPO-35). */
+function unaware<T>(cluster: Cluster, start: () => T): T {
+  cluster.partition = [];
+  const result = start();
+  cluster.partition = null;
+  return result;
+}
+
 /** Submits repeatedly to all replicas, until the current epoch ends or the cluster reaches the time limit. */
 function submitUntilTaken(cluster: Cluster, operators: Operators, bundle: SignedBundle, untilMs: number): void {
   const { epoch } = operators.epoch;
@@ -120,7 +128,7 @@ t.test(
     cluster.submit(1, operators.bundle([set('blockBundlesMax', 7)]));
     t.ok(inEpoch(2));
     t.ok(everywhere(order('three')));
-    cluster.boot(3);
+    unaware(cluster, () => cluster.boot(3));
     t.strictSame(epochs(), [2, 2, 2, 0]);
     t.ok(inEpoch(2), 'through both');
     t.ok(cluster.until(() => cluster.height(3) === cluster.height(0), 5_000));
@@ -315,7 +323,12 @@ const points: readonly CrashPoint[] = ['write-begun', 'log-written', 'guard-writ
 t.test('[EPO-12] any replica crashes at any point of a write around the end of an epoch', async (t) => {
   for (const point of points)
     for (const victim of [0, 2])
-      for (const kept of ['lost', 'kept'] as const)
+      for (const [kept, isAware] of [
+        ['lost', false],
+        ['kept', false],
+        ['lost', true],
+        ['kept', true],
+      ] as const)
         for (let nth = 1; nth <= 4; nth++) {
           const { cluster, operators, order, everywhere, inEpoch } = begin();
           cluster.run(20);
@@ -328,13 +341,13 @@ t.test('[EPO-12] any replica crashes at any point of a write around the end of a
             if (seen < nth) return false;
             struck = true;
             cluster.crash(victim, { log: kept, guard: kept === 'kept' ? 'lost' : 'kept' });
-            cluster.after(700, () => cluster.boot(victim));
+            cluster.after(700, () => (isAware ? cluster.boot(victim) : unaware(cluster, () => cluster.boot(victim))));
             return true;
           };
           cluster.submit(1, operators.bundle([set('window', 4)]));
           if (process.env.WHERE !== undefined && process.env.WHERE !== `${point} ${nth} ${victim} ${kept}`) continue;
           if (process.env.WHERE !== undefined) cluster.trace.sink = (line) => t.comment(line);
-          const where = `${point} ${nth} of node-${victim}, log ${kept}`;
+          const where = `${point} ${nth} of node-${victim}, log ${kept}${isAware ? '' : ', unaware'}`;
           if (
             !cluster.until(
               () => cluster.live().length === 4 && cluster.nodes.every(({ epoch }) => epoch.epoch === 1),
@@ -450,7 +463,7 @@ t.test('[REC-14] a quarantine ends although one operator ends an epoch in every 
   };
   move();
   cluster.until(() => operators.epoch.epoch === 2, 10_000);
-  const guard = wipe(cluster, 3);
+  const guard = unaware(cluster, () => wipe(cluster, 3));
   t.ok(cluster.until(() => !guard.quarantined, 10_000));
   cluster.crash(1);
   const { epoch } = operators.epoch;
