@@ -17,6 +17,9 @@ import type { Replica } from '../replica/replica.ts';
 import { Passage } from './passage.ts';
 
 export class CurrentReplica implements ReplicaPort, PeerEvents {
+  readonly genesis: Genesis;
+  readonly crypto: Crypto;
+  readonly log: LogStore;
   #now: Replica;
   readonly #subscribers = new Set<ReplicaEvents>();
   /** Bundles that are invalid in the next epoch are refused permanently, and their clients are told. */
@@ -27,6 +30,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   readonly #evidence: Pick<EvidenceBook, 'guiltyAmong'>;
 
   constructor(first: Replica, evidence: Pick<EvidenceBook, 'guiltyAmong'> = { guiltyAmong: () => [] }) {
+    ({ genesis: this.genesis, crypto: this.crypto, log: this.log } = first.view);
     this.#now = first;
     this.#evidence = evidence;
     this.#listen(first);
@@ -43,7 +47,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
     this.#now = next;
     this.#listen(next);
     next.start(transport);
-    const destination = { to: next.document, crypto: next.crypto, submit: next.submit.bind(next) };
+    const destination = { to: next.document, crypto: this.crypto, submit: next.submit.bind(next) };
     this.#passage.begin([...waiting, ...bundles], protocol, destination);
     for (const { from, frame, key } of frames) {
       const sender = members[from]!; // the transport knows only members
@@ -92,20 +96,11 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
 
   // ---- for the APIs -------------------------------------------------------------------------------------------------
 
-  get genesis(): Genesis {
-    return this.#now.genesis;
-  }
   get document(): EpochDocument {
     return this.#now.document;
   }
   get self(): ReplicaId {
-    return this.#now.self;
-  }
-  get crypto(): Crypto {
-    return this.#now.crypto;
-  }
-  get log(): LogStore {
-    return this.#now.log;
+    return this.#now.view.self;
   }
   submit(bundle: SignedBundle): boolean {
     return this.#passage.isOpen ? this.#passage.follow(bundle, this.document.protocol) : this.#now.submit(bundle);
@@ -115,13 +110,13 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   }
   /** [WHY-9] Adds the culprits from the evidence on disk. A core knows only those that it has found itself. */
   explain(): Explanation {
-    const explanation = this.#now.explain();
+    const explanation = this.#now.view.core.explain();
     const kept = this.#evidence.guiltyAmong(this.document.members);
     if (kept.length === 0) return explanation;
     return { ...explanation, proven: [...new Set([...explanation.proven, ...kept])].sort((a, b) => a - b) };
   }
   grants(): Grants {
-    return this.#now.grants();
+    return this.#now.view.core.grants();
   }
 
   grantOf(key: Uint8Array): Grant | null {
@@ -129,14 +124,14 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   }
 
   explainHeight(height: Height): HeightExplanation {
-    return this.#now.explainHeight(height);
+    return this.#now.view.core.explainHeight(height);
   }
   explainPool(): PoolExplanation {
-    return this.#now.explainPool();
+    return this.#now.view.core.explainPool();
   }
 
   explainBundle(digest: Hash): BundleExplanation {
-    return this.#now.explainBundle(digest);
+    return this.#now.view.core.explainBundle(digest);
   }
   heldBack(): ReplicaId[] {
     return this.#now.heldBack();

@@ -257,7 +257,7 @@ export class MemberNode {
       behind: () => this.#end('behind'),
       logger,
     });
-    submitFillers(this.#run, guards.current, this.#stopping.signal);
+    submitFillers(replica, guards.current, this.#stopping.signal);
   }
 
   /** [EPO-22] Enters the next epoch with the same log, connections and APIs. */

@@ -4,17 +4,13 @@ import type { Guard } from '../../keys/guard/guard.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import type { Height } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import type { Core } from '../../protocol/core.ts';
 import { type FillerCause, fillerAt, QuietChain } from '../../protocol/engine/filler.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
-import type { ReplicaPort } from '../ports.ts';
+import type { Replica } from './replica.ts';
 
 /** Goes on until this replica's epoch ends, or the process is stopping. */
-export function submitFillers(
-  { replica, core }: { readonly replica: ReplicaPort; readonly core: Core },
-  signer: Guard,
-  stopping: AbortSignal,
-): void {
+export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSignal): void {
+  const { core } = replica.view;
   const chain = new QuietChain();
   let inQuarantine = signer.state.quarantined;
   const submit = (height: Height, cause: FillerCause) => replica.submit(fillerBundle(replica, signer, height, cause));
@@ -25,7 +21,7 @@ export function submitFillers(
   const look = () => {
     expireSessions();
     if (!inQuarantine) return;
-    const explanation = replica.explain();
+    const explanation = core.explain();
     inQuarantine = explanation.phase === 'quarantine';
     if (chain.isDue(explanation)) submit(explanation.height, 'quarantine'); // REC-13
   };
@@ -41,7 +37,7 @@ export function submitFillers(
 }
 
 function fillerBundle(
-  { crypto, document }: ReplicaPort,
+  { view: { crypto }, document }: Replica,
   signer: Guard,
   height: Height,
   cause: FillerCause,

@@ -15,25 +15,19 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
-import type { Grant } from '../../protocol/chain/grant.ts';
-import type { Admission, Core, EpochEnd, Input, Ready, Stall } from '../../protocol/core.ts';
+import type { Admission, Core, EpochEnd, Input, ReadAnswer, Ready, Stall } from '../../protocol/core.ts';
 import type { BlockSigner, Proven } from '../../protocol/engine/crash-proof.ts';
-import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../../protocol/explanation.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import type { Logger, Meter, PeerEvents, PeerTransport, ReadPoint, ReplicaEvents, ReplicaPort } from '../ports.ts';
+import type { Logger, Meter, PeerEvents, PeerTransport, ReadPoint, ReplicaEvents } from '../ports.ts';
 import type { Clock } from './clock.ts';
 import type { EvidenceBook } from './evidence-book.ts';
 import { type FrameInbox, frameInbox } from './frames.ts';
 import { LoopLag } from './loop-lag.ts';
 import { Speaker } from './persist-then-send.ts';
-import { PhaseMeter } from './phases.ts';
-import { ReadTracker } from './read-tracker.ts';
 import type { StepRecorder } from './recorder.ts';
-import { stopwatch } from './stopwatch.ts';
 
 export interface ReplicaParts {
   readonly core: Core;
@@ -56,7 +50,14 @@ export interface ReplicaParts {
   readonly head: { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
 }
 
-export class Replica implements ReplicaPort, PeerEvents {
+/** The parts that others may read. daemon/node/current-replica.ts presents them to the APIs. */
+interface ReplicaView extends Pick<ReplicaParts, 'genesis' | 'self' | 'crypto' | 'log'> {
+  readonly core: Pick<Core, 'explain' | 'explainHeight' | 'explainBundle' | 'explainPool' | 'grants' | 'fillerHeight'>;
+}
+
+export class Replica implements PeerEvents {
+  readonly view: ReplicaView;
+  readonly document: EpochDocument;
   readonly #parts: ReplicaParts;
   readonly #server: FetchServer;
   readonly #speaker: Speaker;
@@ -84,6 +85,8 @@ export class Replica implements ReplicaPort, PeerEvents {
 
   constructor(parts: ReplicaParts) {
     this.#parts = parts;
+    this.view = parts;
+    this.document = parts.verify.document;
     this.#head = parts.head;
     this.#speaker = new Speaker({
       ...parts,
@@ -151,7 +154,7 @@ export class Replica implements ReplicaPort, PeerEvents {
 
   submit(bundle: SignedBundle): boolean {
     if (this.#draining || this.#stopped || !this.#loop.submit(bundle)) return false;
-    this.#shares?.offered(this.self, [bundle]);
+    this.#shares?.offered(this.view.self, [bundle]);
     return true;
   }
 
@@ -278,7 +281,7 @@ export class Replica implements ReplicaPort, PeerEvents {
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
     const peers = this.heldBack();
     for (const { id, name } of this.document.members) {
-      if (id !== this.self) meter.gauge('synod_peer_held_back', Number(peers.includes(id)), { peer: name });
+      if (id !== this.view.self) meter.gauge('synod_peer_held_back', Number(peers.includes(id)), { peer: name });
       if (peers.includes(id) && !this.#reported.peers.includes(id))
         logger.warn({ peer: name, code: 'held-back' }, 'a peer asks for more than its share, and is held back');
     }
@@ -362,46 +365,6 @@ export class Replica implements ReplicaPort, PeerEvents {
     for (const subscriber of this.#subscribers) subscriber.admission?.(digest, code);
   }
 
-  get genesis(): Genesis {
-    return this.#parts.genesis;
-  }
-  get document(): EpochDocument {
-    return this.#parts.verify.document;
-  }
-  get self(): ReplicaId {
-    return this.#parts.self;
-  }
-  get crypto(): Crypto {
-    return this.#parts.crypto;
-  }
-  get log(): LogStore {
-    return this.#parts.log;
-  }
-
-  explain(): Explanation {
-    return this.#parts.core.explain();
-  }
-
-  grants(): Grants {
-    return this.#parts.core.grants();
-  }
-
-  grantOf(key: Uint8Array): Grant | null {
-    return grantAt(this.grants(), key, Date.now());
-  }
-
-  explainHeight(height: Height): HeightExplanation {
-    return this.#parts.core.explainHeight(height);
-  }
-
-  explainPool(): PoolExplanation {
-    return this.#parts.core.explainPool();
-  }
-
-  explainBundle(digest: Hash): BundleExplanation {
-    return this.#parts.core.explainBundle(digest);
-  }
-
   writingMs(): number {
     return this.#speaker.writingMs;
   }
@@ -433,9 +396,9 @@ export class Replica implements ReplicaPort, PeerEvents {
     const { viewTimeoutMs } = this.document.parameters;
     const since = performance.now();
     const isBusy = (): boolean => {
-      const { inFlight, phase, primary } = this.explain();
+      const { inFlight, phase, primary } = this.view.core.explain();
       const timeouts = (performance.now() - since) / viewTimeoutMs;
-      const isLed = phase !== 'view-change' && primary !== this.self;
+      const isLed = phase !== 'view-change' && primary !== this.view.self;
       return (inFlight > 0 && timeouts < 2) || (this.#handsOver && !isLed && timeouts < 1);
     };
     do await later(10);
@@ -478,3 +441,85 @@ export class Replica implements ReplicaPort, PeerEvents {
 }
 
 const later = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Some systems count processor time in coarse ticks, so shorter times are taken from the clock. */
+const TICK_MS = 2;
+
+/** [SHARE-1] Returns a function that tells the processor time since this call, in milliseconds. A peer must not pay for the load of the host. */
+function stopwatch(): () => number {
+  const [began, before] = [performance.now(), process.cpuUsage()];
+  return () => {
+    const ms = performance.now() - began;
+    if (ms <= TICK_MS) return ms;
+    const { user, system } = process.cpuUsage(before);
+    // The processor time includes other threads.
+    return Math.min(ms, Math.max(TICK_MS, (user + system) / 1_000));
+  };
+}
+
+/** The callers that wait for a read point. The core answers in bounded time (CFT-RP-4), unless it stops. */
+class ReadTracker {
+  readonly #waiting = new Map<number, (point: ReadPoint) => void>();
+  #asked = 0;
+  #closed = false;
+
+  /** @param give hands the read to the core */
+  ask(give: (id: number) => void): Promise<ReadPoint> {
+    if (this.#closed) return Promise.resolve({ refused: 'read-unconfirmed' });
+    this.#asked += 1;
+    const id = this.#asked;
+    return new Promise((resolve) => {
+      this.#waiting.set(id, resolve);
+      give(id);
+    });
+  }
+
+  answered(answers: readonly ReadAnswer[]): void {
+    for (const { id, ...point } of answers) {
+      this.#waiting.get(id)?.(point);
+      this.#waiting.delete(id);
+    }
+  }
+
+  /** [EPO-12] Refuses all reads, because the core has stopped. Callers can retry with the next core. */
+  close(): void {
+    this.#closed = true;
+    for (const resolve of this.#waiting.values()) resolve({ refused: 'read-unconfirmed' });
+    this.#waiting.clear();
+  }
+}
+
+/** Blocks being measured at once; the window is far smaller. */
+const BLOCKS_MAX = 256;
+
+/** Measures how long a block spends in each phase after this replica first sees its proposal. */
+class PhaseMeter {
+  readonly #meter: Meter;
+  readonly #blocks = new Map<Height, { readonly seenAt: number; preparedAt: number | null }>();
+
+  constructor(meter: Meter) {
+    this.#meter = meter;
+  }
+
+  saw(height: Height): void {
+    if (this.#blocks.size >= BLOCKS_MAX) this.#blocks.clear();
+    this.#blocks.set(height, { seenAt: performance.now(), preparedAt: null });
+  }
+
+  prepared(height: Height): void {
+    const block = this.#blocks.get(height);
+    if (block === undefined || block.preparedAt !== null) return;
+    block.preparedAt = performance.now();
+    this.#meter.observe('synod_phase_ms', block.preparedAt - block.seenAt, { phase: 'proposed-to-prepared' });
+  }
+
+  decided(height: Height): void {
+    const block = this.#blocks.get(height);
+    if (block === undefined) return;
+    this.#blocks.delete(height);
+    const now = performance.now();
+    if (block.preparedAt !== null)
+      this.#meter.observe('synod_phase_ms', now - block.preparedAt, { phase: 'prepared-to-decided' });
+    this.#meter.observe('synod_phase_ms', now - block.seenAt, { phase: 'proposed-to-decided' });
+  }
+}

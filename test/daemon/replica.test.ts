@@ -1002,7 +1002,12 @@ t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new c
     await turns();
     t.ok(replica.overloaded(asReplicaId(2), 'vote'));
   }
-  const report = { explanation: replica.explain(), draining: false, writingMs: 0, heldBack: replica.heldBack() };
+  const report = {
+    explanation: replica.view.core.explain(),
+    draining: false,
+    writingMs: 0,
+    heldBack: replica.heldBack(),
+  };
   t.match(
     diagnose(report).causes.find(({ code }) => code === 'held-back'),
     { who: [2] },

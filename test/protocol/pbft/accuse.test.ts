@@ -448,7 +448,8 @@ t.test(
     const { members } = cluster.genesis.initial;
     t.strictSame(again.guiltyAmong(members), [0], '[WHY-9] it is named as long as it is a member');
     // The cast is safe: no other part of a replica is used here.
-    const restarted = { genesis: cluster.genesis, subscribe() {}, explain: () => ({ proven: [asReplicaId(2)] }) };
+    const core = { explain: () => ({ proven: [asReplicaId(2)] }) };
+    const restarted = { document: { members }, view: { core }, subscribe() {} };
     const { proven } = new CurrentReplica(restarted as unknown as Replica, again).explain();
     t.strictSame(proven, [0, 2], '[WHY-9] beside those that the core has caught since its start');
     const rekeyed = members.map((member) => ({ ...member, publicKey: new Uint8Array(32) }));
