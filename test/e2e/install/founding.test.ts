@@ -142,7 +142,7 @@ t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and
   const [command, ...args] = [...north.through, process.execPath, '--input-type=module', '-e', watch];
   await t.resolves(promisify(execFile)(command!, args, { timeout: 60_000 }), 'the console hears all members');
   await stop(page);
-  await shows(newHost, next('status --genesis'), allAnswer);
+  await shows(newHost, next('status --network genesis.json'), allAnswer);
 
   await ok(west, next('member address'));
   const sign = next('control sign');
