@@ -167,7 +167,7 @@ export function refused(
   return new Complaint({
     refused: first?.code ?? 'control-refused',
     sentence: `the replicas would refuse it: ${first?.field ?? ''}: ${first?.problem ?? ''}`,
-    remedy: 'Nothing was signed or written. docs/reference/node.md says what each refusal means.',
+    remedy: 'Nothing was signed or written. docs/reference/errors.md says what each refusal means.',
   });
 }
 

@@ -204,7 +204,7 @@ function checkedGenesis(document: Bytes): Genesis {
   throw usageError(
     `${field}: ${problem}`,
     field.startsWith('parameters.')
-      ? 'Change the --param; docs/reference/node.md lists the protocol parameters.'
+      ? 'Change the --param; docs/reference/wire.md lists the protocol parameters.'
       : 'Names come from --name, --hosts and --replicas.',
   );
 }
