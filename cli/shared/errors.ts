@@ -78,7 +78,6 @@ export const complaints = {
   'app-check-not-atomic': [failure, 'a kill leaves a part of a block'],
   'app-check-snapshot': [failure, 'a restored snapshot differs from its source'],
   'app-check-fails': [failure, 'the application throws, hangs or returns a malformed answer'],
-  'sim-resume-file': [usage, 'give another file, or the same options as before'],
   'sim-worker-ended': [failure, 'a process of the simulator ended; run its seed alone'],
   'input-invalid': [usage, 'the demo cannot order this Bitcoin block'],
   'not-ready': [failure, 'a replica of the demo did not start; read its log with `--keep`'],

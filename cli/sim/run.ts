@@ -13,7 +13,6 @@ import { RunTotals, type Totals } from '../../sim/tally.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { note, paletteFor, writeLine } from '../shared/output.ts';
 import { recordTo } from './record.ts';
-import { ResumeFile } from './resume-file.ts';
 import type { SimOptions } from './sim.ts';
 import { simulateAll } from './workers.ts';
 
@@ -37,43 +36,21 @@ export async function runSim(options: SimOptions): Promise<number> {
   };
   if (options.seed !== undefined) return runOne({ ...base, seed: options.seed }, options);
   const { from, to } = options.seeds ?? DEFAULT_SEEDS;
-  const { n, f, ms, realSignatures, changes } = base;
-  const file =
-    options.resume === undefined
-      ? null
-      : new ResumeFile(options.resume, {
-          synodSim: 1,
-          protocol: options.protocol,
-          n,
-          f,
-          ms,
-          realSignatures,
-          changes,
-        });
   const began = performance.now();
   const tally = new RunTotals();
   const failures: RunOutcome[] = [];
   const digests = new Map<number, string>();
-  const took = (outcome: RunOutcome) => {
-    tally.add(outcome);
-    digests.set(outcome.seed, outcome.digest);
-    if (outcome.failure !== null && failures.length < FAILURES_SHOWN_MAX) failures.push(outcome);
-  };
-  const todo: number[] = [];
-  for (let seed = from; seed <= to; seed++) {
-    const done = file?.done.get(seed);
-    if (done === undefined) todo.push(seed);
-    else took(done);
-  }
-  const resumed = tally.totals;
-  if (resumed.seeds > 0) note(`${resumed.seeds} seeds are done already`);
   const progress = new Progress(to - from + 1, began);
-  const lives = todo.map((seed): SimulationOptions => ({ ...base, seed }));
-  await simulateAll(lives.values(), {
-    jobs: Math.min(options.jobs ?? availableParallelism(), Math.max(1, todo.length)),
+  const runs = Array.from(
+    { length: to - from + 1 },
+    (_, index): SimulationOptions => ({ ...base, seed: from + index }),
+  );
+  await simulateAll(runs.values(), {
+    jobs: Math.min(options.jobs ?? availableParallelism(), runs.length),
     done: (outcome) => {
-      file?.add(outcome);
-      took(outcome);
+      tally.add(outcome);
+      digests.set(outcome.seed, outcome.digest);
+      if (outcome.failure !== null && failures.length < FAILURES_SHOWN_MAX) failures.push(outcome);
       progress.show(tally.totals);
     },
   });
@@ -85,8 +62,7 @@ export async function runSim(options: SimOptions): Promise<number> {
     const mayShrink = options.shrink && found.length < FAILURES_SHRUNK_MAX;
     found.push(await findingOf({ ...base, seed: outcome.seed }, outcome, mayShrink));
   }
-  const simulatedHere = tally.totals.simulatedMs - resumed.simulatedMs;
-  await report(options, { totals: tally.totals, wallMs, simulatedHere, found, digest: digestOf(digests) });
+  await report(options, { totals: tally.totals, wallMs, found, digest: digestOf(digests) });
   return found.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
@@ -113,13 +89,7 @@ async function runOne(life: SimulationOptions, options: SimOptions): Promise<num
   tally.add(outcome);
   const mayShrink = options.shrink && options.faults === undefined && options.trace !== true;
   const found = outcome.failure === null ? [] : [await findingOf(life, outcome, mayShrink)];
-  await report(options, {
-    totals: tally.totals,
-    wallMs,
-    simulatedHere: outcome.simulatedMs,
-    found,
-    digest: outcome.digest,
-  });
+  await report(options, { totals: tally.totals, wallMs, found, digest: outcome.digest });
   return found.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
@@ -184,15 +154,13 @@ function replayOf({ seed, n, f, ms, realSignatures, changes, only, protocol = 'p
 interface Report {
   readonly totals: Totals;
   readonly wallMs: number;
-  /** Excludes resumed seeds. */
-  readonly simulatedHere: number;
   readonly found: readonly Finding[];
   /** The digest of the trace, or of all traces in a range. */
   readonly digest: string;
 }
 
-async function report(options: SimOptions, { totals, wallMs, simulatedHere, found, digest }: Report): Promise<void> {
-  const hoursPerMinute = simulatedHere / 3_600_000 / (wallMs / 60_000);
+async function report(options: SimOptions, { totals, wallMs, found, digest }: Report): Promise<void> {
+  const hoursPerMinute = totals.simulatedMs / 3_600_000 / (wallMs / 60_000);
   if (options.json === true) {
     const summary = { ...totals, wallMs: Math.round(wallMs), simulatedHoursPerMinute: round(hoursPerMinute) };
     await writeLine(JSON.stringify({ protocol: options.protocol, ...summary, digest, failures: found }));
@@ -223,7 +191,7 @@ async function report(options: SimOptions, { totals, wallMs, simulatedHere, foun
   const seeds = totals.seeds === 1 ? '1 seed' : `${totals.seeds} seeds`;
   await writeLine(`${verdict}  ${seeds}, ${totals.failed} failed, ${totals.realSignatures} with real signatures`);
   await writeLine(
-    `      ${(totals.simulatedMs / 3_600_000).toFixed(2)} simulated hours; ${round(hoursPerMinute)} in each minute, ${Math.round(simulatedHere / wallMs)} times as fast as real`,
+    `      ${(totals.simulatedMs / 3_600_000).toFixed(2)} simulated hours; ${round(hoursPerMinute)} in each minute, ${Math.round(totals.simulatedMs / wallMs)} times as fast as real`,
   );
   await writeLine(
     `      ${totals.events} events, ${totals.messages} messages, ${totals.blocks} blocks, ${totals.acknowledged} bundles acknowledged, ${totals.reads} reads answered`,

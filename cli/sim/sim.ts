@@ -35,7 +35,6 @@ const define = () =>
     .option('--faults <list>', 'only these faults of the seed, by number, such as 2,5,9; or none', faultList)
     .option('--no-shrink', 'do not search for the fewest faults that cause a failure')
     .option('--jobs <n>', 'processes (default: one for each core)', wholeNumber(1, 256))
-    .option('--resume <file>', 'record finished seeds in this file, and skip those already in it')
     .option('--trace', 'print everything that happens in one seed')
     .option('--record <dir>', 'a flight recording of every replica of one seed, for `synod replay DIR/node-0`')
     .option(
@@ -47,7 +46,7 @@ const define = () =>
     )
     .addOption(
       new Option('--script <url|file>', 'run a link from the playground, or a file that holds one').conflicts(
-        'seed seeds protocol n f ms realSignatures changes faults resume record explain svg'.split(' '),
+        'seed seeds protocol n f ms realSignatures changes faults record explain svg'.split(' '),
       ),
     )
     .option('--json', 'the result as one JSON object on standard output')
@@ -62,7 +61,7 @@ Exit code 1 if a seed fails. Progress goes to standard error.
 
 Examples:
   $ synod sim
-  $ synod sim --seeds 1..10000 --resume sim.jsonl
+  $ synod sim --seeds 1..10000
   $ synod sim --changes --seeds 1..1000
   $ synod sim --explain --protocol raft
   $ synod sim --seed 63 --trace | less
@@ -103,7 +102,7 @@ async function sim(options: SimOptions): Promise<void> {
 
 /** Shows a fixed scenario for the protocol instead of a seeded run. */
 async function explain({ protocol, n, svg, ...others }: SimOptions): Promise<void> {
-  for (const flag of ['seed', 'seeds', 'f', 'realSignatures', 'changes', 'resume', 'trace', 'json'] as const)
+  for (const flag of ['seed', 'seeds', 'f', 'realSignatures', 'changes', 'trace', 'json'] as const)
     if (others[flag] !== undefined)
       throw usageError(
         `--explain shows a fixed scenario: leave out --${flag.replace(/[A-Z]/g, (a) => `-${a.toLowerCase()}`)}`,

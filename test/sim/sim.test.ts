@@ -1,9 +1,4 @@
-// Tests the simulator itself: determinism, that the checks catch bugs, the shrinking of failures, and the command line.
-// Suite: long, background, 160 s.
-
-import { spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
@@ -30,7 +25,7 @@ import { fair } from '../../sim/world/network.ts';
 import { keyPair, standInCrypto, standInKey } from '../../sim/world/signatures.ts';
 import { openLogStore } from '../../storage/log-store.ts';
 import { BoundFromNothing, caughtAt, PLANTED, patched, simulateWith } from '../support/planted/pbft.ts';
-import { program, type Run, synod } from '../support/program.ts';
+import { type Run, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 // Takes much longer when the whole suite runs in parallel.
@@ -425,72 +420,15 @@ t.test('synod sim --changes: the operators change the epoch in every run, and wi
   t.equal(await epochsOf('--no-changes'), 0);
 });
 
-t.test('synod sim --resume: skips finished runs, and repeats a run whose line was truncated', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'synod-sim-'));
-  const file = join(directory, 'done.jsonl');
-  const args = ['--ms', 1_000, '--jobs', 1, '--resume', file, '--json'] as const;
-  t.match(JSON.parse((await synodSim('--seeds', '1..3', ...args)).stdout), { seeds: 3 });
-  const text = readFileSync(file, 'utf8');
-  t.equal(text.split('\n').length, 5, 'a head, three seeds, and the end');
-  writeFileSync(file, text.slice(0, -20));
-  const more = await synodSim('--seeds', '1..4', ...args);
-  t.match(JSON.parse(more.stdout), { seeds: 4, failed: 0 });
-  t.match(more.stderr, /2 seeds are done already/);
-  const digests = readFileSync(file, 'utf8')
-    .trim()
-    .split('\n')
-    .slice(1)
-    .map((line) => JSON.parse(line).seed);
-  t.same(digests.sort(), [1, 2, 3, 4]);
-  const other = await synodSim('--seeds', '1..4', '--ms', 2_000, '--resume', file);
-  t.match(other, { code: 2, stderr: /\[sim-resume-file\]/ });
-  for (const flags of [['--changes'], ['--f', '1']])
-    t.match(await synodSim('--seeds', '1..4', ...args, ...flags), {
-      code: 2,
-      stderr: /is of a run with (changes|f) null/,
-    });
-  const others = join(directory, 'others.jsonl');
-  for (const seeds of ['1..1', '1..2'])
-    t.match(
-      await synodSim('--seeds', seeds, '--ms', 1_000, '--f', 0, '--changes', '--jobs', 1, '--resume', others),
-      { code: 0 },
-      'what was asked is known again',
-    );
-  writeFileSync(file, 'nothing of ours\n');
-  t.match(await synodSim('--seeds', '1..2', ...args), { code: 2, stderr: /first line.*\[sim-resume-file\]/ });
-  rmSync(directory, { recursive: true, force: true });
-});
-
-t.test('synod sim --resume: continues after being killed with SIGKILL, and gives the same result', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'synod-sim-'));
-  const file = join(directory, 'done.jsonl');
-  const args = ['--seeds', '1..12', '--ms', 3_000, '--jobs', 2, '--json'] as const;
-  const whole = JSON.parse((await synodSim(...args)).stdout);
-  t.match(whole, { seeds: 12, failed: 0, digest: /^[0-9a-f]{32}$/ });
-
-  const killed = spawn(process.execPath, [program, 'sim', ...[...args, '--resume', file].map(String)], {
-    stdio: 'ignore',
-  });
-  const ended = new Promise((resolve) => killed.on('exit', (_, signal) => resolve(signal)));
-  const linesIn = () => (existsSync(file) ? readFileSync(file, 'utf8').split('\n').length - 1 : 0);
-  while (linesIn() < 4) await new Promise((resolve) => setTimeout(resolve, 5));
-  killed.kill('SIGKILL');
-  t.equal(await ended, 'SIGKILL');
-  const done = linesIn() - 1;
-  t.ok(done >= 3 && done < 12, `${done} seeds were done`);
-
-  const resumed = await synodSim(...args, '--resume', file);
-  t.match(resumed.stderr, new RegExp(`${done} seeds are done already`));
-  const summary = JSON.parse(resumed.stdout);
-  // The timings differ.
-  for (const key of ['wallMs', 'simulatedHoursPerMinute']) {
-    delete whole[key];
-    delete summary[key];
-  }
-  t.strictSame(summary, whole, 'the same summary, and the same digest of all traces');
-  t.equal(linesIn(), 13, 'each seed once');
-  t.not(JSON.parse((await synodSim('--seeds', '1..11', '--ms', 3_000, '--json')).stdout).digest, whole.digest);
-  rmSync(directory, { recursive: true, force: true });
+t.test('synod sim: the summary and its digest depend on the seeds, and not on the number of processes', async (t) => {
+  const summary = async (seeds: string, jobs: number) => {
+    const { stdout } = await synodSim('--seeds', seeds, '--ms', 3_000, '--jobs', jobs, '--json');
+    return { ...JSON.parse(stdout), wallMs: 0, simulatedHoursPerMinute: 0 };
+  };
+  const whole = await summary('1..6', 2);
+  t.match(whole, { seeds: 6, failed: 0, digest: /^[0-9a-f]{32}$/ });
+  t.strictSame(await summary('1..6', 1), whole);
+  t.not((await summary('1..5', 2)).digest, whole.digest);
 });
 
 t.test('synod sim: wrong flags are named', async (t) => {
