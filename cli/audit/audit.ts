@@ -49,10 +49,7 @@ const define = () =>
   offlineCommand('audit')
     .description('name the members that broke the protocol, from exported chains and evidence files, offline')
     .argument('<files...>', 'chain files (`export`) and evidence files (`evidence --out`) of several replicas')
-    .option(
-      '--epochs <file>',
-      'the epochs since the first: for files without epoch proofs, and to show where an epoch ended',
-    )
+    .option('--epochs <file>', 'epoch proofs: they show where an epoch ended, and verify the files of data/evidence')
     .option('--out <file>', 'write the proofs to a new evidence file, for `verify`')
     .option('--json', 'for programs')
     .addHelpText(
@@ -89,13 +86,10 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
     else if (isEvidenceFile(start)) witnesses.push(file);
     else throw notHeld(file, 'audit-file-unknown', 'neither a chain file nor an evidence file');
   }
-  const known = options.epochs === undefined ? null : () => loadEpochs(genesis, options.epochs);
   const opened = witnesses.map((file) => openEvidenceFile(file, genesis));
-  const others: Source[] = [
-    ...opened,
-    ...(known === null || options.epochs === undefined ? [] : [{ file: options.epochs, epochs: known() }]),
-  ];
-  const read = await readChains(chains, { genesis, known, others });
+  const others: Source[] = [...opened];
+  if (options.epochs !== undefined) others.push({ file: options.epochs, epochs: loadEpochs(genesis, options.epochs) });
+  const read = await readChains(chains, genesis, others);
   if ('refused' in read) throw notHeld(read.file, read.refused, read.problem);
   const sources: Source[] = [...read.epochs, ...others];
   const held = opened.map((evidence) => heldBy(evidence, genesis, sources));
@@ -150,7 +144,7 @@ function openEvidenceFile(file: string, genesis: Genesis): OpenedEvidenceFile {
   return { file, bytes, epochs, evidence: readEvidenceFile(bytes, genesis, native, epochs) };
 }
 
-/** Older versions wrote files without epoch proofs. Such a file is valid if another source proves its epochs. */
+/** The files in a node's data/evidence have no epoch proofs. Such a file is valid if another source proves its epochs. */
 function heldBy(
   { file, bytes, epochs, evidence }: OpenedEvidenceFile,
   genesis: Genesis,

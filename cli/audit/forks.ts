@@ -50,32 +50,18 @@ const testimony = (...of: ConstructorParameters<typeof Testimony>) => new Testim
 /** One chain file, block by block. */
 class Cursor {
   readonly file: string;
-  readonly #genesis: Genesis;
-  readonly #known: (() => EpochChain) | null;
-  #blocks: ReturnType<typeof readChainFile>;
-  epochs: EpochChain;
+  readonly #blocks: ReturnType<typeof readChainFile>;
+  readonly epochs: EpochChain;
   current: ProvenBlock | null = null;
   problem: EvidenceFileProblem | null = null;
   from = 0;
   to = 0;
   readonly runs = new Runs();
 
-  constructor(file: string, { genesis, known }: ChainContext) {
+  constructor(file: string, genesis: Genesis) {
     this.file = file;
-    this.#genesis = genesis;
-    this.#known = known;
     this.epochs = new EpochChain({ genesis, crypto: native });
     this.#blocks = readChainFile(file, genesis, this.epochs, testimony);
-  }
-
-  async begin(): Promise<void> {
-    await this.advance();
-    // Older versions wrote files that begin in a later epoch without epoch proofs.
-    if (this.problem?.refused !== 'certificate-epoch' || this.epochs.proofs.length > 0 || this.#known === null) return;
-    this.problem = null;
-    this.epochs = this.#known();
-    this.#blocks = readChainFile(this.file, this.#genesis, this.epochs, testimony);
-    await this.advance();
   }
 
   async advance(): Promise<void> {
@@ -102,23 +88,16 @@ class Cursor {
   }
 }
 
-export interface ChainContext {
-  readonly genesis: Genesis;
-  /** Returns a fresh copy of the known epochs, for files without epoch proofs. Null if none are known. */
-  readonly known: (() => EpochChain) | null;
-  /** Other proofs of epochs, beside the chain files. */
-  readonly others: readonly Source[];
-}
-
-/** If a chain is invalid, the returned problem names its file. */
+/** If a chain is invalid, the returned problem names its file. `others` are further proofs of epochs. */
 export async function readChains(
   files: readonly string[],
-  context: ChainContext,
+  genesis: Genesis,
+  others: readonly Source[],
 ): Promise<ReadChains | (EvidenceFileProblem & { readonly file: string })> {
-  const cursors = files.map((file) => new Cursor(file, context));
+  const cursors = files.map((file) => new Cursor(file, genesis));
   try {
-    for (const cursor of cursors) await cursor.begin();
-    const ends = endsOf([...cursors, ...context.others]);
+    for (const cursor of cursors) await cursor.advance();
+    const ends = endsOf([...cursors, ...others]);
     for (;;) {
       const bad = cursors.find(({ problem }) => problem !== null);
       if (bad?.problem != null) return { file: bad.file, ...bad.problem };

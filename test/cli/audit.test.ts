@@ -384,13 +384,13 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of tha
   const verified = await synod(['verify', path('guilty.witness'), '--genesis', path('genesis.json')]);
   t.match(verified, { code: 0, stdout: /b signed commits of two blocks/ });
 
-  // Files without epoch proofs need the file of epochs. Complete archives need nothing else.
+  // A chain file must bring its epoch proofs. Complete archives need nothing else.
   const bare = await lateChain(path('bare.chain'), right, 4, []);
   t.match(await audit(a, bare), { code: 3, stderr: /bare\.chain.*\[certificate-epoch\]/ });
-  t.match(await audit(a, bare, '--epochs', path('net.epochs')), { code: 5, json: { fork: { height: 5 } } });
+  t.match(await audit(a, bare, '--epochs', path('net.epochs')), { code: 3, stderr: /\[certificate-epoch\]/ });
   const whole = await lateChain(path('whole.chain'), right, 1, []);
   t.match(await audit(a, whole), { code: 5, json: { epoch: 1, fork: { height: 5 } } });
-  t.match(await audit(whole, bare, '--epochs', path('net.epochs')), {
+  t.match(await audit(whole, b, '--epochs', path('net.epochs')), {
     code: 0,
     json: { verdict: 'clean', fork: null },
   });
