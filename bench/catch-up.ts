@@ -115,7 +115,7 @@ function startOf(cluster: BenchCluster): number {
 }
 
 async function verify(cluster: BenchCluster) {
-  await cluster.end(fifth);
+  await cluster.kill(fifth, 'SIGTERM');
   const file = join(cluster.directory, 'chain');
   await run(['export', '--config', join(cluster.directory, fifth, CONFIG_FILE), '--out', file]);
   const genesis = join(cluster.directory, cluster.names[0]!, GENESIS_FILE);

@@ -1,29 +1,25 @@
 // Runs replicas as real `synod start` processes, with files as `synod init` makes them. Ceiling runs add stand-ins (replica.ts). The bench
 // watches only from outside, through the HTTP API and /proc.
 
-import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
+import { describeExit, LocalCluster } from '../cli/shared/cluster.ts';
 import { findNetwork, type KnownReplica } from '../cli/shared/network.ts';
-import { CONFIG_FILE, createNetwork, localReplicas } from '../cli/shared/network-files.ts';
-import { freePortRange } from '../cli/shared/ports.ts';
+import { CONFIG_FILE, createLocalNetwork } from '../cli/shared/network-files.ts';
 import { fetchStatus, type NodeStatus } from '../cli/shared/replica-http.ts';
 import type { NodeConfigDocument } from '../daemon/config.ts';
 import { modulePath } from '../daemon/own-files.ts';
-import { NO_DEBUGGER } from '../daemon/signals.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
 import type { Genesis } from '../protocol/chain/genesis.ts';
 import { type Usage, usageOf } from './process-stats.ts';
 import type { StandIns } from './stand-ins.ts';
 import { pause } from './task.ts';
 
-const host = '127.0.0.1';
 export const daemon = modulePath('cli/main.ts');
 const standInReplica = modulePath('bench/replica.ts');
 const readyMsMax = 20_000;
 const attemptsMax = 4;
-const stopMsMax = 20_000;
 const logLinesMax = 30;
 
 export interface ClusterOptions {
@@ -47,13 +43,6 @@ export interface ClusterOptions {
 
 const configSchema = z.looseObject({ http: z.object({ host: z.string(), port: z.int() }) });
 
-interface Running {
-  readonly child: ChildProcess;
-  readonly ended: Promise<void>;
-  asked: boolean;
-  stderr: string;
-}
-
 export class BenchCluster {
   readonly directory: string;
   readonly genesis: Genesis;
@@ -61,8 +50,16 @@ export class BenchCluster {
   readonly #root: string;
   readonly #replicas: readonly KnownReplica[];
   readonly #options: ClusterOptions;
-  readonly #running = new Map<string, Running>();
-  readonly #onExit = () => this.#killAll();
+  /** The running replicas, and those of them that will exit by themselves. */
+  readonly #started = new Set<string>();
+  readonly #leaving = new Set<string>();
+  readonly #processes = new LocalCluster([], {
+    exit: (name, exit) => {
+      this.#started.delete(name);
+      if (!this.#leaving.delete(name) && !exit.asked)
+        process.stderr.write(`bench: ${name} ended by itself: ${describeExit(exit)}\n`);
+    },
+  });
 
   private constructor(root: string, options: ClusterOptions) {
     this.#root = root;
@@ -72,8 +69,6 @@ export class BenchCluster {
     this.genesis = genesis;
     this.#replicas = replicas;
     this.names = replicas.map(({ name }) => name);
-    // A synchronous last resort, in case this process exits without stopping the replicas.
-    process.on('exit', this.#onExit);
   }
 
   /**
@@ -100,21 +95,11 @@ export class BenchCluster {
   static async #create(options: ClusterOptions): Promise<BenchCluster> {
     const root = makeDirectory();
     try {
-      const basePort = await freePortRange(host, 2 * options.replicas);
-      const { configs } = await createNetwork({
-        directory: join(root, 'net'),
-        name: 'bench',
-        protocol: options.protocol ?? 'pbft',
-        replicas: localReplicas(options.replicas, host, basePort),
-        parameters: {
-          // 500 transactions of 1 KiB are one bundle; all else is the default.
-          bundleBytesMax: 524_288,
-          ...(options.viewTimeoutMs === null ? {} : { viewTimeoutMs: options.viewTimeoutMs }),
-        },
-        passphrase: null,
-        passphraseFile: null,
-        logFormat: 'json',
-      });
+      const { protocol = 'pbft', viewTimeoutMs } = options;
+      // 500 transactions of 1 KiB are one bundle; all else is the default.
+      const parameters = { bundleBytesMax: 524_288, ...(viewTimeoutMs === null ? {} : { viewTimeoutMs }) };
+      const plan = { directory: join(root, 'net'), name: 'bench', protocol, parameters };
+      const { configs } = await createLocalNetwork(plan, options.replicas);
       const { recorderMiB } = options;
       if (recorderMiB.length > 0)
         for (const [i, config] of configs.entries())
@@ -135,40 +120,11 @@ export class BenchCluster {
         ? []
         : ['--cpu-prof', `--cpu-prof-dir=${profileDirectory}`, `--cpu-prof-name=${name}-${Date.now()}.cpuprofile`];
     const switches = [...(standIns.sign ? ['--no-sign'] : []), ...(standIns.sync ? ['--no-sync'] : [])];
-    const program = switches.length > 0 ? standInReplica : daemon;
-    const args = [
-      ...profile,
-      ...(preload === undefined ? [] : ['--import', preload.href]),
-      program,
-      ...switches,
-      'start',
-      join(this.directory, name, CONFIG_FILE),
-      '--with-parent',
-      ...more,
-    ];
-    const log = openSync(this.logOf(name), 'a', 0o600);
-    // A separate process group: Ctrl-C reaches only the bench, which then stops the replicas.
-    const child = spawn(process.execPath, [NO_DEBUGGER, ...args], { stdio: ['pipe', log, 'pipe'], detached: true });
-    closeSync(log);
-    child.stdin?.on('error', () => undefined);
-    const running: Running = {
-      child,
-      asked: false,
-      stderr: '',
-      ended: new Promise((resolve) => {
-        const end = () => {
-          if (this.#running.get(name) === running) this.#running.delete(name);
-          if (!running.asked) process.stderr.write(`bench: ${name} ended by itself: ${running.stderr}\n`);
-          resolve();
-        };
-        child.on('close', end);
-        child.on('error', end);
-      }),
-    };
-    child.stderr?.setEncoding('utf8').on('data', (chunk: string) => {
-      running.stderr = `${running.stderr}${chunk}`.slice(-4096);
-    });
-    this.#running.set(name, running);
+    const node = [...profile, ...(preload === undefined ? [] : ['--import', preload.href])];
+    const program = [...node, switches.length > 0 ? standInReplica : daemon, ...switches, 'start', ...more];
+    const config = join(this.directory, name, CONFIG_FILE);
+    this.#processes.start(name, { name, program, config, logFile: this.logOf(name) });
+    this.#started.add(name);
   }
 
   /** Resolves when all replicas report that they are ready. */
@@ -176,7 +132,7 @@ export class BenchCluster {
     const deadline = performance.now() + readyMsMax;
     for (const { name } of this.#replicas) {
       while ((await this.status(name))?.ready !== true) {
-        if (!this.#running.has(name)) throw new Error(`bench: ${name} did not start`);
+        if (!this.#started.has(name)) throw new Error(`bench: ${name} did not start`);
         if (performance.now() > deadline) throw new Error(await this.#whyNotReady(name));
         await pause(50);
       }
@@ -206,8 +162,7 @@ export class BenchCluster {
 
   /** Suppresses the warning when this replica exits by itself. */
   expectEnd(name: string): void {
-    const running = this.#running.get(name);
-    if (running !== undefined) running.asked = true;
+    this.#leaving.add(name);
   }
 
   /** Returns the highest reported view with its primary, and the highest height. */
@@ -225,47 +180,22 @@ export class BenchCluster {
 
   usage(): ReadonlyMap<string, Usage> {
     const found = new Map<string, Usage>();
-    for (const [name, { child }] of this.#running) {
-      const usage = usageOf(child.pid);
+    for (const name of this.#started) {
+      const usage = usageOf(this.#processes.pidOf(name));
       if (usage !== null) found.set(name, usage);
     }
     return found;
   }
 
-  /** Simulates a crash with SIGKILL. Resolves when the process has exited. */
-  async kill(name: string): Promise<void> {
-    const running = this.#running.get(name);
-    if (running === undefined) return;
-    running.asked = true;
-    running.child.kill('SIGKILL');
-    await running.ended;
-  }
-
-  /** Sends SIGTERM. Resolves when the process has exited. */
-  async end(name: string): Promise<void> {
-    const running = this.#running.get(name);
-    if (running === undefined) return;
-    running.asked = true;
-    running.child.kill('SIGTERM');
-    await running.ended;
+  /** By default, simulates a crash. Resolves when the process has exited. */
+  kill(name: string, signal?: NodeJS.Signals): Promise<void> {
+    return this.#processes.kill(name, signal);
   }
 
   /** No process and no file is left when this resolves. */
   async stop(): Promise<void> {
-    const all = [...this.#running.values()];
-    for (const running of all) {
-      running.asked = true;
-      running.child.kill('SIGTERM');
-    }
-    const timer = setTimeout(() => this.#killAll(), stopMsMax);
-    await Promise.all(all.map(({ ended }) => ended));
-    clearTimeout(timer);
-    process.off('exit', this.#onExit);
+    await this.#processes.stopAll();
     removeDirectory(this.#root);
-  }
-
-  #killAll(): void {
-    for (const { child } of this.#running.values()) child.kill('SIGKILL');
   }
 }
 

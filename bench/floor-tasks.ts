@@ -109,7 +109,7 @@ function perSecond(ms: number, work: () => unknown): number {
     if (took < 0.5) perRound *= 2;
     else rounds.record(took / perRound);
   }
-  return 1000 / rounds.quantile(0.5);
+  return 1000 / rounds.quantiles().p50;
 }
 
 /** Runs until its parent kills it. */

@@ -1,9 +1,6 @@
-// Latencies in constant memory: buckets that grow with the value, each at most 1 % wide, from a microsecond to minutes.
+// Latencies in constant memory, in milliseconds. Node's histogram holds whole nanoseconds, to three figures.
 
-/** In milliseconds. */
-const lowest = 0.001;
-const growth = Math.log(1.01);
-const bucketsMax = 2048;
+import { createHistogram } from 'node:perf_hooks';
 
 export interface Quantiles {
   readonly count: number;
@@ -14,31 +11,17 @@ export interface Quantiles {
 }
 
 export class Histogram {
-  readonly #buckets = new Uint32Array(bucketsMax);
-  #count = 0;
-  #max = 0;
+  readonly #nanoseconds = createHistogram();
 
   record(ms: number): void {
-    const place = Math.floor(Math.log(Math.max(ms, lowest) / lowest) / growth);
-    this.#buckets[Math.min(place, bucketsMax - 1)]! += 1;
-    this.#count += 1;
-    if (ms > this.#max) this.#max = ms;
+    this.#nanoseconds.record(Math.max(1, Math.round(ms * 1e6)));
   }
 
-  /** Returns the bucket's upper edge, so it never underestimates. NaN if nothing was recorded. */
-  quantile(q: number): number {
-    if (this.#count === 0) return Number.NaN;
-    let left = Math.ceil(q * this.#count);
-    for (const [place, count] of this.#buckets.entries()) {
-      left -= count;
-      if (left <= 0) return Math.min(lowest * Math.exp((place + 1) * growth), this.#max);
-    }
-    return this.#max;
-  }
-
+  /** The percentiles are NaN if nothing was recorded. */
   quantiles(): Quantiles {
-    const [p50, p90, p99] = [this.quantile(0.5), this.quantile(0.9), this.quantile(0.99)];
-    return { count: this.#count, p50, p90, p99, max: this.#max };
+    const { count, max } = this.#nanoseconds;
+    const at = (percent: number) => (count === 0 ? Number.NaN : this.#nanoseconds.percentile(percent) / 1e6);
+    return { count, p50: at(50), p90: at(90), p99: at(99), max: max / 1e6 };
   }
 }
 

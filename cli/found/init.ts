@@ -72,7 +72,6 @@ async function init(directory: string, options: Options): Promise<void> {
     passphrase,
     // On other hosts the path differs, so their operators add it to the config.
     passphraseFile: hosts === undefined && passphrase !== null ? (options.passphraseFile ?? null) : null,
-    logFormat: 'json',
   });
   const { n, f, quorum } = quorumsOf(genesis.initial);
   const bears = isByzantine(protocol)

@@ -2,7 +2,7 @@
 // outlives this process.
 
 import { type ChildProcess, spawn } from 'node:child_process';
-import { createWriteStream } from 'node:fs';
+import { createWriteStream, openSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { modulePath } from '../../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../../daemon/signals.ts';
@@ -68,13 +68,16 @@ export class LocalCluster {
     for (const { name } of this.members) this.start(name);
   }
 
-  start(name: string): void {
-    const member = this.members.find((other) => other.name === name);
+  /** `member` may be one that the cluster does not list, or have other arguments than the listed one. */
+  start(name: string, member = this.members.find((other) => other.name === name)): void {
     if (member === undefined || this.#running.has(name)) throw new Error(`cluster: cannot start ${name}`);
     const args = [...(member.program ?? [program, 'start']), member.config, '--with-parent'];
+    // Without a listener the log goes straight to its file, and costs this process nothing.
+    const file = member.logFile === null ? null : openSync(member.logFile, 'a', 0o600);
+    const isDirect = file !== null && this.#events.line === undefined;
     // A process group of its own: Ctrl-C in a terminal goes to us alone, and we stop them in order.
     const child = spawn(process.execPath, [NO_DEBUGGER, ...args], {
-      stdio: ['pipe', 'pipe', 'pipe'],
+      stdio: ['pipe', isDirect ? file : 'pipe', 'pipe'],
       detached: true,
     });
     // Write errors do not matter once the replica has exited.
@@ -84,7 +87,7 @@ export class LocalCluster {
     child.stderr?.setEncoding('utf8').on('data', (chunk: string) => {
       stderr = `${stderr}${chunk}`.slice(-4096);
     });
-    const log = member.logFile === null ? null : createWriteStream(member.logFile, { flags: 'a' });
+    const log = file === null ? null : createWriteStream('', { fd: file });
     if (child.stdout !== null)
       createInterface({ input: child.stdout, crlfDelay: Infinity }).on('line', (text) => {
         log?.write(`${text}\n`);
@@ -122,12 +125,12 @@ export class LocalCluster {
     return this.#running.get(name)?.child.pid;
   }
 
-  /** Simulates a crash with SIGKILL. Resolves when the process has exited. */
-  async kill(name: string): Promise<void> {
+  /** By default, simulates a crash. Resolves when the process has exited. */
+  async kill(name: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const running = this.#running.get(name);
     if (running === undefined) return;
     running.asked = true;
-    running.child.kill('SIGKILL');
+    running.child.kill(signal);
     await running.ended;
   }
 

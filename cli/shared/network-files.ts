@@ -6,7 +6,7 @@ import { basename, dirname, join, relative, resolve } from 'node:path';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';
-import { configJsonSchema, dataPaths, type LogFormat, type NodeConfigDocument } from '../../daemon/config.ts';
+import { configJsonSchema, dataPaths, type NodeConfigDocument } from '../../daemon/config.ts';
 import { openGuard } from '../../keys/guard/guard.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
@@ -17,6 +17,7 @@ import { foundingProblem } from '../../protocol/epoch/successor.ts';
 import { Complaint, usageError } from './errors.ts';
 import { writeKeyFile } from './key-files.ts';
 import { type HostAndPort, urlHost } from './options.ts';
+import { freePortRange } from './ports.ts';
 
 export const GENESIS_FILE = 'genesis.json';
 export const CONFIG_FILE = 'config.json';
@@ -42,7 +43,6 @@ export interface NetworkPlan {
   readonly passphrase: string | null;
   /** Written into the configs of a local network, so that it starts without the environment. */
   readonly passphraseFile: string | null;
-  readonly logFormat: LogFormat;
 }
 
 export interface PlannedReplica {
@@ -119,6 +119,16 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
   };
 }
 
+/** Creates a network of `count` replicas on the loopback interface, with unsealed keys. The default ports are free ones. */
+export async function createLocalNetwork(
+  plan: Pick<NetworkPlan, 'directory' | 'name' | 'protocol' | 'issuers' | 'parameters'>,
+  count: number,
+  basePort?: number,
+): Promise<CreatedNetwork> {
+  const replicas = localReplicas(count, '127.0.0.1', basePort ?? (await freePortRange('127.0.0.1', 2 * count)));
+  return createNetwork({ ...plan, replicas, passphrase: null, passphraseFile: null });
+}
+
 /** Fills a draft beside the directory, then renames the draft. So the directory appears complete or not at all. */
 export async function createWhole(directory: string, fill: (draft: string) => Promise<void>): Promise<void> {
   const draft = join(dirname(directory), `.${basename(directory)}.${process.pid}.partial`);
@@ -154,11 +164,7 @@ function documentOf(
   } satisfies GenesisDocument);
 }
 
-function configOf(
-  { replicas, passphraseFile, logFormat }: NetworkPlan,
-  replica: PlannedReplica,
-  directory: string,
-): Bytes {
+function configOf({ replicas, passphraseFile }: NetworkPlan, replica: PlannedReplica, directory: string): Bytes {
   const others = replicas.filter(({ name }) => name !== replica.name);
   return json({
     $schema: `./${SCHEMA_FILE}`,
@@ -172,7 +178,7 @@ function configOf(
     listen: replica.listen,
     peers: Object.fromEntries(others.map(({ name, url }) => [name, url])),
     http: replica.http,
-    log: { level: 'info', format: logFormat },
+    log: { level: 'info', format: 'json' },
   } satisfies NodeConfigDocument);
 }
 

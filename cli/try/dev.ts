@@ -9,10 +9,9 @@ import { modulePath } from '../../daemon/own-files.ts';
 import { describeExit, LocalCluster, readableEntry } from '../shared/cluster.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { findNetwork, type KnownReplica } from '../shared/network.ts';
-import { CONFIG_FILE, createNetwork, GENESIS_FILE, localReplicas } from '../shared/network-files.ts';
+import { CONFIG_FILE, createLocalNetwork, GENESIS_FILE } from '../shared/network-files.ts';
 import { type OptionsOf, protocolOption, replicasHelp, replicasOf, wholeNumber } from '../shared/options.ts';
 import { note, paletteFor, ReaderGone, writeLine } from '../shared/output.ts';
-import { freePortRange } from '../shared/ports.ts';
 
 const define = () =>
   new Command('dev')
@@ -42,28 +41,14 @@ async function dev(options: Options): Promise<void> {
   // [OPS-8] No default: the keys in the current folder may already run on other hosts.
   const given = options.network ?? options.dir;
   const directory = given ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
+  const { protocol, basePort } = options;
   try {
-    if (!existsSync(join(directory, GENESIS_FILE))) await createLocal(directory, options);
+    if (!existsSync(join(directory, GENESIS_FILE)))
+      await createLocalNetwork({ directory, name: 'dev', protocol, parameters: {} }, replicasOf(options), basePort);
     await runReplicas(directory, options);
   } finally {
     if (given === undefined) rmSync(dirname(directory), { recursive: true, force: true });
   }
-}
-
-async function createLocal(directory: string, options: Options): Promise<void> {
-  const { protocol, basePort } = options;
-  const replicas = replicasOf(options);
-  const host = '127.0.0.1';
-  await createNetwork({
-    directory,
-    name: 'dev',
-    protocol,
-    replicas: localReplicas(replicas, host, basePort ?? (await freePortRange(host, 2 * replicas))),
-    parameters: {},
-    passphrase: null,
-    passphraseFile: null,
-    logFormat: 'json',
-  });
 }
 
 async function runReplicas(directory: string, { app }: Options): Promise<void> {

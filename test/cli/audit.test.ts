@@ -525,7 +525,6 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
     parameters: { viewTimeoutMs: 60_000 },
     passphrase: null,
     passphraseFile: null,
-    logFormat: 'json',
   });
   const children: ChildProcess[] = [];
   const start = async () => {

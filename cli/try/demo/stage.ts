@@ -6,11 +6,9 @@ import { mainsOf, type Protocol } from '../../../protocol/base/modes.ts';
 import { describeExit, LocalCluster, type ReplicaExit } from '../../shared/cluster.ts';
 import { Complaint } from '../../shared/errors.ts';
 import { findNetwork, type KnownReplica, type Network } from '../../shared/network.ts';
-import { CONFIG_FILE, createNetwork, localReplicas } from '../../shared/network-files.ts';
-import { freePortRange } from '../../shared/ports.ts';
+import { CONFIG_FILE, createLocalNetwork } from '../../shared/network-files.ts';
 import { type LoggedEvent, Watch } from './watch.ts';
 
-const host = '127.0.0.1';
 const startMsMax = 30_000;
 
 export interface StageOptions {
@@ -54,17 +52,7 @@ export class Stage {
 
   static async create(options: StageOptions): Promise<Stage> {
     const directory = options.directory === undefined ? freshDirectory() : resolve(options.directory);
-    const basePort = await freePortRange(host, 2 * options.replicas);
-    await createNetwork({
-      directory,
-      name: 'demo',
-      protocol: options.protocol,
-      replicas: localReplicas(options.replicas, host, basePort),
-      parameters: {},
-      passphrase: null,
-      passphraseFile: null,
-      logFormat: 'json',
-    });
+    await createLocalNetwork({ directory, name: 'demo', protocol: options.protocol, parameters: {} }, options.replicas);
     return new Stage(directory, findNetwork({ network: directory }), options);
   }
 

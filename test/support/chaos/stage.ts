@@ -7,8 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describeExit, LocalCluster, type LogEntry, type ReplicaExit } from '../../../cli/shared/cluster.ts';
 import { findNetwork, type Network } from '../../../cli/shared/network.ts';
-import { CONFIG_FILE, createNetwork, localReplicas } from '../../../cli/shared/network-files.ts';
-import { freePortRange } from '../../../cli/shared/ports.ts';
+import { CONFIG_FILE, createLocalNetwork } from '../../../cli/shared/network-files.ts';
 import { fetchStatus, type NodeStatus } from '../../../cli/shared/replica-http.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { isByzantine, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
@@ -16,7 +15,6 @@ import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { LieName } from '../liars.ts';
 
-const host = '127.0.0.1';
 const answerMsMax = 2_000;
 /** Starting, stopping and becoming ready again, on a machine that has other things to do. */
 export const settleMsMax = 90_000;
@@ -91,17 +89,10 @@ export class ChaosStage {
 
   static async create(options: StageOptions): Promise<ChaosStage> {
     const { directory, protocol = 'pbft', replicas = membersMin(protocol), parameters = {}, config = {} } = options;
-    const { configs } = await createNetwork({
-      directory,
-      name: 'chaos',
-      protocol,
-      replicas: localReplicas(replicas, host, await freePortRange(host, 2 * replicas)),
-      parameters,
-      issuers: options.issuers,
-      passphrase: null,
-      passphraseFile: null,
-      logFormat: 'json',
-    });
+    const { configs } = await createLocalNetwork(
+      { directory, name: 'chaos', protocol, parameters, issuers: options.issuers },
+      replicas,
+    );
     for (const file of configs)
       writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), ...config }));
     const { quorum } = (isByzantine(protocol) ? byzantineQuorums : crashQuorums)(replicas);
