@@ -17,6 +17,7 @@ import { Complaint, usageError } from '../shared/errors.ts';
 import { findNetwork, findNode, readNetwork } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
+import { withOwnLog } from '../shared/own-keys.ts';
 import { readerCommand, readerKey } from '../shared/reader-key.ts';
 import { ChainFileWriter } from './chain-file.ts';
 
@@ -65,17 +66,9 @@ async function exportLog(options: Options): Promise<void> {
   const { logDir, member } = config;
   const { genesis, epochs } = readNetwork(options);
   if (!existsSync(logDir)) throw new Complaint({ code: 'chain-empty', sentence: `${member} has no log at ${logDir}` });
-  // Loaded only here: the other commands need no database.
-  const [{ openStore }, { openLogStore }] = await Promise.all([
-    import('../../storage/open.ts'),
-    import('../../storage/log-store.ts'),
-  ]);
-  const { sha256 } = native;
-  const kv = await openStore(logDir);
-  try {
-    // An export does not vote, so it needs no sign-state.
-    const { log } = await openLogStore(kv, { sha256, chainId: genesis.chainId, floor: null, retainBlocks: 'all' });
-    const reader = new LogReader({ log, sha256, epochs });
+  // An export does not vote, so it needs no sign-state.
+  await withOwnLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, async ({ log }) => {
+    const reader = new LogReader({ log, sha256: native.sha256, epochs });
     const to = lastBlock(options, log.head);
     const from = options.from ?? Math.min(log.lowest, to);
     const missing = lacks(log, from) ? from : log.gaps.find((gap) => gap.from > from)?.from;
@@ -83,10 +76,7 @@ async function exportLog(options: Options): Promise<void> {
       throw notKept(`${member} lacks block ${missing}: ${lackInWords(log, missing)}`);
     if (to > log.head) throw notKept(`${member} has blocks up to ${log.head} only`);
     await writeChain(options.out, { genesis, epochs: () => epochs, to, blocks: certifiedBlocks(reader, from) });
-    await log.close();
-  } finally {
-    await kv.close();
-  }
+  });
 }
 
 /** Yields the blocks from a height up to the last one that has a certificate. */

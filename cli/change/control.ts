@@ -136,26 +136,17 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   const member = epoch.members.find(
     ({ operatorKey }) => operatorKey !== undefined && equalBytes(operatorKey, publicKey),
   );
+  const operators = epoch.members.flatMap(({ name, operatorKey }) => (operatorKey === undefined ? [] : name));
   if (member === undefined)
     throw new Complaint({
       code: 'operator-unknown',
       sentence: `${toHex(publicKey)} is no operator's key in epoch ${epoch.epoch}`,
-      remedy: `The operators are those of ${
-        epoch.members
-          .filter((m) => m.operatorKey !== undefined)
-          .map((m) => m.name)
-          .join(', ') || 'nobody'
-      }.`,
+      remedy: `The operators are those of ${operators.join(', ') || 'nobody'}.`,
     });
   const others = control.signatures.filter(({ operatorKey }) => !equalBytes(operatorKey, publicKey));
   const signatures = [...others, { operatorKey: publicKey, signature: signer.signControl(control.digest) }];
   const signed = inOrder({ ...control, signatures });
-  await writeControlFile(
-    options.out ?? file,
-    signed,
-    signed.body.changes.map(changeInWords),
-    options.out === undefined,
-  );
+  await writeControlFile(options.out ?? file, signed, options.out === undefined);
   await writeLine(
     `signed for ${member.name}: ${signatures.length} of ${plan.signatures.need} signatures in ${options.out ?? file}`,
   );
@@ -176,7 +167,7 @@ async function combine(files: readonly string[], { out }: { readonly out: string
   const combined = combineControls(controls);
   if ('differs' in combined)
     throw usageError(`${files[combined.differs]} is not the same change as ${files[0]}`, 'Combine copies of one file.');
-  await writeControlFile(out, combined, combined.body.changes.map(changeInWords), false);
+  await writeControlFile(out, combined, false);
   await writeLine(`${combined.signatures.length} signatures and ${combined.joins.length} joins in ${out}`);
 }
 

@@ -5,7 +5,6 @@ import { existsSync } from 'node:fs';
 import { Argument, Command, type CommandUnknownOpts } from 'commander';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { changeInWords } from '../../inspect/why/change.ts';
 import { signJoin } from '../../keys/operator-key.ts';
 import { protocols } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
@@ -181,7 +180,7 @@ async function write(options: ChangeOptions, changes: readonly Change[]): Promis
   // The change would be refused even with all signatures.
   if (after === null) throw refused(refusals[0]);
   if (out === undefined) return;
-  await writeControlFile(out, draft, changes.map(changeInWords), false);
+  await writeControlFile(out, draft, false);
   await writeLine(`${out}: ends epoch ${epoch.epoch}, needs ${signatures.need} operators' signatures`);
   const epochs = epoch.epoch > 0 ? ' --epochs EPOCHS' : '';
   await writeLine(`next: synod control sign ${out} --key OPERATOR.key --network GENESIS.json${epochs}`);
@@ -209,7 +208,7 @@ async function promote(file: string, { key, at, passphraseFile }: OptionsOf<type
   const signature = signJoin(secret, { chainId: control.body.chainId, digest: control.digest, height });
   const others = control.joins.filter((join) => !equalBytes(join.publicKey, publicKey));
   const joined: Control = inOrder({ ...control, joins: [...others, { publicKey, height, signature }] });
-  await writeControlFile(file, joined, joined.body.changes.map(changeInWords), true);
+  await writeControlFile(file, joined, true);
   await writeLine(`${toHex(publicKey)} has signed ${file} at height ${at}`);
 }
 

@@ -4,7 +4,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { appendFile, mkdir } from 'node:fs/promises';
 import { Command } from 'commander';
-import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { recoveriesFile } from '../../daemon/config.ts';
 import { writeEpochs } from '../../daemon/node/epoch-files.ts';
@@ -35,11 +35,11 @@ import { epochsOf, votesProblem } from '../node/votes.ts';
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
-import { firstBytes } from '../shared/input-files.ts';
+import { bytesOf, firstBytes } from '../shared/input-files.ts';
 import { announceDefault, findGenesis, locate, nodeArgument, offlineCommand, type Where } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
+import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
 import { planInWords, planOf } from './epoch-plan.ts';
 import { keyOf, nameOf } from './member.ts';
 import { certifiedIn, readMemory, writeMemory } from './memory-file.ts';
@@ -95,19 +95,8 @@ async function seal(node: string | undefined, { out }: { readonly out: string })
       sentence: 'a quorum of the other members vote: this network goes on without a recovery',
       remedy: 'A seal cannot be broken. `synod repair CONFIG` says what this member needs.',
     });
-  const [{ openStore }, { openLogStore }] = await Promise.all([
-    import('../../storage/open.ts'),
-    import('../../storage/log-store.ts'),
-  ]);
   const hadLog = hasRun(config);
-  const kv = await openStore(config.logDir);
-  const own = await openLogStore(kv, {
-    sha256: native.sha256,
-    chainId: genesis.chainId,
-    floor: null,
-    retainBlocks: config.retainBlocks,
-  });
-  try {
+  await withOwnLog(files, null, async (own) => {
     const document = epochOf(native.sha256, genesis, own.recovered);
     if (!isByzantine(document.protocol)) throw new GuardError('guard-memory-lost', { member: config.member });
     const proofs = epochs.proofs.slice(0, document.epoch);
@@ -123,9 +112,7 @@ async function seal(node: string | undefined, { out }: { readonly out: string })
     await writeLine(
       `${config.member}: ${isSealed ? `votes no more in epoch ${document.epoch}` : 'has no memory of its votes'}; blocks up to ${own.log.head} are decided; see ${out}`,
     );
-  } finally {
-    await own.log.close();
-  }
+  });
 }
 
 /** Returns null if this replica has no vote in the epoch, or has forgotten its votes. */
@@ -210,7 +197,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
       remedy:
         'Look for more logs, receipts and exports, and seal every member that has its sign-state. --force writes the recovery anyway.',
     });
-  await writeControlFile(out, recovery, changes.map(changeInWords), false);
+  await writeControlFile(out, recovery, false);
   await writeLine(`the hash of this recovery: ${toHex(recovery.digest)}`);
   await writeLine(`next, a quorum of operators: synod control sign ${out} --key OPERATOR.key --network GENESIS.json`);
   await writeLine(`next, each new key: synod member promote ${out} --key REPLICA.key --at 0`);
@@ -287,9 +274,6 @@ const notProved = (file: string, code: string): Complaint =>
     sentence: `not proved: ${file}`,
     remedy: 'Is it of this network? If it rests on an earlier recovery, accept that first (`synod recover accept`).',
   });
-
-/** Hex that a schema has checked. */
-const bytesOf = (text: string): Uint8Array => fromHex(text) ?? new Uint8Array(0);
 
 /** [REC-23] Makes a replica or verifier on this host trust the recovery. */
 async function accept(file: string, where: Where): Promise<void> {

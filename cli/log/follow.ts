@@ -1,15 +1,16 @@
 // `synod follow`: prints verified blocks in order, each once. Can resume from a saved position.
 
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import type { FollowedBlock } from '../../client/index.ts';
 import { toBase64 } from '../../crypto/base64.ts';
-import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { withClient } from '../shared/clients.ts';
 import { Complaint, EXIT } from '../shared/errors.ts';
+import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { findNetwork } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { ReaderGone, writeLine } from '../shared/output.ts';
@@ -107,17 +108,11 @@ function readPlace(file: string, genesis: Genesis): StreamPosition | null {
       sentence: `${file}: ${problem}`,
       remedy: 'Give the file of this network.',
     });
-  let json: unknown;
-  try {
-    json = JSON.parse(readFileSync(file, 'utf8'));
-  } catch {
-    throw refuse('not a state file of `synod follow`');
-  }
-  const parsed = placeSchema.safeParse(json);
-  const hash = parsed.success ? fromHex(parsed.data.hash) : undefined;
-  if (!parsed.success || hash === undefined) throw refuse('not a state file of `synod follow`');
-  if (parsed.data.chainId !== toHex(genesis.chainId)) throw refuse('the state of another network');
-  return { height: parsed.data.height, hash };
+  const { chainId, height, hash } = readJsonFile(file, placeSchema, 1024, () =>
+    refuse('not a state file of `synod follow`'),
+  );
+  if (chainId !== toHex(genesis.chainId)) throw refuse('the state of another network');
+  return { height, hash: bytesOf(hash) };
 }
 
 class PlaceSaver {

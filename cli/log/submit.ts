@@ -3,6 +3,7 @@
 import { createReadStream, readFileSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
 import { Option } from 'commander';
 import type { Client, Receipt } from '../../client/index.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
@@ -140,7 +141,7 @@ async function* transactionsFrom(words: readonly string[], options: Options): As
   if (words.length > 0 || options.file !== undefined) return;
   if (process.stdin.isTTY) note('reading standard input; end with Ctrl-D');
   if (options.lines === true) yield* linesOf(process.stdin, options.hex, 'standard input');
-  else yield wholeOf(await everythingOf(process.stdin), options.hex, 'standard input');
+  else yield wholeOf(await buffer(process.stdin), options.hex, 'standard input');
 }
 
 async function* linesOf(input: Readable, hex: true | undefined, where: string): AsyncGenerator<Bytes> {
@@ -163,11 +164,4 @@ function bytesOf(text: string, hex: true | undefined, where: string): Bytes {
   const bytes = fromHex(text.trim());
   if (bytes === undefined) throw usageError(`${where} is not hex`);
   return bytes;
-}
-
-async function everythingOf(input: Readable): Promise<Bytes> {
-  const chunks: Buffer[] = [];
-  // Standard input without an encoding yields Buffers.
-  for await (const chunk of input) chunks.push(chunk as Buffer);
-  return Buffer.concat(chunks);
 }

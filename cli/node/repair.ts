@@ -28,7 +28,7 @@ import { Complaint, EXIT } from '../shared/errors.ts';
 import { announceDefault, nodeArgument } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { assertNotPutBack, type OwnFiles, type OwnKeyFiles, ownFilesOf } from '../shared/own-keys.ts';
+import { assertNotPutBack, type OwnFiles, type OwnKeyFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
 import { epochsOf, votesProblem } from './votes.ts';
 
 const define = () =>
@@ -188,36 +188,19 @@ function signStateInWords({ quarantined, sealed, hasSigned, view, epoch }: SignS
 
 /** Opens the log with all startup checks. Returns a description, and the members of its last epoch. @throws StorageError */
 async function lookAtLog(
-  { config: { logDir, retainBlocks }, genesis }: OwnFiles,
+  { config, genesis }: OwnFiles,
   floor: LogPosition,
 ): Promise<{ readonly words: string; readonly members: readonly Member[] }> {
-  if (!existsSync(logDir)) {
+  if (!existsSync(config.logDir)) {
     if (floor.sequence > 0) throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: 0 });
     return { words: 'none yet', members: genesis.initial.members };
   }
-  // Loaded only here: the other commands do not need the database.
-  const [{ openStore }, { openLogStore }] = await Promise.all([
-    import('../../storage/open.ts'),
-    import('../../storage/log-store.ts'),
-  ]);
-  const { sha256 } = native;
-  const kv = await openStore(logDir);
-  try {
-    const { log, recovered } = await openLogStore(kv, {
-      sha256,
-      chainId: genesis.chainId,
-      floor: floor.sequence === 0 ? null : floor,
-      retainBlocks,
-    });
-    const { epoch, members } = epochOf(sha256, genesis, recovered);
+  return withOwnLog({ config, genesis }, floor.sequence === 0 ? null : floor, ({ log, recovered }) => {
+    const { epoch, members } = epochOf(native.sha256, genesis, recovered);
     const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
     const gaps = log.gaps.length === 0 ? '' : ` (${gapsInWords(log.gaps)})`;
-    await log.close();
     return { words: `sound, ${blocks}${gaps}${epoch === 0 ? '' : `, in epoch ${epoch}`}`, members };
-  } catch (error) {
-    await kv.close();
-    throw error;
-  }
+  });
 }
 
 /** [REC-6] Resets the floors of all keys, because they share the replaced log. */

@@ -5,6 +5,7 @@ import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { changeInWords } from '../../inspect/why/change.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
 import { Complaint } from './errors.ts';
 import { bytesOf, readJsonFile } from './input-files.ts';
@@ -55,20 +56,14 @@ export function readControlFile(file: string): Control {
   return control;
 }
 
-/** @param changes in words, for people */
-export async function writeControlFile(
-  file: string,
-  control: Control,
-  changes: readonly string[],
-  replace: boolean,
-): Promise<void> {
+export async function writeControlFile(file: string, control: Control, replace: boolean): Promise<void> {
   const { payload, body, signatures, joins } = control;
   const json: z.input<typeof schema> = {
     synod: 'control',
     version: 1,
     chainId: toHex(body.chainId),
     epoch: body.epoch,
-    changes: [...changes],
+    changes: body.changes.map(changeInWords),
     payload: toHex(payload),
     signatures: signatures.map((each) => ({
       operatorKey: toHex(each.operatorKey),

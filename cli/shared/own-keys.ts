@@ -11,6 +11,9 @@ import { GuardError } from '../../keys/errors.ts';
 import type { SignStateOwner } from '../../keys/guard/sign-state.ts';
 import { inspectSignState, openSignState } from '../../keys/guard/sign-state-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { type LogPosition } from '../../protocol/chain/log-records.ts';
+import { openLogStore } from '../../storage/log-store.ts';
+import { openStore } from '../../storage/open.ts';
 import { orComplain } from './errors.ts';
 import { inspectKeyFile } from './key-files.ts';
 import { findNode } from './network.ts';
@@ -76,6 +79,23 @@ export async function whileLocked<Result>(
     return await use();
   } finally {
     for (const file of opened) await file.close();
+  }
+}
+
+/** Opens the log of a stopped node with all startup checks, runs `use`, and closes the log. @throws StorageError */
+export async function withOwnLog<Result>(
+  { config: { logDir, retainBlocks }, genesis: { chainId } }: Pick<OwnFiles, 'config' | 'genesis'>,
+  floor: LogPosition | null,
+  use: (own: Awaited<ReturnType<typeof openLogStore>>) => Result | Promise<Result>,
+): Promise<Result> {
+  const kv = await openStore(logDir);
+  try {
+    const own = await openLogStore(kv, { sha256: native.sha256, chainId, floor, retainBlocks });
+    return await Promise.resolve(own)
+      .then(use)
+      .finally(() => own.log.close());
+  } finally {
+    await kv.close();
   }
 }
 

@@ -1,6 +1,7 @@
 // Reads a passphrase from a file, the environment or the keyboard (without echo). Never from an argument, which every user can read in the
 // process list.
 
+import { createInterface } from 'node:readline';
 import { passphraseSource } from '../../daemon/config.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { usageError } from './errors.ts';
@@ -33,30 +34,13 @@ export async function needPassphrase(question: PassphraseQuestion): Promise<stri
 }
 
 /** Reads a line from the terminal without showing it. */
-function ask(prompt: string): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const { stdin, stderr } = process;
-    let typed = '';
-    const end = (settle: () => void) => {
-      stdin.off('data', onData);
-      stdin.setRawMode(false);
-      stdin.pause();
-      stderr.write('\n');
-      settle();
-    };
-    const onData = (chunk: string) => {
-      for (const key of chunk) {
-        if (key === '\r' || key === '\n') return end(() => resolve(typed));
-        // Ctrl-C and Ctrl-D: raw mode hands them to us instead of making a signal.
-        if (key === '\u0003' || key === '\u0004')
-          return end(() => reject(usageError('no passphrase was given', 'Try again.')));
-        typed = key === '\u007f' || key === '\b' ? [...typed].slice(0, -1).join('') : typed + key;
-      }
-    };
-    stderr.write(prompt);
-    stdin.setRawMode(true);
-    stdin.setEncoding('utf8');
-    stdin.resume();
-    stdin.on('data', onData);
-  });
+async function ask(prompt: string): Promise<string> {
+  // Without an output nothing is echoed. Ctrl-C and Ctrl-D end the lines.
+  const lines = createInterface({ input: process.stdin, terminal: true, historySize: 0 });
+  process.stderr.write(prompt);
+  const { value } = await lines[Symbol.asyncIterator]().next();
+  lines.close();
+  process.stderr.write('\n');
+  if (value === undefined) throw usageError('no passphrase was given', 'Try again.');
+  return value;
 }

@@ -2,6 +2,7 @@
 
 import { once } from 'node:events';
 import { createServer } from 'node:net';
+import { type Address } from '../../daemon/config.ts';
 import { Complaint } from './errors.ts';
 
 /** Below the ephemeral range, so that no outgoing connection takes a chosen port. */
@@ -25,19 +26,18 @@ export async function freePortRange(host: string, count: number): Promise<number
 }
 
 async function areFree(host: string, base: number, count: number): Promise<boolean> {
-  for (let port = base; port < base + count; port++) if (!(await isFree(host, port))) return false;
+  for (let port = base; port < base + count; port++) if ((await listenProblem({ host, port })) !== null) return false;
   return true;
 }
 
-async function isFree(host: string, port: number): Promise<boolean> {
-  const server = createServer();
-  server.listen({ host, port, exclusive: true });
+/** Returns the system's code if this process cannot listen there, or null. */
+export async function listenProblem({ host, port }: Address): Promise<string | null> {
+  const server = createServer((socket) => socket.destroy()).listen({ host, port, exclusive: true });
   try {
     await once(server, 'listening');
-  } catch {
-    return false;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code ?? 'failed';
   }
-  server.close();
-  await once(server, 'close');
-  return true;
+  await once(server.close(), 'close');
+  return null;
 }

@@ -23,6 +23,7 @@ import { portOption, servePage } from '../shared/page-server.ts';
 import { POLL_MS, Poller } from '../shared/poller.ts';
 import { type ReaderOptions, readerCommand, readerKey } from '../shared/reader-key.ts';
 import { fetchAnswer } from '../shared/replica-http.ts';
+import { stages } from './explain.ts';
 
 export function consoleCommand() {
   return readerCommand('console')
@@ -119,8 +120,6 @@ function changeReader(file: string, { genesis }: Network): () => Control {
     return control;
   };
 }
-
-const stages = ['unknown', 'refused', 'expired', 'pooled', 'proposed', 'prepared', 'committed', 'pruned', 'decided'];
 
 /** Relays the most advanced answer of the credible members. The answer names its replica, and is not verified. */
 async function explain(place: string, { endpoints }: Network, { members }: Picture) {

@@ -41,7 +41,7 @@ function placeOf(text: string): string {
 }
 
 /** In order of increasing knowledge. */
-const stages = [
+export const stages = [
   'unknown',
   'refused',
   'expired',

@@ -657,7 +657,7 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
   const setting = (value: number, by: readonly string[]) =>
     ({ changes: [{ change: 'set-parameter', parameter: 'window', value }], by }) as const;
   const file = async (name: string, draft: Parameters<typeof controlFor>[1]) => {
-    await writeControlFile(at(name), opened(controlFor(world.epoch, draft)), [], false);
+    await writeControlFile(at(name), opened(controlFor(world.epoch, draft)), false);
     return name;
   };
   const ours = await file('ours.json', setting(6, abc));

@@ -1,9 +1,7 @@
 // The checks of `synod doctor` that concern this host alone.
 
 import { randomBytes, randomUUID } from 'node:crypto';
-import { once } from 'node:events';
 import { closeSync, existsSync, fdatasyncSync, openSync, statSync, unlinkSync, writeSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { listenersOf } from '../../../daemon/access/roles.ts';
 import type { Address, NodeConfig } from '../../../daemon/config.ts';
@@ -11,6 +9,7 @@ import { spaceOf } from '../../../daemon/node/disk.ts';
 import { socketLimits } from '../../../daemon/node/sockets.ts';
 import { openFilesMax } from '../../../storage/open-files.ts';
 import { urlHost } from '../../shared/options.ts';
+import { listenProblem } from '../../shared/ports.ts';
 import { type DoctorFinding, fail, ok, warn } from './finding.ts';
 
 const SYNCS_MAX = 21;
@@ -83,17 +82,6 @@ export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolea
       return fail(`cannot listen on ${words(address)} (${code})`, 'give an address of this host, and a port from 1024');
   }
   return ok(`${isRunning ? 'the replica runs' : 'free'}: ${all}`);
-}
-
-async function listenProblem({ host, port }: Address): Promise<string | null> {
-  const server = createServer((socket) => socket.destroy()).listen({ host, port, exclusive: true });
-  try {
-    await once(server, 'listening');
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code ?? 'failed';
-  }
-  await once(server.close(), 'close');
-  return null;
 }
 
 /** Applies the rule of keys/keystore.ts to the secrets. Other users must not be able to change the remaining files. */

@@ -3,6 +3,7 @@
 import { execFile } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import { fetchFromNode } from '../../../client/net/http.ts';
 import { type Bytes, fromHex, toHex } from '../../../crypto/bytes.ts';
@@ -15,7 +16,7 @@ import { GENESIS_FILE } from '../../shared/network-files.ts';
 import { type BitcoinBlock, bitcoinMerkleRoot, displayed } from './bitcoin.ts';
 import { grouped } from './figures.ts';
 import type { Committed, Crash, Follower } from './ordering.ts';
-import { pause, type Stage } from './stage.ts';
+import type { Stage } from './stage.ts';
 
 export interface Check {
   readonly name: string;
@@ -113,7 +114,7 @@ async function hashesUpTo(http: KnownReplica['http'], height: number, seen: stri
   const deadline = performance.now() + levelMsMax;
   let hashes = seen;
   while (hashes.length < height && performance.now() < deadline) {
-    await pause(50);
+    await sleep(50);
     hashes = await hashesOf(http);
   }
   return hashes.slice(0, height);

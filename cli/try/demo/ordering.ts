@@ -1,12 +1,13 @@
 // The middle of the demo: submits the bundles at their pace, follows the chain beside it, kills the primary half-way and starts it
 // again, and measures. Times are on the clock of performance.now().
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { BundleReceipt, Client } from '../../../client/index.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { hasLeader } from '../../../protocol/base/modes.ts';
 import { within } from '../../shared/clients.ts';
 import { Complaint } from '../../shared/errors.ts';
-import { pause, type Stage } from './stage.ts';
+import type { Stage } from './stage.ts';
 import type { Teller } from './teller.ts';
 
 const receiptMsMax = 60_000;
@@ -72,7 +73,7 @@ export async function submitAll(client: Client, { bundles, paceMs }: DemoPlan, p
   const answers: Promise<void>[] = [];
   for (const [index, bundle] of bundles.entries()) {
     const wait = startedAt + index * paceMs - performance.now();
-    if (wait > 0) await pause(wait);
+    if (wait > 0) await sleep(wait);
     if (!client.writable) await client.drained();
     const sentAt = performance.now();
     progress.sent += bundle.length;

@@ -2,6 +2,7 @@
 
 import { mkdirSync, mkdtempSync, rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { mainsOf, type Protocol } from '../../../protocol/base/modes.ts';
 import { describeExit, LocalCluster, type ReplicaExit } from '../../shared/cluster.ts';
 import { Complaint } from '../../shared/errors.ts';
@@ -83,7 +84,7 @@ export class Stage {
     while (!condition()) {
       this.#ending.signal.throwIfAborted();
       if (performance.now() > deadline) return false;
-      await pause(5);
+      await sleep(5);
     }
     return true;
   }
@@ -123,5 +124,3 @@ function lost(name: string, exit: ReplicaExit, directory: string): Complaint {
     remedy: `Its log is ${join(directory, name, 'replica.log')}; run again with --keep to read it.`,
   });
 }
-
-export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));

@@ -9,11 +9,6 @@ const plainMs = 1_000;
 /** One line for each replica, then the progress. */
 export type Panel = () => { readonly rows: readonly string[]; readonly progress: string };
 
-export interface TellerOptions {
-  /** Everything to standard error, so that standard output holds one JSON object and nothing else. */
-  readonly json: boolean;
-}
-
 export class Teller {
   readonly palette: Palette;
   readonly #stream: NodeJS.WriteStream;
@@ -23,7 +18,8 @@ export class Teller {
   #timer: NodeJS.Timeout | undefined;
   #startedAt = performance.now();
 
-  constructor({ json }: TellerOptions) {
+  /** With `json`, writes to standard error, so that standard output holds one JSON object and nothing else. */
+  constructor({ json }: { readonly json: boolean }) {
     this.#stream = json ? process.stderr : process.stdout;
     this.palette = paletteFor(this.#stream);
     this.#live = this.#stream.isTTY === true && process.env.TERM !== 'dumb';
