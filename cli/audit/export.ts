@@ -12,13 +12,12 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
-import { withClient } from '../shared/clients.ts';
+import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { findNetwork, findNode, readNetwork } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { withOwnLog } from '../shared/own-keys.ts';
-import { readerCommand, readerKey } from '../shared/reader-key.ts';
 import { ChainFileWriter } from './chain-file.ts';
 
 const progressMs = 1_000;

@@ -16,14 +16,13 @@ import {
   type Trust,
   verifyTransactionReceipt,
 } from '../../protocol/verify/verify.ts';
-import { withClient } from '../shared/clients.ts';
+import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { firstBytes } from '../shared/input-files.ts';
 import { announceDefault, findGenesis, findNetwork } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { readerCommand, readerKey } from '../shared/reader-key.ts';
 import { isChainFile, readChainFile } from './chain-file.ts';
 
 /** More than the largest receipt. */

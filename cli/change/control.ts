@@ -21,12 +21,25 @@ import {
 import { combineControls, inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import { announceDefault, findEndpoints, findGenesis, networkCommand, readNetwork } from '../shared/network.ts';
+import {
+  announceDefault,
+  type Endpoint,
+  findEndpoints,
+  findGenesis,
+  networkCommand,
+  readNetwork,
+} from '../shared/network.ts';
 import { type OptionsOf, timeoutOption, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
-import { accessWords, askEpochs, fetchEpochs, longestOf, postTransaction } from '../shared/replica-http.ts';
+import {
+  accessWords,
+  askEpochs,
+  fetchEpochs,
+  fetchStatus,
+  longestOf,
+  postTransaction,
+} from '../shared/replica-http.ts';
 import { type Later, nextHeight, planInWords, planOf, type ReportedHeight } from './epoch-plan.ts';
-import { askTwice } from './standings.ts';
 
 export interface EpochAtHand {
   readonly genesis: Genesis;
@@ -235,3 +248,39 @@ const notTaken = (last: string): Complaint =>
     sentence: `the epoch has not ended: ${last}`,
     remedy: '`synod control show` says what would be refused; it may still be decided until its last height.',
   });
+
+/** The time between the two samples. */
+const APART_MS = 1_000;
+
+/** Omits replicas without a known HTTP address, because they may not be down. */
+async function askStandings(endpoints: readonly Endpoint[], genesis: Genesis): Promise<readonly ReportedHeight[]> {
+  const standings = await Promise.all(
+    endpoints.map(async ({ name, http }): Promise<ReportedHeight | null> => {
+      if (http === null) return null;
+      const status = await fetchStatus(http, askMs);
+      const isOurs = status === null || status.chain.chainId === toHex(genesis.chainId);
+      if (!isOurs) note(`${http}: a replica of another network answers there`);
+      const height = status === null || !isOurs ? null : status.height;
+      // A replica that was given by address reports its own name.
+      if (name !== null) return { name, height };
+      if (status === null) note(`${http}: no replica answers there`);
+      return status === null || height === null ? null : { name: status.node.name, height };
+    }),
+  );
+  return standings.filter((each) => each !== null);
+}
+
+/** `later` is a second sample if the holder of a new key answers, otherwise null. */
+async function askTwice(
+  endpoints: readonly Endpoint[],
+  genesis: Genesis,
+  changes: readonly Change[],
+): Promise<{ readonly standings: readonly ReportedHeight[]; readonly later: Later | null }> {
+  const began = performance.now();
+  const standings = await askStandings(endpoints, genesis);
+  const comes = (name: string) => changes.some((change) => 'publicKey' in change && change.name === name);
+  if (!standings.some(({ name, height }) => height !== null && comes(name))) return { standings, later: null };
+  await new Promise((resolve) => setTimeout(resolve, Math.max(0, began + APART_MS - performance.now())));
+  const seconds = (performance.now() - began) / 1000;
+  return { standings, later: { seconds, standings: await askStandings(endpoints, genesis) } };
+}

@@ -3,22 +3,27 @@
 
 import { existsSync } from 'node:fs';
 import { Argument, Command, type CommandUnknownOpts } from 'commander';
+import { z } from 'zod';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import * as schemas from '../../daemon/http/schemas.ts';
 import { signJoin } from '../../keys/operator-key.ts';
 import { protocols } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, parameterNames } from '../../protocol/chain/genesis.ts';
-import { agreedOf } from '../../protocol/epoch/document.ts';
+import { isStated } from '../../protocol/epoch/control.ts';
+import { agreedOf, type EpochDocument } from '../../protocol/epoch/document.ts';
 import { type Change, type Control, encodeControlBody } from '../../protocol/verify/verify.ts';
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
+import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { inspectKeyFile, openKeyFile } from '../shared/key-files.ts';
+import { readNetwork, type Where } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
+import { fetchStatus } from '../shared/replica-http.ts';
 import { epochAtHand, epochCommand, heightOf, refused, showPlan } from './control.ts';
 import { planOf } from './epoch-plan.ts';
-import { rulesChange } from './rules-change.ts';
 
 /** The default validity of a change, in blocks: months even if a faulty member makes a thousand blocks a second to let the change expire. */
 const VALID_BLOCKS = 10_000_000_000;
@@ -238,4 +243,36 @@ function parameterOf(text: string): Change {
   if (parameter === undefined)
     throw usageError(`${given} is not a parameter`, `The parameters are ${parameterNames.join(', ')}.`);
   return { change: 'set-parameter', parameter, value: Number(value) };
+}
+
+interface RulesOptions extends Where {
+  readonly status?: readonly string[];
+  readonly leaveBehind?: readonly string[];
+}
+
+const askMs = 5_000;
+const fileBytesMax = 1 << 20;
+
+/** [VER-7] Returns the change with the valid statements that were found. If a member has made several, the lowest counts. */
+async function rulesChange(
+  document: EpochDocument,
+  rules: number,
+  { status = [], leaveBehind: behind = [], ...where }: RulesOptions,
+): Promise<Change> {
+  const urls = readNetwork(where).endpoints.flatMap(({ http }) => http ?? []);
+  const asked = await Promise.all(urls.map((url) => fetchStatus(url, askMs)));
+  const saved = status.map((file) =>
+    readJsonFile(file, z.object({ rules: schemas.rules }), fileBytesMax, (problem) =>
+      usageError(`${file}: ${problem}`, "Give a member's answer to GET /v1/status."),
+    ),
+  );
+  const valid = [...asked, ...saved]
+    .flatMap((each) => each?.rules?.statement ?? [])
+    .map(({ publicKey, known, signature }) => ({ publicKey: bytesOf(publicKey), known, signature: bytesOf(signature) }))
+    .filter((each) => isStated(native, document.chainId, agreedOf(document).epoch, each))
+    .sort((a, b) => a.known - b.known);
+  const statements = document.members
+    .filter(({ name }) => !behind.includes(name))
+    .flatMap(({ publicKey }) => valid.find((each) => equalBytes(each.publicKey, publicKey)) ?? []);
+  return { change: 'set-rules', rules, statements, behind };
 }

@@ -8,13 +8,12 @@ import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { withClient } from '../shared/clients.ts';
+import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
 import { Complaint, EXIT } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { findNetwork } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { ReaderGone, writeLine } from '../shared/output.ts';
-import { readerCommand, readerKey } from '../shared/reader-key.ts';
 
 type From = 'oldest' | 'newest' | number;
 

@@ -1,13 +1,17 @@
 // Runs the client SDK for a command: connects to a network, and always closes the client, also on Ctrl-C.
 
 import { type Client, type ClientOptions, connect } from '../../client/index.ts';
+import { hasIssuers } from '../../daemon/access/access.ts';
 import { deferred } from '../../daemon/deferred.ts';
-import type { SecretKey } from '../../keys/keypair.ts';
+import { SecretKey } from '../../keys/keypair.ts';
 import type { Member } from '../../protocol/base/types.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Complaint } from './errors.ts';
+import { openKeyFile } from './key-files.ts';
 import type { Network } from './network.ts';
+import { networkCommand } from './network.ts';
+import type { OptionsOf } from './options.ts';
 import { askEpochs, longestOf } from './replica-http.ts';
 
 type Reachable = Pick<Network, 'genesis' | 'epochs' | 'replicas'> & Partial<Pick<Network, 'endpoints'>>;
@@ -85,4 +89,20 @@ export async function within<T>(ms: number, promise: Promise<T>, late: () => Com
   } finally {
     clearTimeout(timer);
   }
+}
+
+export const readerCommand = (name: string) =>
+  networkCommand(name)
+    .option('--key <file>', 'a key that may read, if reading is closed')
+    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)');
+
+export type ReaderOptions = OptionsOf<typeof readerCommand>;
+
+/** Returns the given key, or else the directory's client key if the chain has issuers, or else a temporary key. */
+export async function readerKey(
+  { key, passphraseFile }: ReaderOptions,
+  { epochs, clientKey }: Network,
+): Promise<SecretKey> {
+  const file = key ?? (hasIssuers(epochs.last) ? clientKey : null);
+  return file === null ? SecretKey.generate() : await openKeyFile(file, passphraseFile);
 }

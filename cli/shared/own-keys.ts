@@ -11,7 +11,7 @@ import { GuardError } from '../../keys/errors.ts';
 import type { SignStateOwner } from '../../keys/guard/sign-state.ts';
 import { inspectSignState, openSignState } from '../../keys/guard/sign-state-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { type LogPosition } from '../../protocol/chain/log-records.ts';
+import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
 import { orComplain } from './errors.ts';

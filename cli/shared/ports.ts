@@ -2,7 +2,7 @@
 
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { type Address } from '../../daemon/config.ts';
+import type { Address } from '../../daemon/config.ts';
 import { Complaint } from './errors.ts';
 
 /** Below the ephemeral range, so that no outgoing connection takes a chosen port. */

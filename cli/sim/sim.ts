@@ -75,7 +75,7 @@ export const simCommand = () => define().action(sim);
 
 async function sim(options: SimOptions): Promise<void> {
   if (options.script !== undefined) {
-    const { runScript } = await import('./script.ts');
+    const { runScript } = await import('./run.ts');
     process.exitCode = await runScript(options.script, options);
     return;
   }

@@ -14,14 +14,13 @@ import { changeOf } from '../../inspect/reports/picture.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { Control } from '../../protocol/verify/verify.ts';
-import { latestEpochs, urlOf } from '../shared/clients.ts';
+import { latestEpochs, type ReaderOptions, readerCommand, readerKey, urlOf } from '../shared/clients.ts';
 import { readControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
 import { findNetwork, type Network } from '../shared/network.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
 import { POLL_MS, Poller } from '../shared/poller.ts';
-import { type ReaderOptions, readerCommand, readerKey } from '../shared/reader-key.ts';
 import { fetchAnswer } from '../shared/replica-http.ts';
 import { stages } from './explain.ts';
 

@@ -2,16 +2,17 @@
 
 import { readFileSync } from 'node:fs';
 import { type Client, connect } from '../../../client/index.ts';
+import type { Bytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { deferred } from '../../../daemon/deferred.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { hasLeader, isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
+import type { Parameters } from '../../../protocol/chain/genesis.ts';
 import { Complaint, EXIT } from '../../shared/errors.ts';
 import { openKeyFile } from '../../shared/key-files.ts';
 import { table, writeLine } from '../../shared/output.ts';
 import type { DemoOptions } from '../demo.ts';
 import { type BitcoinBlock, parseBitcoinBlock } from './bitcoin.ts';
-import { cutIntoBundles } from './bundles.ts';
 import {
   auditorsDirectory,
   type Check,
@@ -235,4 +236,35 @@ Try, in another terminal:
   npx synod submit --network ${directory} "pay 5 to bob"
   npx synod follow --network ${directory} --from newest
 Ctrl-C ends it.`);
+}
+
+/** Upper bounds for the overhead of a bundle and of each transaction (docs/reference/wire.md, "Bundles"). */
+const bundleOverheadBytes = 256;
+const transactionOverheadBytes = 8;
+
+/** Undefined: a transaction is larger than the chain allows. */
+function cutIntoBundles(
+  transactions: readonly Bytes[],
+  countMax: number,
+  parameters: Parameters,
+): readonly (readonly Bytes[])[] | undefined {
+  const bundles: Bytes[][] = [];
+  let bytes = Number.POSITIVE_INFINITY;
+  for (const transaction of transactions) {
+    if (transaction.length > parameters.transactionBytesMax) return undefined;
+    const size = transaction.length + transactionOverheadBytes;
+    const open = bundles.at(-1);
+    if (
+      open === undefined ||
+      open.length >= Math.min(countMax, parameters.bundleTransactionsMax) ||
+      bytes + size > parameters.bundleBytesMax
+    ) {
+      bundles.push([transaction]);
+      bytes = bundleOverheadBytes + size;
+    } else {
+      open.push(transaction);
+      bytes += size;
+    }
+  }
+  return bundles;
 }
