@@ -1,3 +1,6 @@
+// Tests the simulator itself: determinism, that the checks catch bugs, the shrinking of failures, and the command line.
+// Suite: long, background, 160 s.
+
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
