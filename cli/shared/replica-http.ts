@@ -18,17 +18,16 @@ const fileBytesMax = 4 << 20;
 
 const { node, chain, peers } = status.shape;
 
-/** Checks only the fields in use, and accepts the answer of an older version. */
+/** Checks only the fields in use, and accepts the answer of release 0.1.0, which has no gaps. */
 const statusSchema = status.omit({ inFlight: true, timeoutMs: true, margin: true }).extend({
   node: node.omit({ observer: true, runtime: true }),
   chain: chain.pick({ chainId: true, access: true }),
-  epoch: status.shape.epoch.default(0),
   gaps: status.shape.gaps.default([]),
   waits: z.array(z.object({ words: z.string() })),
   peers: z.array(
     named.extend({
       connected: z.boolean(),
-      votes: peers.element.shape.votes.unwrap().omit({ silentSince: true }).nullable().default(null),
+      votes: peers.element.shape.votes.unwrap().omit({ silentSince: true }).nullable(),
     }),
   ),
 });
