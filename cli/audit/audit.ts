@@ -1,7 +1,7 @@
 // `synod audit`: names the culprits after a fork or other evidence. Works offline, from exported chains, evidence files and the genesis
 // document.
 
-import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import {
@@ -29,7 +29,7 @@ import {
 } from '../../protocol/verify/verify.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
-import { firstBytes } from '../shared/input-files.ts';
+import { firstBytes, refuseExisting } from '../shared/input-files.ts';
 import { announceDefault, findGenesis, offlineCommand } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
@@ -76,8 +76,7 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
       `${genesis.name}: the members of a ${genesis.initial.protocol} chain are trusted`,
       'There are no signed votes to check: audit is for pbft chains.',
     );
-  if (options.out !== undefined && existsSync(options.out))
-    throw usageError(`--out ${options.out}: the file already exists`, 'Give a new path.');
+  refuseExisting(options.out);
   const chains: string[] = [];
   const witnesses: string[] = [];
   for (const file of files) {

@@ -1,6 +1,6 @@
 // `synod evidence`: collects the offences that replicas have seen. Verifies each locally and trusts no replica.
 
-import { existsSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { collectEvidenceFile } from '../../daemon/replica/evidence-book.ts';
@@ -17,7 +17,8 @@ import { offenceInWords } from '../../inspect/proofs/offences.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
 import { latestEpochs } from '../shared/clients.ts';
-import { Complaint, usageError } from '../shared/errors.ts';
+import { Complaint } from '../shared/errors.ts';
+import { refuseExisting } from '../shared/input-files.ts';
 import { findNetwork, findNode, networkCommand, readNetwork } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { note, paletteFor, table, writeLine } from '../shared/output.ts';
@@ -60,8 +61,7 @@ interface Found {
 }
 
 async function evidence(options: Options): Promise<void> {
-  if (options.out !== undefined && existsSync(options.out))
-    throw usageError(`--out ${options.out}: the file already exists`, 'Give a new path.');
+  refuseExisting(options.out);
   const isOffline = options.offline || options.config !== undefined;
   const { genesis, epochs, given } = await (isOffline ? ofNode : ofNetwork)(options);
   const { records, found, views } = gather(given);

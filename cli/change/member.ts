@@ -1,7 +1,6 @@
 // `synod member` and `synod param`: write an epoch change to a file, or show its effect. They ask replicas only for their status. Operators
 // then sign the file (`synod control`), and anyone may submit it.
 
-import { existsSync } from 'node:fs';
 import { Argument, Command, type CommandUnknownOpts } from 'commander';
 import { z } from 'zod';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
@@ -16,7 +15,7 @@ import { agreedOf, type EpochDocument } from '../../protocol/epoch/document.ts';
 import { type Change, type Control, encodeControlBody } from '../../protocol/verify/verify.ts';
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
-import { bytesOf, readJsonFile } from '../shared/input-files.ts';
+import { bytesOf, readJsonFile, refuseExisting } from '../shared/input-files.ts';
 import { inspectKeyFile, openKeyFile } from '../shared/key-files.ts';
 import { readNetwork, type Where } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
@@ -166,7 +165,7 @@ Examples:
 async function write(options: ChangeOptions, changes: readonly Change[]): Promise<void> {
   const { out, plan } = options;
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
-  if (out !== undefined && existsSync(out)) throw usageError(`${out} already exists`, 'Give a new file.');
+  refuseExisting(out);
   const atHand = await epochAtHand(options, plan === true ? changes : []);
   const { epoch } = atHand;
   const height = heightOf(atHand, options);

@@ -1,7 +1,7 @@
 // `synod recover`: lets operators restart a network that has lost its quorum of sign-states (docs/explain/adr/0013-recovery.md). They seal and
 // collect the surviving state, sign the epoch's end and the next members, and give every member the hash of that recovery.
 
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { appendFile, mkdir } from 'node:fs/promises';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -35,7 +35,7 @@ import { epochsOf, votesProblem } from '../node/votes.ts';
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
-import { bytesOf, firstBytes } from '../shared/input-files.ts';
+import { bytesOf, firstBytes, refuseExisting } from '../shared/input-files.ts';
 import { announceDefault, findGenesis, locate, nodeArgument, offlineCommand, type Where } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
@@ -83,7 +83,7 @@ Examples:
 
 /** [REC-20] Seals before writing the file, so that no later vote can make the file outdated. */
 async function seal(node: string | undefined, { out }: { readonly out: string }): Promise<void> {
-  if (existsSync(out)) throw usageError(`${out} already exists`, 'Give a new file.');
+  refuseExisting(out);
   const files = await ownFilesOf(node);
   announceDefault({ network: node });
   const { config, genesis } = files;
@@ -152,7 +152,7 @@ const defineDraft = () =>
 async function draft(files: readonly string[], options: OptionsOf<typeof defineDraft>): Promise<void> {
   const { out, plan: isPlan, force } = options;
   if ((out === undefined) === (isPlan === undefined)) throw usageError('--out FILE or --plan is required');
-  if (out !== undefined && existsSync(out)) throw usageError(`${out} already exists`, 'Give a new file.');
+  refuseExisting(out);
   const { genesis } = findGenesis(options);
   const epochs = loadEpochs(genesis, undefined);
   const evidence: FileCertificates[] = [];

@@ -13,8 +13,7 @@ import { syncDirectory } from '../../keys/guard/slot-file.ts';
 import type { Party } from '../../keys/party.ts';
 import { membersMin } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
-import { thisBuild } from '../../protocol/base/versions.ts';
-import { type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { foundingProblem } from '../../protocol/epoch/successor.ts';
 import { keyOf } from '../change/member.ts';
 import { Complaint, orComplain, usageError } from '../shared/errors.ts';
@@ -25,6 +24,7 @@ import {
   GENESIS_FILE,
   HTTP_PORT_OFFSET,
   json,
+  newGenesis,
   REPLICA_KEY_FILE,
   SCHEMA_FILE,
   writeSchema,
@@ -94,24 +94,11 @@ async function assemble(files: readonly string[], options: OptionsOf<typeof defi
       );
   }
   const issuers = issuer?.map((key) => toHex(keyOf(key)));
-  const document = json({
-    synod: 1,
-    name,
-    protocol,
-    rules: thisBuild.rules,
-    createdAt: Date.now(),
-    members,
-    parameters: parametersOf(param),
-    ...(policy === undefined ? {} : { policy: { signatures: policy } }),
-    ...(issuers === undefined ? {} : { issuers }),
-  } satisfies GenesisDocument);
-  const genesis = parseGenesis(native, document, new TextDecoder().decode(document));
-  const problem = 'refused' in genesis ? genesis : foundingProblem(genesis);
-  if (problem !== null)
-    throw usageError(
-      `${problem.field}: ${problem.problem}`,
-      'Correct that option or party. Members count from 0, in the order of the files.',
-    );
+  const rest = { ...(policy === undefined ? {} : { policy: { signatures: policy } }), issuers };
+  const { document } = newGenesis(
+    { name, protocol, members, parameters: parametersOf(param), ...rest },
+    () => 'Correct that option or party. Members count from 0, in the order of the files.',
+  );
   writeFileSync(out, document, { flag: 'wx' });
   await writeLine(`next: send ${out} to all ${members.length} parties, for \`synod genesis show FILE --party DIR\``);
 }

@@ -11,6 +11,9 @@ const program = modulePath('cli/main.ts');
 /** Longer than a replica's drain time. A replica that still runs then is killed. */
 const stopMsMax = 15_000;
 
+/** These end a command that runs a cluster. SIGHUP comes when its terminal has closed. */
+export const END_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
 export interface ClusterMember {
   readonly name: string;
   readonly config: string;

@@ -197,47 +197,29 @@ const clientExits: Readonly<Partial<Record<ClientErrorCode, number>>> = {
 
 /** Returns the text for standard error, and the exit code. */
 export function explainError(error: unknown): { readonly text: string; readonly exit: number } {
-  if (error instanceof Complaint) {
-    const remedy = error.remedy === '' ? '' : `\n  ${error.remedy}`;
-    return { text: `synod: ${error.message} [${error.code}]${remedy}\n`, exit: error.exit };
-  }
+  const told = (sentence: string, code: string, exit: number, remedy = '') => ({
+    text: `synod: ${sentence} [${code}]\n${remedy === '' ? '' : `  ${remedy}\n`}`,
+    exit,
+  });
+  if (error instanceof Complaint) return told(error.message, error.code, error.exit, error.remedy);
   if (error instanceof KeyError || error instanceof GuardError) {
-    const advice = keyAdvice[error.code];
     const sentence = withFacts({ ...keySentences, ...guardSentences }[error.code], error.fields);
-    return {
-      text: `synod: ${sentence} [${error.code}]\n${advice === undefined ? '' : `  ${advice}\n`}`,
-      exit: transientCodes.includes(error.code) ? EXIT.failure : EXIT.usage,
-    };
+    return told(sentence, error.code, transientCodes.includes(error.code) ? failure : usage, keyAdvice[error.code]);
   }
-  if (error instanceof StorageError) {
-    const sentence = withFacts(storageSentences[error.code], error.fields);
-    const advice = storageAdvice[error.code];
-    return {
-      text: `synod: ${sentence} [${error.code}]\n${advice === undefined ? '' : `  ${advice}\n`}`,
-      exit: EXIT.failure,
-    };
-  }
-  if (error instanceof HistoryError)
-    return { text: `synod: ${error.message} [${error.code}]\n  ${error.remedy}\n`, exit: EXIT.usage };
-  if (error instanceof ClientError) {
-    const exit = clientExits[error.code] ?? EXIT.failure;
-    return { text: `synod: ${error.message.replace(/^[a-z-]+: /, '')} [${error.code}]\n`, exit };
-  }
+  if (error instanceof StorageError)
+    return told(withFacts(storageSentences[error.code], error.fields), error.code, failure, storageAdvice[error.code]);
+  if (error instanceof HistoryError) return told(error.message, error.code, usage, error.remedy);
+  if (error instanceof ClientError)
+    return told(error.message.replace(/^[a-z-]+: /, ''), error.code, clientExits[error.code] ?? failure);
   if (error instanceof CommanderError) {
     // Help and version are already printed.
     if (error.exitCode === 0) return { text: '', exit: EXIT.ok };
-    if (error.code === 'commander.help') return { text: '', exit: EXIT.usage };
-    const sentence = error.message.replace(/^error: /, '').replaceAll('\n', ' ');
-    return { text: `synod: ${sentence} [usage]\n  \`synod --help\` lists the commands.\n`, exit: EXIT.usage };
+    if (error.code === 'commander.help') return { text: '', exit: usage };
+    return explainError(usageError(error.message.replace(/^error: /, '').replaceAll('\n', ' ')));
   }
-  if (isSystemError(error)) {
-    return { text: `synod: ${error.message} [${error.code.toLowerCase()}]\n`, exit: EXIT.failure };
-  }
+  if (isSystemError(error)) return told(error.message, error.code.toLowerCase(), failure);
   const stack = error instanceof Error ? (error.stack ?? error.message) : String(error);
-  return {
-    text: `synod: this is a bug, please report it with these lines [internal]\n${stack}\n`,
-    exit: EXIT.failure,
-  };
+  return { text: `synod: this is a bug, please report it with these lines [internal]\n${stack}\n`, exit: failure };
 }
 
 function withFacts(sentence: string, fields: Readonly<Record<string, string | number>>): string {

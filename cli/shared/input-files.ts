@@ -1,8 +1,9 @@
 // Reads the files that an operator passes to a command.
 
-import { closeSync, openSync, readFileSync, readSync, statSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readFileSync, readSync, statSync } from 'node:fs';
 import type { z } from 'zod';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { usageError } from './errors.ts';
 
 /** Returns the first bytes of a file, which tell its format. */
 export function firstBytes(file: string): Uint8Array {
@@ -38,6 +39,12 @@ export function readJsonFile<T>(
     throw malformed(`${issue?.path.join('.') || '(document)'}: ${issue?.message ?? 'invalid'}`);
   }
   return parsed.data;
+}
+
+/** Throws if the file of --out exists. Call it before any other work. */
+export function refuseExisting(out: string | undefined): void {
+  if (out !== undefined && existsSync(out))
+    throw usageError(`--out ${out}: the file already exists`, 'Give a new path.');
 }
 
 /** Hex that the schema has checked. */

@@ -6,7 +6,7 @@ import { basename, dirname, join, relative, resolve } from 'node:path';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';
-import { configJsonSchema, dataPaths, type NodeConfigDocument } from '../../daemon/config.ts';
+import { configJsonSchema, dataPaths, type LoadedGenesis, type NodeConfigDocument } from '../../daemon/config.ts';
 import { openGuard } from '../../keys/guard/guard.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
@@ -93,8 +93,18 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
     throw usageError(`no replica can be named ${OPERATORS_DIRECTORY}: that directory is for the operators' keys`);
   const secrets = plan.replicas.map(() => SecretKey.generate());
   const operators = plan.replicas.map(() => SecretKey.generate());
-  const document = documentOf(plan, secrets, operators);
-  const genesis = checkedGenesis(document);
+  const { name, protocol = 'pbft', parameters, issuers } = plan;
+  const members = plan.replicas.map((replica, index) => ({
+    name: replica.name,
+    publicKey: toHex(secrets[index]!.publicKey),
+    operatorKey: toHex(operators[index]!.publicKey),
+    ...(ADDRESS_PATTERN.test(replica.url) ? { address: replica.url } : {}),
+  }));
+  const { genesis, document } = newGenesis({ name, protocol, members, parameters, issuers }, (field) =>
+    field.startsWith('parameters.')
+      ? 'Change the --param; docs/reference/wire.md lists the protocol parameters.'
+      : 'Names come from --name, --hosts and --replicas.',
+  );
   await createWhole(directory, async (draft) => {
     writeFileSync(join(draft, GENESIS_FILE), document);
     await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), plan.passphrase);
@@ -142,28 +152,6 @@ export async function createWhole(directory: string, fill: (draft: string) => Pr
   }
 }
 
-function documentOf(
-  { name, protocol = 'pbft', replicas, parameters, issuers }: NetworkPlan,
-  secrets: readonly SecretKey[],
-  operators: readonly SecretKey[],
-): Bytes {
-  return json({
-    synod: 1,
-    name,
-    protocol,
-    rules: thisBuild.rules,
-    createdAt: Date.now(),
-    members: replicas.map((replica, index) => ({
-      name: replica.name,
-      publicKey: toHex(secrets[index]!.publicKey),
-      operatorKey: toHex(operators[index]!.publicKey),
-      ...(ADDRESS_PATTERN.test(replica.url) ? { address: replica.url } : {}),
-    })),
-    parameters,
-    issuers,
-  } satisfies GenesisDocument);
-}
-
 function configOf({ replicas, passphraseFile }: NetworkPlan, replica: PlannedReplica, directory: string): Bytes {
   const others = replicas.filter(({ name }) => name !== replica.name);
   return json({
@@ -201,18 +189,16 @@ export async function createSignState(path: string, secret: SecretKey, { chainId
   await guard.close();
 }
 
-/** Applies the replicas' startup checks before anything is written. */
-function checkedGenesis(document: Bytes): Genesis {
+/** Returns a genesis document of this build and moment. Throws if replicas would refuse it at their start. */
+export function newGenesis(
+  { name, protocol, ...rest }: Omit<GenesisDocument, 'synod' | 'rules' | 'createdAt'>,
+  remedyFor: (field: string) => string,
+): LoadedGenesis {
+  const document = json({ synod: 1, name, protocol, rules: thisBuild.rules, createdAt: Date.now(), ...rest });
   const genesis = parseGenesis(native, document, new TextDecoder().decode(document));
   const checked = 'refused' in genesis ? genesis : (foundingProblem(genesis) ?? genesis);
-  if (!('refused' in checked)) return checked;
-  const { field, problem } = checked;
-  throw usageError(
-    `${field}: ${problem}`,
-    field.startsWith('parameters.')
-      ? 'Change the --param; docs/reference/wire.md lists the protocol parameters.'
-      : 'Names come from --name, --hosts and --replicas.',
-  );
+  if ('refused' in checked) throw usageError(`${checked.field}: ${checked.problem}`, remedyFor(checked.field));
+  return { genesis: checked, document };
 }
 
 export function refuseToOverwrite(directory: string): void {

@@ -66,13 +66,7 @@ export const replicasHelp = (what: string): string =>
   `${what}, up to 128, at least 4 for pbft, else 3 (default: that minimum)`;
 
 /** Returns the requested number of replicas, or the protocol's minimum. */
-export function replicasOf({
-  protocol,
-  replicas,
-}: {
-  readonly protocol: Protocol;
-  readonly replicas?: number;
-}): number {
+export function replicasOf({ protocol, replicas }: { protocol: Protocol; replicas?: number }): number {
   const least = membersMin(protocol);
   if (replicas !== undefined && replicas < least)
     throw usageError(`--replicas ${replicas}: ${protocol} needs at least ${least}`);

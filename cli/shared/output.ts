@@ -36,17 +36,10 @@ export function note(line: string): void {
   process.stderr.write(`${line}\n`);
 }
 
-export interface Palette {
-  bold(text: string): string;
-  dim(text: string): string;
-  red(text: string): string;
-  green(text: string): string;
-  yellow(text: string): string;
-  cyan(text: string): string;
-}
+export type Palette = ReturnType<typeof paletteFor>;
 
 /** https://no-color.org: any non-empty NO_COLOR means none. */
-export function paletteFor(stream: { readonly isTTY?: boolean }): Palette {
+export function paletteFor(stream: { readonly isTTY?: boolean }) {
   const on = stream.isTTY === true && !process.env.NO_COLOR && process.env.TERM !== 'dumb';
   const paint = (code: number) => (text: string) => (on ? `\u001b[${code}m${text}\u001b[0m` : text);
   return { bold: paint(1), dim: paint(2), red: paint(31), green: paint(32), yellow: paint(33), cyan: paint(36) };

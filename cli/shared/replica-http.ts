@@ -214,10 +214,10 @@ async function boundedJson(response: Response): Promise<unknown> {
 async function boundedBytes({ body }: Response, bytesMax: number): Promise<Buffer | null> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
-  for await (const chunk of body ?? []) {
-    // A body of bytes: fetch's own type does not say so.
-    chunks.push(chunk as Uint8Array);
-    bytes += (chunk as Uint8Array).length;
+  // A body of bytes: fetch's own type does not say so.
+  for await (const chunk of (body ?? []) as AsyncIterable<Uint8Array>) {
+    chunks.push(chunk);
+    bytes += chunk.length;
     if (bytes > bytesMax) return null;
   }
   return Buffer.concat(chunks);

@@ -38,15 +38,7 @@ export async function simulateAll(
 export async function askAll<Task extends object>(
   program: URL,
   tasks: Iterator<Task>,
-  {
-    jobs,
-    nameOf,
-    done,
-  }: {
-    readonly jobs: number;
-    readonly nameOf: (task: Task) => string;
-    readonly done: (answer: unknown, task: Task) => void;
-  },
+  { jobs, nameOf, done }: { jobs: number; nameOf(task: Task): string; done(answer: unknown, task: Task): void },
 ): Promise<void> {
   const children: ChildProcess[] = [];
   try {

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { Command, Option } from 'commander';
 import { deferred } from '../../daemon/deferred.ts';
 import { modulePath } from '../../daemon/own-files.ts';
-import { describeExit, LocalCluster, readableEntry } from '../shared/cluster.ts';
+import { describeExit, END_SIGNALS, LocalCluster, readableEntry } from '../shared/cluster.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { findNetwork, type KnownReplica } from '../shared/network.ts';
 import { CONFIG_FILE, createLocalNetwork, GENESIS_FILE } from '../shared/network-files.ts';
@@ -71,10 +71,7 @@ async function runReplicas(directory: string, { app }: Options): Promise<void> {
       if (!members.some((member) => cluster.isRunning(member.name)) && !exit.asked) end(allEnded);
     },
   });
-  process.on('SIGINT', () => end(null));
-  process.on('SIGTERM', () => end(null));
-  // Its terminal has closed.
-  process.on('SIGHUP', () => end(null));
+  for (const signal of END_SIGNALS) process.on(signal, () => end(null));
   announce(directory, replicas);
   cluster.startAll();
   const complaint = await ended;

@@ -63,7 +63,7 @@ const answerSchema = z.looseObject({
 });
 
 interface Told {
-  readonly endpoint: Endpoint;
+  readonly http: string | null;
   readonly name: string;
   readonly answer: z.output<typeof answerSchema> | null;
   readonly problem: string | null;
@@ -76,12 +76,7 @@ async function explain(place: string, options: Options): Promise<void> {
   answered.sort((a, b) => stages.indexOf(b.answer.stage) - stages.indexOf(a.answer.stage));
   const best = answered[0];
   if (options.json === true) {
-    const replicas = told.map(({ name, endpoint, answer, problem }) => ({
-      name,
-      http: endpoint.http,
-      problem,
-      answer,
-    }));
+    const replicas = told.map(({ name, http, answer, problem }) => ({ name, http, problem, answer }));
     await writeLine(JSON.stringify({ place, stage: best?.answer.stage ?? null, replicas }));
   }
   if (best === undefined)
@@ -93,14 +88,14 @@ async function explain(place: string, options: Options): Promise<void> {
   if (options.json !== true) await print(best, answered, told);
 }
 
-async function ask(endpoint: Endpoint, place: string, timeout: number): Promise<Told> {
-  const name = printable(endpoint.name ?? endpoint.http ?? 'replica');
-  if (endpoint.http === null) return { endpoint, name, answer: null, problem: 'no-door' };
-  const answer = await fetchAnswer(`${endpoint.http}/v1/explain/${place}`, timeout);
-  if ('problem' in answer) return { endpoint, name, answer: null, problem: answer.problem };
+async function ask({ name: known, http }: Endpoint, place: string, timeout: number): Promise<Told> {
+  const name = printable(known ?? http ?? 'replica');
+  if (http === null) return { http, name, answer: null, problem: 'no-door' };
+  const answer = await fetchAnswer(`${http}/v1/explain/${place}`, timeout);
+  if ('problem' in answer) return { http, name, answer: null, problem: answer.problem };
   const parsed = answerSchema.safeParse(answer.json);
-  if (!parsed.success) return { endpoint, name, answer: null, problem: answer.status === 503 ? 'busy' : 'not-synod' };
-  return { endpoint, name: endpoint.name ?? printable(parsed.data.replica.name), answer: parsed.data, problem: null };
+  if (!parsed.success) return { http, name, answer: null, problem: answer.status === 503 ? 'busy' : 'not-synod' };
+  return { http, name: known ?? printable(parsed.data.replica.name), answer: parsed.data, problem: null };
 }
 
 interface Answered {

@@ -5,6 +5,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
+import type { Receipt } from '../../../client/index.ts';
 import { fetchFromNode } from '../../../client/net/http.ts';
 import { type Bytes, fromHex, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
@@ -143,19 +144,13 @@ const verdictSchema = z.object({
   signers: z.array(z.string()),
 });
 
-export interface ReceiptTrial {
-  /** As `Receipt.toJSON` gives it. */
-  readonly receipt: { readonly transaction: string };
-  readonly transaction: Bytes;
-  readonly directory: string;
-}
-
 /** A process that knows nothing but the genesis document and the receipt, in a directory with nothing else. */
-export async function checkReceiptOffline({
-  receipt,
-  transaction,
-  directory,
-}: ReceiptTrial): Promise<readonly Check[]> {
+export async function checkReceiptOffline(proof: Receipt, stage: Stage): Promise<readonly Check[]> {
+  const { transaction } = proof;
+  const receipt = proof.toJSON();
+  const directory = join(stage.directory, 'auditor');
+  mkdirSync(directory);
+  writeFileSync(join(directory, GENESIS_FILE), stage.network.document);
   const file = join(directory, 'transaction.receipt');
   writeFileSync(file, `${JSON.stringify(receipt, null, 2)}\n`);
   const good = await runVerify(file, directory);
@@ -189,19 +184,11 @@ function altered(transaction: Bytes): string {
 
 function runVerify(file: string, directory: string) {
   return new Promise<{ readonly code: number; readonly json: unknown; readonly stderr: string }>((resolve) => {
-    const args = [program, 'verify', file, '--genesis', join(directory, GENESIS_FILE), '--json'];
+    const args = [program, 'verify', file, '--network', directory, '--json'];
     const options = { cwd: directory, timeout: verifyMsMax };
     execFile(process.execPath, [NO_DEBUGGER, ...args], options, (error, stdout, stderr) => {
       const code = error === null ? 0 : typeof error.code === 'number' ? error.code : 1;
       resolve({ code, json: code === 0 ? JSON.parse(stdout) : null, stderr });
     });
   });
-}
-
-/** Creates the directory for verifying the receipt. It holds only the genesis document. */
-export function auditorsDirectory(parent: string, document: Bytes): string {
-  const directory = join(parent, 'auditor');
-  mkdirSync(directory);
-  writeFileSync(join(directory, GENESIS_FILE), document);
-  return directory;
 }

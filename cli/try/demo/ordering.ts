@@ -31,8 +31,6 @@ export interface Committed {
 export interface Crash {
   readonly replica: string;
   readonly killedAt: number;
-  /** The number of transactions committed at that moment. */
-  readonly committedThen: number;
   readonly oldView: number;
   /** Null: no other replica entered a later view. */
   readonly viewChange: { readonly view: number; readonly primary: string; readonly at: number } | null;
@@ -47,12 +45,10 @@ export interface Crash {
 export class Follower {
   readonly transactions: Bytes[] = [];
   blocks = 0;
-  height = 0;
 
   async run(client: Client, wanted: number): Promise<void> {
-    for await (const { header, bundles } of client.follow({ from: 1 })) {
+    for await (const { bundles } of client.follow({ from: 1 })) {
       this.blocks += 1;
-      this.height = header.height;
       // Copy, because the stream returns views into its buffers.
       for (const bundle of bundles ?? [])
         for (const transaction of bundle.transactions) this.transactions.push(transaction.slice());
@@ -147,5 +143,5 @@ export async function crashPrimary(
     teller.say(
       `${green(`${replica} has caught up`)} at height ${watch.of(replica)?.height}, ${Math.round(caughtUpAt - restartedAt)} ms after its start`,
     );
-  return { replica, killedAt, committedThen, oldView, viewChange, restartedAt, behind, caughtUpAt };
+  return { replica, killedAt, oldView, viewChange, restartedAt, behind, caughtUpAt };
 }

@@ -8,13 +8,13 @@ import { deferred } from '../../../daemon/deferred.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { hasLeader, isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
 import type { Parameters } from '../../../protocol/chain/genesis.ts';
+import { END_SIGNALS } from '../../shared/cluster.ts';
 import { Complaint, EXIT } from '../../shared/errors.ts';
 import { openKeyFile } from '../../shared/key-files.ts';
 import { table, writeLine } from '../../shared/output.ts';
 import type { DemoOptions } from '../demo.ts';
 import { type BitcoinBlock, parseBitcoinBlock } from './bitcoin.ts';
 import {
-  auditorsDirectory,
   type Check,
   checkCatchUp,
   checkChains,
@@ -41,10 +41,7 @@ export async function runDemo(options: DemoOptions): Promise<number> {
   const trouble = deferred<never>();
   trouble.promise.catch(() => undefined);
   const interrupt = () => trouble.reject(interrupted);
-  process.on('SIGINT', interrupt);
-  process.on('SIGTERM', interrupt);
-  // Its terminal has closed.
-  process.on('SIGHUP', interrupt);
+  for (const signal of END_SIGNALS) process.on(signal, interrupt);
   let stage: Stage | undefined;
   let checked = false;
   try {
@@ -76,9 +73,7 @@ export async function runDemo(options: DemoOptions): Promise<number> {
       await stage.end();
       if (options.keep === true) teller.say(`everything is kept in ${stage.directory}`);
     }
-    process.off('SIGINT', interrupt);
-    process.off('SIGTERM', interrupt);
-    process.off('SIGHUP', interrupt);
+    for (const signal of END_SIGNALS) process.off(signal, interrupt);
   }
 }
 
@@ -98,10 +93,7 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
   const { network } = stage;
   const bundles = cutIntoBundles(block.transactions, options.bundle, network.genesis.initial.parameters);
   if (bundles === undefined)
-    throw new Complaint({
-      code: 'input-invalid',
-      sentence: 'a transaction is larger than the chain allows',
-    });
+    throw new Complaint({ code: 'input-invalid', sentence: 'a transaction is larger than the chain allows' });
   const { genesis } = network;
   const { n, f, quorum } = quorumsOf(genesis.initial);
   const lies = isByzantine(genesis.initial.protocol);
@@ -150,21 +142,14 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
 
     const witness =
       progress.receipts.find(({ committedAt }) => committedAt > crash.killedAt) ?? progress.receipts.at(-1);
-    const place = 0;
-    const trial = witness?.receipt.receipt(place);
+    const trial = witness?.receipt.receipt(0);
     const checks: readonly Check[] = [
       checkReceipts(progress.receipts, bundles),
       checkMerkleRoot(follower, block),
       hasLeader(genesis.initial) ? checkViewChange(crash) : checkWentOn(crash, progress.receipts),
       checkCatchUp(crash),
       await checkChains(stage),
-      ...(trial === undefined
-        ? []
-        : await checkReceiptOffline({
-            receipt: trial.toJSON(),
-            transaction: trial.transaction,
-            directory: auditorsDirectory(stage.directory, network.document),
-          })),
+      ...(trial === undefined ? [] : await checkReceiptOffline(trial, stage)),
     ];
     const figures = figuresOf({ progress, follower, crash, startedAt, endedAt, bundles, bytes });
     const result = { passed: checks.every(({ passed }) => passed), checks, figures };

@@ -1,18 +1,12 @@
 // Watches the replicas from outside, as an operator would: polls their HTTP APIs and reads their logs.
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { LogEntry } from '../../shared/cluster.ts';
 import type { KnownReplica } from '../../shared/network.ts';
 import { fetchStatus, type NodeStatus } from '../../shared/replica-http.ts';
 
 const pollMs = 50;
 const answerMsMax = 1_000;
-
-export interface DemoSighting {
-  /** Null: it does not answer. */
-  readonly status: NodeStatus | null;
-  /** The arrival time of the answer, by performance.now(). */
-  readonly at: number;
-}
 
 /** An event from a replica's log, with the time at which it was read. */
 export interface LoggedEvent {
@@ -27,7 +21,8 @@ export class Watch {
   readonly events: LoggedEvent[] = [];
   readonly #replicas: readonly KnownReplica[];
   readonly #onEvent: (event: LoggedEvent) => void;
-  readonly #sightings = new Map<string, DemoSighting>();
+  /** Null if the replica does not answer. */
+  readonly #statuses = new Map<string, NodeStatus | null>();
   /** Each replica has a loop of its own: one that hangs must not hide the others. */
   #stopped = false;
   #loops: Promise<unknown> = Promise.resolve();
@@ -56,7 +51,7 @@ export class Watch {
   }
 
   of(name: string): NodeStatus | null {
-    return this.#sightings.get(name)?.status ?? null;
+    return this.#statuses.get(name) ?? null;
   }
 
   /** The highest height that any replica, or any but one, is known to have decided. */
@@ -70,18 +65,16 @@ export class Watch {
   /** The highest view that a replica is active in, and its primary; null while none is. */
   lead(): { readonly view: number; readonly primary: string } | null {
     const active = this.#replicas
-      .map(({ name }) => this.of(name))
-      .filter((status) => status !== null && status.phase !== 'view-change')
-      .sort((a, b) => (b?.view ?? 0) - (a?.view ?? 0));
-    const first = active[0];
-    return first === undefined || first === null ? null : { view: first.view, primary: first.primary.name };
+      .flatMap(({ name }) => this.of(name) ?? [])
+      .filter(({ phase }) => phase !== 'view-change');
+    const [first] = active.sort((a, b) => b.view - a.view);
+    return first === undefined ? null : { view: first.view, primary: first.primary.name };
   }
 
   async #poll({ name, http }: KnownReplica): Promise<void> {
     while (!this.#stopped) {
-      const status = http === null ? null : await fetchStatus(http, answerMsMax);
-      this.#sightings.set(name, { status, at: performance.now() });
-      await new Promise((resolve) => setTimeout(resolve, pollMs));
+      this.#statuses.set(name, http === null ? null : await fetchStatus(http, answerMsMax));
+      await sleep(pollMs);
     }
   }
 }
