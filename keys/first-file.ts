@@ -1,6 +1,8 @@
 // A file gets its name only when it is complete, and never replaces another. If two processes create it, the first wins.
 
-import { link, open, rename } from 'node:fs/promises';
+import { randomUUID } from 'node:crypto';
+import { link, open, rename, rm } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { errnoOf } from './errors.ts';
 
 /** The errors of file systems without hard links: FAT, many network mounts, some container volumes. */
@@ -19,4 +21,25 @@ export async function nameFirst(draft: string, path: string, linkFile: typeof li
     await (await open(path, 'wx', 0o600)).close();
     await rename(draft, path);
   }
+}
+
+/** Creates the file atomically and durably, with mode 0600. Rejects with EEXIST if the name is taken. */
+export async function createFirst(path: string, content: string | Uint8Array): Promise<void> {
+  const draft = `${path}.${randomUUID()}.new`;
+  try {
+    const file = await open(draft, 'wx', 0o600);
+    await file
+      .writeFile(content)
+      .then(() => file.sync())
+      .finally(() => file.close());
+    await nameFirst(draft, path);
+  } finally {
+    await rm(draft, { force: true });
+  }
+  await syncDirectory(dirname(path));
+}
+
+export async function syncDirectory(path: string): Promise<void> {
+  const directory = await open(path, 'r');
+  await directory.sync().finally(() => directory.close());
 }

@@ -5,15 +5,12 @@
 //
 // The envelope is bound to the public key beside it. A file is never overwritten, since a lost key cannot be recovered.
 
-import { randomUUID } from 'node:crypto';
 import { constants } from 'node:fs';
-import { type FileHandle, open as openFile, rm } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { type FileHandle, open as openFile } from 'node:fs/promises';
 import { toHex } from '../crypto/bytes.ts';
 import { type SealCost, seal } from '../crypto/seal.ts';
 import { errnoOf, KeyError } from './errors.ts';
-import { nameFirst } from './first-file.ts';
-import { syncDirectory } from './guard/slot-file.ts';
+import { createFirst } from './first-file.ts';
 import { contextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
 import { exportSeed, type SecretKey } from './keypair.ts';
 import { type PassphraseSource, readPassphrase } from './passphrase.ts';
@@ -43,18 +40,8 @@ export type SaveKeyOptions = {
 export async function saveKey(options: SaveKeyOptions): Promise<void> {
   const text = `${JSON.stringify(await keyFileOf(options), null, 2)}\n`;
   const { path } = options;
-  const draft = `${path}.${randomUUID()}.new`;
   try {
-    const file = await openFile(draft, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL, 0o600);
-    try {
-      await file.writeFile(text);
-      await file.sync();
-      await nameFirst(draft, path);
-    } finally {
-      await file.close();
-      await rm(draft, { force: true });
-    }
-    await syncDirectory(dirname(path));
+    await createFirst(path, text);
   } catch (error) {
     if (errnoOf(error) === 'EEXIST') throw new KeyError('key-file-exists', { path });
     throw new KeyError('key-file-io', { path, errno: errnoOf(error) ?? 'unknown' });

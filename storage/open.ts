@@ -1,12 +1,12 @@
 // Which engine a directory has. A new directory gets RocksDB if this Node can load its binding, and otherwise LevelDB.
 // Only convert.ts changes the engine. The two name their files alike, so each would take the other's files for its own and spoil them.
 
-import { open, readdir, readFile, rename } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { withBulk } from './bulk.ts';
 import { openClassic } from './classic.ts';
 import { reasonOf, StorageError } from './errors.ts';
-import { makeDirectory, syncDirectory } from './files.ts';
+import { makeDirectory, writeWhole } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
 import { FORMAT_VERSION } from './layout.ts';
 import { openRocks } from './rocks.ts';
@@ -114,20 +114,8 @@ export async function writeMark(directory: string, { backend, folder }: EngineLo
   await writeLine(directory, MARK, `${backend}${folder === directory ? '' : '/'}`);
 }
 
-async function writeLine(directory: string, name: string, line: string): Promise<void> {
-  const path = join(directory, name);
-  await attempt(directory, async () => {
-    const file = await open(`${path}.new`, 'w', 0o600);
-    try {
-      await file.writeFile(`${line}\n`);
-      await file.sync();
-    } finally {
-      await file.close();
-    }
-    await rename(`${path}.new`, path);
-    await syncDirectory(directory);
-  });
-}
+const writeLine = (directory: string, name: string, line: string): Promise<void> =>
+  attempt(directory, () => writeWhole(join(directory, name), Buffer.from(`${line}\n`)));
 
 async function attempt<T>(directory: string, work: () => Promise<T>): Promise<T> {
   try {

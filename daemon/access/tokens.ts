@@ -8,9 +8,9 @@ import { z } from 'zod';
 import { parseAs } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { errnoOf } from '../../keys/errors.ts';
-import { nameFirst } from '../../keys/first-file.ts';
+import { createFirst } from '../../keys/first-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { syncDirectory, writeWhole } from '../../storage/files.ts';
+import { syncDirectory } from '../../storage/files.ts';
 import { type AccessRole, roles } from './roles.ts';
 
 export const TOKENS_MAX = 256;
@@ -81,10 +81,7 @@ export class Tokens {
     const clientKey = toHex(keyOf(token, salt).publicKey);
     const record = { roles: given, created: new Date().toISOString(), hash: toHex(hashOf(token)), salt, clientKey };
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-    const draft = join(this.#directory, `${name}.${process.pid}`);
-    await writeWhole(draft, Buffer.from(`${JSON.stringify(record)}\n`));
-    await nameFirst(draft, join(this.#directory, name)).finally(() => rm(draft, { force: true }));
-    await syncDirectory(this.#directory);
+    await createFirst(join(this.#directory, name), `${JSON.stringify(record)}\n`);
     await syncDirectory(dirname(this.#directory));
     return { token, clientKey };
   }

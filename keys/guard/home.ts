@@ -2,12 +2,10 @@
 // first start records the file's birth time and inode in a note, and a file that differs does not open. This is a safety net, not a proof:
 // a disk that is cloned or rolled back as a whole keeps both numbers.
 
-import { chmod, open, readFile, rm, stat } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { chmod, readFile, rm, stat } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { errnoOf, GuardError } from '../errors.ts';
-import { nameFirst } from '../first-file.ts';
-import { syncDirectory } from './slot-file.ts';
+import { createFirst } from '../first-file.ts';
 
 /** The note is beside the file, so that a copy of the directory includes it. */
 export const homeFileOf = (path: string): string => `${path}.home`;
@@ -65,17 +63,4 @@ async function readNote(home: string): Promise<string | undefined> {
   }
 }
 
-/** Writes the note atomically. */
-async function note(home: string, { inode, born }: FileIdentity): Promise<void> {
-  const draft = `${home}.${process.pid}.new`;
-  const file = await open(draft, 'w', 0o600);
-  try {
-    await file.writeFile(`${inode} ${born}\n`);
-    await file.sync();
-    await nameFirst(draft, home);
-  } finally {
-    await file.close();
-    await rm(draft, { force: true });
-  }
-  await syncDirectory(dirname(home));
-}
+const note = (home: string, { inode, born }: FileIdentity): Promise<void> => createFirst(home, `${inode} ${born}\n`);

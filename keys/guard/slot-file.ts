@@ -1,14 +1,11 @@
 // The sign-state file on disk: created whole, locked, read once, then written one generation at a time.
 
 import { spawn } from 'node:child_process';
-import { randomUUID } from 'node:crypto';
 import { close, constants, fdatasync, fsync, open, read, write } from 'node:fs';
-import { rm } from 'node:fs/promises';
-import { dirname } from 'node:path';
 import { promisify } from 'node:util';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { errnoOf, GuardError } from '../errors.ts';
-import { nameFirst } from '../first-file.ts';
+import { createFirst } from '../first-file.ts';
 import { decodeFile, encodeSlot, FILE_BYTES, offsetOf } from './slots.ts';
 
 /** O_EXLOCK, which Node has no name for; O_NONBLOCK makes a lock that is held fail instead of wait. */
@@ -58,23 +55,15 @@ export class SlotFile {
 
   /** Creates the file atomically. Returns false, and replaces nothing, if the file already exists. */
   static async create(path: string, content: Bytes): Promise<boolean> {
-    const draft = `${path}.${randomUUID()}.new`;
-    const fd = await openAsync(draft, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL, 0o600);
+    // Zeros are written, not left as a hole, so that later writes find their blocks allocated.
+    const image = Buffer.alloc(FILE_BYTES);
+    image.set(encodeSlot({ number: 1, content }), offsetOf(1));
     try {
-      // Zeros are written, not left as a hole, so that later writes find their blocks allocated.
-      const image = Buffer.alloc(FILE_BYTES);
-      image.set(encodeSlot({ number: 1, content }), offsetOf(1));
-      await writeAll(fd, image, 0);
-      await fsyncAsync(fd);
-      await nameFirst(draft, path);
+      await createFirst(path, image);
     } catch (error) {
       if (errnoOf(error) === 'EEXIST') return false;
       throw error;
-    } finally {
-      await closeAsync(fd);
-      await rm(draft, { force: true });
     }
-    await syncDirectory(dirname(path));
     return true;
   }
 
@@ -88,15 +77,6 @@ export class SlotFile {
   /** Also releases the lock. */
   close(): Promise<void> {
     return closeAsync(this.#fd);
-  }
-}
-
-export async function syncDirectory(path: string): Promise<void> {
-  const fd = await openAsync(path, constants.O_RDONLY);
-  try {
-    await fsyncAsync(fd);
-  } finally {
-    await closeAsync(fd);
   }
 }
 
@@ -124,17 +104,6 @@ async function readAll(fd: number, path: string): Promise<Bytes> {
     });
     filled += count;
     if (count === 0 || filled === buffer.length) return buffer.subarray(0, filled);
-  }
-}
-
-async function writeAll(fd: number, bytes: Bytes, at: number): Promise<void> {
-  for (let done = 0; done < bytes.length; ) {
-    done += await new Promise<number>((resolve, reject) => {
-      write(fd, bytes, done, bytes.length - done, at + done, (error, written) => {
-        if (error !== null) reject(error);
-        else resolve(written);
-      });
-    });
   }
 }
 
