@@ -2,6 +2,17 @@
 
 type Fields = Readonly<Record<string, string | number>>;
 
+class CodedError<Code extends KeyErrorCode | GuardErrorCode | GuardRefusalCode> extends Error {
+  readonly code: Code;
+  readonly fields: Fields;
+
+  constructor(code: Code, fields: Fields = {}, cause?: unknown) {
+    super(sentence(code, fields), cause === undefined ? undefined : { cause });
+    this.code = code;
+    this.fields = fields;
+  }
+}
+
 /** The stable codes for a problem with a key, its file or its passphrase. */
 export const keySentences = {
   'key-seed-invalid': 'the secret in the key file has the wrong length',
@@ -21,16 +32,8 @@ export const keySentences = {
 
 export type KeyErrorCode = keyof typeof keySentences;
 
-export class KeyError extends Error {
+export class KeyError extends CodedError<KeyErrorCode> {
   override readonly name = 'KeyError';
-  readonly code: KeyErrorCode;
-  readonly fields: Fields;
-
-  constructor(code: KeyErrorCode, fields: Fields = {}) {
-    super(sentence(code, fields));
-    this.code = code;
-    this.fields = fields;
-  }
 }
 
 /** The stable codes for a guard that cannot be opened or used. */
@@ -53,16 +56,8 @@ export const guardSentences = {
 
 export type GuardErrorCode = keyof typeof guardSentences;
 
-export class GuardError extends Error {
+export class GuardError extends CodedError<GuardErrorCode> {
   override readonly name = 'GuardError';
-  readonly code: GuardErrorCode;
-  readonly fields: Fields;
-
-  constructor(code: GuardErrorCode, fields: Fields = {}, cause?: unknown) {
-    super(sentence(code, fields), cause === undefined ? undefined : { cause });
-    this.code = code;
-    this.fields = fields;
-  }
 }
 
 /** Stable codes of why the guard does not sign something. Nothing has changed when one is thrown. */
@@ -92,16 +87,8 @@ export type GuardRefusalCode =
   /** The lock is longer than `lockBytesMax`. */
   | 'guard-lock-too-large';
 
-export class GuardRefusal extends Error {
+export class GuardRefusal extends CodedError<GuardRefusalCode> {
   override readonly name = 'GuardRefusal';
-  readonly code: GuardRefusalCode;
-  readonly fields: Fields;
-
-  constructor(code: GuardRefusalCode, fields: Fields = {}) {
-    super(sentence(code, fields));
-    this.code = code;
-    this.fields = fields;
-  }
 }
 
 const advice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
