@@ -60,7 +60,7 @@ class Attacker {
     const ws = new WebSocket(tlsUrl(url), { ...directTls, localAddress: this.#localAddress }).on('error', () => {});
     const epochs = new EpochChain({ genesis: this.#genesis, crypto: native });
     return new Promise((resolve) => {
-      const request = { url, chainId: this.#genesis.chainId, epochs, crypto: native, signer, timeoutMs: 600_000 };
+      const request = { url, epochs, crypto: native, signer, timeoutMs: 600_000 };
       void new Conversation(
         {
           ...request,

@@ -120,7 +120,6 @@ export class Client {
       outdated: (connection) => this.#outdated(connection),
     };
     this.#learner = new EpochLearner({
-      chainId: genesis.chainId,
       epochs,
       crypto,
       openSocket: settings.openSocket,
@@ -296,10 +295,8 @@ export class Client {
     if (this.#streams.size >= streamsMax) throw new ClientError('option-invalid', { option: 'follow', streamsMax });
     const stream = new FollowStream(
       {
-        genesis: this.genesis,
         epochs: this.epochs,
         settings: this.#settings,
-        crypto: this.#crypto,
         chain: this.#chain,
         connections: source === undefined ? this.#connections : [],
         sources,

@@ -91,11 +91,11 @@ export async function connect(request: ConnectRequest): Promise<Client> {
   const epochs = request.epochs ?? new EpochChain({ genesis, crypto });
   const settings = settingsOf(options, epochs.last.parameters);
   const given = epochs.last.epoch;
-  if (replicas.length > 0 || sources.length === 0) await knowMembers({ genesis, epochs, replicas, settings, crypto });
+  if (replicas.length > 0 || sources.length === 0) await knowMembers({ epochs, replicas, settings, crypto });
   const client = new Client({ genesis, epochs, settings, crypto, key, replicas, sources });
   try {
     const unready = await client.ready().catch((error: unknown) => error);
-    const known = { genesis, epochs, replicas: [...replicas, ...sources], settings, crypto };
+    const known = { epochs, replicas: [...replicas, ...sources], settings, crypto };
     if (epochs.beyond !== null) throw new ClientError('rules-unknown');
     // A fork of the epochs may be the reason that too few replicas answered.
     if (epochs.last.epoch > given) await compareEpochs(known, given);
@@ -121,7 +121,6 @@ async function keyOf({ key, passphrase }: ConnectRequest): Promise<SecretKey | u
 }
 
 interface Knowing {
-  readonly genesis: Genesis;
   readonly epochs: EpochChain;
   readonly replicas: readonly ReplicaAddress[];
   readonly settings: Settings;
@@ -129,7 +128,7 @@ interface Knowing {
 }
 
 /** Checks the given replicas. An unknown name may belong to a later epoch, so the given addresses are asked for epoch proofs. */
-async function knowMembers({ genesis, epochs, replicas, settings, crypto }: Knowing): Promise<void> {
+async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Promise<void> {
   const { openSocket } = settings;
   const timeoutMs = learnTimeoutMs(settings);
   const problem = () => {
@@ -144,9 +143,8 @@ async function knowMembers({ genesis, epochs, replicas, settings, crypto }: Know
       : new ClientError('too-few-replicas', { given, needed: oneHonest });
   };
   if (problem() === null) return;
-  const { chainId } = genesis;
   for (const { url } of replicas) {
-    await learnEpochs({ url, chainId, epochs, crypto, openSocket, timeoutMs });
+    await learnEpochs({ url, epochs, crypto, openSocket, timeoutMs });
     if (problem() === null) return;
   }
   const still = problem();
@@ -157,22 +155,21 @@ async function knowMembers({ genesis, epochs, replicas, settings, crypto }: Know
  * [EPO-31] Compares the epochs learned above `given` with those of every node, because old keys can sign a second history. The epochs that
  * the caller gave are never questioned.
  */
-async function compareEpochs({ genesis, epochs, replicas, settings, crypto }: Knowing, given: Epoch): Promise<void> {
+async function compareEpochs({ epochs, replicas, settings, crypto }: Knowing, given: Epoch): Promise<void> {
   const { openSocket } = settings;
-  const { chainId } = genesis;
   // Nodes that are down must not hold up a new client for long.
   const timeoutMs = settings.connectTimeoutMs / 8;
   const ask = async ({ name, url }: ReplicaAddress) => {
-    const { fork } = await learnEpochs({ url, chainId, epochs, crypto, openSocket, timeoutMs });
+    const { fork } = await learnEpochs({ url, epochs, crypto, openSocket, timeoutMs });
     if (fork !== null && fork > given) throw new ClientError('epoch-fork', { epoch: fork, replica: name });
   };
   await Promise.all(replicas.map(ask));
 }
 
 /** [REC-23] True if a node's epoch comes from a recovery that the caller has not accepted. */
-async function isRecovered({ genesis: { chainId }, epochs, replicas, settings, crypto }: Knowing): Promise<boolean> {
+async function isRecovered({ epochs, replicas, settings, crypto }: Knowing): Promise<boolean> {
   const timeoutMs = settings.connectTimeoutMs / 8;
-  const talk = { chainId, epochs, crypto, openSocket: settings.openSocket, timeoutMs };
+  const talk = { epochs, crypto, openSocket: settings.openSocket, timeoutMs };
   const answers = await Promise.all(replicas.map(({ url }) => learnEpochs({ ...talk, url })));
   return answers.some(({ code }) => code === 'recovery-unknown');
 }

@@ -79,7 +79,8 @@ export class Poller {
 
   /** [CON-3] Returns why the message is refused, or null. Anybody on the path can cause a refusal, so it accuses nobody. */
   #take(message: GatewayMessage, { kind, payload, signature }: Frame): string | null {
-    const { epochs, crypto, chainId } = this.#request;
+    const { epochs, crypto } = this.#request;
+    const { chainId } = epochs.last;
     if (message.kind === 'epochs') return learnProofs(epochs, message.proofs)?.code ?? null;
     if (message.kind !== 'explain-here') return 'frame-kind';
     if (this.#query === null || !equalBytes(message.nonce, this.#query.nonce)) return 'report-stale';

@@ -87,7 +87,7 @@ function pollersOf(
   key: SecretKey,
 ): () => ReadonlyMap<string, Poller> {
   const signer = clientSigner(key, chainId);
-  const request = { chainId, epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs: 5_000 };
+  const request = { epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs: 5_000 };
   const pollers = new Map<string, Poller>();
   let { members } = epochs.last;
   return () => {

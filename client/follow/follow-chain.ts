@@ -3,13 +3,11 @@
 // certificate.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import type { Crypto } from '../../crypto/provider.ts';
 import { asEpoch, asHeight, type Height } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
-import type { Genesis } from '../../protocol/chain/genesis.ts';
 import {
   ChainVerifier,
-  EpochChain,
+  type EpochChain,
   type ProvenBlock,
   type TrustedHead,
   type VerifyCode,
@@ -27,10 +25,8 @@ export type FollowedBlock = ProvenBlock;
 export type FollowRefusal = VerifyCode | 'follow-height' | 'follow-body';
 
 export interface FollowChainOptions {
-  readonly genesis: Genesis;
-  /** The known epochs. The stream adds those that it proves. Default: only the first. */
-  readonly epochs?: EpochChain | undefined;
-  readonly crypto: Crypto;
+  /** The known epochs. The stream adds those that it proves. */
+  readonly epochs: EpochChain;
   readonly from: Height;
   /** The last height that is delivered; headers above it serve as proof only. */
   readonly to: Height;
@@ -50,10 +46,10 @@ export class FollowChain {
 
   constructor(options: FollowChainOptions) {
     this.#options = options;
-    const { genesis, crypto, from, trusted } = options;
-    this.#epochs = options.epochs ?? new EpochChain({ genesis, crypto });
-    const first = this.#epochs.at(asEpoch(0))!; // always known
-    this.#head = trusted ?? (from === 1 ? first.start : { height: asHeight(from - 1), hash: null });
+    const { epochs, from, trusted } = options;
+    this.#epochs = epochs;
+    const { start } = epochs.at(asEpoch(0))!; // always known
+    this.#head = trusted ?? (from === 1 ? start : { height: asHeight(from - 1), hash: null });
   }
 
   /** The next height to be proved. */

@@ -1,10 +1,8 @@
 // A stream of decided blocks, in order, each once. It reads from one replica on a separate connection, and watches the heads of the others.
 // If the replica withholds blocks, lies or disconnects, the stream continues from another one at the next height.
 
-import type { Crypto } from '../../crypto/provider.ts';
 import { asHash, asHeight, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
-import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, TrustedHead } from '../../protocol/verify/verify.ts';
 import type { FollowBlocks, FollowEnd, GatewayMessage } from '../../protocol/wire/client-messages.ts';
 import { ClientError } from '../errors.ts';
@@ -26,10 +24,8 @@ export interface FollowRequest {
 }
 
 export interface FollowWorld {
-  readonly genesis: Genesis;
   readonly epochs: EpochChain;
   readonly settings: Settings;
-  readonly crypto: Crypto;
   readonly chain: ChainView;
   /** The client's own connections. Their heads show which replica to ask, and whether the stream is behind. */
   readonly connections: readonly ReplicaConnection[];
@@ -96,11 +92,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#oldest = from === 'oldest' && after === undefined;
     this.#to = asHeight(last);
     this.#headersOnly = headersOnly ?? false;
-    const { genesis, epochs, crypto } = world;
     this.#chain = new FollowChain({
-      genesis,
-      epochs,
-      crypto,
+      epochs: world.epochs,
       from: asHeight(first),
       to: this.#to,
       headersOnly: this.#headersOnly,

@@ -8,6 +8,7 @@ import { asHash } from '../../protocol/base/types.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { readGenesis } from '../genesis.ts';
+import { learnProofs } from '../net/epochs.ts';
 import { fetchFromNode } from '../net/http.ts';
 import {
   answerSchema,
@@ -67,18 +68,9 @@ export interface CertifiedQuery extends KnownHistory {
 function chainOf(document: Bytes, { epochs = [], recoveries = [] }: KnownHistory): EpochChain {
   const genesis = readGenesis(portable, document);
   const chain = new EpochChain({ genesis: { ...genesis, recoveries: recoveries.map(asHash) }, crypto: portable });
-  const because = learn(chain, epochs);
+  const because = learnProofs(chain, epochs)?.code ?? null;
   if (because !== null) throw new ClientError('state-uncertified', { because });
   return chain;
-}
-
-/** Adds epoch proofs, and returns the code of the first invalid one. */
-function learn(chain: EpochChain, proofs: readonly Bytes[]): string | null {
-  for (const proof of proofs) {
-    const added = chain.knows(proof) ? chain.last : chain.add(proof);
-    if ('refused' in added) return added.refused;
-  }
-  return null;
 }
 
 /** [APP-6] Verifies the text from `certifiedQuery`, offline. @throws ClientError state-uncertified, genesis-invalid */
@@ -141,7 +133,7 @@ async function gather(
   const fetchStatement = async (node: HttpNode, height: number | 'latest') => {
     const { epochs, ...statement } = await get(servedSchema, node, `/v1/statements/${height}`, ending.signal);
     const before = chain.last;
-    if (learn(chain, epochs.map(bytesOf)) === 'epoch-fork') isForked = true;
+    if (learnProofs(chain, epochs.map(bytesOf))?.code === 'epoch-fork') isForked = true;
     if (chain.beyond !== null) throw new ClientError('rules-unknown');
     if (chain.last !== before) {
       // The quorum of an ended epoch must not cut off the current members.

@@ -3,7 +3,6 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
-import type { Hash } from '../../protocol/base/types.ts';
 import type { Build } from '../../protocol/base/versions.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { GatewayMessage } from '../../protocol/wire/client-messages.ts';
@@ -13,7 +12,6 @@ import type { MessageSocket, OpenSocket } from './socket.ts';
 
 export interface ConversationRequest {
   readonly url: string;
-  readonly chainId: Hash;
   /** The epochs that the caller knows. */
   readonly epochs: EpochChain;
   readonly crypto: Crypto;

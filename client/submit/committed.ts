@@ -28,7 +28,7 @@ export interface CertifiedHeader {
 export interface CommittedBundle {
   readonly genesis: Genesis;
   readonly crypto: Crypto;
-  readonly epochs?: EpochChain | undefined;
+  readonly epochs: EpochChain;
   readonly block: CertifiedHeader;
   readonly receipt: WireReceipt;
   readonly transactions: readonly Bytes[];
@@ -56,15 +56,15 @@ export class BlockTrust {
   readonly #genesis: Genesis;
   readonly #crypto: Crypto;
   readonly #chain: ChainView;
-  readonly #epochs: EpochChain | undefined;
+  readonly #epochs: EpochChain;
   #blocks = new BoundedCache<CertifiedHeader>(blocksMax);
   #last: CertifiedHeader | null = null;
   /** The last epoch that was known when these blocks were proven. */
-  #epoch: Epoch | undefined;
+  #epoch: Epoch;
 
-  constructor(genesis: Genesis, crypto: Crypto, chain: ChainView, epochs?: EpochChain) {
+  constructor(genesis: Genesis, crypto: Crypto, chain: ChainView, epochs: EpochChain) {
     this.#epochs = epochs;
-    this.#epoch = epochs?.last.epoch;
+    this.#epoch = epochs.last.epoch;
     this.#genesis = genesis;
     this.#crypto = crypto;
     this.#chain = chain;
@@ -135,7 +135,7 @@ export class BlockTrust {
 
   /** [EPO-30] Clears the cache when an epoch has ended: then a certificate alone no longer proves a block. */
   #forget(): void {
-    const epoch = this.#epochs?.last.epoch;
+    const epoch = this.#epochs.last.epoch;
     if (epoch === this.#epoch) return;
     this.#epoch = epoch;
     this.#last = null;

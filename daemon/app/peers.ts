@@ -81,7 +81,6 @@ export class Peers {
         expected: expectedKey(node, this.#config, epochs.last),
         timeoutMs,
         epochs,
-        chainId: epochs.last.chainId,
         crypto: native,
         signer: clientSigner(this.#key(), epochs.last.chainId),
         openSocket: openWebSocket,

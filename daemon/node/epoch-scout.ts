@@ -138,8 +138,7 @@ export class EpochScout {
 }
 
 function askAt(url: string, epochs: EpochChain): Promise<Learnt> {
-  const { chainId } = epochs.last;
-  return learnEpochs({ url, chainId, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: answerMsMax });
+  return learnEpochs({ url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: answerMsMax });
 }
 
 /** [REC-23] Logs a recovery that this replica does not follow until its own operator accepts it. */

@@ -226,7 +226,7 @@ const warnOfFork = (logger: Logger, source: string): void =>
  * if nodes report different ends and this node cannot choose. That is so if it has stored nothing yet, or [EPO-31] if at least as many
  * configured nodes disagree as agree.
  */
-async function learnAll({ observer, learnt, config, genesis, epochs, logger }: Following): Promise<void> {
+async function learnAll({ observer, learnt, config, epochs, logger }: Following): Promise<void> {
   const asked = new Set<string>();
   const before = epochs.last.epoch;
   const sources = config.sources.map(({ url }) => url);
@@ -238,7 +238,7 @@ async function learnAll({ observer, learnt, config, genesis, epochs, logger }: F
     if (urls.length === 0) break;
     const ask = async (url: string) => {
       asked.add(url);
-      const talk = { url, chainId: genesis.chainId, epochs, crypto: native, openSocket: openWebSocket };
+      const talk = { url, epochs, crypto: native, openSocket: openWebSocket };
       const { code, fork } = await learnEpochs({ ...talk, timeoutMs: learnMsMax });
       if (fork !== null) warnOfFork(logger, url);
       if (named.has(url) && fork !== null) other += 1;
@@ -395,7 +395,6 @@ async function takeCheckpoint(following: Following, client: Client): Promise<boo
     const state = await fetchCheckpoint({
       url,
       above: observer.height,
-      chainId: genesis.chainId,
       epochs,
       crypto: native,
       signer,

@@ -50,7 +50,6 @@ async function nodeOf(test: Test, world: EpochWorld, key = stranger): Promise<Ep
 const learn = (node: EpochNode, epochs: EpochChain, timeoutMs = 20_000) =>
   learnEpochs({
     url: node.url,
-    chainId: node.world.genesis.chainId,
     epochs,
     crypto: native,
     signer: clientSigner(SecretKey.generate(), node.world.genesis.chainId),
@@ -553,7 +552,6 @@ t.test('[EPO-20] [WIRE-36] any node can serve a certified checkpoint, and the lo
     fetchCheckpoint({
       url: node.url,
       above: asHeight(above),
-      chainId: genesis.chainId,
       epochs: known,
       crypto: native,
       signer: clientSigner(SecretKey.generate(), genesis.chainId),

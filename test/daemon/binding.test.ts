@@ -109,7 +109,7 @@ t.test('AUTH-9: the SDK of Node never falls back to plain text', async (t) => {
 t.test('AUTH-5: a query that waits until after a revocation is not answered', async (t) => {
   const verdicts = [true, false];
   const { port } = (await world(t, { mayRead: () => verdicts.shift() === true })).transport;
-  const request = { chainId, epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs: 30_000 };
+  const request = { epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs: 30_000 };
   const outcome = await new Promise((ended) => {
     const talk = new Conversation(
       { ...request, url: `ws://127.0.0.1:${port}` },

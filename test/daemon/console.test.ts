@@ -103,7 +103,6 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
   const { chainId } = fx;
   const request = {
     url: `ws://127.0.0.1:${port}`,
-    chainId,
     epochs,
     crypto: native,
     timeoutMs: 30_000,

@@ -32,7 +32,7 @@ export interface PeerAnswer {
 export async function askMembers(config: NodeConfig, epochs: EpochChain, key: SecretKey, timeoutMs: number) {
   const { chainId, members } = epochs.last;
   const signer = clientSigner(key, chainId);
-  const request = { chainId, epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs };
+  const request = { epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs };
   const ask = async (name: string, url: string | undefined): Promise<PeerAnswer> => {
     if (url === undefined) return { name, problem: 'no address', build: null, aheadMs: null };
     const poller = new Poller(name, { ...request, url });

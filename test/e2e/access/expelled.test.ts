@@ -57,7 +57,7 @@ const follow = { kind: 'follow', from: asHeight(height), to: asHeight(0), header
 /** Sends `follow`, and returns the kind of the answer, or the reason for the end. */
 const read = (request: Partial<ConversationRequest>, secret = key) =>
   new Promise<string | null>((ended) => {
-    const own = { url: first.url, chainId, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: 60_000 };
+    const own = { url: first.url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: 60_000 };
     const talk = new Conversation(
       { ...own, signer: clientSigner(secret, chainId), ...request },
       { ready: () => talk.ask(follow), message: ({ kind }) => talk.end(kind), ended },
@@ -74,7 +74,7 @@ t.test('WIRE-52: a query is valid once, and only in its own session', async (t) 
   t.equal(must(decodeFrame(kept)).kind, 'follow');
   relay.calls[0]!.far.send(kept);
   t.equal(await relay.calls[0]!.closed, 'frame-signature', 'the same session');
-  const request = { ...asBrowser(4), chainId, epochs, crypto: native, timeoutMs: 60_000 };
+  const request = { ...asBrowser(4), epochs, crypto: native, timeoutMs: 60_000 };
   const talk = new Conversation(
     { ...request, signer: clientSigner(key, chainId) },
     { ready: () => relay.calls[1]!.far.send(kept), message: () => talk.end(null), ended: () => {} },

@@ -130,7 +130,6 @@ t.test('[AUTH-5] a stranger gets only heads and epoch proofs from the client API
     new Promise((resolve) => {
       const request = {
         url: replicas[0]!.url,
-        chainId,
         epochs,
         crypto: native,
         openSocket: openWebSocket,

@@ -59,7 +59,7 @@ t.test('[EPO-31] a node that serves epoch proofs notices a rival history in thos
     const epochs = epochsOf(known, links);
     const { chainId } = truth.genesis;
     const signer = clientSigner(SecretKey.generate(), chainId);
-    const talk = { url: node!.url, chainId, epochs, crypto: native, signer, openSocket: openWebSocket };
+    const talk = { url: node!.url, epochs, crypto: native, signer, openSocket: openWebSocket };
     return learnEpochs({ ...talk, timeoutMs: 60_000 });
   };
   t.match(await ask(truth), { epochs: 0, code: null }, 'the same links');

@@ -157,7 +157,6 @@ t.test('[EPO-30] a checkpoint of an epoch that has ended proves no state, and ne
     fetchCheckpoint({
       url: node.url,
       above: asHeight(0),
-      chainId: world.genesis.chainId,
       epochs: known,
       crypto: native,
       signer: clientSigner(SecretKey.generate(), world.genesis.chainId),
@@ -434,7 +433,7 @@ t.test("[EPO-29] no verifier accepts an epoch's first block with another parent 
       const verdicts = {
         file: await read(),
         audit: await read((epochs, first) => new Testimony(epochs, first)),
-        stream: codeOf(new FollowChain({ genesis, crypto: native, epochs: known(), ...range }).take(followed(entry))),
+        stream: codeOf(new FollowChain({ epochs: known(), ...range }).take(followed(entry))),
         receipt: codeOf(
           verifyDecided(receiptOf(entry), { genesis, crypto: native, epochs: epoch === 0 ? undefined : known() }),
         ),
