@@ -227,7 +227,7 @@ export class SimReplica {
       dropped: () => {},
     });
     const persister = this.persisterOf({
-      viewTimeoutMs: world.genesis.initial.parameters.viewTimeoutMs,
+      viewTimeoutMs: this.epoch.parameters.viewTimeoutMs,
       now: () => timeline.now,
       log: disk,
       guard: this.guard,
