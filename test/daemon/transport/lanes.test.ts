@@ -2,8 +2,8 @@
 
 import { connect, createServer, type Socket } from 'node:net';
 import t from 'tap';
-import { defaultOptions } from '../../daemon/transport/options.ts';
-import { frame, Node, one, zero } from '../support/sockets/transport-world.ts';
+import { defaultOptions } from '../../../daemon/transport/options.ts';
+import { frame, Node, one, zero } from '../../support/sockets/transport-world.ts';
 
 t.setTimeout(0);
 

@@ -3,21 +3,21 @@
 // Suite: no build.
 
 import t from 'tap';
-import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import { inclusionProof, leafHash, merkleRoot } from '../../crypto/merkle.ts';
-import { MerkleTree } from '../../crypto/tree.ts';
-import { defaultGatewayLimits } from '../../daemon/gateway/limits.ts';
-import { certify } from '../../daemon/gateway/receipt-tracker.ts';
-import { seriesTable } from '../../daemon/series.ts';
-import { Metrics } from '../../daemon/telemetry/metrics.ts';
-import { assert } from '../../protocol/base/assert.ts';
-import { asEpoch, asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
-import type { Block } from '../../protocol/chain/block.ts';
-import { verifyReceipt } from '../../protocol/verify/verify.ts';
-import type { BundleAdmission } from '../../protocol/wire/client-messages.ts';
-import { encodeBundlePayload, encodeFrame, type Message } from '../../protocol/wire/codec.ts';
-import { adding, controlFor, type Draft, EpochWorld } from '../support/core/epoch-world.ts';
-import { fc } from '../support/property.ts';
+import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { inclusionProof, leafHash, merkleRoot } from '../../../crypto/merkle.ts';
+import { MerkleTree } from '../../../crypto/tree.ts';
+import { defaultGatewayLimits } from '../../../daemon/gateway/limits.ts';
+import { certify } from '../../../daemon/gateway/receipt-tracker.ts';
+import { seriesTable } from '../../../daemon/series.ts';
+import { Metrics } from '../../../daemon/telemetry/metrics.ts';
+import { assert } from '../../../protocol/base/assert.ts';
+import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import type { Block } from '../../../protocol/chain/block.ts';
+import { verifyReceipt } from '../../../protocol/verify/verify.ts';
+import type { BundleAdmission } from '../../../protocol/wire/client-messages.ts';
+import { encodeBundlePayload, encodeFrame, type Message } from '../../../protocol/wire/codec.ts';
+import { adding, controlFor, type Draft, EpochWorld } from '../../support/core/epoch-world.ts';
+import { fc } from '../../support/property.ts';
 import {
   apiKey,
   bundleOf,
@@ -28,9 +28,9 @@ import {
   same,
   turn,
   world,
-} from '../support/sockets/gateway-world.ts';
-import * as fixture from '../support/wire/fixtures.ts';
-import { rangeProof } from '../support/wire/range-proof.ts';
+} from '../../support/sockets/gateway-world.ts';
+import * as fixture from '../../support/wire/fixtures.ts';
+import { rangeProof } from '../../support/wire/range-proof.ts';
 
 const { parameters, sha256, text, keyOf, filled } = fixture;
 type TestKey = fixture.TestKey;

@@ -5,19 +5,27 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import t from 'tap';
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
-import { Account } from '../../daemon/access/budget.ts';
-import { receiptsFit } from '../../daemon/http/forms.ts';
-import { IdempotencyKeys } from '../../daemon/http/idempotency.ts';
-import { problems } from '../../daemon/http/problem.ts';
-import { openapiText } from '../../daemon/http/routes.ts';
-import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
-import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { encodeControl, verifyTransactionReceipt } from '../../protocol/verify/verify.ts';
-import { adding, controlFor, EpochWorld, opened } from '../support/core/epoch-world.ts';
-import { fc } from '../support/property.ts';
-import { bundleOf, context, deadlineMs, Gate, genesisDocument, turn, world } from '../support/sockets/gateway-world.ts';
-import { chainId, text } from '../support/wire/fixtures.ts';
+import { equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { Account } from '../../../daemon/access/budget.ts';
+import { receiptsFit } from '../../../daemon/http/forms.ts';
+import { IdempotencyKeys } from '../../../daemon/http/idempotency.ts';
+import { problems } from '../../../daemon/http/problem.ts';
+import { openapiText } from '../../../daemon/http/routes.ts';
+import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import { encodeControl, verifyTransactionReceipt } from '../../../protocol/verify/verify.ts';
+import { adding, controlFor, EpochWorld, opened } from '../../support/core/epoch-world.ts';
+import { fc } from '../../support/property.ts';
+import {
+  bundleOf,
+  context,
+  deadlineMs,
+  Gate,
+  genesisDocument,
+  turn,
+  world,
+} from '../../support/sockets/gateway-world.ts';
+import { chainId, text } from '../../support/wire/fixtures.ts';
 
 // Allow for a busy machine.
 t.setTimeout(0);

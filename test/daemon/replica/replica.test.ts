@@ -4,26 +4,26 @@
 // Suite: mutants.
 
 import t, { type Test } from 'tap';
-import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import { CurrentReplica } from '../../daemon/node/current-replica.ts';
-import type { Logger, Meter, PeerTransport } from '../../daemon/ports.ts';
-import { Clock } from '../../daemon/replica/clock.ts';
-import { frameInbox } from '../../daemon/replica/frames.ts';
-import { Speaker } from '../../daemon/replica/persist-then-send.ts';
-import { Replica } from '../../daemon/replica/replica.ts';
-import { lanes } from '../../daemon/transport/options.ts';
-import { diagnose } from '../../inspect/why/diagnosis.ts';
-import { GuardRefusal } from '../../keys/errors.ts';
-import type { Guard } from '../../keys/guard/guard.ts';
-import type { GuardState, PledgeBatch, ProposalPosition } from '../../keys/guard/rules.ts';
-import { type SimulationKey, simulationKey } from '../../keys/simulation-key.ts';
-import { LOOP_LIMITS } from '../../loop/limits.ts';
-import { LAZY_WRITE_MS_MAX } from '../../loop/pending.ts';
-import { SHARE_LIMITS, SHARE_PRICES } from '../../loop/shares.ts';
-import { InvariantViolation } from '../../protocol/base/assert.ts';
-import { type VotePhase, voteSigningBytes } from '../../protocol/base/certificate.ts';
-import { byzantineQuorums } from '../../protocol/base/quorum.ts';
+import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import { CurrentReplica } from '../../../daemon/node/current-replica.ts';
+import type { Logger, Meter, PeerTransport } from '../../../daemon/ports.ts';
+import { Clock } from '../../../daemon/replica/clock.ts';
+import { frameInbox } from '../../../daemon/replica/frames.ts';
+import { Speaker } from '../../../daemon/replica/persist-then-send.ts';
+import { Replica } from '../../../daemon/replica/replica.ts';
+import { lanes } from '../../../daemon/transport/options.ts';
+import { diagnose } from '../../../inspect/why/diagnosis.ts';
+import { GuardRefusal } from '../../../keys/errors.ts';
+import type { Guard } from '../../../keys/guard/guard.ts';
+import type { GuardState, PledgeBatch, ProposalPosition } from '../../../keys/guard/rules.ts';
+import { type SimulationKey, simulationKey } from '../../../keys/simulation-key.ts';
+import { LOOP_LIMITS } from '../../../loop/limits.ts';
+import { LAZY_WRITE_MS_MAX } from '../../../loop/pending.ts';
+import { SHARE_LIMITS, SHARE_PRICES } from '../../../loop/shares.ts';
+import { InvariantViolation } from '../../../protocol/base/assert.ts';
+import { type VotePhase, voteSigningBytes } from '../../../protocol/base/certificate.ts';
+import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import {
   asEpoch,
   asHeight,
@@ -32,13 +32,19 @@ import {
   asView,
   asWallTime,
   type Millis,
-} from '../../protocol/base/types.ts';
-import type { Block } from '../../protocol/chain/block.ts';
-import type { LogRecord } from '../../protocol/chain/log-records.ts';
-import type { Core, Evidence, Input, Ready } from '../../protocol/core.ts';
-import { CoreOutbox } from '../../protocol/engine/outbox.ts';
-import type { Explanation } from '../../protocol/explanation.ts';
-import { firstSpan, genesisEpoch, openFrame, signingBytes, type VerifyContext } from '../../protocol/verify/verify.ts';
+} from '../../../protocol/base/types.ts';
+import type { Block } from '../../../protocol/chain/block.ts';
+import type { LogRecord } from '../../../protocol/chain/log-records.ts';
+import type { Core, Evidence, Input, Ready } from '../../../protocol/core.ts';
+import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
+import type { Explanation } from '../../../protocol/explanation.ts';
+import {
+  firstSpan,
+  genesisEpoch,
+  openFrame,
+  signingBytes,
+  type VerifyContext,
+} from '../../../protocol/verify/verify.ts';
 import {
   decodeFrame,
   encodeBody,
@@ -46,18 +52,18 @@ import {
   encodeFrame,
   encodePayload,
   isRefusal,
-} from '../../protocol/wire/codec.ts';
+} from '../../../protocol/wire/codec.ts';
 import type {
   Blocks,
   CheckpointVote,
   ReplicaMessage,
   ReplicaPledge,
   Status,
-} from '../../protocol/wire/replica-messages.ts';
-import { settingOf } from '../../sim/world/setting.ts';
-import { type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { altered, epoch, other, proposal, Solo, said, viewChange, vote } from '../support/core/solo.ts';
-import { MemoryDisk, type WriteFate } from '../support/memory-disk.ts';
+} from '../../../protocol/wire/replica-messages.ts';
+import { settingOf } from '../../../sim/world/setting.ts';
+import { type LogStore, openLogStore } from '../../../storage/log-store.ts';
+import { altered, epoch, other, proposal, Solo, said, viewChange, vote } from '../../support/core/solo.ts';
+import { MemoryDisk, type WriteFate } from '../../support/memory-disk.ts';
 
 // A busy machine is slow, not wrong.
 t.setTimeout(0);

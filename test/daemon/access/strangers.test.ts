@@ -7,23 +7,23 @@ import { createServer as createHttpServer } from 'node:http';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
 import t, { type Test } from 'tap';
-import { fetchAnswer, postTransaction } from '../../cli/shared/replica-http.ts';
-import { connect as connectClient } from '../../client/index.ts';
-import { knockFor } from '../../client/net/knock.ts';
-import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import { type Account, BUDGET_LIMITS, Budget, type BudgetOptions, ownTurn } from '../../daemon/access/budget.ts';
-import { calibrate } from '../../daemon/access/prices.ts';
-import { deferred } from '../../daemon/deferred.ts';
-import { PoolShares } from '../../daemon/gateway/pool-shares.ts';
-import { socketLimits } from '../../daemon/node/sockets.ts';
-import { ClientSlots } from '../../daemon/transport/client-places.ts';
-import { Knocks } from '../../daemon/transport/server.ts';
-import { SecretKey } from '../../keys/keypair.ts';
-import { makeTlsIdentity } from '../../keys/tls-identity.ts';
-import { asEpoch } from '../../protocol/base/types.ts';
-import { settingOf } from '../../sim/world/setting.ts';
+import { fetchAnswer, postTransaction } from '../../../cli/shared/replica-http.ts';
+import { connect as connectClient } from '../../../client/index.ts';
+import { knockFor } from '../../../client/net/knock.ts';
+import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
+import { equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import { type Account, BUDGET_LIMITS, Budget, type BudgetOptions, ownTurn } from '../../../daemon/access/budget.ts';
+import { calibrate } from '../../../daemon/access/prices.ts';
+import { deferred } from '../../../daemon/deferred.ts';
+import { PoolShares } from '../../../daemon/gateway/pool-shares.ts';
+import { socketLimits } from '../../../daemon/node/sockets.ts';
+import { ClientSlots } from '../../../daemon/transport/client-places.ts';
+import { Knocks } from '../../../daemon/transport/server.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import { makeTlsIdentity } from '../../../keys/tls-identity.ts';
+import { asEpoch } from '../../../protocol/base/types.ts';
+import { settingOf } from '../../../sim/world/setting.ts';
 import {
   alive,
   chainId,
@@ -39,7 +39,7 @@ import {
   signer,
   two,
   zero,
-} from '../support/sockets/transport-world.ts';
+} from '../../support/sockets/transport-world.ts';
 
 t.setTimeout(0);
 

@@ -2,11 +2,11 @@
 
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
-import { checkSync } from '../../cli/node/doctor/host.ts';
-import { checkClock, checkVersions } from '../../cli/node/doctor/peers.ts';
-import { FORGET_MS, markOf, Processes } from '../../daemon/transport/processes.ts';
-import { ownBuild } from '../../daemon/version.ts';
-import { Node, one, zero } from '../support/sockets/transport-world.ts';
+import { checkSync } from '../../../cli/node/doctor/host.ts';
+import { checkClock, checkVersions } from '../../../cli/node/doctor/peers.ts';
+import { FORGET_MS, markOf, Processes } from '../../../daemon/transport/processes.ts';
+import { ownBuild } from '../../../daemon/version.ts';
+import { Node, one, zero } from '../../support/sockets/transport-world.ts';
 
 t.test('[OPS-1] only processes whose lives overlap are duplicates', async (t) => {
   const processes = new Processes();

@@ -1,13 +1,13 @@
 // Counts the signature checks and new keys that a stranger's frame costs. Cheap checks must refuse the frame before expensive ones begin.
 
 import t from 'tap';
-import type { Bytes } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import type { Crypto } from '../../crypto/provider.ts';
-import { asHash, asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
-import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { makeCore } from '../../protocol/cores.ts';
-import { signersOf } from '../../protocol/verify/epoch-chain.ts';
+import type { Bytes } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import type { Crypto } from '../../../crypto/provider.ts';
+import { asHash, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import { makeCore } from '../../../protocol/cores.ts';
+import { signersOf } from '../../../protocol/verify/epoch-chain.ts';
 import {
   controlVerdict,
   type EpochDocument,
@@ -15,11 +15,11 @@ import {
   judgeControl,
   signingBytes,
   verifyMessage,
-} from '../../protocol/verify/verify.ts';
-import { decodePayload, encodePayload } from '../../protocol/wire/codec.ts';
-import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { adding, controlFor, EpochWorld, opened, rekey, replicaKey } from '../support/core/epoch-world.ts';
+} from '../../../protocol/verify/verify.ts';
+import { decodePayload, encodePayload } from '../../../protocol/wire/codec.ts';
+import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
+import { SimClient } from '../../../sim/users/clients.ts';
+import { adding, controlFor, EpochWorld, opened, rekey, replicaKey } from '../../support/core/epoch-world.ts';
 
 /** The native implementation, with a count of the signatures and keys that it was asked about. */
 function counting(): { readonly crypto: Crypto; taken(): number } {

@@ -1,14 +1,14 @@
 // Bundles on their way from the pool of one epoch into that of the next one.
 
 import t from 'tap';
-import { native } from '../../crypto/native.ts';
-import { Passage } from '../../daemon/node/passage.ts';
-import { LOOP_LIMITS } from '../../loop/limits.ts';
-import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { SimClient } from '../../sim/users/clients.ts';
-import { keyPair } from '../../sim/world/signatures.ts';
-import { text } from '../support/core/cluster-world.ts';
-import { EpochWorld } from '../support/core/epoch-world.ts';
+import { native } from '../../../crypto/native.ts';
+import { Passage } from '../../../daemon/node/passage.ts';
+import { LOOP_LIMITS } from '../../../loop/limits.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import { SimClient } from '../../../sim/users/clients.ts';
+import { keyPair } from '../../../sim/world/signatures.ts';
+import { text } from '../../support/core/cluster-world.ts';
+import { EpochWorld } from '../../support/core/epoch-world.ts';
 
 const { epoch: to, genesis } = new EpochWorld();
 const clientOf = (name: string) => new SimClient(genesis, name, 1, keyPair(name));

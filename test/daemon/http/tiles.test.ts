@@ -2,19 +2,19 @@
 // Suite: mutants.
 
 import t from 'tap';
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { Frontier, leafHash, merkleRoot } from '../../crypto/merkle.ts';
-import { native } from '../../crypto/native.ts';
-import { isFrontierKept } from '../../crypto/sparse-tree.ts';
-import { Account } from '../../daemon/access/budget.ts';
-import { parseTilePath } from '../../daemon/http/tiled-log.ts';
-import { asHash } from '../../protocol/base/types.ts';
-import { decodeHeader, logLeafData } from '../../protocol/chain/block.ts';
-import type { LogRecord } from '../../protocol/chain/log-records.ts';
-import { type LogStore, openLogStore } from '../../storage/log-store.ts';
-import { MemoryDisk } from '../support/memory-disk.ts';
-import { world } from '../support/sockets/gateway-world.ts';
-import { chain, checkpoint, decided, options, reset, settle } from '../support/storage-compliance.ts';
+import { type Bytes, toHex } from '../../../crypto/bytes.ts';
+import { Frontier, leafHash, merkleRoot } from '../../../crypto/merkle.ts';
+import { native } from '../../../crypto/native.ts';
+import { isFrontierKept } from '../../../crypto/sparse-tree.ts';
+import { Account } from '../../../daemon/access/budget.ts';
+import { parseTilePath } from '../../../daemon/http/tiled-log.ts';
+import { asHash } from '../../../protocol/base/types.ts';
+import { decodeHeader, logLeafData } from '../../../protocol/chain/block.ts';
+import type { LogRecord } from '../../../protocol/chain/log-records.ts';
+import { type LogStore, openLogStore } from '../../../storage/log-store.ts';
+import { MemoryDisk } from '../../support/memory-disk.ts';
+import { world } from '../../support/sockets/gateway-world.ts';
+import { chain, checkpoint, decided, options, reset, settle } from '../../support/storage-compliance.ts';
 
 t.setTimeout(0);
 

@@ -2,15 +2,15 @@
 // transports that switch in every order, also with a stolen old key. No fixed sleeps: every wait is for an event, with a deadline.
 
 import t from 'tap';
-import type { Bytes } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import type { TransportEpoch } from '../../daemon/transport/peers.ts';
-import { asEpoch, asHash, asReplicaId, type Member, type ReplicaId } from '../../protocol/base/types.ts';
-import { decodeFrame, type Frame } from '../../protocol/wire/frame.ts';
-import { encodeHandshakePayload, Handshake, type HandshakeStep } from '../../protocol/wire/handshake.ts';
-import { isClientKind, isGatewayKind, isReplicaKind } from '../../protocol/wire/kinds.ts';
-import { ConnectionKeys } from '../../protocol/wire/rekey.ts';
-import { fc } from '../support/property.ts';
+import type { Bytes } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import type { TransportEpoch } from '../../../daemon/transport/peers.ts';
+import { asEpoch, asHash, asReplicaId, type Member, type ReplicaId } from '../../../protocol/base/types.ts';
+import { decodeFrame, type Frame } from '../../../protocol/wire/frame.ts';
+import { encodeHandshakePayload, Handshake, type HandshakeStep } from '../../../protocol/wire/handshake.ts';
+import { isClientKind, isGatewayKind, isReplicaKind } from '../../../protocol/wire/kinds.ts';
+import { ConnectionKeys } from '../../../protocol/wire/rekey.ts';
+import { fc } from '../../support/property.ts';
 import {
   chainId,
   client,
@@ -30,7 +30,7 @@ import {
   three,
   two,
   zero,
-} from '../support/sockets/transport-world.ts';
+} from '../../support/sockets/transport-world.ts';
 
 t.setTimeout(0);
 

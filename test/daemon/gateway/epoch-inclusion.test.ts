@@ -3,14 +3,14 @@
 
 import t from 'tap';
 import { z } from 'zod';
-import { fromHex, toHex } from '../../crypto/bytes.ts';
-import { leafHash, merkleRoot } from '../../crypto/merkle.ts';
-import { asHash, asHeight } from '../../protocol/base/types.ts';
-import { blockHash, decodeHeader, type EpochInclusion, logLeafData } from '../../protocol/chain/block.ts';
-import { type EndBlock, isPlaced } from '../../protocol/verify/place.ts';
-import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
-import { bundleOf, type FakeReplica, type GatewayClient, world } from '../support/sockets/gateway-world.ts';
-import { sha256 } from '../support/wire/fixtures.ts';
+import { fromHex, toHex } from '../../../crypto/bytes.ts';
+import { leafHash, merkleRoot } from '../../../crypto/merkle.ts';
+import { asHash, asHeight } from '../../../protocol/base/types.ts';
+import { blockHash, decodeHeader, type EpochInclusion, logLeafData } from '../../../protocol/chain/block.ts';
+import { type EndBlock, isPlaced } from '../../../protocol/verify/place.ts';
+import type { StreamedBlock } from '../../../protocol/wire/client-messages.ts';
+import { bundleOf, type FakeReplica, type GatewayClient, world } from '../../support/sockets/gateway-world.ts';
+import { sha256 } from '../../support/wire/fixtures.ts';
 
 t.setTimeout(0);
 

@@ -11,18 +11,18 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { WebSocket, WebSocketServer } from 'ws';
-import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import { addressGroup } from '../../daemon/transport/admission.ts';
-import { FrameMeter } from '../../daemon/transport/frame-meter.ts';
-import { defaultOptions, type TransportOptions } from '../../daemon/transport/options.ts';
-import { Backoff, FrameQueue } from '../../daemon/transport/peer-connection.ts';
-import { Penalty } from '../../daemon/transport/peers.ts';
-import { makeTlsIdentity } from '../../keys/tls-identity.ts';
-import { printable } from '../../protocol/base/printable.ts';
-import { asEpoch, asHash, asReplicaId, type ReplicaId } from '../../protocol/base/types.ts';
-import { decodeFrame } from '../../protocol/wire/frame.ts';
-import { fc } from '../support/property.ts';
+import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import { addressGroup } from '../../../daemon/transport/admission.ts';
+import { FrameMeter } from '../../../daemon/transport/frame-meter.ts';
+import { defaultOptions, type TransportOptions } from '../../../daemon/transport/options.ts';
+import { Backoff, FrameQueue } from '../../../daemon/transport/peer-connection.ts';
+import { Penalty } from '../../../daemon/transport/peers.ts';
+import { makeTlsIdentity } from '../../../keys/tls-identity.ts';
+import { printable } from '../../../protocol/base/printable.ts';
+import { asEpoch, asHash, asReplicaId, type ReplicaId } from '../../../protocol/base/types.ts';
+import { decodeFrame } from '../../../protocol/wire/frame.ts';
+import { fc } from '../../support/property.ts';
 import {
   alive,
   type Claim,
@@ -44,8 +44,8 @@ import {
   three,
   two,
   zero,
-} from '../support/sockets/transport-world.ts';
-import { testdir } from '../support/testdir.ts';
+} from '../../support/sockets/transport-world.ts';
+import { testdir } from '../../support/testdir.ts';
 
 // ---- the other process ------------------------------------------------------------------------------------------------------
 

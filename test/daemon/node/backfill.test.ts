@@ -3,17 +3,17 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { native } from '../../crypto/native.ts';
-import { Backfill } from '../../daemon/node/backfill.ts';
-import { SecretKey } from '../../keys/keypair.ts';
-import { asHeight } from '../../protocol/base/types.ts';
-import { Observer } from '../../protocol/engine/observer.ts';
-import { isPlaced } from '../../protocol/verify/place.ts';
-import { EpochChain } from '../../protocol/verify/verify.ts';
-import { openLogStore } from '../../storage/log-store.ts';
-import { EpochWorld, replicaKey, sha256 } from '../support/core/epoch-world.ts';
-import { MemoryDisk } from '../support/memory-disk.ts';
-import { EpochNode } from '../support/sockets/epoch-nodes.ts';
+import { native } from '../../../crypto/native.ts';
+import { Backfill } from '../../../daemon/node/backfill.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import { asHeight } from '../../../protocol/base/types.ts';
+import { Observer } from '../../../protocol/engine/observer.ts';
+import { isPlaced } from '../../../protocol/verify/place.ts';
+import { EpochChain } from '../../../protocol/verify/verify.ts';
+import { openLogStore } from '../../../storage/log-store.ts';
+import { EpochWorld, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
+import { MemoryDisk } from '../../support/memory-disk.ts';
+import { EpochNode } from '../../support/sockets/epoch-nodes.ts';
 
 t.setTimeout(0);
 

@@ -5,18 +5,18 @@
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { concat, equalBytes, toHex } from '../../crypto/bytes.ts';
-import { crc32 } from '../../crypto/crc32.ts';
-import { native } from '../../crypto/native.ts';
-import { loadConfig } from '../../daemon/config.ts';
+import { concat, equalBytes, toHex } from '../../../crypto/bytes.ts';
+import { crc32 } from '../../../crypto/crc32.ts';
+import { native } from '../../../crypto/native.ts';
+import { loadConfig } from '../../../daemon/config.ts';
 import {
   filesMaxOf,
   RECORDER_LIMITS,
   Recorder,
   type RecorderOptions,
   segmentBytesOf,
-} from '../../daemon/replica/recorder.ts';
-import { folderAt, type SegmentFolder, segmentName } from '../../daemon/replica/segment-files.ts';
+} from '../../../daemon/replica/recorder.ts';
+import { folderAt, type SegmentFolder, segmentName } from '../../../daemon/replica/segment-files.ts';
 import {
   encodeEnd,
   encodeHead,
@@ -29,21 +29,21 @@ import {
   type SegmentHead,
   STEPS_MAX,
   type StepRecord,
-} from '../../inspect/replay/format.ts';
-import { LayoutWriter } from '../../protocol/base/layout.ts';
-import { encodeMsgpack } from '../../protocol/base/msgpack.ts';
-import { asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
-import { genesisEpoch } from '../../protocol/epoch/document.ts';
-import { decodeStep, encodeStep } from '../../protocol/recording/recording.ts';
-import { decodeSnapshot, encodeSnapshot } from '../../protocol/recording/snapshot.ts';
-import { SNAPSHOT_VERSION } from '../../protocol/recording/snapshot-writer.ts';
-import { randomFrom } from '../../sim/random.ts';
-import { settingOf } from '../../sim/world/setting.ts';
-import { Submitter } from '../support/chaos/load.ts';
-import { ChaosStage, pause } from '../support/chaos/stage.ts';
-import { type Out, Solo, type Step, said, text } from '../support/core/solo.ts';
-import { type Run, synod } from '../support/program.ts';
-import { testdir } from '../support/testdir.ts';
+} from '../../../inspect/replay/format.ts';
+import { LayoutWriter } from '../../../protocol/base/layout.ts';
+import { encodeMsgpack } from '../../../protocol/base/msgpack.ts';
+import { asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import { genesisEpoch } from '../../../protocol/epoch/document.ts';
+import { decodeStep, encodeStep } from '../../../protocol/recording/recording.ts';
+import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
+import { SNAPSHOT_VERSION } from '../../../protocol/recording/snapshot-writer.ts';
+import { randomFrom } from '../../../sim/random.ts';
+import { settingOf } from '../../../sim/world/setting.ts';
+import { Submitter } from '../../support/chaos/load.ts';
+import { ChaosStage, pause } from '../../support/chaos/stage.ts';
+import { type Out, Solo, type Step, said, text } from '../../support/core/solo.ts';
+import { type Run, synod } from '../../support/program.ts';
+import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
