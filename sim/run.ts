@@ -24,9 +24,8 @@ import { fillWhileQuiet } from './users/fillers.ts';
 import { Issuers } from './users/issuers.ts';
 import { Cluster } from './world/cluster.ts';
 import { memberIn, nodeOf } from './world/membership.ts';
-import type { SimReplica } from './world/replica.ts';
+import type { SimReplica, Surroundings } from './world/replica.ts';
 import { keyPair, standInKey } from './world/signatures.ts';
-import type { Surroundings } from './world/surroundings.ts';
 import { sampled } from './world/timeline.ts';
 
 export interface SimulationOptions extends PlanOptions, Pick<Surroundings, 'diskOf'> {

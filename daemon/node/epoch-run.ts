@@ -21,15 +21,14 @@ import type { CoreRecovery } from '../../protocol/engine/start.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { SeenSignatures, type VerifyContext } from '../../protocol/verify/verify.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import type { NodeConfig } from '../config.ts';
-import type { Logger, PeerTransport } from '../ports.ts';
+import type { PeerTransport } from '../ports.ts';
 import type { Clock } from '../replica/clock.ts';
 import type { EvidenceBook } from '../replica/evidence-book.ts';
 import { Recorder } from '../replica/recorder.ts';
 import { Replica } from '../replica/replica.ts';
 import { folderAt } from '../replica/segment-files.ts';
-import type { Metrics } from '../telemetry/metrics.ts';
 import { version } from '../version.ts';
+import type { NodeContext } from './services.ts';
 
 /** Signatures remembered as valid: a few windows of votes of a large cluster. */
 const SEEN_SIGNATURES_MAX = 8_192;
@@ -41,17 +40,13 @@ export interface Between {
 }
 
 /** The parts that outlive an epoch. */
-export interface LastingParts {
-  readonly config: NodeConfig;
-  readonly genesis: Genesis;
+export interface LastingParts extends NodeContext {
   readonly log: LogStore;
   readonly clock: Clock;
   readonly disk: { readonly isLow: boolean };
-  readonly metrics: Metrics;
   readonly evidence: EvidenceBook;
   /** Null if recording is off. */
   readonly recorder: Recorder | null;
-  readonly logger: Logger;
   readonly between: Between;
 }
 
@@ -141,16 +136,10 @@ export function beginEpochRun(
 }
 
 /** Returns the recorder that all epochs share. Null if recording is off. */
-export function recorderOf(
-  { recorderMiB, recorderDir, member }: NodeConfig,
-  beginning: Pick<LastingParts, 'genesis' | 'metrics' | 'logger'> &
-    Pick<Beginning, 'own' | 'self'> & {
-      /** The genesis document. */
-      readonly document: Uint8Array;
-    },
-): Recorder | null {
+export function recorderOf(context: NodeContext, own: EpochDocument, self: ReplicaId): Recorder | null {
+  const { config, genesis, document, metrics, logger } = context;
+  const { recorderMiB, recorderDir, member } = config;
   if (recorderMiB === 0) return null;
-  const { genesis, document, own, self, metrics, logger } = beginning;
   return new Recorder({
     folder: folderAt(recorderDir),
     bytesMax: recorderMiB * 2 ** 20,

@@ -62,10 +62,14 @@ interface Guards {
   spare: Guard | null;
 }
 
-/** The parts of a member that outlive an epoch. */
-interface Parts extends NodeContext, LastingParts {
+/** The things that a member has before it opens its files. */
+interface MemberContext extends NodeContext, Pick<Course, 'mayObserve'> {
   readonly keys: readonly OwnKey[];
-  readonly mayObserve: boolean;
+  readonly between: Between;
+}
+
+/** The parts of a member that outlive an epoch. */
+interface Parts extends MemberContext, LastingParts {
   readonly guards: Guards;
   readonly epochs: EpochChain;
   readonly disk: DiskWatch;
@@ -105,12 +109,12 @@ export class MemberNode {
     config: NodeConfig,
     keys: readonly OwnKey[],
     logger: Logger,
-    course: Course,
+    { mayObserve, last }: Course,
     between: Between = {},
   ): Promise<MemberNode | NoMember> {
     const context = await openContext(config, logger);
     try {
-      const node = await MemberNode.#open(context, keys, course, between);
+      const node = await MemberNode.#open({ ...context, keys, mayObserve, between }, last);
       if (node instanceof MemberNode) {
         await node.#listen();
         node.#begin();
@@ -123,13 +127,8 @@ export class MemberNode {
   }
 
   /** Opens the node's files, and makes the core from them. */
-  static async #open(
-    context: NodeContext,
-    keys: readonly OwnKey[],
-    { mayObserve, last }: Course,
-    between: Between,
-  ): Promise<MemberNode | NoMember> {
-    const { config, genesis, document, metrics, logger, resources } = context;
+  static async #open(context: MemberContext, last: Course['last']): Promise<MemberNode | NoMember> {
+    const { config, keys, genesis, metrics, logger, resources } = context;
     // The guard gives the position that the log must have reached, and the log gives the guard's epoch.
     const latest = await openLatestGuard(config, keys, genesis.chainId);
     const guards: Guards = { current: latest, spare: null };
@@ -145,7 +144,7 @@ export class MemberNode {
     const guard = guards.current;
     if (latest !== guard) await latest.close();
     const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: own, logger });
-    const role = roleIn({ config, keys, epochs, mayObserve }, last, own, guard);
+    const role = roleIn({ ...context, epochs }, last, own, guard);
     if (role.kind === 'observer') return role;
     assert('refused' in place === (role.kind === 'refuse'), 'a node is refused for a reason');
     if ('refused' in place) return place;
@@ -165,22 +164,10 @@ export class MemberNode {
       logger,
     });
     resources.defer(() => evidence.settle());
-    const recorder = recorderOf(config, { genesis, document, own, self: place.self, metrics, logger });
+    const recorder = recorderOf(context, own, place.self);
     const disk = resources.use(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
     return new MemberNode(
-      {
-        ...context,
-        keys,
-        mayObserve,
-        guards,
-        epochs,
-        log,
-        clock: new Clock(),
-        disk,
-        evidence,
-        recorder,
-        between,
-      },
+      { ...context, guards, epochs, log, clock: new Clock(), disk, evidence, recorder },
       { own, from: { log: recovered }, guard, marks: guard.state, self: place.self },
     );
   }
@@ -392,7 +379,7 @@ export class MemberNode {
 
 /** [EPO-35] If the document lists one of the keys, `guard` must be that key's. */
 function roleIn(
-  { config, keys, epochs, mayObserve }: Pick<Parts, 'config' | 'keys' | 'epochs' | 'mayObserve'>,
+  { config, keys, epochs, mayObserve }: MemberContext & Pick<Parts, 'epochs'>,
   last: Course['last'],
   document: EpochDocument,
   guard: Guard,

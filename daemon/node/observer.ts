@@ -79,6 +79,7 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
     const port = new ObserverPort({ observer, genesis, log, now: monotonicNow });
     await serveReaders(context, port, epochs, keys, key.secret);
     const following: Following = {
+      ...options,
       observer,
       port,
       write: (records) => {
@@ -87,13 +88,8 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
       },
       learnt: () => writeEpochs(config.epochsFile, epochs, genesis),
       isThere,
-      givesUp: mayGiveUp(until),
-      config,
       genesis,
       epochs,
-      keys,
-      logger,
-      signal,
     };
     while (!signal.aborted && !isThere()) {
       const { height } = observer;
@@ -147,7 +143,7 @@ async function serveReaders(
   logger.info({ listen: services.addresses.listen, epoch, height }, 'observing');
 }
 
-interface Following {
+interface Following extends ObserveOptions {
   readonly observer: Observer;
   readonly port: ObserverPort;
   readonly write: (records: readonly LogRecord[]) => Promise<unknown>;
@@ -155,14 +151,8 @@ interface Following {
   readonly learnt: () => Promise<void>;
   /** True if the goal is reached. */
   readonly isThere: () => boolean;
-  /** [EPO-32] If true, stop following when no blocks arrive. */
-  readonly givesUp: boolean;
-  readonly config: NodeConfig;
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
-  readonly keys: readonly OwnKey[];
-  readonly logger: Logger;
-  readonly signal: AbortSignal;
 }
 
 /** [EPO-25] Returns the addresses of the last known epoch's members, and of former members that the config lists. */
@@ -273,7 +263,8 @@ function reachUnlessStopped(following: Following): Promise<Client | null> {
  * reachable or nothing arrived for a minute.
  */
 async function follow(following: Following): Promise<boolean> {
-  const { observer, port, write, learnt, isThere, givesUp, config, epochs, logger, signal } = following;
+  const { observer, port, write, learnt, isThere, until, config, epochs, logger, signal } = following;
+  const givesUp = mayGiveUp(until);
   const client = await reachUnlessStopped(following);
   if (client === null) {
     await later(pauseMs, signal);

@@ -14,7 +14,7 @@ import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { MemoryStore } from '../../storage/memory.ts';
 import { type RunOutcome, type SimulationOptions, simulate } from '../run.ts';
 import { SimDisk } from '../world/disk.ts';
-import type { Surroundings } from '../world/surroundings.ts';
+import type { Surroundings } from '../world/replica.ts';
 
 const REAL_LOG_ONE_IN = 10;
 /** Few blocks stay in memory, so that most reads go to the disk. */

@@ -92,9 +92,10 @@ export class Injector {
         return this.#changes?.submit(fault);
       case 'hand-over':
         this.#active.delete(fault);
-        return cluster.nodes[this.#primary()]!.input({ type: 'hand-over' });
+        return cluster.nodes[cluster.primary]!.input({ type: 'hand-over' });
       case 'crash':
-        if (fault.point === 'now') return this.#crash(fault, fault.node === 'primary' ? this.#primary() : fault.node);
+        if (fault.point === 'now')
+          return this.#crash(fault, fault.node === 'primary' ? this.#cluster.primary : fault.node);
         this.#armed.add(fault);
         return;
       case 'power-cut':
@@ -116,7 +117,7 @@ export class Injector {
         break;
       }
       case 'slow-primary': {
-        const node = this.#primary();
+        const node = this.#cluster.primary;
         // A replica has at most one such fault at a time.
         if (cluster.nodes[node]!.hold === null) this.#dawdlers.set(fault, new Dawdler(cluster, node, fault.dawdling));
         break;
@@ -146,16 +147,12 @@ export class Injector {
 
   #strikes({ id }: SimReplica, point: CrashPoint): boolean {
     for (const fault of this.#armed) {
-      if (fault.point !== point || id !== (fault.node === 'primary' ? this.#primary() : fault.node)) continue;
+      if (fault.point !== point || id !== (fault.node === 'primary' ? this.#cluster.primary : fault.node)) continue;
       this.#armed.delete(fault);
       this.#crash(fault, id);
       return true;
     }
     return false;
-  }
-
-  #primary(): number {
-    return this.#cluster.primary;
   }
 
   #crash(fault: Crash, node: number): void {

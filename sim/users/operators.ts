@@ -82,7 +82,7 @@ export class Operators {
   newKey(name: string): SimulationKey {
     this.#made += 1;
     const key = this.#keyOf(`${name}-${this.#made}`);
-    this.#cluster.bringKey(key);
+    this.#cluster.epochs.bringKey(key);
     return key;
   }
 

@@ -218,11 +218,6 @@ export class Cluster {
     for (const { id } of this.nodes) this.boot(id);
   }
 
-  /** Registers a future key of a replica. */
-  bringKey(key: SimulationKey): void {
-    this.epochs.bringKey(key);
-  }
-
   /** The key of a node in its epoch. */
   keyOf(id: number): SimulationKey {
     return this.#seals.keyOf(id);

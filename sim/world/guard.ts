@@ -16,14 +16,6 @@ import { checkpointSigningBytes } from '../../protocol/verify/checkpoint-note.ts
 import { frameSigningBytes } from '../../protocol/wire/frame.ts';
 import type { PrePrepare, ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 
-export interface Durably {
-  readonly marks: Marks;
-  /** An encoded certificate. */
-  readonly lock: Bytes | null;
-  readonly quarantined: boolean;
-  readonly floor: LogPosition;
-}
-
 /** The content of a file. It is encoded on demand, because most versions are overwritten unread. */
 export class Content {
   #state: SignState | null;
@@ -74,7 +66,7 @@ export class SimGuard {
   }
 
   /** The state that would survive a crash now. */
-  get durable(): Durably {
+  get durable(): SignState {
     return this.#content.state;
   }
 

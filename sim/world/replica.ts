@@ -24,26 +24,36 @@ import { assert } from '../../protocol/base/assert.ts';
 import { undecidedMax } from '../../protocol/base/bounds.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import type { Epoch, ReplicaId } from '../../protocol/base/types.ts';
+import type { Block } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
-import type { Core, EpochEnd, Input } from '../../protocol/core.ts';
+import type { Audience, Core, EpochEnd, Input, Ready } from '../../protocol/core.ts';
 import { makeCore } from '../../protocol/cores.ts';
 import { epochOf, fits } from '../../protocol/engine/begin-epoch.ts';
+import type { BlockSigner } from '../../protocol/engine/crash-proof.ts';
+import type { FetchedState } from '../../protocol/engine/observer.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import type { Inheritance } from '../../protocol/engine/recover.ts';
 import type { CoreRecovery, QuarantineStart } from '../../protocol/engine/start.ts';
 import { type EpochDocument, genesisEpoch } from '../../protocol/epoch/document.ts';
 import { tracesIn } from '../../protocol/pbft/quarantine.ts';
 import { epochIn } from '../../protocol/verify/verify.ts';
-import type { ReplicaMessage, ReplicaPledge, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
+import type {
+  CertifiedBlock,
+  ReplicaMessage,
+  ReplicaPledge,
+  SignedMessage,
+  Verified,
+} from '../../protocol/wire/replica-messages.ts';
 import { fail, type Held } from '../checks/checks.ts';
 import { SimClock } from './clock.ts';
 import { SimDisk } from './disk.ts';
 import type { Content, SimGuard } from './guard.ts';
 import { Keyring } from './keyring.ts';
 import { memberIn } from './membership.ts';
-import type { InterruptedWrites, Surroundings } from './surroundings.ts';
+import type { EventQueue } from './timeline.ts';
 import { Alarm } from './timeline.ts';
 
 /** An observer's polling interval. */
@@ -55,7 +65,56 @@ const SCOUT_MS = 3_000;
 /** How long an observer that may give up waits for a block (EPO-32). The daemon's minute is longer than most runs. */
 const GIVE_UP_MS = 3_000;
 
-export type { CrashPoint, InterruptedWrites, Surroundings } from './surroundings.ts';
+/** The cluster as a replica sees it. */
+export interface Surroundings {
+  readonly timeline: EventQueue;
+  readonly genesis: Genesis;
+  /** Returns an empty disk. Default: a plain SimDisk. */
+  readonly diskOf?: ((replica: ReplicaId, world: Surroundings) => SimDisk) | undefined;
+  /** In milliseconds, a new draw for each write. */
+  writeMs(replica: ReplicaId): number;
+  /** `payload`: of the message, if it is encoded already. `bytes`: what the guard lets the replica sign. */
+  sign<M extends ReplicaMessage>(replica: ReplicaId, message: M, payload?: Bytes, bytes?: Bytes): Verified<M>;
+  /** Returns the message with its sender's number in this replica's epoch. Null if no member of that epoch has the key. */
+  heard(replica: SimReplica, signed: SignedMessage<ReplicaMessage>): SignedMessage<ReplicaMessage> | null;
+  /** Verifies with protocol/verify/verify.ts. On failure, records the refusal and returns null. */
+  verify(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null;
+  /** Decodes and verifies. On failure, records the refusal and returns null. */
+  verifyBytes(replica: ReplicaId, bytes: Bytes): Verified<ReplicaMessage> | null;
+  /** Returns the replica's signature that a block is decided. */
+  signDecided(replica: ReplicaId, place: Parameters<BlockSigner['sign']>[0]): Bytes;
+  /** `to` are members of the sender's epoch. */
+  send(from: SimReplica, to: Audience, signed: SignedMessage<ReplicaMessage>): void;
+  /** `to` is the node that sent the request. */
+  answer(from: SimReplica, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void;
+  /** Certified blocks from this height on, as some replica serves them; often none. */
+  blocksFor(replica: SimReplica, from: number): readonly CertifiedBlock[];
+  /** Reports that the replica has verified and stored such a block. */
+  followed(replica: SimReplica, block: Block): void;
+  /** Returns a stable checkpoint above this height, with its state. Null if no reachable node has one. */
+  checkpointFor(replica: SimReplica, above: number): FetchedState | null;
+  /** Returns the latest epoch that this replica or a reachable node can prove. */
+  latestEpochFor(replica: SimReplica): EpochDocument;
+  /** Reports that the replica has begun a new epoch, with a new core and new connections. */
+  began(replica: SimReplica): void;
+  /** Reports that the core now counts its own pledge. */
+  counted(replica: SimReplica, signed: SignedMessage<ReplicaMessage>): void;
+  /** Reports a Ready, after its messages were sent. */
+  observe(replica: SimReplica, ready: Ready): void;
+  /** The core threw. */
+  broke(replica: SimReplica, error: unknown): void;
+  /** Reports a possible crash point. True if the replica crashed. */
+  strikes(replica: SimReplica, point: CrashPoint): boolean;
+}
+
+/** The points of a write at which a process may crash. */
+export type CrashPoint = 'write-begun' | 'log-written' | 'guard-written' | 'spoken' | 'epoch-ended';
+
+/** The outcome of the writes that a crash interrupts. */
+export interface InterruptedWrites {
+  readonly log: 'lost' | 'kept';
+  readonly guard: 'lost' | 'kept';
+}
 
 /** A message, and the node that it came from. */
 interface Heard {
@@ -197,10 +256,10 @@ export class SimReplica {
 
   /** [EPO-18] Asks the reachable nodes for later epochs, and returns the latest that is known. */
   #learnEpochs(): Epoch {
+    const { disk } = this;
     const heard = this.world.latestEpochFor(this);
-    const known = this.disk.latestEpoch ?? heard;
-    this.disk.latestEpoch = heard.epoch > known.epoch ? heard : known;
-    return this.disk.latestEpoch.epoch;
+    if (disk.latestEpoch === null || heard.epoch > disk.latestEpoch.epoch) disk.latestEpoch = heard;
+    return disk.latestEpoch.epoch;
   }
 
   /** Ends the current role, and begins the next one. */

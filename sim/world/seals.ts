@@ -14,10 +14,9 @@ import {
   type Verified,
 } from '../../protocol/wire/replica-messages.ts';
 import type { KnownEpochs } from './epochs.ts';
-import type { SimReplica } from './replica.ts';
+import type { SimReplica, Surroundings } from './replica.ts';
 import { sealed } from './sealed.ts';
 import { PLAIN_KINDS } from './signatures.ts';
-import type { Surroundings } from './surroundings.ts';
 
 export interface SealsOptions {
   readonly epochs: KnownEpochs;
