@@ -235,8 +235,8 @@ function endpointsOf(where: Where, { config, directory }: Location, genesis: Gen
   const given = givenEndpoints(where);
   const all = config === null && directory !== null ? replicasOf(directory, genesis) : [];
   const found = config === null ? all : [{ name: config.member, http: httpOf(config) }];
-  const isNew = ({ name, http }: Endpoint) => !given.some((other) => other.name === name || other.http === http);
-  return [...found.filter(isNew), ...given];
+  const kept = found.filter(({ name }) => !given.some((other) => other.name === name));
+  return [...kept, ...given.filter(({ name, http }) => name !== null || !kept.some((other) => other.http === http))];
 }
 
 const givenEndpoints = ({ replica = [], http = [] }: Where): Endpoint[] =>

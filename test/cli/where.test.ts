@@ -156,6 +156,8 @@ t.test('--replica adds an address or replaces that of its name; the old --http r
     findEndpoints(where).endpoints.map(({ name, http }) => (http === url ? `${name} given` : name));
   t.strictSame(asked({ network: node, replica: [{ name: null, url }] }), ['node-1', 'null given']);
   t.strictSame(asked({ network: node, replica: [{ name: 'node-1', url }] }), ['node-1 given']);
+  const own = { name: null, url: findEndpoints({ network: node }).endpoints[0]!.http! };
+  t.strictSame(asked({ network: node, replica: [own] }), ['node-1'], 'a known address keeps its name');
   t.strictSame(asked({ replica: [{ name: null, url }] }), ['null given'], 'no network is needed');
   t.strictSame(asked({ network: node, http: [{ name: null, url }] }), ['null given']);
   const gateway = (name: string) => readNetwork({ network: node, replica: [{ name, url: 'ws://127.0.0.1:1' }] });
