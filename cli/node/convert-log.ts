@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
-import type { ConversionProgress } from '../../storage/convert.ts';
+import { type ConversionProgress, convertLog } from '../../storage/convert.ts';
 import type { Backend } from '../../storage/open.ts';
 import { Complaint } from '../shared/errors.ts';
 import { announceDefault, nodeArgument } from '../shared/network.ts';
@@ -42,8 +42,6 @@ async function convert(node: string | undefined, { to }: { readonly to: Backend 
   const { logDir } = config;
   // An observer may have no sign-state. Then no backup copies its log either.
   const guarded = keys.filter(({ signState }) => existsSync(signState));
-  // Loaded only here: the help does not need the database.
-  const { convertLog } = await import('../../storage/convert.ts');
   const from = await whileLocked(guarded, () =>
     convertLog(logDir, { to, sha256: native.sha256, chainId: genesis.chainId, progress: progressPrinter() }),
   );

@@ -1,6 +1,6 @@
 // Reads the input of `synod replay`: one segment of a flight recording, or a folder of them. The files are untrusted.
 
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { segmentNumber } from '../../daemon/replica/segment-files.ts';
 import { readSegment, SEGMENT_BYTES_MAX, type Segment } from '../../inspect/replay/format.ts';
@@ -12,21 +12,13 @@ export function segmentsAt(path: string, folderName: string): readonly string[] 
   const missing = (problem: string): RecordingProblem => ({ refused: 'recording-missing', file: path, problem });
   try {
     if (!statSync(path).isDirectory()) return [path];
-    for (const folder of [path, join(path, folderName)]) {
-      const names = listing(folder).filter((name) => segmentNumber(name) !== null);
+    for (const folder of [path, join(path, folderName)].filter((each) => existsSync(each))) {
+      const names = readdirSync(folder).filter((name) => segmentNumber(name) !== null);
       if (names.length > 0) return names.sort().map((name) => join(folder, name));
     }
     return missing('no segment of a flight recording in it');
   } catch (error) {
     return missing(reasonOf(error));
-  }
-}
-
-function listing(folder: string): readonly string[] {
-  try {
-    return readdirSync(folder);
-  } catch {
-    return [];
   }
 }
 

@@ -14,21 +14,14 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
 import { orComplain, usageError } from './errors.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
-import { urlHost } from './options.ts';
+import { type OptionsOf, urlHost } from './options.ts';
 import { note } from './output.ts';
 import { useTokensIn } from './replica-http.ts';
 
 // ---- the command line -------------------------------------------------------------------------------------------
 
-export interface Where {
-  readonly network?: string | undefined;
-  readonly replica?: readonly GivenAddress[];
-  readonly epochs?: string;
-  /** This flag and the next two are hidden. Scripts for release 0.1.0 use them. */
-  readonly genesis?: string;
-  readonly config?: string;
-  readonly http?: readonly GivenAddress[];
-}
+/** `genesis`, `config` and `http` are hidden flags, which scripts for release 0.1.0 use. */
+export type Where = Omit<OptionsOf<typeof networkCommand>, 'network'> & { readonly network?: string | undefined };
 
 export interface GivenAddress {
   readonly name: string | null;

@@ -228,7 +228,7 @@ tap.test('verify: what is no proof', async (t) => {
   writeFileSync(join(dir, 'chain'), 'synod-v1:chain\0\0');
   complains(t, await synod(['verify', join(dir, 'chain'), ...genesisFlag]), 'chain-file-malformed', 3, /not proved/);
   complains(t, await synod(['verify', join(dir, 'none'), ...genesisFlag]), 'enoent', 1, /none/);
-  complains(t, await synod(['verify', join(dir, 'text')]), 'usage', 2, /--genesis/);
+  complains(t, await synod(['verify', join(dir, 'text')]), 'usage', 2, /--network/);
   complains(
     t,
     await synod(['verify', join(dir, 'text'), '--genesis', join(dir, 'text')]),
