@@ -282,7 +282,8 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
       const status = {
         node: { ...named, version: '0', startedAt: 0 },
         chain: { chainId: toHex(chain) },
-        ...{ ready: true, epoch: 1, reason: null, view: 0, primary: named, phase: 'idle', height, hash: '', stable: 0 },
+        ...{ ready: true, epoch: 1, reason: null, view: 0, primary: named, phase: 'idle', height, stable: 0 },
+        hash: '0'.repeat(64),
         ...{ lowest: 1, highestSeen: height, pool: { bundles: 0, bytes: 0 }, viewChanges: 0, waits: [], peers: [] },
       };
       response.end(JSON.stringify(status));
