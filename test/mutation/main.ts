@@ -47,10 +47,10 @@ const targets = [
   /^storage\/(?!memory|errors)/,
 ];
 
-/** Returns the test files that the filters name. The default is the tests of the mutated folders, and those marked `mutants`. */
+/** Returns the test files that the filters name. The default is those of four folders, and those marked `mutants`. */
 function nearTests(filters?: readonly string[]): string[] {
   const all = testFiles();
-  const near = all.filter(({ name, mutants }) => mutants || /^(protocol|keys|storage)\//.test(name));
+  const near = all.filter(({ name, mutants }) => mutants || /^(protocol|keys|storage|loop)\//.test(name));
   return (filters?.flatMap((filter) => select(all, filter)) ?? near).map(({ name }) => name);
 }
 

@@ -27,7 +27,7 @@ export interface Job {
 /** The limit of processor time for the tests of one mutant, except the first test. */
 const budgetMillis = 3_000;
 /** The budget never skips a test that is this quick, because such a test is often the only one for a mutant. */
-const quickMillis = 150;
+const quickMillis = 250;
 
 /** The tests of a file, with the places that they reach. Runs them once, unless nothing has changed since the last time. */
 export async function reachOf(workshop: string, file: string): Promise<NearTest[]> {
