@@ -165,7 +165,7 @@ t.test('[KEY-6] no child can open a debugger, even before its first line', async
   network.child.kill('SIGTERM');
   await network.ended;
   await synod(['sim', '--seeds', '1..2', '--ms', '1000', '--jobs', '2'], { env, cwd: dir });
-  const found = new Set(lines().map((line) => line.replace(/.*\/daemon\/(.*)\.[jt]s /, '$1 ')));
+  const found = new Set(lines().map((line) => line.replace(/.*\/(?:cli|daemon)\/(.*)\.[jt]s /, '$1 ')));
   t.strictSame([...found].sort(), ['app/child undefined', 'main undefined', 'sim/worker undefined']);
 });
 
