@@ -5,9 +5,9 @@ import { findNetwork } from '../cli/shared/network.ts';
 import { table } from '../cli/shared/output.ts';
 import { connect } from '../client/index.ts';
 import { modulePath } from '../daemon/own-files.ts';
-import { BenchCluster } from './cluster.ts';
-import { median } from './histogram.ts';
-import { pause } from './task.ts';
+import { BenchCluster } from './harness/cluster.ts';
+import { median } from './harness/histogram.ts';
+import { pause } from './harness/task.ts';
 
 const ACCOUNTS = 1_000;
 const BUNDLE = 500;

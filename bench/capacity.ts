@@ -2,9 +2,9 @@
 
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { BenchCluster } from './cluster.ts';
-import type { Phase, PhaseResult } from './load.ts';
-import { startWorker } from './task.ts';
+import { BenchCluster } from './harness/cluster.ts';
+import type { Phase, PhaseResult } from './harness/load.ts';
+import { startWorker } from './harness/task.ts';
 
 /** Transactions per second, and in a bundle. */
 const loads = [

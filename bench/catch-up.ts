@@ -6,11 +6,11 @@ import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { CONFIG_FILE, GENESIS_FILE } from '../cli/shared/network-files.ts';
 import { NO_DEBUGGER } from '../daemon/signals.ts';
-import { makeObserver } from './changes.ts';
-import { BenchCluster, daemon } from './cluster.ts';
-import type { Phase } from './load.ts';
-import { usageOf } from './process-stats.ts';
-import { pause, startWorker } from './task.ts';
+import { makeObserver } from './harness/changes.ts';
+import { BenchCluster, daemon } from './harness/cluster.ts';
+import type { Phase } from './harness/load.ts';
+import { usageOf } from './harness/process-stats.ts';
+import { pause, startWorker } from './harness/task.ts';
 
 export interface CatchUpResult {
   /** Payload bytes of the chain, and its blocks. */

@@ -7,10 +7,10 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { CONFIG_FILE } from '../cli/shared/network-files.ts';
 import { isByzantine, mainMembers, type Protocol } from '../protocol/base/modes.ts';
-import { BenchCluster } from './cluster.ts';
-import { median } from './histogram.ts';
-import { SlowLink } from './slow-links.ts';
-import { pause } from './task.ts';
+import { BenchCluster } from './harness/cluster.ts';
+import { median } from './harness/histogram.ts';
+import { SlowLink } from './harness/slow-links.ts';
+import { pause } from './harness/task.ts';
 
 export interface DelaysResult {
   readonly protocol: Protocol;

@@ -3,11 +3,11 @@
 // comparison: the longest gap in an equal period just before, the latency away from changes, and the time of a checkpoint exchange.
 
 import { existsSync, readFileSync } from 'node:fs';
-import { addressOf, giveNextKey, handIn, makeObserver, publicKeyOf, signedChange } from './changes.ts';
-import { BenchCluster } from './cluster.ts';
-import { Histogram, median } from './histogram.ts';
-import type { Phase, PhaseResult } from './load.ts';
-import { pause, startWorker } from './task.ts';
+import { addressOf, giveNextKey, handIn, makeObserver, publicKeyOf, signedChange } from './harness/changes.ts';
+import { BenchCluster } from './harness/cluster.ts';
+import { Histogram, median } from './harness/histogram.ts';
+import type { Phase, PhaseResult } from './harness/load.ts';
+import { pause, startWorker } from './harness/task.ts';
 
 export const changeKinds = [
   'a parameter',

@@ -10,7 +10,7 @@ import { SecretKey } from '../keys/keypair.ts';
 import { byzantineQuorums } from '../protocol/base/quorum.ts';
 import { asHash, type Hash } from '../protocol/base/types.ts';
 import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
-import { Histogram, type Quantiles } from './histogram.ts';
+import { Histogram, type Quantiles } from './harness/histogram.ts';
 
 export type ExchangeTask =
   | {

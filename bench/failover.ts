@@ -1,10 +1,10 @@
 // Kills the primary under steady load, and measures how long clients see no commit. Each round kills another primary, which restarts before
 // the next round. Every submission must get an answer.
 
-import { BenchCluster } from './cluster.ts';
-import { median } from './histogram.ts';
-import type { Phase, PhaseResult } from './load.ts';
-import { pause, startWorker } from './task.ts';
+import { BenchCluster } from './harness/cluster.ts';
+import { median } from './harness/histogram.ts';
+import type { Phase, PhaseResult } from './harness/load.ts';
+import { pause, startWorker } from './harness/task.ts';
 
 export interface FailoverRound {
   readonly killed: string;

@@ -27,7 +27,7 @@ import {
 } from '../protocol/wire/codec.ts';
 import type { Kind } from '../protocol/wire/kinds.ts';
 import type { ReplicaMessage } from '../protocol/wire/replica-messages.ts';
-import { pause } from './task.ts';
+import { pause } from './harness/task.ts';
 
 export interface MemberTask {
   readonly kind: 'member';

@@ -10,8 +10,8 @@ import { SecretKey } from '../keys/keypair.ts';
 import { asHash } from '../protocol/base/types.ts';
 import { bundleSigningBytes } from '../protocol/chain/bundle.ts';
 import { type ExchangeTask, exchange } from './exchange.ts';
-import { Histogram, type Quantiles } from './histogram.ts';
-import type { Report } from './task.ts';
+import { Histogram, type Quantiles } from './harness/histogram.ts';
+import type { Report } from './harness/task.ts';
 
 export type FloorTask =
   | {

@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { freePortRange } from '../cli/shared/ports.ts';
 import type { Protocol } from '../protocol/base/modes.ts';
 import type { ComputeFloors } from './floor-tasks.ts';
-import type { Quantiles } from './histogram.ts';
+import type { Quantiles } from './harness/histogram.ts';
+import { runWorker, startWorker } from './harness/task.ts';
 import { pathOf } from './paths.ts';
-import { runWorker, startWorker } from './task.ts';
 
 export interface SyncFloor {
   readonly bytes: number;

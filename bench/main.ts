@@ -8,13 +8,13 @@ import { membersMin, type Protocol, protocols } from '../protocol/base/modes.ts'
 import { measureApplication } from './application.ts';
 import { measureCapacity } from './capacity.ts';
 import { type CatchUpResult, measureCatchUp } from './catch-up.ts';
-import { makeDirectory, removeDirectory } from './cluster.ts';
 import { type DelaysResult, measureDelays } from './delays.ts';
 import { type EpochsResult, measureEpochs } from './epochs.ts';
 import { type FailoverResult, measureFailover } from './failover.ts';
 import { MEMBER_ATTACKS, type MemberAttack } from './faulty-member.ts';
 import { measureFloors } from './floors.ts';
-import { hotSpots } from './hot-spots.ts';
+import { makeDirectory, removeDirectory } from './harness/cluster.ts';
+import { hotSpots } from './harness/hot-spots.ts';
 import { asJson, asTables, describeMachine, loadNow, type RunResult } from './report.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
 import { measureCrowd, measureFaultyMember, measureSiege } from './siege.ts';

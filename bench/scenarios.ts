@@ -1,12 +1,12 @@
 // One scenario: a cluster, clients beside it, phases of load, and what each process used meanwhile.
 
 import type { Protocol } from '../protocol/base/modes.ts';
-import { BenchCluster } from './cluster.ts';
-import { median } from './histogram.ts';
-import type { LoadTask, Phase, PhaseResult } from './load.ts';
-import { type MemoryTrail, type Usage, usageOf } from './process-stats.ts';
-import type { StandIns } from './stand-ins.ts';
-import { startWorker, type Worker } from './task.ts';
+import { BenchCluster } from './harness/cluster.ts';
+import { median } from './harness/histogram.ts';
+import type { LoadTask, Phase, PhaseResult } from './harness/load.ts';
+import { type MemoryTrail, type Usage, usageOf } from './harness/process-stats.ts';
+import type { StandIns } from './harness/stand-ins.ts';
+import { startWorker, type Worker } from './harness/task.ts';
 
 export interface Scenario {
   readonly name: string;

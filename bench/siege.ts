@@ -12,10 +12,10 @@ import { moduleUrl } from '../daemon/own-files.ts';
 import { SecretKey } from '../keys/keypair.ts';
 import type { Hash } from '../protocol/base/types.ts';
 import { ATTACKS, type AttackTask } from './attacks.ts';
-import { BenchCluster } from './cluster.ts';
 import type { MemberAttack, MemberTask } from './faulty-member.ts';
+import { BenchCluster } from './harness/cluster.ts';
+import { pause, startWorker } from './harness/task.ts';
 import { table } from './report.ts';
-import { pause, startWorker } from './task.ts';
 
 /** Honest users, each with one transaction in flight. */
 const USERS = 64;
@@ -39,7 +39,7 @@ async function withCluster(
     profileDirectory: null,
     viewTimeoutMs,
     recorderMiB: [],
-    preload: moduleUrl('bench/turn-probe.ts'),
+    preload: moduleUrl('bench/harness/turn-probe.ts'),
   });
   return await measure(cluster).finally(() => cluster.stop());
 }

@@ -2,7 +2,7 @@
 
 import { type ChangeKind, changeKinds, type EpochsResult } from './epochs.ts';
 import { type Floors, latencyFloor } from './floors.ts';
-import { median } from './histogram.ts';
+import { median } from './harness/histogram.ts';
 import type { RunResult } from './report.ts';
 import { type PhaseReport, type ScenarioResult, saturatedName, unloadedName } from './scenarios.ts';
 

@@ -3,9 +3,10 @@
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { leafHash } from '../crypto/merkle.ts';
+import type { Sha256 } from '../crypto/provider.ts';
 import { MerkleTree } from '../crypto/tree.ts';
 import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
-import type { Block, Sha256 } from '../protocol/chain/block.ts';
+import type { Block } from '../protocol/chain/block.ts';
 import type { BlockBytes, StoredBlock, StoredCheckpoint } from '../protocol/chain/log-records.ts';
 import { STATE_CHUNKS } from '../protocol/engine/chain-state.ts';
 import type { WireContext } from '../protocol/wire/codec.ts';

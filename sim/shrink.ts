@@ -1,9 +1,9 @@
 // Minimizes the faults of a failing run by delta debugging (Zeller and Hildebrandt, 2002). Removes halves of the list first, then smaller
 // pieces. If the same check still fails, the removed faults were not needed.
 
-import { simulateWithLog } from './checks/real-log.ts';
 import { drawPlan } from './plan.ts';
 import type { Failure, RunOutcome, SimulationOptions } from './run.ts';
+import { simulateWithLog } from './trials/real-log.ts';
 
 export interface Shrunk {
   /** The numbers of the remaining faults. Each is needed, unless `runsMax` was reached. */

@@ -1,9 +1,10 @@
 // Applies records to the store. Only here do the records of protocol/chain/log-records.ts become keys and values.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
+import type { Sha256 } from '../crypto/provider.ts';
 import { assert, unreachable } from '../protocol/base/assert.ts';
 import { asHeight } from '../protocol/base/types.ts';
-import { type BlockHeader, blockHash, decodeHeader, type Sha256 } from '../protocol/chain/block.ts';
+import { type BlockHeader, blockHash, decodeHeader } from '../protocol/chain/block.ts';
 import { gapAt, lacks, withGap, without } from '../protocol/chain/gaps.ts';
 import type { LogRecord, StoredBlock } from '../protocol/chain/log-records.ts';
 import { Batch } from './batch.ts';

@@ -1,8 +1,9 @@
 // Reads blocks. Always verifies the checksums of header and body, the header's hash, and in a range each block's parent (LOG-2, LOG-11).
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
+import type { Sha256 } from '../crypto/provider.ts';
 import { asHeight, type Hash, type Height } from '../protocol/base/types.ts';
-import { blockHash, decodeHeader, type Sha256 } from '../protocol/chain/block.ts';
+import { blockHash, decodeHeader } from '../protocol/chain/block.ts';
 import { type Extent, lacks } from '../protocol/chain/gaps.ts';
 import type { BlockBytes, StoredBlock } from '../protocol/chain/log-records.ts';
 import type { KeyValueStore } from './kv.ts';

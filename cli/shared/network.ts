@@ -23,7 +23,7 @@ import { useTokensIn } from './replica-http.ts';
 /** `genesis`, `config` and `http` are hidden flags, which scripts for release 0.1.0 use. */
 export type Where = Omit<OptionsOf<typeof networkCommand>, 'network'> & { readonly network?: string | undefined };
 
-export interface GivenAddress {
+export interface AddressFlag {
   readonly name: string | null;
   readonly url: string;
 }
@@ -60,7 +60,7 @@ export const networkCommand = (name: string) =>
     whereOption('--epochs <file>', 'a file of epoch proofs: data/epochs of a node, or its GET /v1/epochs'),
   );
 
-function addresses(text: string, before: readonly GivenAddress[] = []): readonly GivenAddress[] {
+function addresses(text: string, before: readonly AddressFlag[] = []): readonly AddressFlag[] {
   const [, name = null, url = ''] = /^(?:([a-z0-9-]{1,32})=)?((?:ws|http)s?:\/\/\S+)$/i.exec(text) ?? [];
   if (!URL.canParse(url) || (name === null && !isHttp(url)))
     throw new InvalidArgumentError('an address such as http://127.0.0.1:8000 or node-0=ws://10.0.0.1:7000.');

@@ -6,7 +6,6 @@ import { text } from 'node:stream/consumers';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';
-import { simulateWithLog } from '../../sim/checks/real-log.ts';
 import { describeFault, type Fault } from '../../sim/faults/faults.ts';
 import { drawPlan } from '../../sim/plan.ts';
 import { outcomeWords, play } from '../../sim/play/play.ts';
@@ -14,6 +13,7 @@ import { parseScript, SCRIPT_LIMITS, type Script, ScriptError } from '../../sim/
 import type { Failure, RunOutcome, SimulationOptions } from '../../sim/run.ts';
 import { type Shrunk, shrink } from '../../sim/shrink.ts';
 import { RunTotals, type Totals } from '../../sim/tally.ts';
+import { simulateWithLog } from '../../sim/trials/real-log.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { note, paletteFor, writeLine } from '../shared/output.ts';
 import { recordTo } from './record.ts';

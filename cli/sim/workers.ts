@@ -3,8 +3,8 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../../daemon/signals.ts';
-import { simulateWithLog } from '../../sim/checks/real-log.ts';
 import type { RunOutcome, SimulationOptions } from '../../sim/run.ts';
+import { simulateWithLog } from '../../sim/trials/real-log.ts';
 import { Complaint } from '../shared/errors.ts';
 
 /**

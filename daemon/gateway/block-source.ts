@@ -1,10 +1,11 @@
 // Decided blocks as the APIs need them: bytes to stream, and receipts for their bundles. Blocks come from the replica or from the log.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import type { MerkleTree } from '../../crypto/tree.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import type { Hash } from '../../protocol/base/types.ts';
-import type { Block, EpochInclusion, Sha256 } from '../../protocol/chain/block.ts';
+import type { Block, EpochInclusion } from '../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { transactionTree } from '../../protocol/chain/transaction-tree.ts';
 import type { WireReceipt } from '../../protocol/wire/client-messages.ts';

@@ -6,7 +6,7 @@ import { resultsOf } from '../app/app-process.ts';
 import type { AppService } from '../app/app-service.ts';
 import { hex } from '../app/executor.ts';
 import { deferred } from '../deferred.ts';
-import { type Answer, type Exchange, isFault, json, whenSolvent } from './exchange.ts';
+import { type Exchange, isFault, json, type RouteResult, whenSolvent } from './exchange.ts';
 import { integer, parameters } from './parameters.ts';
 import { plainProblem, problem } from './problem.ts';
 
@@ -49,7 +49,7 @@ export const appQuery = (app: AppService | undefined, exchange: Exchange) =>
 async function atHeight<Body>(
   app: AppService | undefined,
   exchange: Exchange,
-  answer: (app: AppService, height: number) => Answer<Body>,
+  answer: (app: AppService, height: number) => RouteResult<Body>,
 ) {
   if (app === undefined) return problem('app-absent');
   const { executor } = app;

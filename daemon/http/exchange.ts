@@ -20,7 +20,7 @@ export interface Reply<Body = unknown> {
   readonly stream?: (response: ServerResponse) => void;
 }
 
-export type Answer<Body = unknown> = Promise<Reply<Body> | Problem> | Reply<Body> | Problem;
+export type RouteResult<Body = unknown> = Promise<Reply<Body> | Problem> | Reply<Body> | Problem;
 
 export const sizeOf = ({ body }: Reply): number => (typeof body === 'string' ? Buffer.byteLength(body) : body.length);
 
@@ -62,7 +62,7 @@ export interface Route {
   readonly path: string;
   /** Query parameters; any other is refused. */
   readonly query: readonly string[];
-  answer(exchange: Exchange): Answer;
+  answer(exchange: Exchange): RouteResult;
 }
 
 /** Returns a route outside the API's table: one of the page, or of `synod console`. */

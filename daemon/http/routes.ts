@@ -11,7 +11,7 @@ import type { ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import { appQuery, appResults, appStatement } from './app-routes.ts';
 import type { Events } from './events.ts';
-import { type Answer, type Exchange, json, type Route } from './exchange.ts';
+import { type Exchange, json, type Route, type RouteResult } from './exchange.ts';
 import { evidenceForm, grantsForm } from './forms.ts';
 import { type Operation, openapiOf } from './openapi.ts';
 import { parameters, placeOf } from './parameters.ts';
@@ -55,7 +55,7 @@ function route<Ok extends z.ZodType, Accepted extends z.ZodType = z.ZodNever>(
   row: Omit<Operation, 'id' | 'role' | 'method' | 'path'> & {
     readonly answer: Ok;
     readonly accepted?: Accepted;
-    readonly handle: (parts: RouteParts, exchange: Exchange) => Answer<NoInfer<JsonOf<Ok> | JsonOf<Accepted>>>;
+    readonly handle: (parts: RouteParts, exchange: Exchange) => RouteResult<NoInfer<JsonOf<Ok> | JsonOf<Accepted>>>;
   },
 ) {
   return { id, role, method: row.body ? 'POST' : 'GET', path, ...row } as const;

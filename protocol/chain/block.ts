@@ -3,12 +3,11 @@
 // A block has the same format in every protocol.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { domainTag, LayoutReader, LayoutWriter, pooledBytes } from '../base/layout.ts';
 import type { Epoch, Hash, Height, Member, ReplicaId, WallTime } from '../base/types.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asWallTime } from '../base/types.ts';
 import type { SignedBundle } from './bundle.ts';
-
-export type Sha256 = (bytes: Bytes) => Bytes;
 
 export interface BlockHeader {
   /** SHA-256 of the genesis document: which history this block belongs to. */

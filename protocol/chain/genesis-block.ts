@@ -1,8 +1,9 @@
 // The block at height 0: the parent of the first ordered block.
 
 import { merkleRoot } from '../../crypto/merkle.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asWallTime, type Hash } from '../base/types.ts';
-import { type Block, type BlockHeader, blockHash, bodyHash, encodeHeader, type Sha256 } from './block.ts';
+import { type Block, type BlockHeader, blockHash, bodyHash, encodeHeader } from './block.ts';
 import type { Genesis } from './genesis.ts';
 
 /** [BLK-2] Height 0, computed by everyone from the genesis document; nobody signs it. */

@@ -3,13 +3,12 @@
 
 import * as z from 'zod';
 import { type Bytes, concat, fromHex } from '../../crypto/bytes.ts';
-import type { Crypto } from '../../crypto/provider.ts';
+import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { WINDOW_MAX } from '../base/bounds.ts';
 import { domainTag } from '../base/layout.ts';
 import { membersMin, type Protocol, protocols } from '../base/modes.ts';
 import { asHash, asMillis, asReplicaId, type Hash, type Member, type Millis, type Policy } from '../base/types.ts';
 import { thisBuild } from '../base/versions.ts';
-import type { Sha256 } from './block.ts';
 
 /** Limits and timing of an epoch. All replicas must agree on them, so they are in the genesis document, not in a config file. */
 export interface Parameters {

@@ -1,9 +1,10 @@
 // Computes the header fields that describe a body. The transaction tree is cached, because receipts need it soon after the root.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { MerkleTree, type Steps } from '../../crypto/tree.ts';
 import { asHash } from '../base/types.ts';
-import { type BodyMarks, bodyHash, type Sha256 } from './block.ts';
+import { type BodyMarks, bodyHash } from './block.ts';
 import type { SignedBundle } from './bundle.ts';
 
 /** Keyed by the list of bundles, which a value, its unfiltered block and their receipts share. */

@@ -3,8 +3,9 @@
 // the block.
 // A value has the encoding, limits and hash of a block, so the wire format and the log need no special case.
 
+import type { Sha256 } from '../../crypto/provider.ts';
 import { asHash, type Epoch, type Height, type ReplicaId, type WallTime } from '../base/types.ts';
-import { type Block, type BlockHeader, blockHash, encodeHeader, type Sha256 } from '../chain/block.ts';
+import { type Block, type BlockHeader, blockHash, encodeHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { bodyMarks } from '../chain/transaction-tree.ts';
 import type { ChainState, Extension } from '../engine/chain-state.ts';

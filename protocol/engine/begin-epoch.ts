@@ -1,9 +1,8 @@
 // Finds the epoch in which a replica starts. An epoch begins from the same state with or without a crash (ADR 10). A single write stores
 // the last decision, the state and the document of the next epoch.
 
-import type { Crypto } from '../../crypto/provider.ts';
+import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { isByzantine, type Protocol } from '../base/modes.ts';
-import type { Sha256 } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Genesis, Parameters } from '../chain/genesis.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';

@@ -3,10 +3,11 @@
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
 import { asHeight, type Hash, type Height, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
-import { type Block, type BlockHeader, blockHash, decodeHeader, type Sha256 } from '../chain/block.ts';
+import { type Block, type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import type { CoreEvent, Outgoing } from '../core.ts';

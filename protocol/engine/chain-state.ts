@@ -3,11 +3,12 @@
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { Frontier, leafHash, merkleRoot } from '../../crypto/merkle.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { isByzantine } from '../base/modes.ts';
 import { asHash, asHeight, type Hash, type Height, type ReplicaId, type WallTime } from '../base/types.ts';
-import type { Block, BlockHeader, BodyMarks, Sha256 } from '../chain/block.ts';
+import type { Block, BlockHeader, BodyMarks } from '../chain/block.ts';
 import { blockHash, encodeHeader, logLeafData } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Genesis } from '../chain/genesis.ts';

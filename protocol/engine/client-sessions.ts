@@ -2,10 +2,10 @@
 // the same on every replica at the same height, and is part of every checkpoint's digest.
 
 import { type Bytes, compareBytes, concat, toHex } from '../../crypto/bytes.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { asHeight, type Height } from '../base/types.ts';
-import type { Sha256 } from '../chain/block.ts';
 import type { Bundle } from '../chain/bundle.ts';
 import type { Parameters } from '../chain/genesis.ts';
 

@@ -2,11 +2,12 @@
 // from its log. An observer follows the chain across epochs, regardless of their members.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { asEpoch, type Hash, type Height } from '../base/types.ts';
-import { type Block, blockHash, decodeHeader, type Sha256 } from '../chain/block.ts';
+import { type Block, blockHash, decodeHeader } from '../chain/block.ts';
 import { type Genesis, storedParameters } from '../chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../chain/log-records.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';

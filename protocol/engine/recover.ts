@@ -1,11 +1,12 @@
 // Restores a replica's decided state from its log, for every protocol.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { LayoutReader } from '../base/layout.ts';
 import type { Epoch, Height } from '../base/types.ts';
-import { type Block, blockHash, decodeHeader, type Sha256 } from '../chain/block.ts';
+import { type Block, blockHash, decodeHeader } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { BlockBytes, RecoveredLog } from '../chain/log-records.ts';
 import type { WireContext } from '../wire/codec.ts';

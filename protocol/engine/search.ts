@@ -1,8 +1,8 @@
 // Finds a transaction by its SHA-256 among bundles that no index covers. A stranger may ask for it, so the search is bounded.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import type { Hash } from '../base/types.ts';
-import type { Sha256 } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { costOf } from './pool-limits.ts';
 

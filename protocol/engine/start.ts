@@ -1,10 +1,10 @@
 // The arguments of a core's constructor: its place in the network, and the state that it starts from.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Height, ReplicaId, View } from '../base/types.ts';
-import type { Sha256 } from '../chain/block.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import type { EpochDocument } from '../epoch/document.ts';

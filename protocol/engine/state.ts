@@ -1,9 +1,10 @@
 // The part of its state that every core has.
 
+import type { Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
 import type { Epoch, Height, Hex, Member, Millis, ReplicaId } from '../base/types.ts';
-import type { Block, Sha256 } from '../chain/block.ts';
+import type { Block } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { Status } from '../wire/replica-messages.ts';
 import type { CatchUp } from './catch-up.ts';

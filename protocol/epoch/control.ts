@@ -2,12 +2,12 @@
 // This file checks its form and signatures, which needs no state. successor.ts decides whether it may end the current epoch.
 
 import { type Bytes, compareBytes, concat } from '../../crypto/bytes.ts';
-import type { Crypto } from '../../crypto/provider.ts';
+import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { encodeMsgpack, type WireValue } from '../base/msgpack.ts';
 import { asHash, type Epoch, type Hash, type Height, type Policy } from '../base/types.ts';
-import { HEADER_BYTES, type Sha256 } from '../chain/block.ts';
+import { HEADER_BYTES } from '../chain/block.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, type Parameters, parameterNames } from '../chain/genesis.ts';
 import { own } from '../wire/bytes.ts';
 import { certificateBytesMax } from '../wire/certificate.ts';

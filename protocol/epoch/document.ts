@@ -3,13 +3,14 @@
 // contains its hash, so replicas with different documents cannot decide a block together.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import { domainTag, LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { protocols, quorumsOf } from '../base/modes.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import type { Epoch, Hash, Height, Member } from '../base/types.ts';
 import { asEpoch, asHash, asHeight, asReplicaId } from '../base/types.ts';
-import { memberSetHash, type Sha256 } from '../chain/block.ts';
+import { memberSetHash } from '../chain/block.ts';
 import {
   ADDRESS_PATTERN,
   type EpochSettings,

@@ -2,10 +2,11 @@
 // pure, stateless code, so they get the same answer. control.ts checks the signatures.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
 import { asEpoch, asReplicaId, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
-import { decodeHeader, type Sha256 } from '../chain/block.ts';
+import { decodeHeader } from '../chain/block.ts';
 import { type Genesis, type GenesisProblem, issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
 import { type Change, type Control, type ControlBody, recoveryIn } from './control.ts';

@@ -3,13 +3,13 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
-import type { Crypto } from '../../crypto/provider.ts';
+import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
 import { isByzantine, proofOf, quorumsOf, type Trust } from '../base/modes.ts';
 import { encodeMsgpack } from '../base/msgpack.ts';
 import type { Seen } from '../base/seen.ts';
 import { asEpoch, type Epoch, type Hash } from '../base/types.ts';
-import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES, type Sha256 } from '../chain/block.ts';
+import { type BlockHeader, blockHash, decodeHeader, HEADER_BYTES } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Genesis } from '../chain/genesis.ts';
 import { type Control, controlFlaw, decodeControl, isControl, recoveryIn } from '../epoch/control.ts';

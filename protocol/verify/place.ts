@@ -6,8 +6,9 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import type { Hash, Height } from '../base/types.ts';
-import { type EpochInclusion, LOG_LEAF_BYTES, parentInLogLeaf, type Sha256 } from '../chain/block.ts';
+import { type EpochInclusion, LOG_LEAF_BYTES, parentInLogLeaf } from '../chain/block.ts';
 
 /** The block that ended an epoch. */
 export interface EndBlock {

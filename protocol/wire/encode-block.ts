@@ -2,16 +2,9 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { Frontier } from '../../crypto/merkle.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { asHash } from '../base/types.ts';
-import {
-  type Block,
-  type BlockHeader,
-  blockHash,
-  bodyHash,
-  decodeHeader,
-  HEADER_BYTES,
-  type Sha256,
-} from '../chain/block.ts';
+import { type Block, type BlockHeader, blockHash, bodyHash, decodeHeader, HEADER_BYTES } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import type { BlockBytes } from '../chain/log-records.ts';

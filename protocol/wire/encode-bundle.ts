@@ -2,9 +2,9 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { HASH_BYTES, leafHash } from '../../crypto/merkle.ts';
+import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import { asHash, asHeight, type Hash } from '../base/types.ts';
-import type { Sha256 } from '../chain/block.ts';
 import type { Bundle, SignedBundle } from '../chain/bundle.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import { own, plain } from './bytes.ts';

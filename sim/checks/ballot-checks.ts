@@ -1,14 +1,22 @@
 // Checks the messages of crash-fault mode: promises, acceptances, votes and appends. checks.ts has the other checks.
 
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import type { Epoch, Hash, ReplicaId } from '../../protocol/base/types.ts';
 import { hardStateIn } from '../../protocol/engine/recover.ts';
 import { decodeHardState } from '../../protocol/paxos/hard-state.ts';
 import { decodeHardState as decodeRaftState } from '../../protocol/raft/hard-state.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import type { SimDisk } from '../world/disk.ts';
-import { fail } from './failure.ts';
+import { fail } from '../failure.ts';
+
+/** The durable part of a replica's log, as the checks read it. */
+export interface DiskContent {
+  readonly head: number;
+  readonly hardState: Bytes | null;
+  readonly accepted: ReadonlyMap<number, { readonly hash: Hash; readonly view: number }>;
+  readonly checkpoints: ReadonlyMap<number, unknown>;
+  block(height: number, hash: Hash): unknown;
+}
 
 /** Returns the prefix for the name of a place; empty in the first epoch. */
 export const inEpoch = ({ epoch }: { readonly epoch: number }): string => (epoch === 0 ? '' : `epoch ${epoch} `);
@@ -67,7 +75,7 @@ export class BallotChecks {
   /** [GEN-3] Checks that the pledge's exact content is durable, not just some value at its place (PXS-A-3, RAFT-E-2, RAFT-L-2, CHP-3). */
   mustBeDurable(
     message: ReplicaMessage,
-    disk: SimDisk,
+    disk: DiskContent,
     protocol: Protocol | undefined,
     must: (holds: boolean, what: string) => void,
   ): void {
@@ -127,7 +135,7 @@ export class BallotChecks {
 
 /** True if the disk holds exactly this value under this number, or a later acceptance or decision. */
 export function holdsAccepted(
-  { head, accepted }: SimDisk,
+  { head, accepted }: DiskContent,
   { height, view, hash }: { readonly height: number; readonly view: number; readonly hash: Hash },
 ): boolean {
   const held = accepted.get(height);
@@ -135,22 +143,22 @@ export function holdsAccepted(
   return held.view > view || (held.view === view && equalBytes(held.hash, hash));
 }
 
-const acceptorOn = (disk: SimDisk, epoch: Epoch) => {
+const acceptorOn = (disk: DiskContent, epoch: Epoch) => {
   const bytes = hardStateIn(disk, epoch);
   return bytes === null ? undefined : decodeHardState(bytes);
 };
 
 /** Returns the stored term, vote and last index of a Raft server, if any. */
-function serverOn(disk: SimDisk, epoch: Epoch): ReturnType<typeof decodeRaftState> {
+function serverOn(disk: DiskContent, epoch: Epoch): ReturnType<typeof decodeRaftState> {
   const bytes = hardStateIn(disk, epoch);
   return bytes === null ? undefined : decodeRaftState(bytes);
 }
 
 /** Returns the ballot of the stored working set, or 0. */
-const workingOn = (disk: SimDisk, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.ballot ?? 0;
+const workingOn = (disk: DiskContent, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.ballot ?? 0;
 
 /** Returns the slot up to which an auxiliary may have forgotten values, or 0. */
-const forsakenOn = (disk: SimDisk, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.floor ?? 0;
+const forsakenOn = (disk: DiskContent, epoch: Epoch): number => acceptorOn(disk, epoch)?.working?.floor ?? 0;
 
 /** Returns the highest stored promise, or 0. */
-const promisedOn = (disk: SimDisk, epoch: Epoch): number => acceptorOn(disk, epoch)?.promised ?? 0;
+const promisedOn = (disk: DiskContent, epoch: Epoch): number => acceptorOn(disk, epoch)?.promised ?? 0;

@@ -20,13 +20,13 @@ import {
 } from '../../protocol/verify/verify.ts';
 import { decodeCheckpointCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { NewView, ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
-import { originOf, sealOf } from '../world/sealed.ts';
+import { fail } from '../failure.ts';
+import { originOf, sealOf } from '../sealed.ts';
 import { BallotChecks, inEpoch } from './ballot-checks.ts';
 import { type Durable, isAbove, mustBeDurable, type ViewAndHeight } from './durable.ts';
-import { fail } from './failure.ts';
 import { Linearizability } from './linearizability.ts';
 
-export { CHECKS, CheckFailure, type CheckName, fail } from './failure.ts';
+export { CHECKS, CheckFailure, type CheckName, fail } from '../failure.ts';
 
 /** Limits the undecided blocks on a disk. Failed views leave some behind until their height is decided. */
 const UNDECIDED_ON_DISK_MAX = 4096;

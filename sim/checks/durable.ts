@@ -6,16 +6,15 @@ import type { Protocol } from '../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { decodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import type { SimDisk } from '../world/disk.ts';
-import { type BallotChecks, holdsAccepted } from './ballot-checks.ts';
-import { fail } from './failure.ts';
+import { fail } from '../failure.ts';
+import { type BallotChecks, type DiskContent, holdsAccepted } from './ballot-checks.ts';
 
 /** The state that would survive a crash now. */
 export interface Durable {
   readonly marks: Marks;
   /** An encoded certificate. */
   readonly lock: Bytes | null;
-  readonly disk: SimDisk;
+  readonly disk: DiskContent;
 }
 
 interface Rules {

@@ -3,7 +3,7 @@
 // read must cover all that any replica had decided before the request, because any of it may have been acknowledged.
 
 import type { ReadAnswer } from '../../protocol/core.ts';
-import { fail } from './failure.ts';
+import { fail } from '../failure.ts';
 
 export class Linearizability {
   readonly #head: () => number;

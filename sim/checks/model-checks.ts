@@ -8,9 +8,9 @@ import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { Ready } from '../../protocol/core.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { nodeOf } from '../world/membership.ts';
+import { fail } from '../failure.ts';
+import { nodeOf } from '../membership.ts';
 import { isAbove, type ViewAndHeight } from './durable.ts';
-import { fail } from './failure.ts';
 
 type VotedBlock = ViewAndHeight & { readonly hash: Hash };
 type Phase = 'prepare' | 'commit';

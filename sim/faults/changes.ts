@@ -6,10 +6,10 @@ import { isByzantine, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } 
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { parameterNames } from '../../protocol/chain/genesis.ts';
 import { type Change, signaturesNeeded } from '../../protocol/verify/verify.ts';
+import { nodeOf } from '../membership.ts';
 import { Dice } from '../random.ts';
 import { Operators } from '../users/operators.ts';
 import type { Cluster } from '../world/cluster.ts';
-import { nodeOf } from '../world/membership.ts';
 import type { EpochChange, Fault } from './faults.ts';
 
 /** Extra nodes that can join as members. */

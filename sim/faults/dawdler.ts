@@ -1,11 +1,12 @@
-// A faulty primary that sends only valid messages, but delays its proposals. Only its input is overridden: its core receives bundles late,
-// a few at a time, or never.
+// Faulty replicas that do too little. A dawdling primary sends only valid messages, but delays its proposals. Only its
+// input is overridden: its core receives bundles late, a few at a time, or never.
 
 import { toHex } from '../../crypto/bytes.ts';
+import { asView } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Input } from '../../protocol/core.ts';
+import { heardInstead } from '../sealed.ts';
 import type { Cluster } from '../world/cluster.ts';
-import { heardInstead } from '../world/sealed.ts';
 
 /**
  * Constant: releases all waiting bundles every `ms`.
@@ -121,4 +122,17 @@ export class Dawdler {
       this.#cluster.submit(this.#id, bundle);
     }
   }
+}
+
+const DUTIES: readonly string[] = ['new-view', 'pre-prepare', 'prepare', 'commit', 'view-change'];
+
+/** Makes this replica stop leading and voting, and report that it waits for a distant view. */
+export function shirk(cluster: Cluster, liar: number): void {
+  const { tamper } = cluster;
+  cluster.byzantine.add(liar);
+  cluster.tamper = (from, to, message) => {
+    if (from !== liar) return tamper === null ? message : tamper(from, to, message);
+    if (message.kind === 'status') return { ...message, view: asView(message.view + 1_000_000), active: false };
+    return DUTIES.includes(message.kind) ? null : message;
+  };
 }

@@ -1,7 +1,6 @@
 // Starts and ends the listed faults in a cluster. Faults may overlap. Their effect is recomputed from the active ones, so removing one from
 // the list does not change the others.
 
-import { shirk } from '../checks/progress.ts';
 import { Dice, seedOf } from '../random.ts';
 import type { Issuers } from '../users/issuers.ts';
 import type { Cluster } from '../world/cluster.ts';
@@ -9,7 +8,7 @@ import type { Weather } from '../world/network.ts';
 import type { CrashPoint, SimReplica } from '../world/replica.ts';
 import type { Changes } from './changes.ts';
 import { Conspiracy } from './conspiracy.ts';
-import { Dawdler } from './dawdler.ts';
+import { Dawdler, shirk } from './dawdler.ts';
 import { falsifyIn } from './falsifier.ts';
 import { describeFault, type Fault, type ForgettingFault } from './faults.ts';
 import { Memories } from './memories.ts';

@@ -13,10 +13,10 @@ import {
 } from '../../protocol/chain/block.ts';
 import { EpochChain, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
 import { ChainVerifier, verifyCertificate } from '../../protocol/verify/verify.ts';
-import { fail } from '../checks/failure.ts';
+import { fail } from '../failure.ts';
+import { nodeOf } from '../membership.ts';
 import type { Dice } from '../random.ts';
 import type { Cluster } from '../world/cluster.ts';
-import { nodeOf } from '../world/membership.ts';
 
 const { sha256 } = native;
 

@@ -9,7 +9,7 @@ import type { Explanation, HeightExplanation } from '../../protocol/explanation.
 import { Audit, type Culprit } from '../../protocol/verify/audit.ts';
 import { EpochChain, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
 import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
-import { CheckFailure } from '../checks/failure.ts';
+import { CheckFailure } from '../failure.ts';
 import { SimClient } from '../users/clients.ts';
 import { Operators } from '../users/operators.ts';
 import { Cluster, calm } from '../world/cluster.ts';

@@ -4,7 +4,7 @@ import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { encodeGrant, NO_END } from '../../protocol/chain/grant.ts';
-import { fail } from '../checks/failure.ts';
+import { fail } from '../failure.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { Courier } from './courier.ts';
 

@@ -1,4 +1,4 @@
-// A synchronous model of one replica's log (LOG-6 to LOG-10). A crash leaves the records of completed writes. checks/real-log.ts compares the
+// A synchronous model of one replica's log (LOG-6 to LOG-10). A crash leaves the records of completed writes. sim/trials/real-log.ts compares the
 // model with the real log.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';

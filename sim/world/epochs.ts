@@ -19,8 +19,8 @@ import {
 import { isRefusal } from '../../protocol/wire/codec.ts';
 import type { CertifiedBlock, ReplicaMessage, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
 import { asVerified } from '../../protocol/wire/replica-messages.ts';
+import { originOf, sealOf } from '../sealed.ts';
 import type { SimReplica } from './replica.ts';
-import { originOf, sealOf } from './sealed.ts';
 
 type Verdict = Verified<ReplicaMessage> | string;
 

@@ -48,11 +48,11 @@ import type {
   Verified,
 } from '../../protocol/wire/replica-messages.ts';
 import { fail, type Held } from '../checks/checks.ts';
+import { memberIn } from '../membership.ts';
 import { SimClock } from './clock.ts';
 import { SimDisk } from './disk.ts';
 import type { Content, SimGuard } from './guard.ts';
 import { Keyring } from './keyring.ts';
-import { memberIn } from './membership.ts';
 import type { EventQueue } from './timeline.ts';
 import { Alarm } from './timeline.ts';
 

@@ -13,9 +13,9 @@ import {
   type SignedMessage,
   type Verified,
 } from '../../protocol/wire/replica-messages.ts';
+import { sealed } from '../sealed.ts';
 import type { KnownEpochs } from './epochs.ts';
 import type { SimReplica, Surroundings } from './replica.ts';
-import { sealed } from './sealed.ts';
 import { PLAIN_KINDS } from './signatures.ts';
 
 export interface SealsOptions {

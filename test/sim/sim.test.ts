@@ -14,13 +14,13 @@ import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../.
 import type { Decided } from '../../protocol/core.ts';
 import { EpochChain, firstSpan } from '../../protocol/verify/verify.ts';
 import { CHECKS, CheckFailure, type CheckName } from '../../sim/checks/checks.ts';
-import { holdProgress } from '../../sim/checks/progress.ts';
-import { simulateWithLog } from '../../sim/checks/real-log.ts';
 import { brokenForEver } from '../../sim/faults/faults.ts';
 import { tryOldKeys } from '../../sim/faults/old-keys.ts';
 import { drawPlan } from '../../sim/plan.ts';
 import { type SimulationOptions, simulate } from '../../sim/run.ts';
 import { shrink } from '../../sim/shrink.ts';
+import { holdProgress } from '../../sim/trials/progress.ts';
+import { simulateWithLog } from '../../sim/trials/real-log.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { Operators } from '../../sim/users/operators.ts';
 import { Cluster, type ClusterOptions, calm } from '../../sim/world/cluster.ts';

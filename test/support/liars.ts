@@ -10,8 +10,8 @@ import type { Core, Input } from '../../protocol/core.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import type { NewView, ReplicaMessage, SignedMessage, ViewChange } from '../../protocol/wire/replica-messages.ts';
 import { forged, Rivals, spoilt } from '../../sim/faults/rivals.ts';
+import { heardInstead } from '../../sim/sealed.ts';
 import type { Cluster } from '../../sim/world/cluster.ts';
-import { heardInstead } from '../../sim/world/sealed.ts';
 import { nudged } from './wire/altered-messages.ts';
 
 /** The actions that a liar has in addition to those of its core. */

@@ -2,7 +2,7 @@
 // Suite: long.
 
 import t from 'tap';
-import { shirk } from '../../../sim/checks/progress.ts';
+import { shirk } from '../../../sim/faults/dawdler.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
 import { type Faults, fair } from '../../../sim/world/network.ts';
 import { begin, boundsOf, everywhere, orders, others, started, text, views } from '../../support/core/cluster-world.ts';

@@ -1,10 +1,10 @@
 // What a network promises to its users, tried at the end of every run. `sound` are the members without a permanent fault.
 
+import { fail, KnownFailure } from '../failure.ts';
 import type { Changes } from '../faults/changes.ts';
 import type { Dice } from '../random.ts';
 import type { Courier } from '../users/courier.ts';
 import type { Cluster } from '../world/cluster.ts';
-import { fail, KnownFailure } from './failure.ts';
 
 /** How long a quorum may take to order everything: a view timeout that has doubled 8 times is 128 s, and f + 1 of them may come. */
 export const LIVENESS_MS_MAX = 900_000;

@@ -1,9 +1,9 @@
 // Maps nodes to members. A node keeps its name, but its member number may change with each epoch.
 
-import type { ReplicaId } from '../../protocol/base/types.ts';
-import type { Ready } from '../../protocol/core.ts';
-import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { fail } from '../checks/failure.ts';
+import type { ReplicaId } from '../protocol/base/types.ts';
+import type { Ready } from '../protocol/core.ts';
+import type { EpochDocument } from '../protocol/epoch/document.ts';
+import { fail } from './failure.ts';
 
 /** Members by node number, cached because every message needs them. */
 const memberships = new WeakMap<EpochDocument, ReadonlyMap<number, ReplicaId>>();

@@ -1,11 +1,11 @@
 // Tasks for worker processes, and the parent's interface to them.
 
 import { type ChildProcess, fork } from 'node:child_process';
-import { modulePath } from '../daemon/own-files.ts';
-import { NO_DEBUGGER } from '../daemon/signals.ts';
-import type { AttackTask } from './attacks.ts';
-import type { MemberTask } from './faulty-member.ts';
-import type { FloorTask } from './floor-tasks.ts';
+import { modulePath } from '../../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../../daemon/signals.ts';
+import type { AttackTask } from '../attacks.ts';
+import type { MemberTask } from '../faulty-member.ts';
+import type { FloorTask } from '../floor-tasks.ts';
 import type { LoadTask } from './load.ts';
 
 export type Task = LoadTask | FloorTask | AttackTask | MemberTask;
@@ -32,7 +32,7 @@ export interface WorkerOptions {
   readonly onMark?: (name: string, value: number | undefined) => void;
 }
 
-const program = modulePath('bench/worker.ts');
+const program = modulePath('bench/harness/worker.ts');
 const alive = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of alive) child.kill('SIGKILL');

@@ -3,9 +3,9 @@
 // coordinated omission).
 
 import { randomBytes } from 'node:crypto';
-import { findNetwork } from '../cli/shared/network.ts';
-import { type Client, ClientError, connect } from '../client/index.ts';
-import { SecretKey } from '../keys/keypair.ts';
+import { findNetwork } from '../../cli/shared/network.ts';
+import { type Client, ClientError, connect } from '../../client/index.ts';
+import { SecretKey } from '../../keys/keypair.ts';
 import { Histogram, type Quantiles } from './histogram.ts';
 import { pause, type Report } from './task.ts';
 

@@ -1,14 +1,14 @@
 // The simulator's metadata for a signed message. It is stored outside the message object, because cores keep those objects as part of their
 // state (FLR-1).
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { encodePayload } from '../../protocol/wire/codec.ts';
+import type { Bytes } from '../crypto/bytes.ts';
+import { encodePayload } from '../protocol/wire/codec.ts';
 import {
   asVerified,
   type ReplicaMessage,
   type SignedMessage,
   type Verified,
-} from '../../protocol/wire/replica-messages.ts';
+} from '../protocol/wire/replica-messages.ts';
 
 export interface Seal {
   /** The signed object itself. Another object with the same signature may have any content. */

@@ -1,8 +1,7 @@
 // After recovery a chain must not pause for longer than a new chain would.
 
-import { asView } from '../../protocol/base/types.ts';
+import { fail } from '../failure.ts';
 import type { Cluster } from '../world/cluster.ts';
-import { fail } from './failure.ts';
 
 /** [PBFT-VC-4] After so many blocks the trouble is forgotten. */
 const RECOVERY_BLOCKS = 10;
@@ -11,19 +10,6 @@ const RECOVERY_TIMEOUTS_MAX = 256;
 const WATCHED_BLOCKS = 40;
 /** The time that a client may take to find a healthy replica, in units of T. */
 const CLIENT_TIMEOUTS = 6;
-
-const DUTIES: readonly string[] = ['new-view', 'pre-prepare', 'prepare', 'commit', 'view-change'];
-
-/** Makes this replica stop leading and voting, and report that it waits for a distant view. */
-export function shirk(cluster: Cluster, liar: number): void {
-  const { tamper } = cluster;
-  cluster.byzantine.add(liar);
-  cluster.tamper = (from, to, message) => {
-    if (from !== liar) return tamper === null ? message : tamper(from, to, message);
-    if (message.kind === 'status') return { ...message, view: asView(message.view + 1_000_000), active: false };
-    return DUTIES.includes(message.kind) ? null : message;
-  };
-}
 
 /** Fails if the chain pauses for longer than it takes to skip every faulty primary. A client must keep submitting. */
 export function holdProgress(cluster: Cluster, sound: readonly number[]): void {

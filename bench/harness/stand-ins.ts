@@ -4,7 +4,7 @@
 import crypto from 'node:crypto';
 import fs from 'node:fs';
 import { createRequire, syncBuiltinESMExports } from 'node:module';
-import { sodium } from '../crypto/sodium.ts';
+import { sodium } from '../../crypto/sodium.ts';
 
 export interface StandIns {
   /** Signatures are hashes and always verify. Every verifying process needs this setting too. */

@@ -8,4 +8,4 @@ const switches = process.argv.filter(isSwitch);
 process.argv = process.argv.filter((argument) => !isSwitch(argument));
 install({ sign: switches.includes('--no-sign'), sync: switches.includes('--no-sync') });
 // Imported last, so that the daemon's imports find the stand-ins.
-await import('../cli/main.ts');
+await import('../../cli/main.ts');

@@ -38,12 +38,12 @@ async function run(kind: string, task: Task): Promise<unknown> {
     return runLoad(task, tell, stopped);
   }
   if (task.kind === 'attack' || task.kind === 'member') {
-    if (task.kind === 'attack') (await import('./attacks.ts')).attack(task);
-    else await (await import('./faulty-member.ts')).attackAsMember(task);
+    if (task.kind === 'attack') (await import('../attacks.ts')).attack(task);
+    else await (await import('../faulty-member.ts')).attackAsMember(task);
     tell({ type: 'mark', name: 'begun' });
     return stopped;
   }
-  const { measure } = await import('./floor-tasks.ts');
+  const { measure } = await import('../floor-tasks.ts');
   if (task.kind === kind) return measure(task, tell);
   throw new Error(`no such task: ${kind}`);
 }

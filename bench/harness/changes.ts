@@ -2,17 +2,17 @@
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { writeKeyFile } from '../cli/shared/key-files.ts';
-import { CONFIG_FILE, createSignState, OPERATORS_DIRECTORY, REPLICA_KEY_FILE } from '../cli/shared/network-files.ts';
-import { freePortRange } from '../cli/shared/ports.ts';
-import { fetchEpochs, postTransaction } from '../cli/shared/replica-http.ts';
-import { native } from '../crypto/native.ts';
-import type { NodeConfigDocument } from '../daemon/config.ts';
-import { SecretKey } from '../keys/keypair.ts';
-import { loadKey } from '../keys/keystore.ts';
-import { operatorSigner, signJoin } from '../keys/operator-key.ts';
-import { asHash, asHeight } from '../protocol/base/types.ts';
-import { type Change, encodeControl, encodeControlBody } from '../protocol/verify/verify.ts';
+import { writeKeyFile } from '../../cli/shared/key-files.ts';
+import { CONFIG_FILE, createSignState, OPERATORS_DIRECTORY, REPLICA_KEY_FILE } from '../../cli/shared/network-files.ts';
+import { freePortRange } from '../../cli/shared/ports.ts';
+import { fetchEpochs, postTransaction } from '../../cli/shared/replica-http.ts';
+import { native } from '../../crypto/native.ts';
+import type { NodeConfigDocument } from '../../daemon/config.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { loadKey } from '../../keys/keystore.ts';
+import { operatorSigner, signJoin } from '../../keys/operator-key.ts';
+import { asHash, asHeight } from '../../protocol/base/types.ts';
+import { type Change, encodeControl, encodeControlBody } from '../../protocol/verify/verify.ts';
 import type { BenchCluster } from './cluster.ts';
 
 const nextKeyFile = 'next.key';

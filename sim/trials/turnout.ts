@@ -1,10 +1,10 @@
 // Compares the turnout that replicas report with the actual votes (WHY-8). `synod why` uses it to count how many more members may fail.
 
 import type { Explanation } from '../../protocol/explanation.ts';
+import { fail } from '../failure.ts';
+import { memberIn } from '../membership.ts';
 import type { Cluster } from '../world/cluster.ts';
-import { memberIn } from '../world/membership.ts';
 import { sampled } from '../world/timeline.ts';
-import { fail } from './failure.ts';
 import { throwIfOutrun } from './promises.ts';
 
 /** Within this time every replica must know which members vote. */
