@@ -1,52 +1,14 @@
-// Checks of the source tree that reviewers would otherwise have to remember. Every rule of the specification appears in code and in a test.
-// Imports follow the architecture, only keys/ can sign, and there are no leftovers.
+// Checks of the sources that reviewers would otherwise have to remember. Every rule of the specification appears in
+// code and in a test, only keys/ can sign, and there are no leftovers.
 
-import { readdirSync, readFileSync } from 'node:fs';
-import { dirname, join, relative, resolve } from 'node:path';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
 import { badLines, isMarkdown, measure, RATE_MAX } from '../support/english.ts';
+import { handWritten, type Source, sources, tests, topOf } from '../support/sources.ts';
 
 const root = projectPath('.');
-const linesMax = 700;
-/** Tests are few and large on purpose: each file costs a process. */
-const testLinesMax = 1500;
-
-interface Source {
-  /** From the root, with slashes: `protocol/chain/block.ts`. */
-  readonly path: string;
-  readonly folder: string;
-  readonly text: string;
-  readonly imports: readonly Import[];
-}
-
-interface Import {
-  /** `protocol/chain/block.ts` for files of this tree, else the package or `node:` name. */
-  readonly target: string;
-  readonly own: boolean;
-  /** Names in braces; empty for a namespace, a default or a side effect. */
-  readonly names: readonly string[];
-  readonly typeOnly: boolean;
-}
-
-const production = [
-  'bench',
-  'cli',
-  'client',
-  'crypto',
-  'daemon',
-  'examples',
-  'inspect',
-  'keys',
-  'loop',
-  'page',
-  'protocol',
-  'sim',
-  'storage',
-];
-const sources = production.flatMap((folder) => sourcesIn(folder));
-const tests = sourcesIn('test');
-const byPath = new Map(sources.map((source) => [source.path, source]));
 
 t.test('every rule appears in the documentation, in code and in a test', async (t) => {
   const documented = new Set([
@@ -99,88 +61,6 @@ t.test('every row of docs/explain/adversary.md has its test', async (t) => {
   t.strictSame(missing, []);
 });
 
-/** The folders and packages that each folder may import. Node's own modules are checked below. */
-const arrows: Readonly<Record<string, { readonly own: readonly string[]; readonly packages: readonly string[] }>> = {
-  crypto: { own: [], packages: ['@noble/ed25519', '@noble/hashes'] },
-  protocol: { own: ['crypto'], packages: ['zod', 'msgpackr'] },
-  storage: { own: ['protocol', 'crypto'], packages: ['rocksdb', 'classic-level', 'msgpackr'] },
-  keys: { own: ['protocol', 'crypto'], packages: ['zod', '@noble/ed25519', '@noble/hashes'] },
-  client: { own: ['protocol', 'crypto', 'keys'], packages: ['ws', 'zod', 'msgpackr'] },
-  loop: { own: ['protocol', 'crypto', 'keys'], packages: [] },
-  sim: { own: ['loop', 'protocol', 'crypto', 'keys', 'storage'], packages: [] },
-  page: { own: ['inspect', 'sim', 'protocol', 'crypto'], packages: ['preact', 'zod'] },
-};
-
-t.test('imports follow the arrows', async (t) => {
-  const broken: string[] = [];
-  for (const { path, folder, imports } of sources) {
-    const arrow = arrows[folder];
-    for (const { target, own } of imports) {
-      const to = topOf(target);
-      if (own && to !== folder && !(arrow?.own ?? production).includes(to)) broken.push(`${path} imports ${target}`);
-      if (own && folder !== to && ['bench', 'page'].includes(to)) broken.push(`${path} imports ${target}`);
-      // The product runs on real clocks and real keys: only `synod sim` and the playground know the simulator.
-      if (own && to === 'sim' && folder !== 'sim' && !/^(cli\/sim\/|page\/playground\/)/.test(path))
-        broken.push(`${path} imports ${target}`);
-      if (own && target === 'keys/simulation-key.ts' && folder !== 'sim') broken.push(`${path} imports ${target}`);
-      if (arrow !== undefined && !own && !isNodeModule(target) && !arrow.packages.includes(packageOf(target)))
-        broken.push(`${path} imports the package ${target}`);
-    }
-  }
-  t.strictSame(broken, [], 'imports against the arrows of docs/explain/architecture.md');
-});
-
-t.test('imports inside protocol/ run one way', async (t) => {
-  const order =
-    'base chain wire epoch verify explanation.ts engine recording shell.ts pbft crash paxos raft cores.ts'.split(' ');
-  // The contract names the engine's ChainState, and the engine fills the contract's Ready: they are one layer.
-  const layerOf = (path: string) => order.indexOf(path === 'protocol/core.ts' ? 'engine' : (path.split('/')[1] ?? ''));
-  const broken: string[] = [];
-  for (const { path, imports } of sources.filter(({ folder }) => folder === 'protocol')) {
-    if (layerOf(path) < 0) broken.push(`${path} is in no layer`);
-    for (const { target } of imports)
-      if (topOf(target) === 'protocol' && layerOf(target) > layerOf(path)) broken.push(`${path} imports ${target}`);
-  }
-  t.strictSame(broken, [], 'a layer imports only the layers before it');
-});
-
-t.test('the folders of daemon/ have no import cycle, not even for a type', async (t) => {
-  // The commands are a layer above demo/ and sim/. The other files of cli/ are tools for all three.
-  const partOf = (path: string) =>
-    /^daemon\/cli\/(commands\/|program\.ts)/.test(path) ? 'commands' : path.split('/')[1];
-  let edges = sources
-    .filter(({ folder }) => folder === 'daemon')
-    .flatMap(({ path, imports }) =>
-      imports.map(({ target }) => ({ path, target, from: partOf(path), to: partOf(target) })),
-    )
-    .filter(({ target, from, to }) => target.startsWith('daemon/') && from !== to);
-  for (let before = -1; edges.length !== before; ) {
-    before = edges.length;
-    const importing = new Set(edges.map(({ from }) => from));
-    const imported = new Set(edges.map(({ to }) => to));
-    edges = edges.filter(({ from, to }) => imported.has(from) && importing.has(to));
-  }
-  t.strictSame(
-    edges.map(({ path, target }) => `${path} imports ${target}`),
-    [],
-  );
-});
-
-t.test('protocol/ and all it imports run in any JavaScript engine', async (t) => {
-  const seen = new Set<string>();
-  const impure: string[] = [];
-  const visit = (path: string, from: string) => {
-    if (seen.has(path)) return;
-    seen.add(path);
-    for (const { target, own } of byPath.get(path)?.imports ?? []) {
-      if (own) visit(target, path);
-      else if (isNodeModule(target)) impure.push(`${path} (reached from ${from}) imports ${target}`);
-    }
-  };
-  for (const { path, folder } of sources) if (folder === 'protocol') visit(path, path);
-  t.strictSame(impure, [], 'Node modules below protocol/');
-});
-
 t.test('only keys/ can sign', async (t) => {
   const signing = ['sign', 'createSign', 'createPrivateKey', 'generateKeyPair', 'generateKeyPairSync'];
   const privateNames = ['signBytes', 'exportSeed'];
@@ -216,36 +96,20 @@ t.test('tests get their directories from support/testdir.ts', async (t) => {
   t.strictSame(direct, ['test/support/testdir.ts']);
 });
 
-t.test('files are small, and begin with a description', async (t) => {
-  const all = [...sources, ...tests];
-  const length = (text: string) => text.split('\n').length;
-  const long = all.filter(({ folder, text }) => length(text) > (folder === 'test' ? testLinesMax : linesMax));
-  t.strictSame(
-    long.map(({ path, text }) => `${path}: ${length(text)} lines`),
-    [],
-    `files longer than ${linesMax} lines (tests: ${testLinesMax}): split them by rule`,
-  );
-  t.strictSame(
-    all.filter(({ text }) => !/^(#!.*\n)?\/\//.test(text)).map(({ path }) => path),
-    [],
-    'files that do not open with a comment',
-  );
-});
-
 t.test('the tree contains nothing specific to one machine', async (t) => {
   // Built from parts, so that this file does not match.
   const places = new RegExp(
     `(?<![\\w.])/(${['wo' + 'rk', 'ro' + 'ot', 'Us' + 'ers', 'ho' + 'me/\\w+', 'tm' + 'p/\\w'].join('|')})/`,
   );
   const found: string[] = [];
-  for (const path of textFiles())
+  for (const path of handWritten)
     for (const line of linesWith(readFileSync(join(root, path), 'utf8'), places)) found.push(`${path}:${line}`);
   t.strictSame(found, [], 'absolute paths of a developer machine');
   const lock = readFileSync(join(root, 'package-lock.json'), 'utf8');
   t.strictSame(linesWith(lock, /"resolved"/), [], 'package-lock.json names no registry');
 });
 
-const documents = textFiles()
+const documents = handWritten
   .map((path) => ({ path, text: readFileSync(join(root, path), 'utf8') }))
   .filter(isMarkdown);
 
@@ -268,39 +132,6 @@ t.test('the checks of prose find planted faults', async (t) => {
   t.strictSame(badLines(page('1. Amir et al. say `a. B`.\nTwo.\n| A. B |\n```\nA. B\n```\n- a\n- b')), []);
 });
 
-function sourcesIn(folder: string): Source[] {
-  return filesIn(folder)
-    .filter((path) => /\.tsx?$/.test(path) && !path.endsWith('.d.ts'))
-    .map((path) => {
-      const text = readFileSync(join(root, path), 'utf8');
-      return { path, folder, text, imports: importsOf(path, text) };
-    });
-}
-
-function importsOf(path: string, text: string): Import[] {
-  const found: Import[] = [];
-  const pattern =
-    /^(?:import|export)\s+(type\s+)?([^'";]*?)\s*from\s+'([^']+)'|^import\s+'([^']+)'|\bimport\(\s*'([^']+)'\s*\)/gm;
-  for (const [, typeOnly, clause, from, bare, dynamic] of text.matchAll(pattern)) {
-    const specifier = from ?? bare ?? dynamic ?? '';
-    const own = specifier.startsWith('.');
-    const target = own
-      ? relative(root, resolve(join(root, dirname(path)), specifier)).replaceAll('\\', '/')
-      : specifier;
-    const names = (/\{([^}]*)\}/.exec(clause ?? '')?.[1] ?? '')
-      .split(',')
-      .map((name) =>
-        name
-          .trim()
-          .replace(/^type\s+/, '')
-          .replace(/\s+as\s+.*$/, ''),
-      )
-      .filter((name) => name !== '');
-    found.push({ target, own, names, typeOnly: typeOnly !== undefined });
-  }
-  return found;
-}
-
 function documentedRules(path: string): string[] {
   const text = readFileSync(join(root, path), 'utf8');
   return [...text.matchAll(/\*\*([A-Z]+(?:-[A-Z]+)*-\d+)\*\*/g)].map(([, rule = '']) => rule);
@@ -321,40 +152,6 @@ function rulesIn(files: readonly Source[], families: ReadonlySet<string>): Map<s
   return found;
 }
 
-/** Returns all hand-written files. */
-function textFiles(): string[] {
-  const top = readdirSync(root, { withFileTypes: true })
-    .filter(
-      (entry) => entry.isFile() && !['package-lock.json', '.git'].includes(entry.name) && !entry.name.endsWith('.log'),
-    )
-    .map((entry) => entry.name);
-  const inFolders = [...production, 'deploy', 'docs', 'test', '.ci'].flatMap(filesIn);
-  return [...top, ...inFolders].filter((path) => !/^test\/(vectors|fixtures)\//.test(path));
-}
-
-function filesIn(folder: string): string[] {
-  try {
-    return readdirSync(join(root, folder), { recursive: true, withFileTypes: true })
-      .filter((entry) => entry.isFile())
-      .map((entry) => relative(root, join(entry.parentPath, entry.name)).replaceAll('\\', '/'));
-  } catch {
-    return []; // a folder that this tree does not have
-  }
-}
-
 function linesWith(text: string, pattern: RegExp): number[] {
   return text.split('\n').flatMap((line, index) => (pattern.test(line) ? [index + 1] : []));
-}
-
-function topOf(path: string): string {
-  return path.split('/')[0] ?? '';
-}
-
-function isNodeModule(name: string): boolean {
-  return name.startsWith('node:');
-}
-
-/** Returns `@noble/hashes` for `@noble/hashes/sha2.js`. */
-function packageOf(name: string): string {
-  return name.split('/', name.startsWith('@') ? 2 : 1).join('/');
 }

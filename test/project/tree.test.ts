@@ -1,0 +1,184 @@
+// The shape of the tree (docs/explain/adr/0028-tree.md): its layers, its budgets of lines, and its names.
+
+import { dirname } from 'node:path';
+import t from 'tap';
+import { type Source, sourceOf, sources, tests, topOf } from '../support/sources.ts';
+
+/**
+ * For each top-level folder: its budget in lines of TypeScript, and the folders that it may import, types included. A
+ * commit that raises a budget names the feature that pays for it.
+ */
+const folders: Readonly<Record<string, readonly [budget: number, imports: string]>> = {
+  crypto: [1_500, ''],
+  protocol: [20_700, 'crypto'],
+  storage: [3_700, 'crypto protocol'],
+  keys: [3_000, 'crypto protocol'],
+  inspect: [3_600, 'crypto protocol'],
+  loop: [1_400, 'crypto protocol keys'],
+  client: [5_400, 'crypto protocol keys'],
+  sim: [8_000, 'crypto protocol keys storage loop'],
+  daemon: [15_800, 'crypto protocol keys storage loop client inspect'],
+  page: [3_600, 'crypto protocol inspect sim'],
+  cli: [11_700, 'crypto protocol keys storage client inspect daemon sim'],
+  examples: [300, 'crypto protocol keys client daemon cli'],
+  bench: [3_900, 'crypto protocol keys storage loop client inspect daemon cli examples'],
+};
+
+/** The parts of a folder. Each imports only the parts before it. A loose file that is not named here is in no part. */
+const parts: Readonly<Record<string, string>> = {
+  protocol: 'base chain wire epoch verify explanation.ts engine recording shell.ts pbft crash paxos raft cores.ts',
+  keys: 'guard',
+  inspect: 'why reports replay proofs',
+  client: 'net submit follow ledger',
+  sim: 'checks world users faults trials play',
+  daemon: 'access replica telemetry transport gateway app http node',
+  page: 'views console playground incident',
+  cli: 'shared audit node change found log watch app sim try',
+};
+
+/** The packages that a folder may import. A folder that is not named here may import any. */
+const packages: Readonly<Record<string, string>> = {
+  crypto: '@noble/ed25519 @noble/hashes',
+  protocol: 'zod msgpackr',
+  storage: 'rocksdb classic-level msgpackr',
+  keys: 'zod @noble/ed25519 @noble/hashes',
+  inspect: 'zod',
+  loop: '',
+  client: 'ws zod msgpackr',
+  sim: '',
+  page: 'preact zod',
+};
+
+/** These folders run in a browser too, and import no module of Node. */
+const portable = ['protocol', 'inspect', 'page'];
+
+const FILES_MAX = 25;
+const LINES_MAX = 700;
+/** Tests are few and large on purpose: each file costs a process. */
+const TEST_LINES_MAX = 1500;
+
+const wordsOf = (list = ''): string[] => list.split(' ');
+const linesOf = ({ text }: Source): number => text.split('\n').length - 1;
+const isNodeModule = (name: string): boolean => name.startsWith('node:');
+/** Returns `@noble/hashes` for `@noble/hashes/sha2.js`. */
+const packageOf = (name: string): string => name.split('/', name.startsWith('@') ? 2 : 1).join('/');
+
+/** Returns the position of a file's part in its folder, or -1. */
+function rankOf(path: string): number {
+  // The contract names the engine's ChainState, and the engine fills the contract's Ready: they are one layer.
+  const part = path === 'protocol/core.ts' ? 'engine' : (path.split('/')[1] ?? '');
+  return wordsOf(parts[topOf(path)]).indexOf(part);
+}
+
+function brokenImports({ path, folder, imports }: Source): string[] {
+  const [, allowed] = folders[folder] ?? [];
+  if (allowed === undefined) return [`${folder}/ is not in the table`];
+  const needsPart = folder === 'protocol' || (folder in parts && path.split('/').length > 2);
+  if (needsPart && rankOf(path) < 0) return [`${path} is in no part`];
+  const isAllowed = (target: string): boolean => {
+    // The product runs on real clocks and real keys: only `synod sim` and the playground know the simulator.
+    if (topOf(target) === 'sim' && !/^(sim|cli\/sim|page\/playground)\//.test(path)) return false;
+    if (target === 'keys/simulation-key.ts' && folder !== 'sim') return false;
+    if (topOf(target) !== folder) return wordsOf(allowed).includes(topOf(target));
+    return rankOf(path) < 0 || rankOf(target) <= rankOf(path);
+  };
+  const isAllowedPackage = (name: string): boolean =>
+    isNodeModule(name)
+      ? !portable.includes(folder)
+      : !(folder in packages) || wordsOf(packages[folder]).includes(packageOf(name));
+  return imports
+    .filter(({ target, own }) => !(own ? isAllowed(target) : isAllowedPackage(target)))
+    .map(({ target }) => `${path} imports ${target}`);
+}
+
+/** Returns the names of types that several files export. A `-web.ts` twin repeats the names of its original. */
+function repeatedTypes(files: readonly Source[]): string[] {
+  const homes = new Map<string, string[]>();
+  for (const { path, text } of files.filter(({ path }) => !path.endsWith('-web.ts')))
+    for (const [, name = ''] of text.matchAll(/^export (?:abstract )?(?:interface|type|class) (\w+)/gm))
+      homes.set(name, [...(homes.get(name) ?? []), path]);
+  return [...homes].filter(([, paths]) => paths.length > 1).map(([name, paths]) => `${name}: ${paths.join(', ')}`);
+}
+
+t.test('imports follow the arrows', async (t) => {
+  t.strictSame(sources.flatMap(brokenImports), []);
+});
+
+t.test('the table of folders has no circle', async (t) => {
+  const order = Object.keys(folders);
+  for (const [folder, [, imports]] of Object.entries(folders))
+    t.ok(
+      wordsOf(imports).every((other) => order.indexOf(other) < order.indexOf(folder)),
+      `${folder}/ imports only folders above it`,
+    );
+});
+
+t.test('protocol/ and all it imports run in any JavaScript engine', async (t) => {
+  const byPath = new Map(sources.map((source) => [source.path, source]));
+  const seen = new Set<string>();
+  const impure: string[] = [];
+  const visit = (path: string, from: string) => {
+    if (seen.has(path)) return;
+    seen.add(path);
+    for (const { target, own } of byPath.get(path)?.imports ?? []) {
+      if (own) visit(target, path);
+      else if (isNodeModule(target)) impure.push(`${path} (reached from ${from}) imports ${target}`);
+    }
+  };
+  for (const { path, folder } of sources) if (folder === 'protocol') visit(path, path);
+  t.strictSame(impure, []);
+});
+
+t.test('each top-level folder keeps its budget of lines', async (t) => {
+  for (const [name, [budget]] of Object.entries(folders)) {
+    const lines = sources.filter(({ folder }) => folder === name).reduce((sum, file) => sum + linesOf(file), 0);
+    t.ok(lines > 0 && lines <= budget, `${name}/ has ${lines} lines, and a budget of ${budget}`);
+  }
+});
+
+t.test(`a folder holds at most ${FILES_MAX} source files`, async (t) => {
+  const counts = new Map<string, number>();
+  for (const { path } of [...sources, ...tests]) counts.set(dirname(path), (counts.get(dirname(path)) ?? 0) + 1);
+  t.strictSame(
+    [...counts].filter(([, count]) => count > FILES_MAX),
+    [],
+  );
+});
+
+t.test('files are small, and begin with a description', async (t) => {
+  const all = [...sources, ...tests];
+  const long = all.filter((file) => linesOf(file) > (file.folder === 'test' ? TEST_LINES_MAX : LINES_MAX));
+  t.strictSame(
+    long.map((file) => `${file.path}: ${linesOf(file)} lines`),
+    [],
+    `files longer than ${LINES_MAX} lines (tests: ${TEST_LINES_MAX}): split them by rule`,
+  );
+  t.strictSame(
+    all.filter(({ text }) => !/^(#!.*\n)?\/\//.test(text)).map(({ path }) => path),
+    [],
+    'files that do not open with a comment',
+  );
+});
+
+t.test("a type's name means one thing", async (t) => {
+  t.strictSame(repeatedTypes(sources.filter(({ folder }) => folder !== 'bench' && folder !== 'examples')), []);
+});
+
+t.test('the checks of the tree find planted faults', async (t) => {
+  const broken = (path: string, target: string) => brokenImports(sourceOf(path, `import type { A } from '${target}';`));
+  for (const [path, target] of [
+    ['page/a.ts', '../daemon/config.ts'],
+    ['daemon/node/a.ts', '../../sim/run.ts'],
+    ['cli/node/a.ts', '../../sim/run.ts'],
+    ['daemon/replica/a.ts', '../http/routes.ts'],
+    ['protocol/wire/a.ts', '../core.ts'],
+    ['daemon/new/a.ts', 'zod'],
+    ['new/a.ts', 'zod'],
+    ['loop/a.ts', 'ws'],
+    ['inspect/why/a.ts', 'node:fs'],
+  ] as const)
+    t.equal(broken(path, target).length, 1, `${path} imports ${target}`);
+  t.strictSame(broken('daemon/http/a.ts', '../replica/replica.ts'), []);
+  const twice = [sourceOf('loop/a.ts', 'export class A {}'), sourceOf('sim/b.ts', 'export type A = 1;')];
+  t.strictSame(repeatedTypes(twice), ['A: loop/a.ts, sim/b.ts']);
+});
