@@ -30,7 +30,7 @@ import {
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { firstBytes, refuseExisting } from '../shared/input-files.ts';
-import { announceDefault, findGenesis, offlineCommand } from '../shared/network.ts';
+import { findTrustedGenesis, offlineCommand } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { isChainFile } from './chain-file.ts';
@@ -55,7 +55,7 @@ const define = () =>
     .addHelpText(
       'after',
       `
-Take the genesis document from a source that you trust.
+Take the genesis document from a source that you trust. The current folder is no default here.
 Exit codes: 0 nothing is proved against anybody, 5 members are proved guilty (of a fork: at least f+1), 6 the chains fork
 and too few can be named from these files, 3 a file is invalid. Members are named as they were in the epoch of their offence.
 
@@ -69,8 +69,7 @@ type Options = OptionsOf<typeof define>;
 export const auditCommand = () => define().action(audit);
 
 async function audit(files: readonly string[], options: Options): Promise<void> {
-  announceDefault(options);
-  const { genesis } = findGenesis(options);
+  const genesis = findTrustedGenesis(options);
   if (!isByzantine(genesis.initial.protocol))
     throw usageError(
       `${genesis.name}: the members of a ${genesis.initial.protocol} chain are trusted`,
@@ -78,14 +77,14 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
     );
   refuseExisting(options.out);
   const chains: string[] = [];
-  const witnesses: string[] = [];
+  const evidenceFiles: string[] = [];
   for (const file of files) {
     const start = firstBytes(file);
     if (isChainFile(start)) chains.push(file);
-    else if (isEvidenceFile(start)) witnesses.push(file);
+    else if (isEvidenceFile(start)) evidenceFiles.push(file);
     else throw notHeld(file, 'audit-file-unknown', 'neither a chain file nor an evidence file');
   }
-  const opened = witnesses.map((file) => openEvidenceFile(file, genesis));
+  const opened = evidenceFiles.map((file) => openEvidenceFile(file, genesis));
   const others: Source[] = [...opened];
   if (options.epochs !== undefined) others.push({ file: options.epochs, epochs: loadEpochs(genesis, options.epochs) });
   const read = await readChains(chains, genesis, others);

@@ -20,7 +20,7 @@ import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { firstBytes } from '../shared/input-files.ts';
-import { announceDefault, findGenesis, findNetwork } from '../shared/network.ts';
+import { findNetwork, findTrustedGenesis } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { isChainFile, readChainFile } from './chain-file.ts';
@@ -42,8 +42,9 @@ const define = () =>
     .addHelpText(
       'after',
       `
-Take the genesis document from a source that you trust. With --epochs (GET /v1/epochs of a replica) old keys prove nothing: a block
-of an epoch that has ended must be shown to belong to it.
+Take the genesis document from a source that you trust. The current folder is no default here.
+With --epochs (GET /v1/epochs of a replica) old keys prove nothing: a block of an epoch that has ended must be shown to
+belong to it.
 
 Examples:
   $ synod verify hello.receipt --network net/genesis.json
@@ -58,9 +59,7 @@ type Options = OptionsOf<typeof define>;
 export const verifyCommand = () => define().action(verify);
 
 async function verify(file: string, options: Options): Promise<void> {
-  // The sender of the file may have put a genesis document beside it.
-  announceDefault(options);
-  const genesis = accepting(findGenesis(options).genesis, options.recovery);
+  const genesis = accepting(findTrustedGenesis(options), options.recovery);
   const start = firstBytes(file);
   if (options.complete === true && (isChainFile(start) || isEvidenceFile(start)))
     throw usageError('--complete is for receipts', 'A chain file is written again by `synod export`.');

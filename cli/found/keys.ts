@@ -88,6 +88,11 @@ async function generateParty(directory: string, options: GenerateOptions): Promi
 async function generate(file: string, options: GenerateOptions): Promise<void> {
   const { signState, party, address, operator } = options;
   if ((party ?? address ?? operator) !== undefined) return generateParty(file, options);
+  if (signState === undefined && options.network !== undefined)
+    throw usageError(
+      '--network is only for --sign-state',
+      "Add --sign-state for a replica's key, or leave --network out.",
+    );
   const where = typeof signState === 'string' ? { network: signState } : options;
   if (signState !== undefined) announceDefault(where);
   const genesis = signState === undefined ? null : findGenesis(where).genesis;

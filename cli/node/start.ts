@@ -9,7 +9,7 @@ import { asksToEnd, inWords, onSignals } from '../../daemon/signals.ts';
 import { createLogs, reloadLevel } from '../../daemon/telemetry/logging.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
-import { findNode, nodeArgument } from '../shared/network.ts';
+import { announceDefault, findNode, nodeArgument } from '../shared/network.ts';
 
 interface Options {
   readonly app?: string;
@@ -47,6 +47,8 @@ async function start(
   { observe: asObserver, withParent, ...overrides }: Options,
 ): Promise<void> {
   const config = { ...findNode(path), ...overrides };
+  // The first start binds a founder's key to the chain.
+  announceDefault({ network: path });
   if (config.app !== undefined && !existsSync(config.app))
     throw usageError(`the application ${config.app} does not exist`, 'Give the path of its JavaScript module.');
   const { genesis } = orComplain(loadGenesis(native, config.genesis));

@@ -29,6 +29,7 @@ export interface AddressFlag {
 }
 
 const DEFAULT = '(default: SYNOD_NETWORK, or the current folder)';
+const CURRENT_FOLDER = 'the current folder';
 const ADDRESSES_MAX = 256;
 
 export const nodeArgument = (what = "the node's directory or config file") =>
@@ -85,7 +86,7 @@ function pathOf({ network, genesis, config }: Where): { readonly path: string; r
   const path = network ?? genesis ?? config;
   if (path !== undefined) return { path, source: null };
   const { SYNOD_NETWORK } = process.env;
-  return SYNOD_NETWORK ? { path: SYNOD_NETWORK, source: 'SYNOD_NETWORK' } : { path: '.', source: 'the current folder' };
+  return SYNOD_NETWORK ? { path: SYNOD_NETWORK, source: 'SYNOD_NETWORK' } : { path: '.', source: CURRENT_FOLDER };
 }
 
 const isDirectory = (path: string): boolean => existsSync(path) && statSync(path).isDirectory();
@@ -109,8 +110,16 @@ export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Lo
   // In a copy of a node's directory, the config may name a path of another host.
   const beside = join(directory, GENESIS_FILE);
   const isBeside = config === null || (!isFile && !existsSync(config.genesis) && existsSync(beside));
+  if (!isBeside && !isFile && wanted === 'network' && differ(beside, config.genesis))
+    throw usageError(
+      `which network? ${beside} is not the genesis document that ${file} names`,
+      'Give the right genesis file, or the config file, with --network.',
+    );
   return { genesisFile: isBeside ? beside : config.genesis, directory, config };
 }
+
+const differ = (one: string, other: string): boolean =>
+  existsSync(one) && existsSync(other) && !readFileSync(one).equals(readFileSync(other));
 
 /** Tells a config from a genesis document by a field that only one of them has. */
 function isConfigFile(path: string, otherwise: boolean): boolean {
@@ -123,11 +132,19 @@ function isConfigFile(path: string, otherwise: boolean): boolean {
   }
 }
 
-/** [OPS-8] Names the node or network if the command line does not. Call it before a step that cannot be undone. */
+/**
+ * [OPS-8] Names the node or network if the command line does not. Call it before a step that cannot be undone.
+ * Throws if SYNOD_NETWORK names one place, and the current folder is another node.
+ */
 export function announceDefault(where: Where): void {
   const { path, source } = pathOf(where);
   if (source === null) return;
   const { config } = locate(where);
+  if (isConfigFile(CONFIG_FILE, false) && (config === null || differ(CONFIG_FILE, config.file)))
+    throw usageError(
+      `which node? SYNOD_NETWORK names ${resolve(path)}, but the current folder is another node`,
+      'Name the one that you mean on the command line, or unset SYNOD_NETWORK.',
+    );
   const { name, chainId } = findGenesis(where).genesis;
   const node = config === null ? '' : `${config.member} of `;
   note(`using ${node}network "${name}" (${toHex(chainId).slice(0, 8)}) in ${resolve(path)} (${source})`);
@@ -146,6 +163,15 @@ export function findNode(node: Where | string | undefined): NodeConfig {
 }
 
 export const findGenesis = (where: Where): LoadedGenesis => orComplain(loadGenesis(native, locate(where).genesisFile));
+
+/** [OPS-8] Returns the genesis that a verdict rests on. The sender of a file may have put a false one beside it. */
+export function findTrustedGenesis(where: Where): Genesis {
+  if (pathOf(where).source !== CURRENT_FOLDER) return findGenesis(where).genesis;
+  throw usageError(
+    'which network? A genesis document in the current folder may have come with the file to check',
+    'If you trust this folder, give `--network .`. Otherwise give your own genesis file, or set SYNOD_NETWORK.',
+  );
+}
 
 export interface KnownReplica {
   readonly name: string;

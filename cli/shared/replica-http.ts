@@ -1,6 +1,6 @@
-// Reads a replica's HTTP API for `status`, `why`, `explain` and `demo`.
+// Calls the HTTP API of a replica, with the token for its address.
 
-import { existsSync, readFileSync, statSync } from 'node:fs';
+import { accessSync, constants, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { fetchFromNode } from '../../client/net/http.ts';
@@ -112,7 +112,12 @@ let defaultTokenFile: string | undefined;
 /** Takes the tokens from the file `tokens` in this directory, unless SYNOD_TOKEN_FILE names another file. */
 export function useTokensIn(directory: string): void {
   const file = join(directory, 'tokens');
-  defaultTokenFile = existsSync(file) && statSync(file).isFile() ? file : undefined;
+  try {
+    accessSync(file, constants.R_OK);
+    defaultTokenFile = statSync(file).isFile() ? file : undefined;
+  } catch {
+    defaultTokenFile = undefined; // none, or that of another user
+  }
 }
 
 /** [AUTH-8] Returns the header with the token for this URL, if there is one. Only the URL counts, because a server can claim any name. */
@@ -120,7 +125,8 @@ export function authorizationFor(
   url: string,
   file = process.env.SYNOD_TOKEN_FILE || defaultTokenFile,
 ): Record<string, string> {
-  if (!file) return {};
+  // A probe needs no token, and so must not fail for a bad file.
+  if (!file || !url.includes('/v1/')) return {};
   let headers = {};
   for (const [index, line] of readFileSync(file, 'utf8').split('\n').entries()) {
     const [base = '', token = '', ...rest] = line.trim().split(/\s+/);

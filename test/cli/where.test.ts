@@ -1,6 +1,6 @@
 // The one way to say where, for every command in the program's tree. test/e2e/node-folder.test.ts has running nodes.
 
-import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { CommandUnknownOpts } from 'commander';
 import t from 'tap';
@@ -35,7 +35,7 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   'token list': [],
   'token revoke': ['ops'],
   'app check': ['app.js', '--replay', 'net.chain'],
-  start: [],
+  start: ['--app', 'none.js'],
   probe: [],
   submit: ['hello'],
   follow: [],
@@ -94,18 +94,21 @@ t.test('[OPS-8] every command takes either [node] or --network, and shows no oth
   }
 });
 
+const nothingHere = /^which (network|node)\? \S+empty \(the current folder\) has no config/;
+const distrust = /which network\? A genesis document in the current folder/;
+
 t.test('[OPS-8] every command looks in the current folder, and says so if no network is there', async (t) => {
   for (const [name, args] of Object.entries(lines))
     await t.rejects(
       (await program()).parseAsync([...name.split(' '), ...args], { from: 'user' }),
-      { code: 'usage', exit: 2, message: /^which (network|node)\? \S+empty \(the current folder\) has no config/ },
+      { code: 'usage', exit: 2, message: ['verify', 'audit'].includes(name) ? distrust : nothingHere },
       name,
     );
 });
 
-t.test('[OPS-8] a command that cannot be undone, or that trusts the genesis document, names its default', async (t) => {
+t.test('[OPS-8] a command that cannot be undone names its default', async (t) => {
   const names = `keys generate, token create, token revoke, submit, grant add, grant revoke, grant submit, control sign,
-    control submit, repair, convert-log, recover seal, recover accept, verify, audit`.split(/,\s+/);
+    control submit, repair, convert-log, recover seal, recover accept, start`.split(/,\s+/);
   // The line comes first, whether or not the command then succeeds. With damaged epoch proofs, none waits for a peer.
   const copy = at('copy');
   cpSync(node, copy, { recursive: true });
@@ -118,6 +121,38 @@ t.test('[OPS-8] a command that cannot be undone, or that trusts the genesis docu
   }
   t.match((await synod(['repair'], { env: { SYNOD_NETWORK: copy } })).stderr, new RegExp(said('SYNOD_NETWORK')));
   t.match(await synod(['repair', node]), { code: 0, stderr: /^$/ }, 'a given node needs no such line');
+});
+
+t.test('[OPS-8] a verifier does not trust a genesis document that may have come with the file', async (t) => {
+  for (const name of ['verify', 'audit']) {
+    for (const cwd of [net, node]) t.match(await synod([name, change], { cwd }), { code: 2, stderr: distrust }, name);
+    t.match(await synod([name, change, '--network', '.'], { cwd: node }), { code: 3 }, 'the file is read');
+    t.match(await synod([name, change], { env: { SYNOD_NETWORK: net } }), { code: 3 });
+  }
+});
+
+t.test('[OPS-8] a step that cannot be undone is refused if the defaults disagree', async (t) => {
+  const cwd = at('net/node-3');
+  for (const SYNOD_NETWORK of [node, net])
+    t.match(await synod(['recover', 'accept', change], { cwd, env: { SYNOD_NETWORK } }), {
+      code: 2,
+      stderr: /the current folder is another node/,
+    });
+  t.match(await synod(['repair'], { cwd, env: { SYNOD_NETWORK: cwd } }), { code: 0 });
+});
+
+t.test('a folder with two different genesis documents names no network', async (t) => {
+  const copy = at('net/mixed');
+  cpSync(node, copy, { recursive: true });
+  t.teardown(() => rmSync(copy, { recursive: true }));
+  writeFileSync(join(copy, 'config.json'), JSON.stringify({ ...JSON.parse(readFileSync(config, 'utf8')), genesis }));
+  writeFileSync(join(copy, 'genesis.json'), `${readFileSync(genesis, 'utf8')} `);
+  t.throws(() => findGenesis({ network: copy }), /is not the genesis document that/);
+  t.equal(findNode(copy).member, 'node-1', 'the node itself goes by its config');
+});
+
+t.test('a new key takes --network only with --sign-state', async (t) => {
+  t.match(await synod(['keys', 'generate', at('other.key'), '--unsealed', '--network', net]), { code: 2 });
 });
 
 t.test('[OPS-8] the command line comes before SYNOD_NETWORK, and that before the current folder', async (t) => {
@@ -175,6 +210,9 @@ t.test('the file `tokens` in the directory supplies tokens, unless SYNOD_TOKEN_F
   process.env.SYNOD_TOKEN_FILE = '/dev/null';
   t.strictSame(authorizationFor(`${url}/v1/why`), {});
   delete process.env.SYNOD_TOKEN_FILE;
+  writeFileSync(join(node, 'tokens'), 'malformed');
+  t.throws(() => authorizationFor(`${url}/v1/why`), /line 1/);
+  t.strictSame(authorizationFor(`${url}/healthz`), {}, 'a probe does not read the file');
   findNode(at('net/node-2'));
   t.strictSame(authorizationFor(`${url}/v1/why`), {});
 });

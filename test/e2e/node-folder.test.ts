@@ -38,7 +38,7 @@ t.test("[OPS-8] [FND-6] the main commands work in a node's folder, without the f
   await ok(/^node-0: healthy: 4 of 4 vote/, 'why');
   await ok(/^decided at height/, 'grant', 'add', 'client.key', '--key', issuer);
   await ok(/^height \d+ {2}index 0/, 'submit', 'hello', '--receipt', 'hello.receipt');
-  await ok(/^proved: this transaction of 5 bytes/, 'verify', 'hello.receipt');
+  await ok(/^proved: this transaction of 5 bytes/, 'verify', 'hello.receipt', '--network', '.');
   await ok(/ {2}0 {2}hello\n/, 'follow', '--from', 'oldest', '--to', '2');
   await ok(/^node-0 +0 +node-0 .*\nnode-1 .*\nnode-2 .*\nnode-3 /m, 'status');
   await ok(/decided/, 'explain', '1');

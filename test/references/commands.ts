@@ -59,6 +59,7 @@ export async function commandsPage(): Promise<string> {
     `A command about one node takes \`[node]\`: the node's directory or config file.
 A command about a network takes \`--network\`.
 The default of both is \`SYNOD_NETWORK\`, or else the current folder.
+\`verify\` and \`audit\` never take the current folder.
 Before a step that cannot be undone, a command names the default that it took, on standard error.
 Tokens come from the file that \`SYNOD_TOKEN_FILE\` names, or else from the file \`tokens\` in that directory.
 The flags \`--genesis\`, \`--config\`, \`--http\` and \`dev --dir\` of release 0.1.0 still work.`,
