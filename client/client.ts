@@ -419,7 +419,7 @@ export class Client {
     this.#checkReady();
   }
 
-  /** Handles a block of an unknown epoch from `link`. If `link` is null, the epoch is known but not entered yet. */
+  /** Handles a block of an unknown epoch from `connection`. If that is null, the epoch is known but not entered yet. */
   #outdated(connection: ReplicaConnection | null): void {
     if (connection === null) return this.#learnt();
     const { name, url, open, expected } = connection;

@@ -1,4 +1,4 @@
-// The interfaces between the daemon's parts. The loop (replica/replica.ts) knows neither sockets nor HTTP. The transport and the APIs know
+// The interfaces between the daemon's parts. replica/replica.ts knows neither sockets nor HTTP. The transport and the APIs know
 // nothing of the protocol. node/member.ts connects them.
 
 import type { Bytes } from '../crypto/bytes.ts';

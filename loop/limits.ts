@@ -1,4 +1,4 @@
-// The bounds of the loop around the core (daemon/replica/replica.ts).
+// The bounds of the loop around the core (loop.ts).
 
 /** Every queue of the loop has its bound. */
 export const LOOP_LIMITS = {

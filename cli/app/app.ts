@@ -9,7 +9,7 @@ import { Command } from 'commander';
 import type { OrderedBlock, SampleContext } from '../../client/ledger/application.ts';
 import { isForApp } from '../../daemon/app/executor.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { readChainFile } from '../audit/chain-file.ts';
+import { readChainFile } from '../shared/chain-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { findGenesis, offlineCommand } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';

@@ -27,13 +27,13 @@ import {
   type Need,
   verifyEvidence,
 } from '../../protocol/verify/verify.ts';
+import { isChainFile } from '../shared/chain-file.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { firstBytes, refuseExisting } from '../shared/input-files.ts';
 import { findTrustedGenesis, offlineCommand } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
-import { isChainFile } from './chain-file.ts';
 import {
   continuationsIn,
   forkAfterEnd,

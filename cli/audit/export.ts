@@ -12,13 +12,13 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
+import { ChainFileWriter } from '../shared/chain-file.ts';
 import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { findNetwork, findNode, readNetwork } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { withOwnLog } from '../shared/own-keys.ts';
-import { ChainFileWriter } from './chain-file.ts';
 
 const progressMs = 1_000;
 /** The limit for one read from the log. */

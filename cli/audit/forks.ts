@@ -18,7 +18,7 @@ import {
   type Need,
   type ProvenBlock,
 } from '../../protocol/verify/verify.ts';
-import { readChainFile } from './chain-file.ts';
+import { readChainFile } from '../shared/chain-file.ts';
 
 /** Blocks above a fork whose certificates are looked at. */
 const ABOVE_FORK_MAX = 256;

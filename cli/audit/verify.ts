@@ -16,6 +16,7 @@ import {
   type Trust,
   verifyTransactionReceipt,
 } from '../../protocol/verify/verify.ts';
+import { isChainFile, readChainFile } from '../shared/chain-file.ts';
 import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
@@ -23,7 +24,6 @@ import { firstBytes } from '../shared/input-files.ts';
 import { findNetwork, findTrustedGenesis } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-import { isChainFile, readChainFile } from './chain-file.ts';
 
 /** More than the largest receipt. */
 const receiptBytesMax = 2 << 20;

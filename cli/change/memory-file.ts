@@ -25,7 +25,7 @@ export interface Found {
 export interface Memory {
   readonly chainId: string;
   /** The encoded epoch proofs up to the epoch of the log. */
-  readonly links: readonly Bytes[];
+  readonly proofs: readonly Bytes[];
   readonly member: string;
   /** True if the member knows its votes in this epoch, and signs no more. False for an observer, or after a lost sign-state. */
   readonly isSealed: boolean;
@@ -75,7 +75,7 @@ const schema = z.strictObject({
   links: z.array(hex),
 });
 
-export async function writeMemory(file: string, { found, links, ...memory }: Memory): Promise<void> {
+export async function writeMemory(file: string, { found, proofs, ...memory }: Memory): Promise<void> {
   const json: z.input<typeof schema> = {
     synod: 'memory',
     version: 1,
@@ -84,7 +84,7 @@ export async function writeMemory(file: string, { found, links, ...memory }: Mem
       certificate: toHex(encodeCertificate(certificate)),
       header: header === null ? null : toHex(header),
     })),
-    links: links.map(toHex),
+    links: proofs.map(toHex),
   };
   await writeFile(file, `${JSON.stringify(json, null, 2)}\n`, { flag: 'wx' });
 }
@@ -101,7 +101,7 @@ export function readMemory(file: string): Memory {
     chainId,
     member,
     isSealed,
-    links: links.map(bytesOf),
+    proofs: links.map(bytesOf),
     found: found.map(({ certificate, header }) => {
       const decoded = decodeCertificate(bytesOf(certificate));
       if (isRefusal(decoded)) throw malformed(`found.certificate: ${decoded.refused}`);

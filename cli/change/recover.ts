@@ -30,8 +30,7 @@ import {
   recoveryIn,
 } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
-import { isChainFile, readChainFile } from '../audit/chain-file.ts';
-import { epochsOf, votesProblem } from '../node/votes.ts';
+import { isChainFile, readChainFile } from '../shared/chain-file.ts';
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
@@ -40,6 +39,7 @@ import { announceDefault, findGenesis, locate, nodeArgument, offlineCommand, typ
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
+import { epochsOf, votesProblem } from '../shared/votes.ts';
 import { planInWords, planOf } from './epoch-plan.ts';
 import { keyOf, nameOf } from './member.ts';
 import { certifiedIn, readMemory, writeMemory } from './memory-file.ts';
@@ -108,7 +108,7 @@ async function seal(node: string | undefined, { out }: { readonly out: string })
     const lock = await sealOwn(files, document, hadLog);
     const found = await certifiedIn(own, lock?.certificate ?? null);
     const isSealed = lock !== null;
-    await writeMemory(out, { chainId: toHex(genesis.chainId), member: config.member, links: proofs, isSealed, found });
+    await writeMemory(out, { chainId: toHex(genesis.chainId), member: config.member, proofs, isSealed, found });
     await writeLine(
       `${config.member}: ${isSealed ? `votes no more in epoch ${document.epoch}` : 'has no memory of its votes'}; blocks up to ${own.log.head} are decided; see ${out}`,
     );
@@ -252,10 +252,10 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
   }
   const memory = readMemory(file);
   if (memory.chainId !== toHex(genesis.chainId)) throw notProved(file, 'chain-mismatch');
-  learn(file, memory.links, epochs);
+  learn(file, memory.proofs, epochs);
   return {
     file,
-    sealed: memory.isSealed ? { member: memory.member, epoch: memory.links.length } : null,
+    sealed: memory.isSealed ? { member: memory.member, epoch: memory.proofs.length } : null,
     found: memory.found,
   };
 }

@@ -33,8 +33,8 @@ import {
 import type { OptionsOf } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { ownFilesOf, whileLocked } from '../shared/own-keys.ts';
+import { votesProblem } from '../shared/votes.ts';
 import { noteBackup } from './doctor/backup.ts';
-import { votesProblem } from './votes.ts';
 
 /** The file's name in a backup. */
 const NEXT_KEY_FILE = 'next.key';

@@ -29,7 +29,7 @@ import { announceDefault, nodeArgument } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { assertNotPutBack, type OwnFiles, type OwnKeyFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
-import { epochsOf, votesProblem } from './votes.ts';
+import { epochsOf, votesProblem } from '../shared/votes.ts';
 
 const define = () =>
   new Command('repair')

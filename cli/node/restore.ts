@@ -28,7 +28,7 @@ import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
 import { needPassphrase } from '../shared/passphrase.ts';
-import { epochsOf, votesProblem } from './votes.ts';
+import { epochsOf, votesProblem } from '../shared/votes.ts';
 
 /** This file records a sign-state's location. A restored copy records its own at the first start. */
 const HOME_SUFFIX = '.home';

@@ -74,8 +74,8 @@ const epochsCharsMax = 16 << 20;
 
 /** True if `count` receipts of this epoch fit into one answer. */
 export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain, 'proofs'>): boolean {
-  const links = epochs.proofs.slice(0, epoch);
-  return 2 * count * links.reduce((bytes, proof) => bytes + proof.length, 0) <= epochsCharsMax;
+  const proofs = epochs.proofs.slice(0, epoch);
+  return 2 * count * proofs.reduce((bytes, proof) => bytes + proof.length, 0) <= epochsCharsMax;
 }
 
 /** Returns the position of the transactions. Unless `epochs` is null, adds a receipt for each, in the format of `synod verify`. */
@@ -106,7 +106,7 @@ export function transactionReceipts(
   const { epoch } = chain.certificate;
   const trust = epochs.trustUpTo(epoch);
   const last = epochNeeded(chain.certificate);
-  const links = epochs.proofs.slice(0, last).map(toHex);
+  const proofs = epochs.proofs.slice(0, last).map(toHex);
   const recoveries = epochs.recoveriesUpTo(last).map(toHex);
   const shared = {
     synod: 'transaction-receipt',
@@ -125,7 +125,7 @@ export function transactionReceipts(
       index,
       proof: maker.inclusionProof(index).map(toHex),
       transaction: toBase64(transaction),
-      ...(last === 0 ? {} : { epochs: links }),
+      ...(last === 0 ? {} : { epochs: proofs }),
       ...(recoveries.length === 0 ? {} : { recoveries }),
       ...placeField(chain.place),
     };

@@ -1,5 +1,5 @@
 // A member as a process. It has five phases: open the files, listen, run an epoch, enter the next epoch, stop.
-// daemon/node/services.ts opens the parts that observers have too. docs/explain/architecture.md has the picture.
+// daemon/node/services.ts opens the parts that observers have too.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -24,11 +24,11 @@ const { sha256 } = native;
 export function tryOldKeys(cluster: Cluster, dice: Dice): void {
   const { genesis, checks } = cluster;
   const epochs = new EpochChain({ genesis, crypto: cluster.epochs.contextOf(0)!.crypto }); // every run has epoch 0
-  for (let link = checks.ends.get(0); link !== undefined; link = checks.ends.get(epochs.last.epoch)) {
+  for (let proof = checks.ends.get(0); proof !== undefined; proof = checks.ends.get(epochs.last.epoch)) {
     const { epoch, start } = epochs.last;
-    const next = epochs.add(encodeEpochProof(link));
+    const next = epochs.add(encodeEpochProof(proof));
     if ('refused' in next) fail('certificates-verify', `the end of epoch ${epoch} does not verify: ${next.refused}`);
-    const end = link.certificate;
+    const end = proof.certificate;
     const headers = checks.headers.slice(0, end.height);
     const show = (what: string, header: BlockHeader, place: EpochInclusion | null, isTrue: boolean) => {
       if (verdictsOn(cluster, epochs, { header, place, like: end }).includes(!isTrue))

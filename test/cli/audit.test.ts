@@ -7,7 +7,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { ChainFileWriter } from '../../cli/audit/chain-file.ts';
+import { ChainFileWriter } from '../../cli/shared/chain-file.ts';
 import { createNetwork, localReplicas } from '../../cli/shared/network-files.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

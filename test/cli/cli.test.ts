@@ -16,7 +16,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
-import { ChainFileWriter, readChainFile } from '../../cli/audit/chain-file.ts';
+import { ChainFileWriter, readChainFile } from '../../cli/shared/chain-file.ts';
 import { bitcoinMerkleRoot, displayed, parseBitcoinBlock } from '../../cli/try/demo/bitcoin.ts';
 import { concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

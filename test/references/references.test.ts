@@ -25,7 +25,7 @@ t.test('every code that a reader of files refuses with is described', async (t) 
   const patterns = [...errorsPage().matchAll(/(?<=^\| |`, )`([a-z*-]+)`/gm)].map(
     ([, pattern = '']) => new RegExp(`^${pattern.replace('*', '.+')}$`),
   );
-  const codes = ['cli/audit', 'inspect/proofs'].flatMap((folder) =>
+  const codes = ['cli/audit', 'cli/shared', 'inspect/proofs'].flatMap((folder) =>
     readdirSync(projectPath(folder)).flatMap(
       (file) => readFileSync(projectPath(`${folder}/${file}`), 'utf8').match(/(?<=refused: ')[a-z-]+/g) ?? [],
     ),

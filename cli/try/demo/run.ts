@@ -140,9 +140,9 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
     teller.hide();
     teller.say(`all ${grouped(progress.committed)} transactions are committed`);
 
-    const witness =
+    const sample =
       progress.receipts.find(({ committedAt }) => committedAt > crash.killedAt) ?? progress.receipts.at(-1);
-    const trial = witness?.receipt.receipt(0);
+    const trial = sample?.receipt.receipt(0);
     const checks: readonly Check[] = [
       checkReceipts(progress.receipts, bundles),
       checkMerkleRoot(follower, block),

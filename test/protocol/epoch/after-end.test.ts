@@ -5,7 +5,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { ChainFileWriter } from '../../../cli/audit/chain-file.ts';
+import { ChainFileWriter } from '../../../cli/shared/chain-file.ts';
 import { native } from '../../../crypto/native.ts';
 import { encodeEpochsFile } from '../../../inspect/proofs/epochs-file.ts';
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';

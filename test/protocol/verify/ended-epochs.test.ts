@@ -8,7 +8,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { ChainFileWriter, type OpenVerifier, readChainFile } from '../../../cli/audit/chain-file.ts';
+import { ChainFileWriter, type OpenVerifier, readChainFile } from '../../../cli/shared/chain-file.ts';
 import { FollowChain } from '../../../client/follow/follow-chain.ts';
 import { type Client, ClientError, connect } from '../../../client/index.ts';
 import { fetchCheckpoint } from '../../../client/net/checkpoint.ts';

@@ -156,9 +156,9 @@ const isRecovered = (epochs: EpochChain, { count }: LeadingProofs): boolean =>
 
 /** From height 1 on the genesis block is the anchor; a file that begins later is anchored by its first certificate, of an epoch that is known. */
 function verifierFrom(epochs: EpochChain, header: BlockHeader): ChainVerifier {
-  const first = epochs.at(asEpoch(0))!; // always known
-  const { parameters } = epochs.at(header.epoch) ?? first;
-  const trusted = header.height <= 1 ? first.start : { height: asHeight(header.height - 1), hash: header.parent };
+  const initial = epochs.at(asEpoch(0))!; // always known
+  const { parameters } = epochs.at(header.epoch) ?? initial;
+  const trusted = header.height <= 1 ? initial.start : { height: asHeight(header.height - 1), hash: header.parent };
   const signers = epochs.signersOf(header.epoch) ?? epochs.signersOf(asEpoch(0))!; // as above
   return new ChainVerifier({ ...signers, parameters, trusted, pendingMax: LINKS_MAX, epochs, placesLater: true });
 }

@@ -4,10 +4,10 @@
 import { ClientError } from '../../client/errors.ts';
 import type { Client } from '../../client/index.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
-import { openClient } from '../shared/clients.ts';
-import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
-import { Complaint } from '../shared/errors.ts';
-import type { OwnFiles } from '../shared/own-keys.ts';
+import { openClient } from './clients.ts';
+import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
+import { Complaint } from './errors.ts';
+import type { OwnFiles } from './own-keys.ts';
 
 const ASK_MS = 3_000;
 const LOOK_MS = 50;
