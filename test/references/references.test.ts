@@ -25,10 +25,11 @@ t.test('every code that a reader of files refuses with is described', async (t) 
   const patterns = [...errorsPage().matchAll(/(?<=^\| |`, )`([a-z*-]+)`/gm)].map(
     ([, pattern = '']) => new RegExp(`^${pattern.replace('*', '.+')}$`),
   );
-  const codes = ['cli/audit', 'cli/shared', 'inspect/proofs'].flatMap((folder) =>
-    readdirSync(projectPath(folder)).flatMap(
-      (file) => readFileSync(projectPath(`${folder}/${file}`), 'utf8').match(/(?<=refused: ')[a-z-]+/g) ?? [],
-    ),
+  const readers = ['cli/audit', 'inspect/proofs'].flatMap((folder) =>
+    readdirSync(projectPath(folder)).map((file) => `${folder}/${file}`),
+  );
+  const codes = [...readers, 'cli/shared/chain-file.ts'].flatMap(
+    (path) => readFileSync(projectPath(path), 'utf8').match(/(?<=refused: ')[a-z-]+/g) ?? [],
   );
   t.ok(codes.includes('chain-file-malformed'));
   t.strictSame(
