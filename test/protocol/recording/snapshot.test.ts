@@ -253,6 +253,7 @@ const NO_STATE = [
     'LayoutWriter',
     'Pbft',
     'Scribe',
+    'Tuple',
     'ConnectionKeys',
   ],
   // Followers and verifiers keep these outside any core.
