@@ -48,7 +48,7 @@ t.test("[OPS-8] [FND-6] the main commands work in a node's folder, without the f
   t.match((await run('param', 'set', 'window=5', '--plan')).stdout, /window: \d+ now, 5 then/);
   t.match((await run('doctor')).stdout, /^ports +ok +the replica runs.*\npeers +ok +3 of 3 answer/m);
   await ok(/blocks 1 to/, 'export', '--out', 'net.chain');
-  await ok(/nothing is proved against anybody/, 'audit', 'net.chain');
+  await ok(/nothing is proved against anybody/, 'audit', 'net.chain', '--network', '.');
   await ok(/node-0, without its log/, 'backup', '--out', join(root, 'backup'));
   await stop();
   await ok(/blocks 1 to/, 'export', '--offline', '--out', 'own.chain');
