@@ -13,7 +13,13 @@ import type { CoreEvent, EpochEnd, ReadRefusal } from '../protocol/core.ts';
 import type { Proven } from '../protocol/engine/crash-proof.ts';
 import type { Grants } from '../protocol/engine/grants.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
-import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../protocol/explanation.ts';
+import type {
+  BundleExplanation,
+  Explanation,
+  HeightExplanation,
+  PoolExplanation,
+  UplinkLoad,
+} from '../protocol/explanation.ts';
 import type { LogStore } from '../storage/log-store.ts';
 import type { SeriesName } from './series.ts';
 
@@ -61,6 +67,8 @@ export interface ReplicaPort {
   grantOf(key: Bytes): Grant | null;
   /** Absent at an observer, which has no pool. */
   explainPool?(): PoolExplanation;
+  /** [LINK-9] Absent at an observer. */
+  uplink?(): UplinkLoad;
   /** [SHARE-6] Returns the peers that keep asking for more than their share. Absent at an observer. */
   heldBack?(): ReplicaId[];
   /** Returns how long the current synced write has taken, or 0 if there is none. */

@@ -30,7 +30,7 @@ import type { LogRecord } from './chain/log-records.ts';
 import type { ChainState } from './engine/chain-state.ts';
 import type { Grants } from './engine/grants.ts';
 import type { EpochDocument } from './epoch/document.ts';
-import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from './explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation, UplinkLoad } from './explanation.ts';
 import type { EpochProof } from './verify/epoch-chain.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
@@ -76,6 +76,8 @@ export interface Core {
   explainBundle(digest: Hash): BundleExplanation;
   /** Returns what waits in the pool, for the console. */
   explainPool(): PoolExplanation;
+  /** [LINK-9] Returns the load of this replica's uplink. Takes constant time, so the APIs may ask for each request. */
+  uplink(): UplinkLoad;
   /** Returns the grants after the last decided block. */
   grants(): Grants;
   /**

@@ -219,3 +219,17 @@ export interface PoolExplanation {
   /** The oldest control transactions. */
   readonly controls: readonly Bytes[];
 }
+
+/** [LINK-9] The load of this replica's uplink. */
+export interface UplinkLoad {
+  /** True if bundles wait here for room on the uplink. */
+  readonly isFull: boolean;
+  /** The primary, if it has said that its uplink has no room for bodies. Otherwise null. */
+  readonly fullPrimary: ReplicaId | null;
+  /** The payload bytes of pooled bundles that have not been sent yet. */
+  readonly waitingBytes: number;
+  /** The payload bytes that leave in a second while the uplink is full, each counted once. At least 1. */
+  readonly bytesPerSecond: number;
+  /** The size of a bundle that keeps the queue short. Larger bundles work, but delay votes. */
+  readonly bundleBytes: number;
+}

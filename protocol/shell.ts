@@ -11,7 +11,7 @@ import type { Grants } from './engine/grants.ts';
 import { CoreOutbox } from './engine/outbox.ts';
 import { stalledMs } from './engine/stalls.ts';
 import type { SharedPeer, SharedState } from './engine/state.ts';
-import type { PoolExplanation } from './explanation.ts';
+import type { PoolExplanation, UplinkLoad } from './explanation.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
 import { loadSnapshot, type SnapshotPart, snapshotOf } from './recording/state-snapshot.ts';
 import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
@@ -80,6 +80,11 @@ export abstract class Shell {
 
   grants(): Grants {
     return this.s.chainState.grants();
+  }
+
+  uplink(): UplinkLoad {
+    const { bundleBytesMax } = this.s.parameters;
+    return { isFull: false, fullPrimary: null, waitingBytes: 0, bytesPerSecond: 1 << 30, bundleBytes: bundleBytesMax };
   }
 
   explainPool(): PoolExplanation {

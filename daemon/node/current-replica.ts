@@ -9,7 +9,13 @@ import type { Grant } from '../../protocol/chain/grant.ts';
 import type { EpochEnd } from '../../protocol/core.ts';
 import { type Grants, grantAt } from '../../protocol/engine/grants.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import type { BundleExplanation, Explanation, HeightExplanation, PoolExplanation } from '../../protocol/explanation.ts';
+import type {
+  BundleExplanation,
+  Explanation,
+  HeightExplanation,
+  PoolExplanation,
+  UplinkLoad,
+} from '../../protocol/explanation.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { Lane, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
 import type { EvidenceBook } from '../replica/evidence-book.ts';
@@ -128,6 +134,10 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   }
   explainPool(): PoolExplanation {
     return this.#now.view.core.explainPool();
+  }
+
+  uplink(): UplinkLoad {
+    return this.#now.view.core.uplink();
   }
 
   explainBundle(digest: Hash): BundleExplanation {

@@ -52,7 +52,10 @@ export interface ReplicaParts {
 
 /** The parts that others may read. daemon/node/current-replica.ts presents them to the APIs. */
 interface ReplicaView extends Pick<ReplicaParts, 'genesis' | 'self' | 'crypto' | 'log'> {
-  readonly core: Pick<Core, 'explain' | 'explainHeight' | 'explainBundle' | 'explainPool' | 'grants' | 'fillerHeight'>;
+  readonly core: Pick<
+    Core,
+    'explain' | 'explainHeight' | 'explainBundle' | 'explainPool' | 'uplink' | 'grants' | 'fillerHeight'
+  >;
 }
 
 export class Replica implements PeerEvents {

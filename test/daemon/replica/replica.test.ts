@@ -257,6 +257,9 @@ class TestCore implements Core {
     throw new Error('not asked for');
   }
 
+  uplink(): ReturnType<Core['uplink']> {
+    return { isFull: false, fullPrimary: null, waitingBytes: 0, bytesPerSecond: 1 << 30, bundleBytes: 1 << 18 };
+  }
   explainPool = () => ({ oldestMs: null, controls: [] });
 
   explainBundle(): never {

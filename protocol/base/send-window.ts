@@ -1,0 +1,82 @@
+// Limits the bytes that a replica has in flight on its uplink, so that votes and heartbeats never wait long behind bodies (LINK-1).
+// The control is by delay, as in LEDBAT (RFC 6817): the window grows while acknowledgements are quick, and shrinks when a queue forms.
+
+import type { Millis } from './types.ts';
+
+/** 5 Mbit/s: the thinnest uplink for which the defaults are made. */
+export const THINNEST_BYTES_PER_MS = 625;
+
+/** Returns how long the thinnest uplink needs for these bytes, in ms. */
+export const transferMs = (bytes: number): number => bytes / THINNEST_BYTES_PER_MS;
+
+/** The queue that the window aims at, in ms. */
+export const QUEUE_MS = 60;
+const BYTES_MIN = QUEUE_MS * THINNEST_BYTES_PER_MS;
+const BYTES_MAX = 64 << 20;
+/** The queue is the least of this many samples, because a busy host delays single acknowledgements. */
+const SAMPLES = 3;
+
+interface InFlight {
+  readonly bytes: number;
+  readonly sentAt: Millis;
+  /** The bytes in flight after these were sent. */
+  readonly load: number;
+}
+
+/** All bytes are bytes on the uplink: a body that goes to three peers counts three times. */
+export class SendWindow {
+  /** How many bytes may be in flight. */
+  bytesMax = 2 * BYTES_MIN;
+  /** The bytes in flight. */
+  bytes = 0;
+  /** By the caller's key, in the order of sending. */
+  flights = new Map<number, InFlight>();
+  /** The round trip without a queue, in ms. Null until the first acknowledgement. */
+  baseMs: number | null = null;
+  /** The last round trips less the base, in ms. */
+  delays: readonly number[] = [];
+
+  /** The bytes that may be sent now. Negative after a message that was larger than the window. */
+  get room(): number {
+    return this.bytesMax - this.bytes;
+  }
+
+  /** The time that a message now waits in queues, in ms. */
+  get queueMs(): number {
+    return this.delays.length < SAMPLES ? 0 : Math.min(...this.delays);
+  }
+
+  /** The rate that a full window delivers. It is the link's rate only while the window is full. */
+  get bytesPerMs(): number {
+    return this.bytesMax / ((this.baseMs ?? 0) + QUEUE_MS);
+  }
+
+  /** Notes a message. `key` must differ from the keys in flight. */
+  sent(key: number, bytes: number, now: Millis): void {
+    this.bytes += bytes;
+    this.flights.set(key, { bytes, sentAt: now, load: this.bytes });
+  }
+
+  /** [LINK-1] Notes the acknowledgement of a message, and adapts the window. Ignores a key that is not in flight. */
+  delivered(key: number, now: Millis): void {
+    const flight = this.forget(key);
+    if (flight === undefined) return;
+    const ms = now - flight.sentAt;
+    // A delay that even the thinnest uplink would not cause is not this replica's queue: the path has become longer.
+    this.baseMs = Math.min(ms, Math.max(this.baseMs ?? 0, ms - transferMs(flight.load)));
+    this.delays = [...this.delays, ms - this.baseMs].slice(-SAMPLES);
+    const gain = Math.max(-1 / 2, 1 - (ms - this.baseMs) / QUEUE_MS);
+    // An unused window shows nothing about the link, and a single late acknowledgement shows no queue.
+    if (gain > 0 ? 2 * flight.load < this.bytesMax : this.queueMs <= QUEUE_MS) return;
+    const bytes = Math.round(this.bytesMax + gain * (gain > 0 ? flight.bytes : Math.min(flight.bytes, this.bytesMax)));
+    this.bytesMax = Math.max(BYTES_MIN, Math.min(BYTES_MAX, bytes));
+  }
+
+  /** Removes a message without a measurement, and returns it. */
+  forget(key: number): InFlight | undefined {
+    const flight = this.flights.get(key);
+    this.flights.delete(key);
+    this.bytes -= flight?.bytes ?? 0;
+    return flight;
+  }
+}
