@@ -207,6 +207,7 @@ export class Cluster {
           for (const host of this.hosts.at(to, from)) host.arriveBytes(from, bytes);
         },
         frameOf: (signed) => this.frameOf(signed),
+        isUp: (id) => this.nodes[id]!.isUp || this.hosts.second(id)?.isUp === true,
       },
     });
     const surroundings = { ...this.#surroundings(seedOf(seed, 2)), diskOf };
@@ -383,6 +384,7 @@ export class Cluster {
 
   /** Names the peer by its number in the receiver's epoch. Ignores a peer that is not a member there. */
   #tell(type: 'connected' | 'disconnected', to: SimReplica, about: SimReplica): void {
+    if (type === 'disconnected') this.network.close(to.id, about.id);
     const peer = memberIn(to.epoch, about.id);
     if (to.core !== null && peer !== null) to.input({ type, peer });
   }

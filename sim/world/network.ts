@@ -1,11 +1,13 @@
 // The network between the replicas. Each link can delay, lose, duplicate, corrupt and hold messages, and keeps their order only on request.
-// Corruption changes the bytes, which then go through the real decoder.
+// Corruption changes the bytes, which then go through the real decoder. A host's uplink may have a limited rate (uplink.ts).
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import { type Lane, laneOf } from '../../loop/kinds.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
 import { Dice, seedOf } from '../random.ts';
 import type { EventQueue } from './timeline.ts';
+import { Uplink, wireBytes } from './uplink.ts';
 
 /** The behaviour of every link. Faults of single links add to it. */
 export interface Faults {
@@ -65,12 +67,15 @@ interface SimConnection {
   count: number;
   /** The arrival time of the last message. If the link keeps its order, the next one arrives no earlier. */
   lastAt: number;
+  /** The same for each lane. Behind a limited uplink, a lane keeps its order. */
+  readonly lanes: Record<Lane, { lastAt: number }>;
 }
 
 export interface Receiver {
   arrive(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void;
   arriveBytes(from: ReplicaId, to: ReplicaId, bytes: Bytes): void;
   frameOf(signed: SignedMessage<ReplicaMessage>): Bytes;
+  isUp(id: ReplicaId): boolean;
 }
 
 export class SimNetwork {
@@ -83,6 +88,8 @@ export class SimNetwork {
   overflowed = 0;
   /** If set, receives each departing message with its delay. */
   watch: ((from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>, ms: number) => void) | null = null;
+  /** By node number. */
+  readonly uplinks: readonly Uplink[];
   readonly #timeline: EventQueue;
   readonly #connections: readonly (readonly SimConnection[])[];
   readonly #receiver: Receiver;
@@ -91,6 +98,7 @@ export class SimNetwork {
     this.#timeline = timeline;
     this.#receiver = receiver;
     const ids = Array.from({ length: n }, (_, id) => id as ReplicaId); // places in the member list
+    this.uplinks = ids.map(() => new Uplink(timeline));
     this.#connections = ids.map((from) =>
       ids.map((to) => ({
         from,
@@ -101,6 +109,7 @@ export class SimNetwork {
         held: [],
         count: 0,
         lastAt: 0,
+        lanes: { vote: { lastAt: 0 }, bulk: { lastAt: 0 } },
       })),
     );
   }
@@ -114,6 +123,13 @@ export class SimNetwork {
     connection.held = [];
     connection.count -= held.length;
     for (const signed of held) this.#carry(connection, signed);
+  }
+
+  /** Drops the messages that wait in the sockets between two hosts. */
+  close(a: number, b: number): void {
+    for (const connection of [this.#connections[a]![b]!, this.#connections[b]![a]!])
+      for (const lane of Object.values(connection.lanes))
+        connection.count -= this.uplinks[connection.from]!.close(lane);
   }
 
   /** True if a fault cuts either direction, so that a connection cannot last. */
@@ -150,17 +166,38 @@ export class SimNetwork {
       return;
     }
     connection.count += 1;
-    const { dice, weather } = connection;
+    const { from, to, weather } = connection;
     if (weather.clogged) {
       connection.held.push(signed);
       return;
     }
+    const uplink = this.uplinks[from]!;
+    if (!uplink.isLimited) return this.#travel(connection, signed, 0, null);
+    // TCP spends no bandwidth on a peer that does not answer.
+    if (this.isCut(from, to) || !this.#receiver.isUp(to)) {
+      connection.count -= 1;
+      return;
+    }
+    const lane = connection.lanes[laneOf(signed.message.kind)];
+    const leaves = (ms: number) => this.#travel(connection, signed, ms, lane);
+    uplink.send(lane, { bytes: wireBytes(signed.payload.length), leaves });
+  }
+
+  /** Delivers a message that leaves its host in `ms`. `lane` is null if the uplink has no limit. */
+  #travel(
+    connection: SimConnection,
+    signed: SignedMessage<ReplicaMessage>,
+    ms: number,
+    lane: { lastAt: number } | null,
+  ): void {
+    const { dice, weather } = connection;
     const [low, high] = this.faults.delayMs;
-    let at = this.#timeline.now + dice.between(low, high);
+    let at = this.#timeline.now + ms + dice.between(low, high);
     if (weather.delayMs > 0) at += dice.exponential(weather.delayMs);
-    if (this.faults.inOrder === true && !weather.reorder) {
-      at = Math.max(at, connection.lastAt);
-      connection.lastAt = at;
+    const line = this.faults.inOrder === true ? connection : lane;
+    if (line !== null && !weather.reorder) {
+      at = Math.max(at, line.lastAt);
+      line.lastAt = at;
     }
     this.watch?.(connection.from, connection.to, signed, at - this.#timeline.now);
     const flip = weather.corrupt > 0 && dice.chance(weather.corrupt) ? dice.next() : null;

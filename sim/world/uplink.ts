@@ -1,0 +1,89 @@
+// A host's link to the others, with a limited rate. Its connections take turns, as TCP flows do, and fill one queue at the bottleneck.
+// So a vote overtakes the blocks that wait in sockets, but not the bytes that are already in that queue.
+
+import type { EventQueue } from './timeline.ts';
+
+/** The length of the bottleneck's queue, in ms. */
+const BOTTLENECK_MS = 100;
+/** The payload of a TCP segment, and the headers of TCP, IP and Ethernet. */
+const SEGMENT_BYTES = 1448;
+const SEGMENT_HEADER_BYTES = 66;
+/** The sender's key and signature, and the headers of the frame, WebSocket and TLS. */
+const FRAME_HEADER_BYTES = 132;
+
+/** Returns the bytes that a message with this payload takes on a link. */
+export function wireBytes(payloadBytes: number): number {
+  const bytes = payloadBytes + FRAME_HEADER_BYTES;
+  return bytes + SEGMENT_HEADER_BYTES * Math.ceil(bytes / SEGMENT_BYTES);
+}
+
+export interface Parcel {
+  /** The bytes that have not entered the bottleneck's queue yet. */
+  bytes: number;
+  /** Called when the last byte enters that queue. It leaves the host after `ms` whole milliseconds. */
+  leaves(ms: number): void;
+}
+
+export class Uplink {
+  /** Infinity: no limit. A change applies to the bytes that still wait in sockets. */
+  bytesPerMs = Number.POSITIVE_INFINITY;
+  readonly #timeline: EventQueue;
+  /** The connections that have something to send, in the order of their turns. */
+  readonly #flows = new Map<object, Parcel[]>();
+  /** When the bottleneck's queue is empty, in ms from the start. */
+  #freeAt = 0;
+  #isPumping = false;
+
+  constructor(timeline: EventQueue) {
+    this.#timeline = timeline;
+  }
+
+  /** False if a message may bypass this uplink. */
+  get isLimited(): boolean {
+    return this.bytesPerMs !== Number.POSITIVE_INFINITY || this.#isPumping;
+  }
+
+  /** The bytes that wait in sockets. */
+  get waitingBytes(): number {
+    return [...this.#flows.values()].flat().reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  /** Queues a parcel behind the others of the connection `flow`. */
+  send(flow: object, parcel: Parcel): void {
+    const parcels = this.#flows.get(flow);
+    if (parcels === undefined) this.#flows.set(flow, [parcel]);
+    else parcels.push(parcel);
+    if (this.#isPumping) return;
+    this.#isPumping = true;
+    // Wait for the other messages of this turn, so that the copies of a broadcast share the link.
+    this.#timeline.after(0, () => this.#pump());
+  }
+
+  /** Drops what waits in a connection's socket. Returns the number of parcels. */
+  close(flow: object): number {
+    const count = this.#flows.get(flow)?.length ?? 0;
+    this.#flows.delete(flow);
+    return count;
+  }
+
+  #pump(): void {
+    const now = this.#timeline.now - this.#timeline.start;
+    this.#freeAt = Math.max(this.#freeAt, now);
+    // A connection that is set again moves to the end, where this loop meets it again.
+    for (const [flow, parcels] of this.#flows) {
+      if (this.#freeAt >= now + BOTTLENECK_MS) break;
+      for (let turn = Math.max(SEGMENT_BYTES, this.bytesPerMs); turn > 0 && parcels.length > 0; ) {
+        const parcel = parcels[0]!;
+        const bytes = Math.min(turn, parcel.bytes);
+        turn -= bytes;
+        parcel.bytes -= bytes;
+        this.#freeAt += bytes / this.bytesPerMs;
+        if (parcel.bytes === 0) parcels.shift()?.leaves(Math.floor(this.#freeAt - now));
+      }
+      this.#flows.delete(flow);
+      if (parcels.length > 0) this.#flows.set(flow, parcels);
+    }
+    this.#isPumping = this.#flows.size > 0;
+    if (this.#isPumping) this.#timeline.after(Math.floor(this.#freeAt - now - BOTTLENECK_MS) + 1, () => this.#pump());
+  }
+}
