@@ -51,7 +51,7 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
 export function sweep(s: DeliveryHost & { sweptAt: Millis }): void {
   if (s.now - s.sweptAt < s.parameters.viewTimeoutMs) return;
   s.sweptAt = s.now;
-  s.out.admissions.push(...s.pool.sweep(s.chainState, s.chain));
+  s.out.admissions.push(...s.pool.sweep(s.chainState, s.chain), ...s.pool.sweepEarly(s));
 }
 
 interface EndingHost {

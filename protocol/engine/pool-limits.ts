@@ -8,6 +8,10 @@ export const POOL_LIMITS = {
   poolCostMax: 160 << 20,
   /** How far a session's sequence number may run ahead of its last decided one. */
   sessionWindowMax: 4_096,
+  /** [LINK-40] An early bundle is admitted only within this part of the pool's limits, and of its client's. */
+  earlyShare: 0.25,
+  /** [LINK-41] For how many view timeouts an early bundle waits for its session to advance. */
+  earlyTimeoutsMax: 8,
 } as const;
 
 /** The memory overhead of a transaction: a view of its bytes, and its leaf hash (350 bytes of heap, measured). */

@@ -28,6 +28,8 @@ export interface PoolEntry {
   handedAt: Millis | null;
   /** True if the bundle is in a block that was accepted in this view. */
   proposed: boolean;
+  /** [LINK-40] True from admission behind a gap in its session until a sweep finds the gap closed. The primary may have refused it. */
+  isEarly: boolean;
 }
 
 export interface Queue {
@@ -69,6 +71,10 @@ const OWED_LOOKED_AT_MAX = 16;
 /** [GRANT-7] A backup may decide a grant before the primary does. So the primary must not refuse a client that its accepted blocks allow. */
 const forbidden = (chainState: ChainState, chain: readonly Extension[], bundle: SignedBundle) =>
   chainState.accessProblem([], bundle) && chainState.accessProblem(chain, bundle);
+
+/** [LINK-40] True if a bundle is missing between the session's `next` sequence and this one. */
+const followsGap = (session: Queue, { sequence }: SignedBundle, next: number) =>
+  sequence > next && (session.bySequence.get(sequence - 1)?.isEarly ?? true);
 
 interface PoolHost {
   readonly now: Millis;
@@ -178,20 +184,24 @@ export class Pool {
     const key = sessionKey(bundle);
     const session = client.sessions.get(key) ?? { key, bySequence: new Map<number, PoolEntry>(), advanced: null };
     if (session.bySequence.has(bundle.sequence)) return 'sequence-taken';
-    // Refuse gaps, so that no client can fill the pool with bundles that can never be ordered (REQ-4).
-    const isNext = bundle.sequence <= chainState.nextSequence(chain, bundle, nextHeight);
-    if (!isNext && !session.bySequence.has(bundle.sequence - 1)) return 'sequence-gap';
+    const next = chainState.nextSequence(chain, bundle, nextHeight);
+    const isEarly = followsGap(session, bundle, next);
+    // [LINK-40] If the session has not begun, it was probably forgotten, and its client must learn that at once.
+    if (isEarly && next === 1) return 'sequence-gap';
     if (nextSequence === 1 && chainState.isSessionTableFull(bundle, nextHeight)) return 'sessions-full';
     if (chainState.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
     if (this.#holdsBack(bundle)) return 'disk-low';
     const cost = costOf(bundle);
-    const { poolBundlesMax, poolCostMax } = this.#limits;
-    if (this.#entries.size >= poolBundlesMax || this.#cost + cost > poolCostMax) return 'pool-full';
+    const { poolBundlesMax, poolCostMax, earlyShare } = this.#limits;
+    const exceeds = (used: { bundles: number; cost: number }, part: number) =>
+      used.bundles >= poolBundlesMax * part || used.cost + cost > poolCostMax * part;
+    if (exceeds(this, 1)) return 'pool-full';
     // [REQ-4] A client that floods the pool must leave room for the others.
     const share = parameters.clientPoolPercent / 100;
-    const isOver = client.bundles >= poolBundlesMax * share || client.cost + cost > poolCostMax * share;
+    // [LINK-40] Early bundles may never be ordered. They must leave room for all others, and for the bundle that closes their gap.
+    if (isEarly && (exceeds(this, earlyShare) || exceeds(client, share * earlyShare))) return 'sequence-gap';
     // Always allow one bundle. Otherwise a bundle larger than the share would be refused forever.
-    if (isOver && client.bundles > 0) return 'client-quota';
+    if (exceeds(client, share) && client.bundles > 0) return 'client-quota';
 
     const entry: PoolEntry = {
       bundle,
@@ -204,6 +214,7 @@ export class Pool {
       spreadAt: null,
       handedAt: null,
       proposed: false,
+      isEarly,
     };
     this.#clients.set(name, client);
     client.sessions.set(key, session);
@@ -356,6 +367,32 @@ export class Pool {
     return dropped;
   }
 
+  /** [LINK-41] Ends the wait of early bundles: forwards them anew if their gap is closed, or drops them if their session stands still. */
+  sweepEarly({
+    now,
+    chainState,
+    chain,
+    parameters,
+  }: PoolHost): { readonly digest: Hash; readonly code: AdmissionCode }[] {
+    const nextHeight = plus.height(chainState.height, 1);
+    const early = [...this.#entries.values()].filter(({ isEarly }) => isEarly);
+    const dropped: { digest: Hash; code: AdmissionCode }[] = [];
+    for (const entry of early.sort((a, b) => a.bundle.sequence - b.bundle.sequence)) {
+      const { bundle, session } = entry;
+      const waitedMs = now - Math.max(entry.arrivedAt, session.advanced?.at ?? 0);
+      entry.isEarly = followsGap(session, bundle, chainState.nextSequence(chain, bundle, nextHeight));
+      if (!entry.isEarly) {
+        // The primary gets the bundle again, and its full time to order it.
+        session.advanced = { at: now, blocks: this.#blocks };
+        if (entry.forwardedAt !== null && !entry.proposed) this.#fresh.push(entry);
+      } else if (waitedMs > this.#limits.earlyTimeoutsMax * parameters.viewTimeoutMs) {
+        this.#remove(entry);
+        dropped.push({ digest: bundle.digest, code: 'sequence-gap' });
+      }
+    }
+    return dropped;
+  }
+
   /** Returns the bundles that were admitted since the last call and are still pooled. */
   takeFresh(): SignedBundle[] {
     const fresh = this.#fresh.filter((entry) => this.#entries.get(hex(entry.bundle.digest)) === entry);
@@ -372,7 +409,7 @@ export class Pool {
 
   #handOn(entry: PoolEntry, now: Millis): void {
     entry.forwardedAt = now;
-    if (entry.handedAt !== null) return;
+    if (entry.handedAt !== null || entry.isEarly) return; // LINK-42
     entry.handedAt = now;
     if (!entry.proposed) this.#owed.set(hex(entry.bundle.digest), entry);
   }
@@ -447,8 +484,9 @@ export class Pool {
   overdue(chainState: ChainState, before: Millis, most: number): OverdueBundle[] {
     const nextHeight = plus.height(chainState.height, 1);
     const found: OverdueBundle[] = [];
-    for (const { arrivedAt, bundle, session, blocksBefore, waitingBefore } of this.#entries.values()) {
+    for (const { arrivedAt, bundle, session, blocksBefore, waitingBefore, isEarly } of this.#entries.values()) {
       if (arrivedAt > before || found.length >= most) break; // in order of arrival
+      if (isEarly) continue; // [LINK-42]
       const since = session.advanced !== null && session.advanced.at > arrivedAt ? session.advanced.at : arrivedAt;
       if (since > before || bundle.validUntil < nextHeight || this.#holdsBack(bundle)) continue;
       const next = chainState.nextSequence([], bundle, nextHeight);

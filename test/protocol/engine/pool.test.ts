@@ -335,6 +335,65 @@ const action: fc.Arbitrary<Action> = fc.oneof(
   { weight: 1, arbitrary: fc.constant({ type: 'sweep' as const }) },
 );
 
+t.test('LINK-40: early bundles wait for their turn, within a part of the pool', async (t) => {
+  const { admit, decide, pick, pool } = world();
+  const clients = [1, 2, 3];
+  decide(clients.map((client) => bundle(client)));
+  for (const sequence of [4, 3]) t.equal(admit(bundle(1, { sequence })), 'pooled');
+  t.strictSame(pick(), []);
+  admit(bundle(1, { sequence: 2 }));
+  t.strictSame(pick().map(name), ['1.1.2', '1.1.3', '1.1.4']);
+  decide(pick());
+
+  const flood = (client: number) => {
+    let sequence = 10;
+    while (admit(bundle(client, { sequence })) === 'pooled') sequence += 1;
+    return [sequence - 10, admit(bundle(client, { sequence }))];
+  };
+  const most = POOL_LIMITS.poolBundlesMax / 4;
+  t.strictSame(
+    clients.map(flood),
+    [most / 2, most / 2, 0].map((count) => [count, 'sequence-gap']),
+    'the followers of an early bundle are early too',
+  );
+  t.equal(pool.bundles, most);
+  t.equal(admit(bundle(2, { sequence: 2 })), 'pooled', 'a gap can still be closed');
+});
+
+t.test('LINK-41: an early bundle is dropped if its session stands still', async (t) => {
+  const { admit, decide, pool, state } = world();
+  const after = (timeouts: number) => {
+    state.now = asMillis(state.now + timeouts * state.parameters.viewTimeoutMs);
+    return pool.sweepEarly(state).map(({ code }) => code);
+  };
+  decide([bundle(1)]);
+  for (const sequence of [4, 5]) admit(bundle(1, { sequence }));
+  t.strictSame(after(8), []);
+  decide([bundle(1, { sequence: 2 })]);
+  t.strictSame(after(8), [], 'the session has advanced');
+  t.strictSame(after(1), ['sequence-gap', 'sequence-gap']);
+  t.equal(pool.bundles, 0);
+});
+
+t.test('LINK-42: the primary owes an early bundle only after it was forwarded without a gap', async (t) => {
+  const { admit, decide, pool, state, chainState } = world();
+  const forward = () => {
+    const fresh = pool.takeFresh();
+    pool.markForwarded(fresh, state.now);
+    return fresh.map(name);
+  };
+  const owed = () => [pool.owedSince(chainState, []), pool.overdue(chainState, state.now, 1)[0]?.since ?? null];
+  decide([bundle(1)]);
+  admit(bundle(1, { sequence: 3 }));
+  t.strictSame(forward(), ['1.1.3']);
+  decide([bundle(1, { sequence: 2 })]);
+  state.now = asMillis(state.now + 400);
+  t.strictSame(owed(), [null, null], 'the primary may have refused it');
+  pool.sweepEarly(state);
+  t.strictSame(forward(), ['1.1.3']);
+  t.strictSame(owed(), [state.now, state.now]);
+});
+
 t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts agree', async (t) => {
   fc.assert(
     fc.property(fc.array(action, { maxLength: 120 }), (actions) => {
