@@ -1,7 +1,7 @@
 // `npm run bench`: measures floors, throughput, latency, failover and use of resources in one run. docs/explain/benchmarks.md explains the results.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { wholeNumber } from '../cli/shared/options.ts';
 import { membersMin, type Protocol, protocols } from '../protocol/base/modes.ts';
@@ -14,10 +14,12 @@ import { type FailoverResult, measureFailover } from './failover.ts';
 import { MEMBER_ATTACKS, type MemberAttack } from './faulty-member.ts';
 import { measureFloors } from './floors.ts';
 import { makeDirectory, removeDirectory } from './harness/cluster.ts';
+import { isIsolated, isolate } from './harness/hosts.ts';
 import { hotSpots } from './harness/hot-spots.ts';
 import { asJson, asTables, describeMachine, loadNow, type RunResult } from './report.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
 import { measureCrowd, measureFaultyMember, measureSiege } from './siege.ts';
+import { SWEEPS, type SweepPlan, sweep, sweepTable } from './sweeps.ts';
 import { targetsOf } from './targets.ts';
 
 const parts = [
@@ -35,6 +37,7 @@ const parts = [
   'crowd',
   'application',
   'capacity',
+  ...SWEEPS,
 ] as const;
 const skippedInHaste: readonly string[] = [
   'soak',
@@ -45,6 +48,7 @@ const skippedInHaste: readonly string[] = [
   'crowd',
   'application',
   'capacity',
+  ...SWEEPS,
 ];
 type Part = (typeof parts)[number];
 
@@ -62,31 +66,51 @@ interface Options {
   readonly viewTimeout?: number;
   readonly recorder?: readonly number[];
   readonly chain?: number;
+  readonly users?: readonly number[];
+  readonly mbit?: readonly number[];
+  readonly delay: number;
+  readonly relay?: true;
+  readonly rounds: number;
+  readonly results: string;
   readonly profile?: string;
   readonly check?: true;
 }
 
-const recorderSize = wholeNumber(0, 65_536);
+const wholeNumbers =
+  (low: number, high: number) =>
+  (text: string, before: readonly number[] = []) => [...before, wholeNumber(low, high)(text)];
 
 const program = new Command('bench')
   .description('measure a whole cluster on this machine, beside the floors that the machine sets')
   .option('--quick', 'a few short runs in place of all of them')
   .addOption(new Option('--only <part...>', 'one or more parts').choices(parts))
   .option('--seconds <n>', 'length of each measured phase (default: 10; quick: 3)', wholeNumber(1, 3600))
-  .addOption(new Option('--protocol <word...>', 'protocols for the part `family` (default: all)').choices(protocols))
+  .addOption(
+    new Option('--protocol <word...>', 'protocols (default: all; links, users: pbft and raft)').choices(protocols),
+  )
   .addOption(new Option('--attack <word...>', 'attacks for the part `member` (default: all)').choices(MEMBER_ATTACKS))
-  .option('--n <n>', 'replicas (default: 4 and 7)', wholeNumber(3, 31))
-  .option('--size <bytes>', 'size of a transaction (default: 256 and 1024)', wholeNumber(1, 100_000))
+  .option('--n <n>', 'replicas (default: 4 and 7; links: 4; users: the fewest)', wholeNumber(3, 31))
+  .option(
+    '--size <bytes>',
+    'size of a transaction (default: 256 and 1024; links: 1024; users: 256)',
+    wholeNumber(1, 100_000),
+  )
   .option('--bundle <n>', 'transactions in a bundle (default: 1 and 500)', wholeNumber(1, 1024))
   .addOption(new Option('--sync <which>', 'only with, or only without, waiting for the disk').choices(['on', 'off']))
   .option('--view-timeout <ms>', 'view timeout (default: as in a new chain)', wholeNumber(300, 600_000))
   .option(
     '--recorder <mib...>',
     'flight recorder sizes, assigned to the replicas in rotation; 0: none (default: as in a new node)',
-    (text, before: readonly number[] = []) => [...before, recorderSize(text)],
+    wholeNumbers(0, 65_536),
   )
   .option('--chain <mib>', 'size of the chain for catch-up (default: 1024; quick: 64)', wholeNumber(1, 65_536))
-  .option('--json <file>', 'also write all results to this file')
+  .option('--users <n...>', 'links, users: the loads (default: 4 to 4000; 1 to 10000)', wholeNumbers(1, 20_000))
+  .option('--mbit <n...>', "links: each member's uplink; the last repeats (default: 20)", wholeNumbers(1, 100_000))
+  .option('--delay <ms>', 'links: delay between members, in each direction; uses the relay', wholeNumber(0, 1_000), 0)
+  .option('--relay', 'links: use the relay in user space, even as root')
+  .option('--rounds <n>', 'links, users: how often each system gets its turn', wholeNumber(1, 99), 1)
+  .option('--results <dir>', 'links, users: where their results are saved', 'bench-results')
+  .option('--json <file>', 'also write the results of the other parts to this file')
   .option('--profile <dir>', 'leave CPU profiles there, and print where the time went; slows the run')
   .option('--check', 'exit with 1 if a target is missed')
   .action(bench);
@@ -109,8 +133,20 @@ async function bench(options: Options): Promise<void> {
     program.error(
       `--n ${options.n}: pbft needs at least ${membersMin('pbft')} replicas; --only family measures others`,
     );
+  const plans = SWEEPS.filter(wants).map((part) => [part, sweepPlan(part, options, seconds)] as const);
   if (profileDirectory !== null) mkdirSync(profileDirectory, { recursive: true });
 
+  if (wants('links') && !isIsolated && !options.relay && options.delay === 0) {
+    const exitCode = await isolate();
+    if (exitCode !== null) process.exit(exitCode);
+    say('network namespaces need Linux, root and iproute2, so a relay in user space limits the links');
+  }
+  for (const [part, plan] of plans) {
+    const result = await sweep(plan, (what) => say(`${part}, ${what}`));
+    process.stdout.write(`${sweepTable(result)}\n`);
+    mkdirSync(options.results, { recursive: true });
+    writeFileSync(join(options.results, `${part}.json`), `${JSON.stringify(result, null, 2)}\n`);
+  }
   if (wants('capacity')) {
     say('capacity');
     process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
@@ -120,7 +156,7 @@ async function bench(options: Options): Promise<void> {
       `${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, { seconds, viewTimeoutMs }, say)}\n\n`,
     );
   // Those tables need no floors.
-  if (only?.every((part) => part === 'capacity' || part === 'member') && options.json === undefined) return;
+  if (only?.every((part) => ['capacity', 'member', ...SWEEPS].includes(part)) && options.json === undefined) return;
   say('floors');
   const floors = await inDirectory((directory) =>
     measureFloors({
@@ -214,6 +250,19 @@ function plan(options: Options, seconds: number, wants: (part: Part) => boolean)
     ...(wants('ceiling') ? [scenario(first, size, large, false, false)] : []),
     ...(wants('soak') ? [scenario(first, size, large, true, true, 6)] : []),
   ];
+}
+
+function sweepPlan(part: (typeof SWEEPS)[number], options: Options, seconds: number): SweepPlan {
+  const { n, rounds, mbit = [20], protocol: protocols = ['pbft', 'raft'] } = options;
+  const transactionBytes = options.size ?? (part === 'links' ? 1_024 : 256);
+  const users = options.users ?? (part === 'links' ? [4, 40, 400, 1_500, 4_000] : [1, 10, 100, 1_000, 10_000]);
+  const uplinks = Array.from({ length: n ?? 4 }, (_, i) => mbit[i] ?? mbit.at(-1)!);
+  if (transactionBytes < 32) program.error(`--size ${transactionBytes}: ${part} needs at least 32 bytes`);
+  if (mbit.length > uplinks.length) program.error(`--mbit: more uplinks than the ${uplinks.length} members; give --n`);
+  for (const protocol of protocols)
+    if (uplinks.length < membersMin(protocol)) program.error(`--n ${n}: too few replicas for ${protocol}`);
+  const links = part === 'links' ? { mbit: uplinks, delayMs: options.delay } : null;
+  return { links, n, protocols, users, transactionBytes, seconds, rounds };
 }
 
 function chosen(asked: number | undefined, all: readonly number[]): readonly number[] {

@@ -50,6 +50,10 @@ export function describeMachine(loadBefore: number): Machine {
   };
 }
 
+export const machineLine = (machine: Machine): string =>
+  `${machine.processor}, ${machine.cores} cores, ${machine.memoryGiB} GiB, ${machine.platform}, Node ${machine.node.slice(1)}; ` +
+  `load average ${machine.loadBefore.toFixed(1)} before, ${machine.loadAfter.toFixed(1)} after`;
+
 export function asJson(result: RunResult, targets: readonly Target[]): string {
   const latencyFloors = [4, 7].map((n) => ({
     n,
@@ -63,11 +67,7 @@ const busyNote = 'Others were using this machine: compare processor time per tra
 
 export function asTables(result: RunResult, targets: readonly Target[]): string {
   const { machine } = result;
-  const parts = [
-    `${machine.processor}, ${machine.cores} cores, ${machine.memoryGiB} GiB, ${machine.platform}, Node ${machine.node.slice(1)}; ` +
-      `load average ${machine.loadBefore.toFixed(1)} before, ${machine.loadAfter.toFixed(1)} after`,
-    floorsTable(result.floors),
-  ];
+  const parts = [machineLine(machine), floorsTable(result.floors)];
   if (machine.loadBefore > machine.cores) parts.splice(1, 0, busyNote);
   if (result.scenarios.length > 0) parts.push(throughputTable(result), latencyTable(result), usageTable(result));
   if (result.failover.length > 0) parts.push(failoverTable(result.failover));
@@ -253,10 +253,10 @@ export function table(title: string, rows: readonly (readonly string[])[]): stri
   return [title, '='.repeat(title.length), head, ...body].join('\n');
 }
 
-function ms(value: number): string {
+export function ms(value: number): string {
   if (Number.isNaN(value)) return '-';
   return value < 10 ? `${value.toFixed(2)} ms` : `${value.toFixed(0)} ms`;
 }
 
-const whole = (value: number): string => Math.round(value).toLocaleString('en-US');
+export const whole = (value: number): string => Math.round(value).toLocaleString('en-US');
 const percent = (share: number): string => `${(100 * share).toFixed(0)} %`;

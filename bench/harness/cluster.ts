@@ -6,12 +6,13 @@ import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { describeExit, LocalCluster } from '../../cli/shared/cluster.ts';
 import { findNetwork, type KnownReplica } from '../../cli/shared/network.ts';
-import { CONFIG_FILE, createLocalNetwork } from '../../cli/shared/network-files.ts';
+import { CONFIG_FILE, createNetwork } from '../../cli/shared/network-files.ts';
 import { fetchStatus, type NodeStatus } from '../../cli/shared/replica-http.ts';
-import type { NodeConfigDocument } from '../../daemon/config.ts';
+import type { Address, NodeConfigDocument } from '../../daemon/config.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { type Host, hostAndPort, onLoopback } from './hosts.ts';
 import { type Usage, usageOf } from './process-stats.ts';
 import type { StandIns } from './stand-ins.ts';
 import { pause } from './task.ts';
@@ -23,7 +24,8 @@ const attemptsMax = 4;
 const logLinesMax = 30;
 
 export interface ClusterOptions {
-  readonly replicas: number;
+  /** A number of replicas on the loopback interface, or their hosts. On given hosts a chain has the default size of bundles. */
+  readonly replicas: number | readonly Host[];
   /** Default: pbft. */
   readonly protocol?: Protocol;
   readonly standIns: StandIns;
@@ -95,15 +97,24 @@ export class BenchCluster {
   static async #create(options: ClusterOptions): Promise<BenchCluster> {
     const root = makeDirectory();
     try {
-      const { protocol = 'pbft', viewTimeoutMs } = options;
+      const { protocol = 'pbft', viewTimeoutMs, recorderMiB } = options;
+      const hosts = typeof options.replicas === 'number' ? await onLoopback(options.replicas) : options.replicas;
       // 500 transactions of 1 KiB are one bundle; all else is the default.
-      const parameters = { bundleBytesMax: 524_288, ...(viewTimeoutMs === null ? {} : { viewTimeoutMs }) };
+      const bundles = hosts === options.replicas ? {} : { bundleBytesMax: 524_288 };
+      const parameters = { ...bundles, ...(viewTimeoutMs === null ? {} : { viewTimeoutMs }) };
       const plan = { directory: join(root, 'net'), name: 'bench', protocol, parameters };
-      const { configs } = await createLocalNetwork(plan, options.replicas);
-      const { recorderMiB } = options;
-      if (recorderMiB.length > 0)
-        for (const [i, config] of configs.entries())
-          setField(config, 'recorderMiB', recorderMiB[i % recorderMiB.length]!);
+      const replicas = hosts.map(({ listen, api }, i) => ({
+        name: `node-${i}`,
+        listen,
+        http: api,
+        url: urlOf(listen),
+      }));
+      const { configs } = await createNetwork({ ...plan, replicas, passphrase: null, passphraseFile: null });
+      for (const [i, config] of configs.entries()) {
+        const peers = hosts[i]!.peers.map((peer, j) => [`node-${j}`, urlOf(peer)]).filter((_, j) => j !== i);
+        setField(config, 'peers', Object.fromEntries(peers));
+        if (recorderMiB.length > 0) setField(config, 'recorderMiB', recorderMiB[i % recorderMiB.length]!);
+      }
       const cluster = new BenchCluster(root, options);
       await options.prepare?.(cluster);
       return cluster;
@@ -114,7 +125,7 @@ export class BenchCluster {
   }
 
   startReplica(name: string, more: readonly string[] = this.#options.args ?? []): void {
-    const { standIns, profileDirectory, preload } = this.#options;
+    const { standIns, profileDirectory, preload, replicas } = this.#options;
     const profile =
       profileDirectory === null
         ? []
@@ -123,7 +134,8 @@ export class BenchCluster {
     const node = [...profile, ...(preload === undefined ? [] : ['--import', preload.href])];
     const program = [...node, switches.length > 0 ? standInReplica : daemon, ...switches, 'start', ...more];
     const config = join(this.directory, name, CONFIG_FILE);
-    this.#processes.start(name, { name, program, config, logFile: this.logOf(name) });
+    const launcher = typeof replicas === 'number' ? [] : replicas[this.names.indexOf(name)]!.launcher;
+    this.#processes.start(name, { name, launcher, program, config, logFile: this.logOf(name) });
     this.#started.add(name);
   }
 
@@ -199,7 +211,9 @@ export class BenchCluster {
   }
 }
 
-function setField(config: string, name: keyof NodeConfigDocument, value: number): void {
+const urlOf = (address: Address): string => `ws://${hostAndPort(address)}`;
+
+function setField(config: string, name: keyof NodeConfigDocument, value: unknown): void {
   const document: object = JSON.parse(readFileSync(config, 'utf8')); // written a line ago
   writeFileSync(config, JSON.stringify({ ...document, [name]: value }));
 }

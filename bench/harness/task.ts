@@ -6,9 +6,10 @@ import { NO_DEBUGGER } from '../../daemon/signals.ts';
 import type { AttackTask } from '../attacks.ts';
 import type { MemberTask } from '../faulty-member.ts';
 import type { FloorTask } from '../floor-tasks.ts';
+import type { UsersTask } from './http-users.ts';
 import type { LoadTask } from './load.ts';
 
-export type Task = LoadTask | FloorTask | AttackTask | MemberTask;
+export type Task = LoadTask | UsersTask | FloorTask | AttackTask | MemberTask;
 
 export type Report =
   | { readonly type: 'mark'; readonly name: string; readonly value?: number }

@@ -37,6 +37,7 @@ async function run(kind: string, task: Task): Promise<unknown> {
     const { runLoad } = await import('./load.ts');
     return runLoad(task, tell, stopped);
   }
+  if (task.kind === 'users') return (await import('./http-users.ts')).runUsers(task, tell);
   if (task.kind === 'attack' || task.kind === 'member') {
     if (task.kind === 'attack') (await import('../attacks.ts')).attack(task);
     else await (await import('../faulty-member.ts')).attackAsMember(task);

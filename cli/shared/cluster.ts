@@ -19,6 +19,8 @@ export interface ClusterMember {
   readonly config: string;
   /** The arguments before the config file. Default: `synod start`. */
   readonly program?: readonly string[];
+  /** A command that runs Node in its own place, such as `ip netns exec a`. */
+  readonly launcher?: readonly string[];
   /** If not null, the replica's log is also appended to this file. */
   readonly logFile: string | null;
 }
@@ -78,8 +80,9 @@ export class LocalCluster {
     // Without a listener the log goes straight to its file, and costs this process nothing.
     const file = member.logFile === null ? null : openSync(member.logFile, 'a', 0o600);
     const isDirect = file !== null && this.#events.line === undefined;
+    const [command, ...before] = [...(member.launcher ?? []), process.execPath];
     // A process group of its own: Ctrl-C in a terminal goes to us alone, and we stop them in order.
-    const child = spawn(process.execPath, [NO_DEBUGGER, ...args], {
+    const child = spawn(command, [...before, NO_DEBUGGER, ...args], {
       stdio: ['pipe', isDirect ? file : 'pipe', 'pipe'],
       detached: true,
     });
