@@ -4,6 +4,7 @@
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
+import { isSelfAuthorised } from '../../protocol/engine/grants.ts';
 import { controlVerdict } from '../../protocol/verify/verify.ts';
 import type {
   BundleAdmission,
@@ -38,6 +39,7 @@ import { AnswerQueue } from './outbox.ts';
 import { type PoolShares, roomOf } from './pool-shares.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
 import type { FrameSealer } from './seal-frames.ts';
+import type { BundleSender, UplinkTurns } from './uplink-turns.ts';
 import { writeProblem } from './write-access.ts';
 
 /** The parts that all connections share. */
@@ -53,6 +55,7 @@ export interface GatewayParts {
   readonly budget: Budget;
   readonly shares: PoolShares;
   readonly turns: FairTurns;
+  readonly uplink: UplinkTurns;
   readonly now: () => number;
   mayRead(reader: Reader): boolean;
   draining(): boolean;
@@ -78,7 +81,7 @@ const POLL_MS_MIN = 900;
 /** A transaction costs two hashes however small it is. Below this size its bytes do not pay for them. */
 const TRANSACTION_BYTES_USUAL = 8;
 
-export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter {
+export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter, BundleSender {
   readonly account: Account;
   merit = 0;
   /** The owner of the pool share that this client uses: its address, or its key if that is named or granted. */
@@ -94,6 +97,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #open = true;
   /** By digest in hex: the bundles whose receipt is outstanding, and since when. */
   readonly #waiting = new Map<string, { readonly bundle: SignedBundle; readonly since: number }>();
+  /** The bundles of `#waiting` that wait for the uplink, oldest first, and the epoch that they were checked for. */
+  readonly #held = new Map<string, { readonly bundle: SignedBundle; readonly epoch: Epoch }>();
   #stream: ServedStream | null = null;
   /** Queries for stored bundles are answered in order. */
   #queries: Promise<void> = Promise.resolve();
@@ -142,6 +147,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (held > 0) setTimeout(() => this.#gateway.shares.hold(this.#holder, -held), LEFT_BEHIND_MS).unref();
     this.#checked.clear();
     this.#waiting.clear();
+    this.#held.clear();
+    this.#gateway.uplink.leave(this);
     this.#gateway.turns.remove(this);
     this.#gateway.gone(this);
   }
@@ -299,28 +306,54 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   #hand(bundle: SignedBundle, key: string): void {
-    const { replica, tracker, now } = this.#gateway;
+    const { replica, tracker, uplink, now } = this.#gateway;
     // Register with the tracker first, because the verdict may come before submit returns.
     if (!tracker.wait(bundle.digest, this)) return this.#answer(bundle.digest, 'busy');
-    const before = this.#waiting.get(key);
-    if (before === undefined) {
-      this.#waiting.set(key, { bundle, since: now() });
-      this.#checked.set(keyOf(bundle.signature), bundle);
-      this.#gateway.shares.hold(this.#holder, roomOf(bundle));
+    if (this.#waiting.has(key)) {
+      // If the replica is busy, the connection keeps waiting for the first copy.
+      if (!this.#held.has(key) && !replica.submit(bundle)) this.#answer(bundle.digest, 'busy');
+      return;
     }
-    if (replica.submit(bundle)) return;
-    // The replica is busy. If the connection already waited for this bundle, it keeps waiting.
-    if (before === undefined) {
-      this.#release(key);
-      tracker.forget(bundle.digest, this);
+    this.#waiting.set(key, { bundle, since: now() });
+    this.#checked.set(keyOf(bundle.signature), bundle);
+    this.#gateway.shares.hold(this.#holder, roomOf(bundle));
+    if (uplink.isFree || this.#isUrgent(bundle)) {
+      if (!replica.submit(bundle)) this.#giveBack(bundle);
+      return;
     }
-    this.#answer(bundle.digest, 'busy');
+    // [LINK-35] A refusal would make the client send the bundle again. A socket that is not read would look dead to it.
+    this.#held.set(key, { bundle, epoch: replica.document.epoch });
+    uplink.join(this);
+  }
+
+  /** [LINK-34] True for a control or grant transaction, unless it must follow a held bundle of its session. */
+  #isUrgent(bundle: SignedBundle): boolean {
+    return isSelfAuthorised(bundle) && ![...this.#held.values()].some((held) => held.bundle.session === bundle.session);
+  }
+
+  sendBundle(): number {
+    const { replica } = this.#gateway;
+    const [oldest] = this.#held.values();
+    if (oldest === undefined) return 0;
+    const { bundle, epoch } = oldest;
+    this.#held.delete(keyOf(bundle.digest));
+    // A later epoch may have lower limits, and its members would blame this replica for the bundle.
+    if (epoch !== replica.document.epoch || !replica.submit(bundle)) this.#giveBack(bundle);
+    return bundle.payload.length;
+  }
+
+  /** Answers `busy` for a bundle that the replica did not get. */
+  #giveBack({ digest }: SignedBundle): void {
+    this.#release(keyOf(digest));
+    this.#gateway.tracker.forget(digest, this);
+    this.#answer(digest, 'busy');
   }
 
   #release(key: string): void {
     const bundle = this.#waiting.get(key)?.bundle;
     if (bundle === undefined) return;
     this.#waiting.delete(key);
+    this.#held.delete(key);
     this.#checked.delete(keyOf(bundle.signature));
     this.#gateway.shares.hold(this.#holder, -roomOf(bundle));
   }
@@ -448,6 +481,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   drain(): void {
+    for (const { bundle } of this.#held.values()) this.#giveBack(bundle);
     this.#stream?.drain();
     this.#outbox.flush();
   }

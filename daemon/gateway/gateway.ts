@@ -26,6 +26,7 @@ import { LogReader } from './log-reader.ts';
 import { PoolShares } from './pool-shares.ts';
 import { ReceiptTracker } from './receipt-tracker.ts';
 import { type FrameSealer, frameSealer, type SignStatement } from './seal-frames.ts';
+import { UplinkTurns } from './uplink-turns.ts';
 
 export interface GatewayOptions {
   readonly replica: ReplicaPort;
@@ -56,6 +57,8 @@ export class Gateway {
   /** Shared with the HTTP API. */
   readonly tracker: ReceiptTracker;
   readonly reader: LogReader;
+  readonly uplink: UplinkTurns;
+  readonly now: () => number;
   readonly #parts: GatewayParts;
   readonly #connections = new Set<ClientConnection>();
   readonly #meter: Meter;
@@ -78,6 +81,8 @@ export class Gateway {
     const stored: WireContext = { sha256, parameters: storedParameters };
     this.#replica = replica;
     this.#meter = meter;
+    this.uplink = new UplinkTurns(replica);
+    this.now = now;
     this.#publicKey = publicKey;
     const shareOf = (key: Bytes) => options.replica.grantOf(key)?.share;
     const isKnown = (key: Bytes) => {
@@ -125,6 +130,7 @@ export class Gateway {
       budget: this.budget,
       shares: new PoolShares(limits.poolRoom),
       turns: new FairTurns({ turnMsMax: limits.turnMsMax, now }),
+      uplink: this.uplink,
       now,
       draining: () => this.#draining,
       evenShare: () =>

@@ -126,8 +126,9 @@ export class HttpApi {
     this.#names = new HostNames(host, names);
     this.#options = options;
     this.#limits = limits;
-    const { tracker, reader } = gateway;
-    this.#submitters = signer === null ? null : new Submitters({ replica, tracker, signer });
+    const { tracker, reader, uplink, now } = gateway;
+    const shares = new PoolShares(limits.queuedBytesMax, SHARE_FACTOR);
+    this.#submitters = signer === null ? null : new Submitters({ replica, tracker, uplink, signer, shares, now });
     this.#refusals = new RecentRefusals(replica);
     replica.subscribe({ ended: () => this.#submitters?.handOver() });
     const draining = () => this.#draining;

@@ -23,6 +23,8 @@ export interface HttpLimits {
   readonly checkMs: number;
   /** Memory of all bodies that are being received. */
   readonly bodiesBytesMax: number;
+  /** Bytes of the requests that wait for a bundle. */
+  readonly queuedBytesMax: number;
   /** Memory of the answers that are being sent, for each group of routes (HTTP-5). */
   readonly answersBytesMax: number;
   /** How long open requests may take when the API closes. */
@@ -44,7 +46,8 @@ export const defaultHttpLimits: HttpLimits = {
   keepAliveMsMax: 120_000,
   idleMsMax: 75_000,
   checkMs: 1_000,
-  bodiesBytesMax: 32 << 20,
+  bodiesBytesMax: 64 << 20,
+  queuedBytesMax: 64 << 20,
   answersBytesMax: 64 << 20,
   closeMsMax: 2_000,
 };

@@ -22,8 +22,9 @@ export const parameters = {
     name: 'timeout',
     min: 1,
     max: 60_000,
-    fallback: 10_000,
-    about: 'Milliseconds until the answer is 202, or 503 if nothing was submitted.',
+    fallback: 20_000,
+    about:
+      'Milliseconds until the answer is 202, or 503 if nothing was submitted. If the queue is too long for that, 503 comes at once.',
   },
   receipts: { name: 'receipts', words: ['each', 'none'], about: 'A receipt for each transaction, or only positions.' },
   idempotencyKey: {

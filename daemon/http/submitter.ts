@@ -1,7 +1,7 @@
 // Submits transactions from HTTP as bundles, signed with one client key (submitters.ts). Requests that arrive together share a bundle and
 // its signature.
 //
-// Each of a few sessions has at most one bundle in flight. So a refused bundle leaves no gap: the next bundle reuses its sequence, and
+// Each session has at most one bundle in flight. So a refused bundle leaves no gap: the next bundle reuses its sequence, and
 // nothing is submitted twice. A refused client will retry. So a request is refused only if its transactions certainly were not ordered and
 // never will be.
 
@@ -18,11 +18,22 @@ import { deferred } from '../deferred.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from '../gateway/receipt-tracker.ts';
+import type { BundleSender, UplinkTurns } from '../gateway/uplink-turns.ts';
 import { writeProblem } from '../gateway/write-access.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { type Queued, RequestQueue } from './request-queue.ts';
 import type { Submission } from './submission.ts';
 
-const sessionsMax = 8;
+/** Bundles in flight that need not be full. Later requests wait, and so share a signature. */
+const flightsUsual = 8;
+/** [LINK-31] Small bundles on a long path need this many to keep the uplink busy. */
+const flightsMax = 256;
+/** A bundle that takes longer is waiting in some queue, and more bundles would only lengthen that queue. */
+const flightMsMax = 3_000;
+/** The part of its time limit that a request may spend in the queue. The rest is for ordering it. */
+const queuedPartMax = 0.75;
+/** Control and grant transactions share this name instead of an address, so that a full share does not stop them. */
+const URGENT = 'urgent';
 /** How long a bundle is valid, in blocks. An expired bundle is never ordered, so its transactions may be sent again. */
 const validBlocksWanted = 3584;
 /** New sessions tried for one request before it is given up. */
@@ -43,7 +54,12 @@ export interface CommittedJob extends CarryingBundle {
   readonly delivered: Delivered | null;
 }
 
-type Outcome<T> = T | { readonly refused: SubmitRefusal };
+export interface Refused {
+  readonly refused: SubmitRefusal;
+  readonly retryAfterSeconds?: number;
+}
+
+type Outcome<T> = T | Refused;
 
 /** The pending transactions of one request. Both promises always resolve, unless the replica makes no more progress. */
 export interface Job {
@@ -54,10 +70,8 @@ export interface Job {
   readonly placed: CarryingBundle | null;
 }
 
-interface OpenJob extends Job {
+interface OpenJob extends Job, Queued {
   placed: CarryingBundle | null;
-  readonly address: string;
-  readonly bundleBytes: number;
   attempts: number;
   accept(outcome: Outcome<CarryingBundle>): void;
   commit(outcome: Outcome<CommittedJob>): void;
@@ -77,6 +91,7 @@ interface Flight {
   readonly jobs: readonly OpenJob[];
   /** The decided height at signing. The bundle can only be in a higher block. */
   readonly above: Height;
+  readonly sentAt: number;
   /** True once the bundle was pooled. From then on, other replicas may have it. */
   isOut: boolean;
 }
@@ -85,28 +100,37 @@ interface Landed extends Flight {
   readonly session: Session;
 }
 
-export class Submitter implements ReceiptWaiter {
+export interface SubmitterParts {
+  readonly replica: ReplicaPort;
+  readonly tracker: ReceiptTracker;
+  readonly uplink: UplinkTurns;
+  readonly signer: ClientSigner;
+  /** The bytes of queued requests, by address. */
+  readonly shares: PoolShares;
+  /** A monotonic clock, in milliseconds. */
+  readonly now: () => number;
+}
+
+export class Submitter implements ReceiptWaiter, BundleSender {
+  readonly #parts: SubmitterParts;
   readonly #replica: ReplicaPort;
   readonly #tracker: ReceiptTracker;
   readonly #signer: ClientSigner;
-  readonly #sessions: Session[] = Array.from({ length: sessionsMax }, newSession);
+  readonly #sessions: Session[] = [];
+  /** The sessions with a bundle in flight, oldest bundle first. */
   readonly #byDigest = new Map<string, Session>();
-  #queue: OpenJob[] = [];
-  readonly #shares: PoolShares;
+  readonly #queue: RequestQueue<OpenJob>;
+  readonly #urgent: RequestQueue<OpenJob>;
   #scheduled = false;
   #draining = false;
 
-  constructor(options: {
-    readonly replica: ReplicaPort;
-    readonly tracker: ReceiptTracker;
-    readonly signer: ClientSigner;
-    /** The bytes of queued requests, by address. */
-    readonly shares: PoolShares;
-  }) {
-    this.#replica = options.replica;
-    this.#tracker = options.tracker;
-    this.#signer = options.signer;
-    this.#shares = options.shares;
+  constructor(parts: SubmitterParts) {
+    this.#parts = parts;
+    this.#replica = parts.replica;
+    this.#tracker = parts.tracker;
+    this.#signer = parts.signer;
+    this.#queue = new RequestQueue(parts.shares, parts.now);
+    this.#urgent = new RequestQueue(parts.shares, parts.now);
   }
 
   /** Returns why the grants forbid these transactions under this submitter's key, or null. */
@@ -114,37 +138,40 @@ export class Submitter implements ReceiptWaiter {
     return writeProblem(this.#replica, { client: this.#signer.publicKey, transactions });
   }
 
-  submit({ transactions, bundleBytes }: Submission, address: string): Job | { readonly refused: SubmitRefusal } {
+  /** Queues a request that may take `limitMs`, or refuses it. */
+  submit({ transactions, bundleBytes }: Submission, from: string, limitMs: number): Job | Refused {
     if (this.#draining) return { refused: 'draining' };
-    if (!this.#shares.hasRoom(address)) return { refused: 'busy' };
+    const address = isSelfAuthorised({ transactions }) ? URGENT : from;
+    // [LINK-33] After this time, the queue has become short enough.
+    const excessMs = this.#queueOf(address).waitMs(address) - queuedPartMax * limitMs;
+    if (excessMs > 0) return { refused: 'busy', retryAfterSeconds: Math.ceil(excessMs / 1000) };
+    if (!this.#parts.shares.hasRoom(address)) return { refused: 'busy' };
     // Peers would punish this replica for an invalid control transaction, as for a bad signature.
     if (!isControlSound({ transactions }, this.#replica.crypto, this.#replica.document))
       return { refused: 'control-refused' };
     const forbidden = this.forbids({ transactions });
     if (forbidden !== null) return { refused: forbidden };
     const job = openJob(transactions, bundleBytes, address);
-    this.#queue.push(job);
-    this.#shares.hold(address, bundleBytes);
+    this.#queueOf(address).add(job);
     this.#schedule();
     return job;
   }
 
-  /** Withdraws a queued request. Returns false if it is already in a bundle. */
-  withdraw(job: Job): boolean {
-    const index = this.#queue.findIndex(({ committed }) => committed === job.committed);
-    if (index < 0) return false;
-    for (const queued of this.#queue.splice(index, 1)) {
-      this.#shares.hold(queued.address, -queued.bundleBytes);
-      // Answer the requests that joined this job, and free its Idempotency-Key.
-      refuse(queued, 'busy');
-    }
-    return true;
+  #queueOf(address: string): RequestQueue<OpenJob> {
+    return address === URGENT ? this.#urgent : this.#queue;
+  }
+
+  /** Withdraws a request, unless it is already in a bundle. */
+  withdraw(job: Job): void {
+    const open = job as OpenJob; // `submit` makes every job
+    // Answer the requests that joined this job, and free its Idempotency-Key.
+    if (this.#queueOf(open.address).delete(open)) refuse(open, 'busy');
   }
 
   drain(): void {
     this.#draining = true;
-    for (const job of this.#queue) refuse(job, 'draining');
-    this.#queue = [];
+    for (const queue of [this.#urgent, this.#queue])
+      for (const job of queue.take(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)) refuse(job, 'draining');
   }
 
   /**
@@ -242,32 +269,35 @@ export class Submitter implements ReceiptWaiter {
   }
 
   #fill(): void {
-    for (const session of this.#sessions) {
-      if (this.#queue.length === 0) return;
-      if (session.flight === null) this.#send(session, this.#takeJobs());
-    }
+    const { uplink } = this.#parts;
+    // [EPO-8] [LINK-34] A control or grant transaction waits for no turn. It gets its own bundle, so that no other request is refused with it.
+    while (this.#urgent.bytes > 0 && this.#byDigest.size < flightsMax + flightsUsual)
+      this.#send(this.#urgent.take(0, 0));
+    while (this.#queue.bytes > 0 && uplink.isFree) if (this.sendBundle() === 0) return;
+    if (this.#queue.bytes > 0) uplink.join(this);
   }
 
-  /** Takes as many queued requests as fit into one bundle, at least one. */
-  #takeJobs(): OpenJob[] {
+  sendBundle(): number {
     const { bundleBytesMax, bundleTransactionsMax } = this.#replica.document.parameters;
-    let bytes = 0;
-    let transactions = 0;
-    let count = 0;
-    for (const job of this.#queue) {
-      bytes += job.bundleBytes;
-      transactions += job.transactions.length;
-      // [EPO-8] A control or grant transaction gets its own bundle, so that no other request is refused with it.
-      const isAlone = isSelfAuthorised(job);
-      if (count > 0 && (bytes > bundleBytesMax || transactions > bundleTransactionsMax || isAlone)) break;
-      this.#shares.hold(job.address, -job.bundleBytes);
-      count += 1;
-      if (isAlone) break;
-    }
-    return this.#queue.splice(0, count);
+    const bytesMax = Math.min(bundleBytesMax, this.#parts.uplink.bundleBytes);
+    const queued = this.#queue.bytes;
+    if (queued === 0 || !this.#mayFly(queued >= bytesMax)) return 0;
+    this.#send(this.#queue.take(bytesMax, bundleTransactionsMax));
+    return queued - this.#queue.bytes;
   }
 
-  #send(session: Session, jobs: readonly OpenJob[]): void {
+  /** [LINK-31] True if one more bundle may be in flight. */
+  #mayFly(isFull: boolean): boolean {
+    if (this.#byDigest.size < flightsUsual) return true;
+    const [oldest] = this.#byDigest.values();
+    const waitedMs = this.#parts.now() - (oldest?.flight?.sentAt ?? 0);
+    return isFull && this.#byDigest.size < flightsMax && waitedMs < flightMsMax;
+  }
+
+  #send(jobs: readonly OpenJob[]): void {
+    if (this.#sessions.length === this.#byDigest.size) this.#sessions.push(newSession());
+    const session = this.#sessions.find(({ flight }) => flight === null);
+    assert(session !== undefined, 'there are more sessions than bundles in flight');
     const { crypto, document } = this.#replica;
     const { height } = this.#replica.head();
     const validBlocks = (sequence: number) => validBlocksOf(sequence, validBlocksWanted, document.parameters);
@@ -292,7 +322,7 @@ export class Submitter implements ReceiptWaiter {
       firstInBundle += job.transactions.length;
     }
     session.validUntil = validUntil;
-    session.flight = { digest, jobs, above: height, isOut: false };
+    session.flight = { digest, jobs, above: height, sentAt: this.#parts.now(), isOut: false };
     this.#byDigest.set(toHex(digest), session);
     if (this.#tracker.wait(digest, this) && this.#replica.submit(bundle)) return;
     this.#tracker.forget(digest, this);
@@ -312,17 +342,14 @@ export class Submitter implements ReceiptWaiter {
   }
 
   #again(jobs: readonly OpenJob[]): void {
-    const retried: OpenJob[] = [];
     for (const job of jobs) {
       job.attempts += 1;
       if (job.attempts >= attemptsMax || this.#draining) refuse(job, 'not-ordered');
       else {
         job.placed = null;
-        this.#shares.hold(job.address, job.bundleBytes);
-        retried.push(job);
+        this.#queueOf(job.address).add(job);
       }
     }
-    this.#queue = [...retried, ...this.#queue];
     this.#schedule();
   }
 

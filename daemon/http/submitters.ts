@@ -1,31 +1,17 @@
 // One submitter for each token, and one for requests without a token. So a bundle never mixes the transactions of two tokens.
 
-import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';
+import { clientSigner } from '../../keys/client-key.ts';
 import { type Bearer, TOKENS_MAX } from '../access/tokens.ts';
-import { PoolShares } from '../gateway/pool-shares.ts';
-import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
-import type { ReplicaPort } from '../ports.ts';
-import { SHARE_FACTOR } from './limits.ts';
-import { Submitter } from './submitter.ts';
-
-/** Bytes of the requests that wait for a bundle. The limit on open requests bounds their number. */
-const queuedBytesMax = 16 << 20;
-
-interface Parts {
-  readonly replica: ReplicaPort;
-  readonly tracker: ReceiptTracker;
-  /** Signs for requests without a token. */
-  readonly signer: ClientSigner;
-}
+import { Submitter, type SubmitterParts } from './submitter.ts';
 
 export class Submitters {
-  readonly #parts: Parts;
-  readonly #shares = new PoolShares(queuedBytesMax, SHARE_FACTOR);
+  readonly #parts: SubmitterParts;
   /** By client key, least recently used first. */
   readonly #all = new Map<string, Submitter>();
   #draining = false;
 
-  constructor(parts: Parts) {
+  /** `parts.signer` signs for requests without a token. */
+  constructor(parts: SubmitterParts) {
     this.#parts = parts;
   }
 
@@ -42,9 +28,9 @@ export class Submitters {
   }
 
   #create(bearer: Bearer | null): Submitter {
-    const { replica, tracker } = this.#parts;
+    const { replica } = this.#parts;
     const signer = bearer === null ? this.#parts.signer : clientSigner(bearer.secret(), replica.genesis.chainId);
-    const submitter = new Submitter({ replica, tracker, signer, shares: this.#shares });
+    const submitter = new Submitter({ ...this.#parts, signer });
     if (this.#draining) submitter.drain();
     return submitter;
   }

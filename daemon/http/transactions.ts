@@ -14,7 +14,7 @@ import { IdempotencyKeys } from './idempotency.ts';
 import { integer, parameters, word } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 import { parseSubmission } from './submission.ts';
-import type { Job, SubmitRefusal, Submitter } from './submitter.ts';
+import type { Job, Refused, Submitter } from './submitter.ts';
 import type { Submitters } from './submitters.ts';
 
 /** The JSON overhead in the body for the largest bundle. */
@@ -54,7 +54,7 @@ export class Transactions {
     // Hex is the wider of the two encodings.
     const bytesMax = 2 * this.#options.parameters().bundleBytesMax + bodyOverheadBytes;
     const job = await withBody(exchange, { bytesMax, memory }, async (body) =>
-      whenSolvent(account, () => this.#submit(submitter, body, exchange)),
+      whenSolvent(account, () => this.#submit(submitter, body, exchange, waitMs)),
     );
     if (isFault(job)) return job;
     let timer: NodeJS.Timeout | undefined;
@@ -74,6 +74,7 @@ export class Transactions {
     submitter: Submitter,
     body: Bytes,
     { request: { headers }, address, account, bearer }: Exchange,
+    waitMs: number,
   ): Promise<Job | Problem> {
     const { prices } = account;
     let micros = prices.frame + passesPerByte * body.length * prices.byte;
@@ -89,7 +90,7 @@ export class Transactions {
     if (isFault(submission)) return inVain(submission);
     micros += submission.transactions.length * prices.transaction;
     const forbidden = submitter.forbids(submission);
-    if (forbidden !== null) return inVain(refusal(forbidden));
+    if (forbidden !== null) return inVain(refusal({ refused: forbidden }));
     let verdict = this.#options.app?.admit(submission.transactions, account) ?? 'sound';
     if (verdict instanceof Promise) {
       // Charge before the wait, or the account would let its next request through for free.
@@ -104,8 +105,8 @@ export class Transactions {
         problem('app-unavailable', 'the application is down or behind; try another replica', { retryAfterSeconds: 1 }),
       );
     if (verdict !== 'sound') return inVain(problem('app-refused', verdict.refused));
-    const job = submitter.submit(submission, address);
-    if ('refused' in job) return inVain(refusal(job.refused));
+    const job = submitter.submit(submission, address, waitMs);
+    if ('refused' in job) return inVain(refusal(job));
     account.charge(micros);
     this.#keys.keep(owner, key, () => digestOf(body, headers['content-type']), job);
     return job;
@@ -117,12 +118,12 @@ export class Transactions {
     if (wait === 'accepted') {
       const placed = await Promise.race([job.accepted, late]);
       if (placed === null) return this.#late(following);
-      if ('refused' in placed) return refusal(placed.refused);
+      if ('refused' in placed) return refusal(placed);
       return underWay('accepted', toHex(placed.digest), { first: placed.firstInBundle, count });
     }
     const committed = await Promise.race([job.committed, late]);
     if (committed === null) return this.#late(following);
-    if ('refused' in committed) return refusal(committed.refused);
+    if ('refused' in committed) return refusal(committed);
     const { digest, delivered } = committed;
     const part: BundleSlice = { first: committed.firstInBundle, count };
     if (delivered === null) return underWay('pending', toHex(digest), part);
@@ -142,7 +143,7 @@ export class Transactions {
     if (placed !== null)
       return underWay('pending', toHex(placed.digest), { first: placed.firstInBundle, count: job.transactions.length });
     submitter.withdraw(job);
-    return refusal('busy');
+    return refusal({ refused: 'busy' });
   }
 }
 
@@ -161,9 +162,9 @@ function underWay(status: 'accepted' | 'pending', bundle: string, { first, count
   return json(202, { status, bundle, firstInBundle: first, transactionCount: count, location }, { location });
 }
 
-function refusal(refused: SubmitRefusal): Problem {
+function refusal({ refused, retryAfterSeconds = 1 }: Refused): Problem {
   const isFinal = refused === 'control-refused' || refused === 'grant-refused' || refused === 'not-granted';
-  return plainProblem(refused, isFinal ? {} : { retryAfterSeconds: 1 });
+  return plainProblem(refused, isFinal ? {} : { retryAfterSeconds });
 }
 
 function digestOf(body: Bytes, contentType: string | undefined): string {

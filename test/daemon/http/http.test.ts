@@ -743,7 +743,7 @@ t.test('BUD-6 HTTP: submissions are charged, and only an address in debt waits',
 t.test('BUD-7 HTTP: a flooding address leaves room for another', twoAddresses, async (t) => {
   for (const [room, limits, count, bytes] of [
     ['requests', { requestsMax: 16 }, 17, 1],
-    ['queue', {}, 140, 128 << 10],
+    ['queue', { queuedBytesMax: 1 << 20 }, 20, 128 << 10],
   ] as const) {
     let now = 0;
     const { http, replica } = await world(t, { http: limits, now: () => (now += 1e3) });

@@ -26,7 +26,7 @@ import type { Grant } from '../../../protocol/chain/grant.ts';
 import type { CoreEvent, Decided, EpochEnd } from '../../../protocol/core.ts';
 import type { Proven } from '../../../protocol/engine/crash-proof.ts';
 import { type Grants, grantAt } from '../../../protocol/engine/grants.ts';
-import type { BundleExplanation, Explanation, HeightExplanation } from '../../../protocol/explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, UplinkLoad } from '../../../protocol/explanation.ts';
 import { EpochChain, type EpochDocument, genesisEpoch } from '../../../protocol/verify/verify.ts';
 import {
   type BundleAdmission,
@@ -186,6 +186,14 @@ export class FakeReplica implements ReplicaPort {
   explainHeight = (height: Height) => ({ ...this.unproposed, height });
   explainBundle = () => this.nowhere;
   writingMs = () => 0;
+  load: UplinkLoad = {
+    isFull: false,
+    fullPrimary: null,
+    waitingBytes: 0,
+    bytesPerSecond: 1 << 30,
+    bundleBytes: 1 << 20,
+  };
+  uplink = () => this.load;
 
   head() {
     return this.#head;

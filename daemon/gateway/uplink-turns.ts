@@ -1,0 +1,96 @@
+// Keeps the pool's backlog short while the uplink is full. Bundles then wait in the APIs, where they cost the other members nothing.
+
+import type { ReplicaPort } from '../ports.ts';
+
+/** The backlog in the pool, in seconds of the uplink. It must outlast a busy turn of the event loop, or the uplink idles. */
+const BACKLOG_SECONDS = 0.1;
+/** How often a full uplink is checked for room. */
+const CHECK_MS = 5;
+/** The bytes that each round of a rotation pays for. */
+const ROUND_BYTES = 4_096;
+
+/** Gives its members equal bytes, however large their pieces are (deficit round robin; Shreedhar and Varghese, 1995). */
+export class Rotation<Member> {
+  /** In the order of their turns: the bytes that each member has had in advance. */
+  readonly #debts = new Map<Member, number>();
+
+  get size(): number {
+    return this.#debts.size;
+  }
+
+  /** Adds the member if it is new, and charges it for these bytes. */
+  charge(member: Member, bytes: number): void {
+    this.#debts.set(member, (this.#debts.get(member) ?? 0) + bytes);
+  }
+
+  /** Removes a member that has nothing to send. A member with a debt stays, so that leaving gains nothing. */
+  leave(member: Member): void {
+    if ((this.#debts.get(member) ?? 0) <= 0) this.#debts.delete(member);
+  }
+
+  /** Returns the member whose turn it is. The turn lasts until the member has a debt or leaves. */
+  next(): Member | undefined {
+    for (const [member, debt] of this.#debts) {
+      if (debt <= 0) return member;
+      this.#debts.delete(member);
+      this.#debts.set(member, debt - ROUND_BYTES);
+    }
+    return undefined;
+  }
+}
+
+export interface BundleSender {
+  /** Gives the replica one bundle, and returns its bytes. Returns 0 if the sender has none to give now. */
+  sendBundle(): number;
+}
+
+export class UplinkTurns {
+  readonly #replica: Pick<ReplicaPort, 'uplink'>;
+  readonly #senders = new Rotation<BundleSender>();
+  #isScheduled = false;
+
+  constructor(replica: Pick<ReplicaPort, 'uplink'>) {
+    this.#replica = replica;
+  }
+
+  /** True if a bundle may go to the replica without a turn. */
+  get isFree(): boolean {
+    return this.#senders.size === 0 && this.#replica.uplink?.().isFull !== true;
+  }
+
+  /** [LINK-31] The size for a new bundle, in bytes. A link that is not full yet may still be thin, so the backlog limits the size then. */
+  get bundleBytes(): number {
+    const load = this.#replica.uplink?.();
+    if (load === undefined) return Number.POSITIVE_INFINITY;
+    if (!this.isFree || load.fullPrimary !== null) return load.bundleBytes;
+    return Math.max(load.bundleBytes, BACKLOG_SECONDS * load.bytesPerSecond);
+  }
+
+  /** Gives the sender turns until it has nothing to send. */
+  join(sender: BundleSender): void {
+    this.#senders.charge(sender, 0);
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    setImmediate(() => this.#run());
+  }
+
+  leave(sender: BundleSender): void {
+    this.#senders.leave(sender);
+  }
+
+  /** [LINK-30] Fills the backlog. The core takes these bundles in its next step, which comes before the next run. */
+  #run(): void {
+    const { waitingBytes = 0, bundleBytes = 1, bytesPerSecond = 0 } = this.#replica.uplink?.() ?? {};
+    let room = Math.max(bundleBytes, BACKLOG_SECONDS * bytesPerSecond) - waitingBytes;
+    while (room > 0) {
+      const sender = this.#senders.next();
+      if (sender === undefined) break;
+      const bytes = sender.sendBundle();
+      room -= bytes;
+      if (bytes > 0) this.#senders.charge(sender, bytes);
+      else this.#senders.leave(sender);
+    }
+    this.#isScheduled = this.#senders.size > 0;
+    if (this.#isScheduled) setTimeout(() => this.#run(), CHECK_MS).unref();
+  }
+}

@@ -1,0 +1,88 @@
+// The requests that wait for a bundle of one submitter. Addresses take turns, and the queue measures how fast it moves.
+
+import type { PoolShares } from '../gateway/pool-shares.ts';
+import { Rotation } from '../gateway/uplink-turns.ts';
+import type { Submission } from './submission.ts';
+
+/** The queue's rate is known after this time without a gap. Older measurements lose half of their weight in the same time. */
+const MEASURED_MS = 2_000;
+
+export interface Queued extends Submission {
+  readonly address: string;
+}
+
+export class RequestQueue<Request extends Queued> {
+  /** The sum of `bundleBytes`. */
+  bytes = 0;
+  /** By address, oldest first. No set is empty. */
+  readonly #lanes = new Map<string, Set<Request>>();
+  readonly #turns = new Rotation<string>();
+  readonly #shares: PoolShares;
+  readonly #now: () => number;
+  /** The bytes that were taken from `since` until `until`. The queue was never empty in that time. */
+  #taken = { bytes: 0, since: 0, until: 0 };
+
+  /** `shares` counts the queued bytes of each address. `now` is a monotonic clock in ms. */
+  constructor(shares: PoolShares, now: () => number) {
+    this.#shares = shares;
+    this.#now = now;
+  }
+
+  add(request: Request): void {
+    const { address, bundleBytes } = request;
+    if (this.bytes === 0) this.#taken = { bytes: 0, since: this.#now(), until: 0 };
+    this.#lanes.set(address, (this.#lanes.get(address) ?? new Set<Request>()).add(request));
+    this.#turns.charge(address, 0);
+    this.#shares.hold(address, bundleBytes);
+    this.bytes += bundleBytes;
+  }
+
+  /** Returns false if the request is not queued. */
+  delete(request: Request): boolean {
+    const { address, bundleBytes } = request;
+    const lane = this.#lanes.get(address);
+    if (lane?.delete(request) !== true) return false;
+    if (lane.size === 0) {
+      this.#lanes.delete(address);
+      this.#turns.leave(address);
+    }
+    this.#shares.hold(address, -bundleBytes);
+    this.bytes -= bundleBytes;
+    return true;
+  }
+
+  /** [LINK-32] Removes and returns as many requests as fit into these limits, and at least one if any is queued. */
+  take(bytesMax: number, transactionsMax: number): Request[] {
+    const taken: Request[] = [];
+    let [bytes, transactions] = [0, 0];
+    for (let request = this.#next(); request !== undefined; request = this.#next()) {
+      transactions += request.transactions.length;
+      if (taken.length > 0 && (bytes + request.bundleBytes > bytesMax || transactions > transactionsMax)) break;
+      bytes += request.bundleBytes;
+      this.#turns.charge(request.address, request.bundleBytes);
+      this.delete(request);
+      taken.push(request);
+    }
+    const [before, until] = [this.#taken, this.#now()];
+    const weight = until - before.since > 2 * MEASURED_MS ? 1 / 2 : 1;
+    this.#taken = { bytes: weight * (before.bytes + bytes), since: until - weight * (until - before.since), until };
+    return taken;
+  }
+
+  #next(): Request | undefined {
+    for (let address = this.#turns.next(); address !== undefined; address = this.#turns.next()) {
+      const [oldest] = this.#lanes.get(address) ?? [];
+      if (oldest !== undefined) return oldest;
+      this.#turns.leave(address);
+    }
+    return undefined;
+  }
+
+  /** Returns how long a new request of this address would wait, in ms. Returns 0 while the rate is not known. */
+  waitMs(address: string): number {
+    const { bytes, since, until } = this.#taken;
+    if (until - since < MEASURED_MS) return 0;
+    // Each other address sends at most as much as this one meanwhile.
+    return (Math.min(this.bytes, this.#lanes.size * this.#shares.heldBy(address)) * (until - since)) / bytes;
+  }
+}
