@@ -526,7 +526,7 @@ export class Client {
     if (view > this.#knownView) {
       this.#knownView = view;
       this.#emitter.emit('view', { view, primary: this.head().primary });
-      this.#pipeline.retarget();
+      this.#pipeline.enterView();
     }
   }
 

@@ -12,6 +12,7 @@ import {
   isRefusal,
   type WireContext,
 } from '../../protocol/wire/codec.ts';
+import type { ReplicaConnection } from '../net/replica-connection.ts';
 import type { QueuedBundle } from './queue.ts';
 
 /** Why a bundle can never be ordered; `outcome-unknown`: nobody can tell any more whether it was. */
@@ -52,6 +53,12 @@ export interface InFlight {
   readonly frame: Bytes;
   /** Connections on which the bundle was sent and not refused since. At most one for each replica. */
   sentOn: number[];
+  /** The bytes that were in flight before this bundle. */
+  bytesAhead: number;
+  /** [LINK-45] The member that got the bundle in place of the usual targets. */
+  carrier: ReplicaConnection | null;
+  /** True while the bundle waits for a member's uplink, and false afterwards. Null if it never did. */
+  isQueued: boolean | null;
   /** True if an answer may have been lost at the end of an epoch. Then `sentOn` does not say who holds the bundle. */
   mayBeLost: boolean;
   /** At most one for each replica. Null until the first claim. */
@@ -92,6 +99,9 @@ export function signBundle(
     key: keyOf(digest),
     frame,
     sentOn: [],
+    bytesAhead: 0,
+    carrier: null,
+    isQueued: null,
     mayBeLost: false,
     doubts: null,
   };

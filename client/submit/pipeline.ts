@@ -6,6 +6,8 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
+import { isByzantine } from '../../protocol/base/modes.ts';
+import { transferMs } from '../../protocol/base/send-window.ts';
 import { asHeight, type Height, plus } from '../../protocol/base/types.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import { controlVerdict, decodeControl, isControl } from '../../protocol/verify/verify.ts';
@@ -19,6 +21,7 @@ import { randomSession, soon } from '../runtime.ts';
 import type { BlockTrust } from './committed.ts';
 import { Doubts } from './doubts.ts';
 import type { Prepared } from './find.ts';
+import { ByteWindow, Carriers } from './flow.ts';
 import { type Doubt, type DoubtCode, type InFlight, keyOf, signBundle, signedTransactions } from './in-flight.ts';
 import { SubmitQueue } from './queue.ts';
 import { isForbidden, isSoonForgotten, lacksRoom, validBlocksOf } from './session-rules.ts';
@@ -34,6 +37,9 @@ const pauseMsMax = 1_000;
 const retryDoublingsMax = 4;
 /** One in so many retries without progress also goes to replicas that should hold the bundle: a refusal may have been lost. */
 const fullRetryEvery = 3;
+/** [LINK-44] [LINK-46] In units of `retryMs`: how long links count as full after a member has said so, and the longest patience then. */
+const fullRetries = 16;
+const fullPatienceRetries = 8;
 
 export interface PipelineWorld {
   readonly settings: Settings;
@@ -57,15 +63,23 @@ export class Pipeline {
   readonly #flight = new Map<string, InFlight>();
   readonly #doubts: Doubts;
   readonly #latency = new Latency();
-  /** `used` is true once this client has signed a bundle in the session. `validUntil` is that of the last bundle. */
-  #session: { readonly id: number; next: number; validUntil: Height; used: boolean };
+  /** `used` is true once this client has signed a bundle in the session, and `begun` once it has a receipt. `validUntil` is that of the last bundle. */
+  #session: { readonly id: number; next: number; validUntil: Height; used: boolean; begun?: true };
+  readonly #bytes = new ByteWindow();
+  #bytesInFlight = 0;
+  #carriers = new Carriers<ReplicaConnection>();
+  /** When a member last said that its uplink is full, and when a target last refused an early bundle. */
+  #fullAt = Number.NEGATIVE_INFINITY;
+  #gapAt = Number.NEGATIVE_INFINITY;
+  /** Since when the oldest bundle is the oldest, and with its present carrier. */
+  #oldestSince = 0;
   /** Bundles that may be in flight now: halved when replicas lack room, grown by one with each receipt. */
   #window: number;
   /** Set while nothing is sent, since a replica has no room. */
   #pauseTimer: ReturnType<typeof setTimeout> | undefined;
   #pauseMs = pauseMsMin;
-  /** The time of the next check of the oldest bundle, and the oldest bundle at the last check. */
-  #escalateAt = 0;
+  /** The time of the last check of the oldest bundle, and the oldest bundle then. */
+  #watchedAt = Number.NEGATIVE_INFINITY;
   #watched: InFlight | undefined;
   /** When the oldest bundles are sent again; each time without progress doubles the wait. */
   #retryAt = Number.POSITIVE_INFINITY;
@@ -96,10 +110,10 @@ export class Pipeline {
     // [EPO-2] A control transaction for the finished epoch cannot be in any later block.
     for (const bundle of this.#flight.values())
       if (bundle.batch.transactions.some(isControl)) bundle.lastHeight = lower(bundle.lastHeight, chain.height);
-    for (const bundle of this.#flight.values()) bundle.mayBeLost = true;
+    for (const bundle of this.#flight.values()) Object.assign(bundle, { mayBeLost: true, carrier: null });
     this.#doubts.enter();
     this.#progress(performance.now());
-    this.retarget();
+    this.enterView();
   }
 
   get session(): number {
@@ -139,11 +153,18 @@ export class Pipeline {
     const now = performance.now();
     const targets = this.#targets();
     if (this.#closed || targets.length === 0 || this.#pauseTimer !== undefined) return;
+    const carriers = this.#possibleCarriers(now);
+    const queued = carriers.length === 0 ? [] : [...this.#flight.values()].filter(({ isQueued }) => isQueued);
+    const queuedAt = (member: ReplicaConnection) => queued.filter(({ carrier }) => carrier === member).length;
     while (
       this.#flight.size < Math.floor(this.#window) &&
+      this.#bytesInFlight < this.#bytes.bytesMax &&
       targets.every((connection) => connection.unsentBytes <= unsentBytesMax)
     ) {
-      const batch = this.queue.take(this.#flight.size === 0);
+      const batch = this.queue.take(
+        this.#flight.size === 0,
+        this.#areLinksFull(now) ? this.#bytes.bundleBytes : undefined,
+      );
       if (batch === undefined) return;
       const lastHeight = this.#lastHeight(batch.transactions);
       if (lastHeight === null) {
@@ -162,9 +183,14 @@ export class Pipeline {
       this.#session.next += 1;
       this.#session.validUntil = validUntil;
       this.#session.used = true;
-      if (this.#flight.size === 0) this.#progress(now);
+      if (this.#flight.size === 0) this.#oldestSince = now;
       this.#flight.set(bundle.key, bundle);
-      for (const connection of targets) this.#send(connection, bundle);
+      bundle.bytesAhead = this.#bytesInFlight;
+      this.#bytesInFlight += batch.bytes;
+      if (this.#flight.size === 1) this.#progress(now);
+      // [LINK-40] Members refuse the early bundles of a session that has not begun.
+      if (this.#session.begun) bundle.carrier = this.#carriers.pick(carriers, batch.bytes, queuedAt) ?? null;
+      for (const connection of bundle.carrier === null ? targets : [bundle.carrier]) this.#send(connection, bundle);
     }
   }
 
@@ -206,6 +232,17 @@ export class Pipeline {
     return this.#others().slice(0, chain.quorums.oneHonest);
   }
 
+  #areLinksFull(now: number): boolean {
+    return now - this.#fullAt < fullRetries * this.#world.settings.retryMs;
+  }
+
+  /** [LINK-45] Returns the members over which bundles are spread now. None if bundles go to the targets. */
+  #possibleCarriers(now: number): ReplicaConnection[] {
+    const { chain, connections, settings } = this.#world;
+    if (!this.#areLinksFull(now) || !isByzantine(chain.document.protocol)) return [];
+    return now - this.#gapAt < fullRetries * settings.retryMs ? [] : connections.filter(({ trusted }) => trusted);
+  }
+
   /** Returns the open connections to backups, in the order in which they would lead. Suspected ones come last. */
   #others(): ReplicaConnection[] {
     const { chain, connections } = this.#world;
@@ -220,11 +257,13 @@ export class Pipeline {
     connection.sendFrame(bundle.frame);
   }
 
-  /** Sends each target, in order, the bundles in flight that were not sent on its current connection. */
+  /** Sends each target, in order, the bundles in flight that were not sent on its current connection, and that no carrier holds. */
   #catchUp(targets: readonly ReplicaConnection[]): void {
     for (const connection of targets) {
-      for (const bundle of this.#flight.values())
-        if (!bundle.sentOn.includes(connection.serial)) this.#send(connection, bundle);
+      for (const bundle of this.#flight.values()) {
+        if (!(bundle.carrier?.trusted && bundle.sentOn.includes(bundle.carrier.serial))) bundle.carrier = null;
+        if (bundle.carrier === null && !bundle.sentOn.includes(connection.serial)) this.#send(connection, bundle);
+      }
     }
   }
 
@@ -234,9 +273,24 @@ export class Pipeline {
     this.#retryAt = now + this.#patienceMs(this.#world.settings.retryMs);
   }
 
-  /** Returns the larger of `leastMs` and the current latency of receipts. */
+  /** [LINK-46] Returns the larger of `leastMs` and the time that a receipt may take now. */
   #patienceMs(leastMs: number): number {
-    return Math.max(leastMs, this.#latency.usualMs(this.#world.chain.parameters.viewTimeoutMs));
+    const { chain, settings } = this.#world;
+    const { usualMs } = this.#latency;
+    if (this.#areLinksFull(performance.now())) {
+      const mostMs = fullPatienceRetries * settings.retryMs;
+      return Math.max(leastMs, settings.retryMs, Math.min(usualMs ?? mostMs, mostMs));
+    }
+    return Math.max(
+      leastMs,
+      Math.min(usualMs ?? transferMs(this.#bytesInFlight), TIMEOUTS_MAX * chain.parameters.viewTimeoutMs),
+    );
+  }
+
+  /** Called when the view changes. The members that carried bundles then were not to blame for the wait. */
+  enterView(): void {
+    this.#carriers = new Carriers();
+    this.retarget();
   }
 
   /** Updates the targets after a change of connections or of the leader. */
@@ -254,19 +308,42 @@ export class Pipeline {
       this.#doubts.expire(bundle);
     }
     this.#doubts.tick(now);
-    if (now >= this.#retryAt) this.#retry(now);
-    else if (now >= this.#escalateAt) this.#escalate(now);
+    // [LINK-46] On full links a retry would only add copies.
+    const mayRetry = !this.#areLinksFull(now) || this.#oldest()?.mayBeLost === true;
+    if (mayRetry && now >= this.#retryAt) this.#retry(now);
+    else if (now >= this.#watchedAt + this.#patienceMs(this.#world.settings.escalateMs)) this.#escalate(now);
+  }
+
+  #oldest(): InFlight | undefined {
+    return this.#flight.values().next().value;
   }
 
   /** Sends a bundle to backups, once, if it was also the oldest at the last check. Backups cannot time a bundle that only the primary has. */
   #escalate(now: number): void {
-    const { settings, chain } = this.#world;
-    this.#escalateAt = now + this.#patienceMs(settings.escalateMs);
-    const oldest = this.#flight.values().next().value;
-    if (oldest !== undefined && oldest === this.#watched)
-      for (const connection of this.#others().slice(0, chain.quorums.oneHonest))
-        if (!oldest.sentOn.includes(connection.serial)) this.#send(connection, oldest);
+    const [oldest, before] = [this.#oldest(), this.#watched];
     this.#watched = oldest;
+    this.#watchedAt = now;
+    if (oldest === undefined || oldest !== before || this.#move(oldest, now)) return;
+    for (const connection of this.#others().slice(0, this.#world.chain.quorums.oneHonest))
+      if (!oldest.sentOn.includes(connection.serial)) this.#send(connection, oldest);
+  }
+
+  /** [LINK-47] Gives all bundles of the oldest bundle's carrier to one other member. Returns false if there is no such member. */
+  #move({ carrier, sentOn }: InFlight, now: number): boolean {
+    const untried = this.#possibleCarriers(now).filter(({ serial }) => !sentOn.includes(serial));
+    const bundles = [...this.#flight.values()].filter((bundle) => bundle.carrier === carrier);
+    const next = this.#carriers.pick(
+      untried,
+      bundles.reduce((sum, { batch }) => sum + batch.bytes, 0),
+    );
+    if (next === undefined) return false;
+    for (const failed of carrier === null ? this.#targets() : [carrier]) this.#carriers.failed(failed, 'kept');
+    this.#oldestSince = now;
+    for (const bundle of bundles) {
+      bundle.carrier = next;
+      if (!bundle.sentOn.includes(next.serial)) this.#send(next, bundle);
+    }
+    return true;
   }
 
   /** Retries after a short pause, since the replica must first decide the end of the epoch. */
@@ -298,10 +375,24 @@ export class Pipeline {
   admission(connection: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
     const bundle = this.#flight.get(keyOf(digest));
     if (bundle === undefined) return;
+    if (connection === bundle.carrier && code !== 'pooled' && code !== 'known' && code !== 'queued') {
+      // [LINK-47] The targets get the bundle, and their answer counts as if there had been no carrier.
+      this.#carriers.failed(connection, 'refused');
+      bundle.carrier = null;
+      this.retarget();
+    }
     if (code === 'busy' || lacksRoom(code)) return this.#pause(connection, bundle, true);
     switch (code) {
+      case 'queued':
+        // [LINK-44] It counts once for each bundle, so that no member can keep a waiting client patient for ever.
+        if (bundle.isQueued !== null || !(connection === bundle.carrier || this.#targets().includes(connection)))
+          return;
+        bundle.isQueued = true;
+        this.#fullAt = performance.now();
+        return;
       case 'pooled':
       case 'known':
+        bundle.isQueued &&= false;
         for (const waiter of bundle.batch.waiters) {
           waiter.accepted?.(connection.name);
           waiter.accepted = null;
@@ -310,6 +401,11 @@ export class Pipeline {
       case 'sequence-gap':
         // The replica lacks an earlier bundle, even if it admitted that one. Retransmit all in order, after a pause.
         for (const earlier of this.#flight.values()) forget(earlier, connection.serial);
+        if (this.#targets().includes(connection)) {
+          // [LINK-48] The primary has no room for early bundles, or is of an older build.
+          this.#gapAt = performance.now();
+          for (const each of this.#flight.values()) each.carrier = null;
+        }
         this.#pause(connection, bundle, false);
         return;
       case 'control-refused':
@@ -383,8 +479,15 @@ export class Pipeline {
         connection.suspect(committed.refused);
         return;
       }
-      this.#settle(bundle);
       const now = performance.now();
+      if (bundle === this.#oldest()) {
+        if (bundle.carrier !== null)
+          this.#carriers.waited(bundle.carrier, now - this.#oldestSince, this.#possibleCarriers(now));
+        this.#oldestSince = now;
+      }
+      this.#settle(bundle);
+      if (bundle.session === this.#session.id) this.#session.begun = true;
+      this.#bytes.committed(batch.bytes, bundle.bytesAhead, now - bundle.sentAt);
       this.receiptAt = now;
       this.#latency.add(now - bundle.sentAt);
       this.#progress(now);
@@ -401,7 +504,7 @@ export class Pipeline {
   }
 
   #settle(bundle: InFlight): void {
-    this.#flight.delete(bundle.key);
+    if (this.#flight.delete(bundle.key)) this.#bytesInFlight -= bundle.batch.bytes;
     this.#doubts.drop(bundle);
     if (this.#flight.size === 0) this.#retryAt = Number.POSITIVE_INFINITY;
   }
@@ -477,8 +580,8 @@ class Latency {
     this.#meanMs += (ms - this.#meanMs) / 8;
   }
 
-  /** Returns the time in ms after which a receipt is late; 0 before the first receipt. */
-  usualMs(viewTimeoutMs: number): number {
-    return Math.min((this.#meanMs ?? 0) + 4 * this.#deviationMs, TIMEOUTS_MAX * viewTimeoutMs);
+  /** Returns the time in ms after which a receipt is late; null before the first receipt. */
+  get usualMs(): number | null {
+    return this.#meanMs === null ? null : this.#meanMs + 4 * this.#deviationMs;
   }
 }

@@ -112,20 +112,23 @@ export class SubmitQueue {
     this.#ready();
   }
 
-  /** Returns the next bundle to sign, or undefined. If `idle`, nothing is in flight, and the open bundle does not wait. */
-  take(idle: boolean): QueuedBundle | undefined {
-    let batch = this.#closed[this.#first];
-    if (batch !== undefined) {
+  /**
+   * Returns the next bundle to sign, or undefined. If `idle`, nothing is in flight, and the open bundle does not wait. The bundle ends with
+   * the transaction that reaches `bytesWanted`, unless the caller made the bundle.
+   */
+  take(idle: boolean, bytesWanted = Number.POSITIVE_INFINITY): QueuedBundle | undefined {
+    const whole = this.#closed[this.#first] ?? (idle || this.#ripe ? this.#open : null);
+    if (whole === null) return undefined;
+    const batch = cut(whole, bytesWanted);
+    if (batch === this.#open) this.#reset();
+    else if (batch === whole) {
       this.#first += 1;
       // Shifting a long array one by one would move it every time.
       if (this.#first >= 1024 || this.#first === this.#closed.length) {
         this.#closed = this.#closed.slice(this.#first);
         this.#first = 0;
       }
-    } else if (this.#open !== null && (idle || this.#ripe)) {
-      batch = this.#open;
-      this.#reset();
-    } else return undefined;
+    }
     this.#count(-batch.transactions.length, -sumOf(batch.transactions));
     if (this.#drained !== null && this.#halfEmpty()) {
       this.#drained.resolve();
@@ -191,6 +194,23 @@ export class SubmitQueue {
     this.#ripe = false;
     clearTimeout(this.#timer);
   }
+}
+
+/** [LINK-44] Removes the first transactions from the batch, and returns them. Returns the batch itself if nothing would be left. */
+function cut(batch: QueuedBundle, bytesWanted: number): QueuedBundle {
+  const { transactions, waiters } = batch;
+  if (batch.bytes <= bytesWanted) return batch;
+  let [count, bytes] = [0, 0];
+  while (count < waiters.length && bytes < bytesWanted)
+    bytes += transactions[count++]!.length + transactionOverheadBytes;
+  // A bundle of `pushBundle` has one waiter.
+  if (count === waiters.length) return batch;
+  batch.bytes -= bytes;
+  return {
+    transactions: transactions.splice(0, count),
+    waiters: waiters.splice(0, count),
+    bytes: bytes + bundleOverheadBytes,
+  };
 }
 
 function sumOf(transactions: readonly Bytes[]): number {

@@ -3,6 +3,7 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
+import { WIRE_OFFERS } from '../../protocol/base/versions.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { isSelfAuthorised } from '../../protocol/engine/grants.ts';
 import { controlVerdict } from '../../protocol/verify/verify.ts';
@@ -324,6 +325,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     // [LINK-35] A refusal would make the client send the bundle again. A socket that is not read would look dead to it.
     this.#held.set(key, { bundle, epoch: replica.document.epoch });
     uplink.join(this);
+    if (this.#socket.wire >= WIRE_OFFERS) this.#answer(bundle.digest, 'queued'); // LINK-44
   }
 
   /** [LINK-34] True for a control or grant transaction, unless it must follow a held bundle of its session. */
@@ -492,7 +494,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
   #answer(digest: Hash, code: BundleAdmission['code']): void {
     const { replica } = this.#gateway;
-    if (code !== 'pooled') this.account.surcharge(this.account.prices.frame);
+    if (code !== 'pooled' && code !== 'queued') this.account.surcharge(this.account.prices.frame);
     // Use the core's height. A state from peers may be above the delivered head, and may be the reason for this verdict.
     const { height } = code === 'expired' || code === 'sequence-passed' ? replica.explain() : replica.head();
     this.#outbox.admission({ digest, code, height });

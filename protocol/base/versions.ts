@@ -7,6 +7,9 @@ const RULES_MAX = 2;
 /** The first wire format in which a client can bind its connection. */
 export const WIRE_BOUND = 2;
 
+/** The first wire format with offers and outlines. */
+export const WIRE_OFFERS = 3;
+
 /** The description that a program gives of itself in its hello. */
 export interface Build {
   /** The release, for people only. Empty for the SDK. */

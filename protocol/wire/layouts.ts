@@ -57,6 +57,7 @@ export const admissionCodes = [
   'disk-low',
   'not-granted',
   'grant-refused',
+  'queued',
 ] as const satisfies readonly BundleAdmission['code'][];
 
 /** A list of tuples whose slots rise, starting above `floor`. */

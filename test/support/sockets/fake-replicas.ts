@@ -56,6 +56,9 @@ export class Log {
   readonly #sessions = new Map<string, number>();
   /** If false, bundles wait for `order`. */
   automatic = true;
+  /** If true, a bundle behind a gap waits (LINK-40). Otherwise it is refused, as by an older build. */
+  keepsEarly = false;
+  readonly #early = new Map<string, SignedBundle>();
   view = 0;
   /** Heights whose certificate is left to the next block. */
   uncertified: (height: number) => boolean = () => false;
@@ -72,10 +75,15 @@ export class Log {
     const waiting = this.pool.filter((each) => `${toHex(each.client)}.${each.session}` === session).length;
     const last = (this.#sessions.get(session) ?? 0) + waiting;
     if (bundle.sequence <= last) return 'sequence-passed';
-    if (bundle.sequence > last + 1) return 'sequence-gap';
+    if (bundle.sequence > last + 1) {
+      if (this.keepsEarly) this.#early.set(`${session}.${bundle.sequence}`, bundle);
+      return this.keepsEarly ? 'pooled' : 'sequence-gap';
+    }
     if (bundle.validUntil <= this.height) return 'expired';
     this.pool.push(bundle);
     if (this.automatic && this.pool.length === 1) setImmediate(() => this.order());
+    const follower = this.#early.get(`${session}.${bundle.sequence + 1}`);
+    if (follower !== undefined) this.admit(follower);
     return 'pooled';
   }
 

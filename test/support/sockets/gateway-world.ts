@@ -275,6 +275,8 @@ export class GatewayClient {
   readonly messages: GatewayMessage[] = [];
   readonly key: TestKey;
   readonly ws: WebSocket;
+  /** The answers `queued`, which are not in `messages`. */
+  readonly queued: BundleAdmission[] = [];
   closedWith: string | null = null;
   readonly #waits = new Waits();
   #taken = 0;
@@ -386,7 +388,11 @@ export class GatewayClient {
       if (signature.some((byte) => byte !== 0)) throw new Error('signed for nobody');
     } else if (!native.verify(sender, frameSigningBytes(chainId, kind, payload), signature))
       throw new Error('a bad signature');
-    this.messages.push(said);
+    if (said.kind === 'admissions') {
+      this.queued.push(...said.admissions.filter(({ code }) => code === 'queued'));
+      const admissions = said.admissions.filter(({ code }) => code !== 'queued');
+      if (admissions.length > 0) this.messages.push({ ...said, admissions });
+    } else this.messages.push(said);
     this.#waits.wake();
   }
 }
