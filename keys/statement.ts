@@ -22,6 +22,7 @@ const bindingKinds: ReadonlySet<string> = new Set([
   'vote',
   'appended',
   'pre-prepare',
+  'outline',
   'submit',
 ]);
 

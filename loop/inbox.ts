@@ -6,7 +6,14 @@ import { equalBytes } from '../crypto/bytes.ts';
 import type { Epoch, Hash, ReplicaId } from '../protocol/base/types.ts';
 import type { Core, Input } from '../protocol/core.ts';
 import { epochIn } from '../protocol/verify/verify.ts';
-import type { PrePrepare, ReplicaMessage, SignedMessage, Verified, Vote } from '../protocol/wire/replica-messages.ts';
+import type {
+  Outline,
+  PrePrepare,
+  ReplicaMessage,
+  SignedMessage,
+  Verified,
+  Vote,
+} from '../protocol/wire/replica-messages.ts';
 import {
   canBeCarried,
   type FetchRequest,
@@ -230,7 +237,7 @@ export class PeerInbox<Frame> {
   /** Notes a verified vote or proposal. Returns false if this turn has already had one of that sender for the same place. */
   #note({ message, sender }: SignedMessage<ReplicaMessage>): boolean {
     if (isVote(message)) return this.#votes.add(message, sender);
-    return message.kind !== 'pre-prepare' || this.#votes.proposed(message, sender);
+    return (message.kind !== 'pre-prepare' && message.kind !== 'outline') || this.#votes.proposed(message, sender);
   }
 
   /** [SHARE-1] Returns what the peer owes for a frame that cost `ms`. `signed` is null if the frame was of no use. */
@@ -240,6 +247,7 @@ export class PeerInbox<Frame> {
     const { message, sender } = signed;
     const isNeeded = core.needs?.(message, sender) === true;
     if (message.kind === 'forward') return shares.forwarded(sender, message.bundles, ms, isNeeded);
+    if (isNeeded && message.kind === 'offer') return shares.offeredBodies(sender, message.bundles, ms);
     if (isNeeded && message.kind === 'pre-prepare') shares.offered(sender, message.block.bundles);
     return isNeeded ? 0 : ms;
   }
@@ -330,8 +338,9 @@ class CastVotes {
   }
 
   /** The core may take the proposal for its sender's prepare (PBFT-PP-5), or refuse it: so no prepare of that sender is sure to count. */
-  proposed({ view, block }: PrePrepare, sender: ReplicaId): boolean {
-    return this.add({ kind: 'prepare', view, height: block.header.height, hash: null }, sender);
+  proposed(proposal: PrePrepare | Outline, sender: ReplicaId): boolean {
+    const { height } = (proposal.kind === 'outline' ? proposal : proposal.block).header;
+    return this.add({ kind: 'prepare', view: proposal.view, height, hash: null }, sender);
   }
 
   clear(): void {

@@ -27,6 +27,7 @@ const LANES: Partial<Record<ReplicaMessage['kind'], Lane>> = {
   'fast-accept': 'bulk',
   'append-entries': 'bulk',
   forward: 'bulk',
+  offer: 'bulk',
   blocks: 'bulk',
   'block-data': 'bulk',
   'state-chunk': 'bulk',
@@ -59,6 +60,7 @@ export function isVote(message: ReplicaMessage): message is Vote {
 /** Returns the height of a proposal. Null for other messages. */
 export function proposedIn(message: ReplicaMessage): Height | null {
   if (message.kind === 'pre-prepare') return message.block.header.height;
+  if (message.kind === 'outline') return message.header.height;
   if (message.kind === 'append-entries') return message.entry?.value.header.height ?? null;
   return message.kind === 'accept' || message.kind === 'fast-accept' ? message.value.header.height : null;
 }

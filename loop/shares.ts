@@ -175,6 +175,12 @@ export class PeerShares {
     return Math.max(fresh.length > 0 ? ms : ms / SHARE_PRICES.measured / 2, priceOf(fresh));
   }
 
+  /** [SHARE-7] Returns the cost of an offer of new bodies. The primary decides whose bundles are ordered, so only the primary charges for them. */
+  offeredBodies(from: ReplicaId, bundles: readonly SignedBundle[], ms: number): number {
+    if (this.#parts.core.primary === this.#parts.self) return this.forwarded(from, bundles, ms, true);
+    return 0;
+  }
+
   #hasRival(from: ReplicaId): boolean {
     const now = this.#parts.now();
     for (const [id, source] of this.#sources) {

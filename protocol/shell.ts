@@ -6,7 +6,9 @@ import { assert } from './base/assert.ts';
 import { asHeight, asView, type Hash, type Height, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
 import type { Evidence, Input, Ready, Stall } from './core.ts';
+import { dropDecided, hasShare, onHolding, onOffer, resetExchange } from './engine/bodies.ts';
 import type { ChainState } from './engine/chain-state.ts';
+import { noteArrived, uplinkLoad } from './engine/forward.ts';
 import type { Grants } from './engine/grants.ts';
 import { CoreOutbox } from './engine/outbox.ts';
 import { stalledMs } from './engine/stalls.ts';
@@ -14,7 +16,7 @@ import type { SharedPeer, SharedState } from './engine/state.ts';
 import type { PoolExplanation, UplinkLoad } from './explanation.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
 import { loadSnapshot, type SnapshotPart, snapshotOf } from './recording/state-snapshot.ts';
-import type { ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
+import type { Holding, ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
 /** The inputs that each protocol handles in its own way. */
 export type ProtocolInput = Exclude<
@@ -51,6 +53,13 @@ export abstract class Shell {
     return undefined;
   }
 
+  /** [BODY-3] The primary that must know who holds a body. Null in crash-fault mode, in which only a leader gets offers. */
+  protected get primaryForOffers(): ReplicaId | null {
+    return null;
+  }
+
+  protected afterHolding(_message: Holding, _sender: ReplicaId): void {}
+
   /** True if this replica keeps decided blocks and admits bundles. An auxiliary does neither (CHP-6). */
   protected get keepsLog(): boolean {
     return true;
@@ -83,8 +92,7 @@ export abstract class Shell {
   }
 
   uplink(): UplinkLoad {
-    const { bundleBytesMax } = this.s.parameters;
-    return { isFull: false, fullPrimary: null, waitingBytes: 0, bytesPerSecond: 1 << 30, bundleBytes: bundleBytesMax };
+    return uplinkLoad(this.s);
   }
 
   explainPool(): PoolExplanation {
@@ -104,6 +112,10 @@ export abstract class Shell {
     for (const input of inputs) if (!this.isOver) this.#take(input);
     this.runRules();
     const { out } = s;
+    for (const { block } of out.deliver) {
+      noteArrived(s, block.bundles);
+      dropDecided(s, block.bundles);
+    }
     s.out = new CoreOutbox();
     this.#wakeAt = this.endStep();
     return out.ready(this.#wakeAt);
@@ -128,9 +140,11 @@ export abstract class Shell {
       case 'connected':
         // The peer has proved its key, which counts as a message.
         Object.assign(this.peer(input.peer), { connected: true, heardAt: s.now, heard: 'handshake' });
+        resetExchange(s, input.peer, input.isOld === true);
         return this.onInput(input);
       case 'disconnected':
         this.peer(input.peer).connected = false;
+        resetExchange(s, input.peer, false);
         return this.onInput(input);
       case 'disk':
         s.diskLow = input.isLow;
@@ -167,9 +181,15 @@ export abstract class Shell {
         return this.onMessage(signed);
       case 'forward':
         if (!this.keepsLog) return;
-        for (const bundle of message.bundles) s.pool.admit(bundle, s);
+        for (const bundle of message.bundles) s.pool.admit(bundle, s, sender);
         s.mayPropose = true;
         return;
+      case 'offer':
+        if (this.keepsLog) onOffer(s, message, sender, this.primaryForOffers);
+        return;
+      case 'holding':
+        onHolding(s, message, sender);
+        return this.afterHolding(message, sender);
       case 'checkpoint':
         return s.checkpoints.onVote(s, signed);
       case 'blocks':
@@ -205,8 +225,11 @@ export abstract class Shell {
         return s.catchUp.awaitsChunk(message.chunk, sender);
       case 'block-data':
         return s.catchUp.awaitsBlock(message.block.hash);
+      case 'offer':
+        return message.bundles.length === 0 || hasShare(s, sender) || this.wantsMessage(message, sender);
       case 'status':
       case 'forward':
+      case 'holding':
       case 'fetch-blocks':
       case 'fetch-block':
       case 'fetch-checkpoint':

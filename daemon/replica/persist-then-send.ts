@@ -17,7 +17,7 @@ import type {
   SignedMessage,
   Verified,
 } from '../../protocol/wire/replica-messages.ts';
-import { asVerified } from '../../protocol/wire/replica-messages.ts';
+import { asVerified, outlineOf } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { Logger, Meter, PeerTransport } from '../ports.ts';
 import type { SeriesName } from '../series.ts';
@@ -165,7 +165,8 @@ export class Speaker implements Voice {
    */
   sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): number {
     const { guard, self } = this.#parts;
-    const payload = encodePayload(message);
+    const sent = outlineOf(message) ?? message;
+    const payload = encodePayload(sent);
     let signature: Bytes;
     if (message.kind === 'pre-prepare') {
       const proposed = this.#signProposal(message);
@@ -174,7 +175,7 @@ export class Speaker implements Voice {
     } else {
       signature = guard.signStatement(message.kind, signedPart(message, payload));
     }
-    this.#sendFrame(to, { kind: message.kind, payload, sender: this.#publicKeys[self]!, signature });
+    this.#sendFrame(to, { kind: sent.kind, payload, sender: this.#publicKeys[self]!, signature });
     return payload.length;
   }
 

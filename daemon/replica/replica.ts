@@ -13,6 +13,7 @@ import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../../loop/shares.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
+import { WIRE_OFFERS } from '../../protocol/base/versions.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { Admission, Core, EpochEnd, Input, ReadAnswer, Ready, Stall } from '../../protocol/core.ts';
@@ -137,6 +138,8 @@ export class Replica implements PeerEvents {
   start(transport: PeerTransport): void {
     this.#transport = transport;
     this.#speaker.start(transport);
+    // A core that inherits its connections takes every build for a new one.
+    for (const peer of transport.connectedPeers()) if (this.#isOld(peer)) this.connected(peer);
     this.#wake();
   }
 
@@ -148,7 +151,12 @@ export class Replica implements PeerEvents {
 
   connected(peer: ReplicaId): void {
     this.#shares?.charge(peer, 'vote', SHARE_PRICES.connection);
-    this.#input({ type: 'connected', peer });
+    this.#input({ type: 'connected', peer, ...(this.#isOld(peer) && { isOld: true }) });
+  }
+
+  /** [VER-9] */
+  #isOld(peer: ReplicaId): boolean {
+    return (this.#transport?.wireOf?.(peer) ?? WIRE_OFFERS) < WIRE_OFFERS;
   }
 
   disconnected(peer: ReplicaId): void {
@@ -211,7 +219,11 @@ export class Replica implements PeerEvents {
       this.#sawProposed(message);
       // Only a new connection makes a primary retransmit its proposals to a single peer.
       if (message.kind === 'pre-prepare' && typeof to === 'number')
-        this.#shares?.charge(to, 'vote', SHARE_PRICES.byteOut * message.block.header.payloadBytes);
+        this.#shares?.charge(
+          to,
+          'vote',
+          SHARE_PRICES.byteOut * (message.references ? 0 : message.block.header.payloadBytes),
+        );
     }
     return ready;
   }

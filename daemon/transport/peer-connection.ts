@@ -110,6 +110,11 @@ export class PeerConnection {
     return this.#live !== undefined && this.#live.standing !== 'nobody';
   }
 
+  /** Undefined without a connection. */
+  get wire(): number | undefined {
+    return this.#live?.session.wire;
+  }
+
   get queuedFrames(): number {
     return this.#queue.size;
   }

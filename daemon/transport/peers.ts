@@ -172,6 +172,10 @@ export class Transport implements PeerTransport {
     return this.#builds.among(this.#credentials.members());
   }
 
+  wireOf(peer: ReplicaId): number | undefined {
+    return this.#peers.get(peer)?.connections.vote.wire;
+  }
+
   connectedPeers(): readonly ReplicaId[] {
     return [...this.#peers.values()].filter((peer) => peer.connections.vote.isUp).map((peer) => peer.id);
   }

@@ -62,12 +62,15 @@ export class SendWindow {
     const flight = this.forget(key);
     if (flight === undefined) return;
     const ms = now - flight.sentAt;
-    // A delay that even the thinnest uplink would not cause is not this replica's queue: the path has become longer.
-    this.baseMs = Math.min(ms, Math.max(this.baseMs ?? 0, ms - transferMs(flight.load)));
+    this.baseMs = Math.min(ms, this.baseMs ?? ms);
+    // A delay that the smallest window does not remove is not this replica's queue: the path has become longer.
+    if (this.bytesMax === BYTES_MIN && this.queueMs > QUEUE_MS / 2) this.baseMs += (ms - this.baseMs) / 4;
     this.delays = [...this.delays, ms - this.baseMs].slice(-SAMPLES);
-    const gain = Math.max(-1 / 2, 1 - (ms - this.baseMs) / QUEUE_MS);
+    // On a long path the messages leave in bursts, which make a queue although the link is often idle.
+    const targetMs = QUEUE_MS + this.baseMs / 4;
+    const gain = Math.max(-1 / 2, 1 - (ms - this.baseMs) / targetMs);
     // An unused window shows nothing about the link, and a single late acknowledgement shows no queue.
-    if (gain > 0 ? 2 * flight.load < this.bytesMax : this.queueMs <= QUEUE_MS) return;
+    if (gain > 0 ? 2 * flight.load < this.bytesMax : this.queueMs <= targetMs) return;
     const bytes = Math.round(this.bytesMax + gain * (gain > 0 ? flight.bytes : Math.min(flight.bytes, this.bytesMax)));
     this.bytesMax = Math.max(BYTES_MIN, Math.min(BYTES_MAX, bytes));
   }

@@ -1,7 +1,7 @@
 // The wire formats and the rules that this build knows. docs/how-to/upgrade.md says when each number rises.
 
 const WIRE_MIN = 1;
-const WIRE_MAX = 2;
+const WIRE_MAX = 3;
 const RULES_MAX = 2;
 
 /** The first wire format in which a client can bind its connection. */

@@ -3,10 +3,13 @@
 
 import { horizonAbove } from '../base/bounds.ts';
 import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
+import { SendWindow } from '../base/send-window.ts';
 import { asHeight, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
+import { Bodies } from '../engine/bodies.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState, Extension } from '../engine/chain-state.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
+import { Forwarder } from '../engine/forward.ts';
 import { CoreOutbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
@@ -43,7 +46,6 @@ export interface CrashState extends SharedState {
   /** When there was last nothing to retransmit. Keeps a new message from being retransmitted at once. */
   idleAt: Millis;
   sweptAt: Millis;
-  handedOnAt: Millis;
 }
 
 export function newState(
@@ -81,6 +83,9 @@ export function newState(
     chainOf: [],
     handOver: null,
     pool: new Pool(),
+    bodies: new Bodies(),
+    forwarder: new Forwarder(),
+    uplink: new SendWindow(),
     peers: new Map(
       peers.map(({ id }) => [id, { connected: false, heardAt: null, heard: null, status: null, wallAheadMs: null }]),
     ),
@@ -90,7 +95,6 @@ export function newState(
     resentAt: now,
     idleAt: now,
     sweptAt: now,
-    handedOnAt: now,
     mayPropose: true,
   };
 }

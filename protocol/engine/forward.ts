@@ -1,57 +1,301 @@
-// Forwards bundles to the proposer (REQ-1), for every protocol that has one proposer at a time.
+// Brings pooled bundles to the proposer, as fast as the uplink allows (REQ-1, LINK-2 to LINK-4), for every protocol that has one proposer
+// at a time. A bundle is forwarded if it fits into the send window. Otherwise it is offered (bodies.ts), and under PBFT to all members.
 
-import { type Millis, plus, type ReplicaId } from '../base/types.ts';
+import { isByzantine } from '../base/modes.ts';
+import { QUEUE_MS, transferMs } from '../base/send-window.ts';
+import { asMillis, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
-import type { Outgoing } from '../core.ts';
+import type { UplinkLoad } from '../explanation.ts';
 import { FORWARD_BUNDLES_MAX } from '../wire/limits.ts';
-import type { Forward } from '../wire/replica-messages.ts';
-import type { Pool } from './pool.ts';
+import {
+  answerRequests,
+  batchOf,
+  bytesOf,
+  connectedPeers,
+  exchangeWith,
+  keep,
+  mayOffer,
+  offer,
+  referenceOf,
+  shareMax,
+  sweepBodies,
+} from './bodies.ts';
+import { costOf } from './pool-limits.ts';
+import type { SharedState } from './state.ts';
 
-const FORWARD_BYTES_MAX = 512 << 10;
+/** An offer costs about a kilobyte for each peer in headers and acknowledgements. So a smaller batch waits briefly for more. */
+const WORTHWHILE_BYTES = 8 << 10;
+/** The pause between offers of one bundle doubles this many times. */
+const DOUBLINGS_MAX = 3;
+/** The wait for a slow holder grows with the bytes that it has not acknowledged, up to this many. */
+const AWAITED_BYTES_MAX = 2 << 20;
 
-export interface ForwardHost {
-  readonly now: Millis;
-  readonly parameters: Parameters;
-  readonly pool: Pool;
-  handedOnAt: Millis;
-  readonly out: { readonly send: { push(message: Outgoing<Forward>): unknown } };
+/** A bundle that has left this replica, and that is not yet proposed. */
+interface SentBundle {
+  readonly bundle: SignedBundle;
+  /** The key in the send window, if the bundle was forwarded and not offered. */
+  readonly flight: number | null;
+  /** When the bundle is offered again, and how often it was. */
+  dueAt: Millis;
+  repeats: number;
+  /** [REQ-6] When a quorum first held the bundle. 'counted' once the bundle counts against the primary. */
+  heldAt: Millis | 'counted' | null;
 }
 
-/** [REQ-1] Sends new bundles to the primary. Retransmits overdue ones, and broadcasts them once. Sends nothing if `primary` is null. */
-export function handOn(s: ForwardHost, primary: ReplicaId | null, timeoutMs: number): void {
+export class Forwarder {
+  /** The proposer, and `Pool.view`, to which the rest refers. */
+  to: ReplicaId | null = null;
+  view = 0;
+  /** False while there is nobody to send to. Bundles are then not queued. */
+  isActive = false;
+  /** Unsent bundles, by the replica that they came from. The sources take turns. */
+  waiting = new Map<ReplicaId, SignedBundle[]>();
+  waitingBytes = 0;
+  /** By reference, and their memory use. */
+  sent = new Map<Hex, SentBundle>();
+  sentCost = 0;
+  /** [LINK-5] Until then, the primary's uplink counts as full. */
+  fullUntil = asMillis(0);
+  /** When a bundle last had to wait for room, and when the last offer left. */
+  blockedAt: Millis | null = null;
+  offeredAt = asMillis(0);
+  checkedAt = asMillis(0);
+}
+
+/**
+ * [REQ-1] Sends new bundles, answers requests for bodies, and offers overdue bundles again. `primary` is null if this replica sends no
+ * bundles now. It is this replica itself for a primary whose uplink is full.
+ */
+export function handOn(s: SharedState, primary: ReplicaId | null, timeoutMs: number): void {
+  const { forwarder } = s;
   const fresh = s.pool.takeFresh();
-  if (primary === null) return;
-  const say = (to: ReplicaId | 'all', bundles: readonly SignedBundle[]) =>
-    s.out.send.push({ to, message: { kind: 'forward', bundles } });
-  const due = plus.millis(s.now, -timeoutMs / 2);
-  const again = s.now >= s.handedOnAt ? s.pool.toForward(s.now, due, FORWARD_BUNDLES_MAX) : [];
-  const unsent = fresh.filter((bundle) => !again.includes(bundle));
-  const transactionsMax = blockTransactionsMax(s.parameters);
-  for (const bundles of inMessages([...unsent, ...again], transactionsMax)) say(primary, bundles);
-  s.pool.markForwarded(unsent, s.now);
-  if (s.now < s.handedOnAt) return;
-  s.handedOnAt = plus.millis(s.now, s.parameters.heartbeatMs);
-  const spread = s.pool.toSpread(s.now, due, FORWARD_BUNDLES_MAX);
-  for (const bundles of inMessages(spread, transactionsMax)) say('all', bundles);
+  for (const { bundle } of fresh) keep(s, bundle);
+  sweepBodies(s);
+  answerRequests(s);
+  const isNewView = primary !== null && (primary !== forwarder.to || s.pool.view !== forwarder.view);
+  if (isNewView) {
+    for (const reference of forwarder.sent.keys()) forget(s, reference);
+    Object.assign(forwarder, { to: primary, view: s.pool.view });
+  }
+  const isResumed = isNewView || !forwarder.isActive;
+  if (forwarder.isActive && (isNewView || primary === null))
+    Object.assign(forwarder, { waiting: new Map(), waitingBytes: 0 });
+  forwarder.isActive = primary !== null;
+  if (primary !== null) for (const each of isResumed ? s.pool.unproposed() : fresh) enqueue(s, each, timeoutMs);
+  if (s.now >= forwarder.checkedAt) checkSent(s, primary, timeoutMs);
+  if (primary !== null) sendWaiting(s, primary, timeoutMs);
 }
 
-function inMessages(bundles: readonly SignedBundle[], transactionsMax: number): SignedBundle[][] {
-  const messages: SignedBundle[][] = [];
-  let bytes = 0;
-  let transactions = 0;
-  for (const bundle of bundles) {
-    bytes += bundle.payload.length;
-    transactions += bundle.transactions.length;
-    const last = messages.at(-1);
-    const hasRoom = bytes <= FORWARD_BYTES_MAX && transactions <= transactionsMax;
-    if (last !== undefined && last.length < FORWARD_BUNDLES_MAX && hasRoom) {
-      last.push(bundle);
-      continue;
+function enqueue(s: SharedState, entry: { bundle: SignedBundle; source: ReplicaId | null }, timeoutMs: number): void {
+  const { forwarder } = s;
+  const { bundle } = entry;
+  const source = entry.source ?? s.self;
+  const sent = forwarder.sent.get(referenceOf(s.sha256, bundle));
+  // [LINK-41] The primary may have refused the bundle before.
+  if (sent !== undefined) return void Object.assign(sent, { dueAt: s.now, heldAt: null });
+  // A peer is offering this bundle to all. The primary steps in only if that fails.
+  if (forwarder.to === s.self && source !== s.self && !exchangeWith(s, source).isOld)
+    return noteSent(s, bundle, null, timeoutMs + transferMs(bundle.payload.length * (s.members.length - 1)));
+  queueOf(s, source).push(bundle);
+  forwarder.waitingBytes += bundle.payload.length;
+}
+
+function queueOf({ forwarder }: SharedState, source: ReplicaId): SignedBundle[] {
+  const queue = forwarder.waiting.get(source) ?? [];
+  forwarder.waiting.set(source, queue);
+  return queue;
+}
+
+/** [VER-9] False if the primary's build knows no offers, or if a quorum needs such a build. */
+export function knowsOffers(s: SharedState, primary: ReplicaId): boolean {
+  if (s.bodies.exchanges.get(primary)?.isOld === true) return false;
+  if (!isByzantine(s.chainState.document.protocol) || connectedPeers(s, 'old').length === 0) return true;
+  return connectedPeers(s, 'new').length + 1 >= s.quorums.quorum;
+}
+
+const audienceOf = (s: SharedState, primary: ReplicaId): readonly ReplicaId[] =>
+  isByzantine(s.chainState.document.protocol) ? connectedPeers(s, 'new') : [primary];
+
+/** [LINK-2] */
+function sendWaiting(s: SharedState, primary: ReplicaId, timeoutMs: number): void {
+  const { forwarder, uplink, pool } = s;
+  // A source that has been served moves to the end of the map, and so comes again in this loop.
+  for (const [source, queue] of forwarder.waiting) {
+    const first = queue[0]!; // no queue is empty
+    const canOffer = knowsOffers(s, primary);
+    const fits = first.payload.length <= uplink.room || (!canOffer && uplink.flights.size === 0);
+    const spread = spreadOf(s, first, primary);
+    const isFull = s.now < forwarder.fullUntil;
+    const isForward = !canOffer || (fits && !isFull && spread === 'unsent');
+    const to = isForward ? [primary] : audienceOf(s, primary);
+    if (!(isForward ? fits : mayOffer(s)) || to.length === 0 || !hasShareLeft(s)) {
+      forwarder.blockedAt = s.now;
+      return;
     }
-    messages.push([bundle]);
-    bytes = bundle.payload.length;
-    transactions = bundle.transactions.length;
+    const isEarly = s.bodies.awaited.size > 0 && s.now - forwarder.offeredAt < QUEUE_MS / 2;
+    if (!isForward && isEarly && forwarder.waitingBytes < WORTHWHILE_BYTES) return;
+    const taken = batchOf(queue, s.parameters, isForward ? uplink.room : bundleBytesFor(s, to.length));
+    const other = taken.findIndex((bundle) => spreadOf(s, bundle, primary) !== spread);
+    if (other > 0) taken.length = other;
+    queue.splice(0, taken.length);
+    forwarder.waitingBytes -= bytesOf(taken);
+    forwarder.waiting.delete(source);
+    if (queue.length > 0) forwarder.waiting.set(source, queue);
+    const batch = taken.filter(({ digest }) => pool.isUnproposed(digest));
+    if (batch.length === 0) continue;
+    if (isForward) forward(s, batch, primary, timeoutMs / 2);
+    else offerToAll(s, batch, to, timeoutMs, spread === 'forwarded' && !isFull);
   }
-  return messages;
+}
+
+/** Returns how far the body has come. A batch holds bundles that are alike in this, so that no peer gets a body twice. */
+function spreadOf(s: SharedState, bundle: SignedBundle, primary: ReplicaId): 'unsent' | 'forwarded' | 'offered' {
+  const body = s.bodies.kept.get(referenceOf(s.sha256, bundle));
+  if (body === undefined) return 'unsent';
+  if (body.offeredBy !== null || body.givenIn.size > 1) return 'offered';
+  return body.givenIn.has(primary) ? 'forwarded' : 'unsent';
+}
+
+/** [BODY-2] An honest replica uses half of its share of a peer's store, because that peer may decide later. */
+function hasShareLeft(s: SharedState): boolean {
+  const { bundles, cost } = shareMax(s);
+  return s.forwarder.sent.size < bundles / 2 && s.forwarder.sentCost < cost / 2;
+}
+
+const bundleBytesFor = (s: SharedState, copies: number): number =>
+  Math.max(WORTHWHILE_BYTES, Math.floor((s.uplink.bytesPerMs * QUEUE_MS) / 2 / copies));
+
+/** A forward gets no acknowledgement. Its bundles leave the window when they are proposed, or when they are overdue. */
+function forward(s: SharedState, bundles: readonly SignedBundle[], primary: ReplicaId, pauseMs: number): void {
+  s.out.say(primary, { kind: 'forward', bundles });
+  for (const bundle of bundles) {
+    const flight = ++s.bodies.number;
+    s.uplink.sent(flight, bundle.payload.length, s.now);
+    keep(s, bundle).givenIn.set(primary, flight);
+    noteSent(s, bundle, flight, pauseMs);
+    s.pool.markOwed(bundle, s.now);
+  }
+}
+
+function offerToAll(
+  s: SharedState,
+  batch: SignedBundle[],
+  to: readonly ReplicaId[],
+  pauseMs: number,
+  isOverdue: boolean,
+) {
+  offer(s, batch, to, { how: 'bodies', isOverdue });
+  s.forwarder.offeredAt = s.now;
+  for (const bundle of batch) {
+    noteSent(s, bundle, null, pauseMs + transferMs(s.uplink.bytes));
+    s.pool.markOffered(bundle, s.now);
+  }
+}
+
+function noteSent(s: SharedState, bundle: SignedBundle, flight: number | null, pauseMs: number): void {
+  const reference = referenceOf(s.sha256, bundle);
+  forget(s, reference);
+  s.forwarder.sent.set(reference, {
+    bundle,
+    flight,
+    dueAt: plus.millis(s.now, Math.ceil(pauseMs)),
+    repeats: 0,
+    heldAt: null,
+  });
+  s.forwarder.sentCost += costOf(bundle);
+}
+
+function forget({ forwarder, uplink }: SharedState, reference: Hex): void {
+  const sent = forwarder.sent.get(reference);
+  if (sent === undefined) return;
+  forwarder.sent.delete(reference);
+  forwarder.sentCost -= costOf(sent.bundle);
+  if (sent.flight !== null) uplink.forget(sent.flight);
+}
+
+/** Notes that these bundles are in a block. */
+export function noteArrived(s: SharedState, bundles: readonly SignedBundle[]): void {
+  if (s.forwarder.sent.size > 0) for (const bundle of bundles) forget(s, referenceOf(s.sha256, bundle));
+}
+
+/** [LINK-3] At each heartbeat: offers again what the primary has not proposed. Only a peer that was never given a body gets it unasked. */
+function checkSent(s: SharedState, primary: ReplicaId | null, timeoutMs: number): void {
+  const { forwarder } = s;
+  forwarder.checkedAt = plus.millis(s.now, s.parameters.heartbeatMs);
+  for (const [reference, { bundle }] of forwarder.sent) if (!s.pool.isUnproposed(bundle.digest)) forget(s, reference);
+  if (primary === null) return;
+  countHeld(s, forwarder.sent.keys(), timeoutMs);
+  const isFull = s.now < forwarder.fullUntil;
+  const due = [...forwarder.sent.values()].filter(({ dueAt, flight }) => s.now >= dueAt || (isFull && flight !== null));
+  const to = audienceOf(s, primary);
+  if (!knowsOffers(s, primary)) return forwardAgain(s, due, primary, timeoutMs);
+  const forwarded = due.filter(({ flight }) => flight !== null).map(({ bundle }) => bundle);
+  for (const bundle of forwarded) {
+    forget(s, referenceOf(s.sha256, bundle));
+    s.pool.markOffered(bundle, s.now);
+  }
+  if (forwarded.length > 0) forwarder.waiting.set(s.self, [...forwarded, ...queueOf(s, s.self)]);
+  forwarder.waitingBytes += bytesOf(forwarded);
+  const offered = due.filter(({ flight }) => flight === null).slice(0, FORWARD_BUNDLES_MAX);
+  for (const sent of offered) postpone(s, sent, timeoutMs);
+  const bundles = offered.map(({ bundle }) => bundle);
+  const isOverdue = offered.some(({ heldAt }) => heldAt === 'counted');
+  if (bundles.length > 0) offer(s, bundles, to, { how: 'references', isOverdue });
+  // A replica of an older build starts its timer only for a forward.
+  const old = isOverdue ? connectedPeers(s, 'old') : [];
+  if (old.length > 0 && offered[0]?.repeats === 1) s.out.say(old, { kind: 'forward', bundles: bundles.slice(0, 1) });
+}
+
+function postpone(s: SharedState, sent: SentBundle, timeoutMs: number): void {
+  sent.dueAt = plus.millis(s.now, Math.ceil((timeoutMs / 2) * 2 ** Math.min(sent.repeats++, DOUBLINGS_MAX)));
+}
+
+/** [VER-9] Without offers, overdue bundles are forwarded again, and the first time to all. */
+function forwardAgain(s: SharedState, due: readonly SentBundle[], primary: ReplicaId, timeoutMs: number): void {
+  const bundles = batchOf(
+    due.map(({ bundle }) => bundle),
+    s.parameters,
+    s.uplink.bytesMax,
+  );
+  if (bundles.length > 0) s.out.say(due[0]?.repeats === 0 ? 'all' : primary, { kind: 'forward', bundles });
+  for (const sent of due.slice(0, bundles.length)) {
+    if (sent.repeats === 0) s.pool.markHeld(sent.bundle, s.now);
+    postpone(s, sent, timeoutMs);
+  }
+}
+
+/**
+ * [REQ-6] Lets offered bundles count against the primary once every connected peer holds them. A faulty peer may never say so. So a quorum
+ * is enough, after the others have had time to get the bodies.
+ */
+export function countHeld(s: SharedState, references: Iterable<Hex>, timeoutMs: number): void {
+  if (!isByzantine(s.chainState.document.protocol)) return;
+  const peers = connectedPeers(s, 'new').map((peer) => exchangeWith(s, peer));
+  for (const reference of references) {
+    const sent = s.forwarder.sent.get(reference);
+    if (sent === undefined || sent.flight !== null || sent.heldAt === 'counted') continue;
+    const late = peers.filter(({ held }) => !held.has(reference));
+    if (peers.length - late.length + 1 < s.quorums.quorum) continue;
+    sent.heldAt ??= s.now;
+    const bytes = Math.min(AWAITED_BYTES_MAX, Math.max(sent.bundle.payload.length, ...late.map(({ bytes }) => bytes)));
+    if (late.length > 0 && s.now - sent.heldAt < timeoutMs / 2 + transferMs(bytes)) continue;
+    sent.heldAt = 'counted';
+    s.pool.markHeld(sent.bundle, s.now);
+  }
+}
+
+/** [LINK-9] */
+export function uplinkLoad(s: SharedState): UplinkLoad {
+  const { to, blockedAt, fullUntil, waitingBytes } = s.forwarder;
+  const copies = isByzantine(s.chainState.document.protocol) ? s.members.length - 1 : 1;
+  const isFull = blockedAt !== null && s.now - blockedAt < s.parameters.viewTimeoutMs;
+  const fullPrimary = s.now < fullUntil ? to : null;
+  const { bundleBytesMax } = s.parameters;
+  return {
+    isFull,
+    fullPrimary,
+    waitingBytes,
+    bytesPerSecond: Math.ceil((1_000 * s.uplink.bytesPerMs) / copies),
+    bundleBytes: Math.min(bundleBytesMax, bundleBytesFor(s, copies)),
+  };
 }

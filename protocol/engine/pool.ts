@@ -2,7 +2,7 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import { type Hash, type Hex, type Millis, plus } from '../base/types.ts';
+import { type Hash, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import type { AdmissionCode, SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import { grantIn } from '../chain/grant.ts';
@@ -18,13 +18,13 @@ export interface PoolEntry {
   readonly client: PoolClient;
   readonly session: Queue;
   readonly arrivedAt: Millis;
-  /** The counts of decided blocks and waiting bundles at arrival. They bound what a fair primary may order first. */
-  readonly blocksBefore: BlockCounters;
-  readonly waitingBefore: number;
-  /** When the bundle was last forwarded to the primary, and when it was broadcast. */
+  /** The peer that sent the bundle. Null for a client of this replica. */
+  readonly source: ReplicaId | null;
+  /** [REQ-6] Set once the others hold the bundle. The counts of decided blocks and waiting bundles bound what a fair primary may order first. */
+  held: { readonly at: Millis; readonly blocks: BlockCounters; readonly waiting: number } | null;
+  /** When the bundle was last sent to the primary. */
   forwardedAt: Millis | null;
-  spreadAt: Millis | null;
-  /** When the bundle was first forwarded to this view's primary. Null if not yet. */
+  /** Since when this view's primary owes the bundle. Null if it does not. */
   handedAt: Millis | null;
   /** True if the bundle is in a block that was accepted in this view. */
   proposed: boolean;
@@ -98,12 +98,16 @@ export class Pool {
   #bytes = 0;
   #cost = 0;
   #blocks: BlockCounters = { all: 0, roomy: 0 };
-  /** The block counters and the number of waiting bundles when the view began. */
-  #view: { readonly blocks: BlockCounters; readonly waiting: number } = { blocks: { all: 0, roomy: 0 }, waiting: 0 };
+  #view = 0;
   readonly #limits = POOL_LIMITS;
 
   get bundles(): number {
     return this.#entries.size;
+  }
+
+  /** Counts the calls of `beginView`. */
+  get view(): number {
+    return this.#view;
   }
 
   get bytes(): number {
@@ -172,7 +176,7 @@ export class Pool {
   }
 
   /** [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been checked. */
-  admit(bundle: SignedBundle, host: PoolHost): AdmissionCode {
+  admit(bundle: SignedBundle, host: PoolHost, source: ReplicaId | null = null): AdmissionCode {
     const { now, chainState, chain, parameters } = host;
     if (this.has(bundle.digest)) return 'known';
     const problem = this.chainStateProblem(bundle, host);
@@ -208,10 +212,9 @@ export class Pool {
       client,
       session,
       arrivedAt: now,
-      blocksBefore: this.#blocks,
-      waitingBefore: this.#entries.size,
+      source,
+      held: null,
       forwardedAt: null,
-      spreadAt: null,
       handedAt: null,
       proposed: false,
       isEarly,
@@ -224,7 +227,12 @@ export class Pool {
   }
 
   /** [REQ-4] Returns bundles for the next block on top of `chain`: clients in turn, each session in order, within the block's limits. */
-  pick(chain: readonly Extension[], chainState: ChainState, parameters: Parameters): SignedBundle[] {
+  pick(
+    chain: readonly Extension[],
+    chainState: ChainState,
+    parameters: Parameters,
+    isReady?: (bundle: SignedBundle) => boolean,
+  ): SignedBundle[] {
     const height = plus.height(chainState.height, chain.length + 1);
     const picked: SignedBundle[] = [];
     const transactionsMax = blockTransactionsMax(parameters);
@@ -237,7 +245,7 @@ export class Pool {
     /** [GRANT-7] The last picked serial of each issuer. Copies of a grant would take the places of others, and the block would have room. */
     const serials = new Map<string, number>();
     const mayStand = ({ bundle, client }: PoolEntry): boolean => {
-      if (bundle.validUntil < height || this.#holdsBack(bundle)) return false;
+      if (bundle.validUntil < height || this.#holdsBack(bundle) || isReady?.(bundle) === false) return false;
       if (chainState.accessProblem(chain, bundle) !== null) return false;
       const change = grantIn(bundle);
       if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
@@ -393,25 +401,45 @@ export class Pool {
     return dropped;
   }
 
-  /** Returns the bundles that were admitted since the last call and are still pooled. */
-  takeFresh(): SignedBundle[] {
+  /** Returns the entries that were admitted since the last call and are still pooled. */
+  takeFresh(): Pick<PoolEntry, 'bundle' | 'source'>[] {
     const fresh = this.#fresh.filter((entry) => this.#entries.get(hex(entry.bundle.digest)) === entry);
     this.#fresh = [];
-    return fresh.map((entry) => entry.bundle);
+    return fresh;
   }
 
-  markForwarded(bundles: readonly SignedBundle[], now: Millis): void {
-    for (const bundle of bundles) {
-      const entry = this.#entries.get(hex(bundle.digest));
-      if (entry !== undefined) this.#handOn(entry, now);
-    }
+  /** Returns the entries that are in no block of this view, oldest first. */
+  unproposed(): Pick<PoolEntry, 'bundle' | 'source'>[] {
+    return [...this.#entries.values()].filter(({ proposed }) => !proposed);
   }
 
-  #handOn(entry: PoolEntry, now: Millis): void {
-    entry.forwardedAt = now;
-    if (entry.handedAt !== null || entry.isEarly) return; // LINK-42
-    entry.handedAt = now;
-    if (!entry.proposed) this.#owed.set(hex(entry.bundle.digest), entry);
+  isUnproposed(digest: Hash): boolean {
+    return this.#entries.get(hex(digest))?.proposed === false;
+  }
+
+  /** [PACE-1] Notes that the primary has the bundle, or soon will. */
+  markOwed({ digest }: SignedBundle, now: Millis): PoolEntry | undefined {
+    const key = hex(digest);
+    const entry = this.#entries.get(key);
+    if (entry === undefined) return undefined;
+    entry.forwardedAt ??= now;
+    if (entry.isEarly) return entry; // LINK-42
+    entry.handedAt ??= now;
+    if (!entry.proposed) this.#owed.set(key, entry);
+    return entry;
+  }
+
+  /** [REQ-6] Notes that the bundle is on its way to the others. The primary does not owe it meanwhile. */
+  markOffered({ digest }: SignedBundle, now: Millis): void {
+    const entry = this.#entries.get(hex(digest));
+    if (entry !== undefined) Object.assign(entry, { forwardedAt: now, handedAt: null });
+    this.#owed.delete(hex(digest));
+  }
+
+  /** [REQ-6] Notes that the others hold the bundle, and starts its timer. */
+  markHeld(bundle: SignedBundle, now: Millis): void {
+    const entry = this.markOwed(bundle, now);
+    if (entry !== undefined) entry.held ??= { at: now, blocks: this.#blocks, waiting: this.#entries.size };
   }
 
   /** Records a block that was accepted in this view. The primary no longer owes its bundles. */
@@ -444,63 +472,41 @@ export class Pool {
     return null;
   }
 
-  /** [REQ-1] Returns up to `most` bundles that have not been forwarded to the primary since `before`, and marks them as forwarded. */
-  toForward(now: Millis, before: Millis, most: number): SignedBundle[] {
-    const due: SignedBundle[] = [];
-    for (const entry of this.#entries.values()) {
-      if (due.length >= most) break;
-      if (entry.forwardedAt !== null && entry.forwardedAt >= before) continue;
-      this.#handOn(entry, now);
-      due.push(entry.bundle);
-    }
-    return due;
-  }
-
-  /** [REQ-1] Returns up to `most` bundles that arrived by `before` and were never broadcast, and marks them as broadcast. */
-  toSpread(now: Millis, before: Millis, most: number): SignedBundle[] {
-    const due: SignedBundle[] = [];
-    for (const entry of this.#entries.values()) {
-      if (due.length >= most || entry.arrivedAt > before) break; // in order of arrival
-      if (entry.spreadAt !== null) continue;
-      entry.spreadAt = now;
-      due.push(entry.bundle);
-    }
-    return due;
-  }
-
   /** Called when the primary changes. All bundles are forwarded again (PBFT-NV-6), and the new primary is not blamed for earlier delays. */
   beginView(): void {
     for (const entry of this.#entries.values()) {
       entry.forwardedAt = null;
       entry.handedAt = null;
+      entry.held = null;
       entry.proposed = false;
     }
     this.#owed.clear();
     this.#fullAt = null;
-    this.#view = { blocks: this.#blocks, waiting: this.#entries.size };
+    this.#view += 1;
   }
 
-  /** [REQ-2] Returns up to `most` bundles that could already have been ordered at `before`, oldest first. */
-  overdue(chainState: ChainState, before: Millis, most: number): OverdueBundle[] {
+  /** [REQ-2] Returns up to `most` bundles that could already have been ordered at `before`, oldest first. `isHeldOnly`: only those that count against the primary (REQ-6). */
+  overdue(chainState: ChainState, before: Millis, most: number, isHeldOnly = false): OverdueBundle[] {
     const nextHeight = plus.height(chainState.height, 1);
     const found: OverdueBundle[] = [];
-    for (const { arrivedAt, bundle, session, blocksBefore, waitingBefore, isEarly } of this.#entries.values()) {
+    for (const { arrivedAt, bundle, session, held, isEarly } of this.#entries.values()) {
       if (arrivedAt > before || found.length >= most) break; // in order of arrival
-      if (isEarly) continue; // [LINK-42]
-      const since = session.advanced !== null && session.advanced.at > arrivedAt ? session.advanced.at : arrivedAt;
+      if (isEarly || (held === null && isHeldOnly)) continue; // [LINK-42]
+      const { at, blocks, waiting } = held ?? { at: arrivedAt, blocks: this.#blocks, waiting: 0 };
+      const since = session.advanced !== null && session.advanced.at > at ? session.advanced.at : at;
       if (since > before || bundle.validUntil < nextHeight || this.#holdsBack(bundle)) continue;
       const next = chainState.nextSequence([], bundle, nextHeight);
       if (next !== bundle.sequence || (next === 1 && chainState.isSessionTableFull(bundle, nextHeight))) continue;
       if (chainState.controlProblem(bundle, nextHeight) !== null) continue;
       if (chainState.accessProblem([], bundle) !== null) continue; // GRANT-7
-      const from = [blocksBefore, session.advanced?.blocks ?? blocksBefore, this.#view.blocks];
+      const from = [blocks, session.advanced?.blocks ?? blocks];
       const passed = (kind: keyof BlockCounters) =>
         this.#blocks[kind] - Math.max(...from.map((blocks) => blocks[kind]));
       found.push({
         bundle,
         since,
         passedOver: { all: passed('all'), roomy: passed('roomy') },
-        waitingBefore: Math.max(waitingBefore, this.#view.waiting),
+        waitingBefore: waiting,
       });
     }
     return found;

@@ -3,13 +3,16 @@
 import type { Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
+import type { SendWindow } from '../base/send-window.ts';
 import type { Epoch, Height, Hex, Member, Millis, ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { Status } from '../wire/replica-messages.ts';
+import type { Bodies } from './bodies.ts';
 import type { CatchUp } from './catch-up.ts';
 import type { ChainState, Extension } from './chain-state.ts';
 import type { Checkpoints } from './checkpoints.ts';
+import type { Forwarder } from './forward.ts';
 import type { CoreOutbox } from './outbox.ts';
 import type { Pool } from './pool.ts';
 import type { Stalls } from './stalls.ts';
@@ -49,6 +52,10 @@ export interface SharedState {
   readonly chain: readonly Extension[];
   readonly peers: ReadonlyMap<ReplicaId, SharedPeer>;
   readonly pool: Pool;
+  readonly bodies: Bodies;
+  readonly forwarder: Forwarder;
+  /** Offers and forwards have positive keys. A whole pre-prepare has the negative of its height. */
+  readonly uplink: SendWindow;
   /** True after a bundle arrived or the chain advanced. Proposals wait for this flag instead of a timer. */
   mayPropose: boolean;
 }

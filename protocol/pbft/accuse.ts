@@ -7,7 +7,15 @@ import type { Certificate, VotePhase } from '../base/certificate.ts';
 import type { Height, ReplicaId } from '../base/types.ts';
 import { denies } from '../verify/conflict.ts';
 import { encodePayload } from '../wire/codec.ts';
-import type { NewView, PbftMessage, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+import type {
+  NewView,
+  Outline,
+  PbftMessage,
+  PrePrepare,
+  Verified,
+  ViewChange,
+  Vote,
+} from '../wire/replica-messages.ts';
 import { asVerified } from '../wire/replica-messages.ts';
 import type { PbftState } from './state.ts';
 
@@ -42,9 +50,10 @@ function voteAsSigned(message: Vote, sender: ReplicaId, signature: Bytes) {
 }
 
 /** [PBFT-PP-5] Returns the prepare that a proposal's signature represents: a few bytes instead of a block. */
-export function voteOfProposal({ message, sender, signature }: Verified<PrePrepare>): Verified<Vote> {
-  const { epoch, view, block } = message;
-  const vote = { kind: 'prepare', epoch, view, height: block.header.height, hash: block.hash } as const;
+export function voteOfProposal({ message, sender, signature }: Verified<PrePrepare | Outline>): Verified<Vote> {
+  const { epoch, view } = message;
+  const { header, hash } = message.kind === 'outline' ? message : message.block;
+  const vote = { kind: 'prepare', epoch, view, height: header.height, hash } as const;
   return voteAsSigned(vote, sender, signature);
 }
 

@@ -7,6 +7,7 @@ import type { Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { deliver, endEpoch, hadRoom } from '../engine/deliver.ts';
+import { noteArrived } from '../engine/forward.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
 import { compareVotes } from './accuse.ts';
 import { noticeOwnVote } from './own-signatures.ts';
@@ -31,6 +32,7 @@ export function accept(s: PbftState, extension: Extension, { broadcast }: { broa
 
 /** [PACE-1] Notes that the primary no longer owes the bundles of this block. */
 export function noteProposed(s: PbftState, block: Block): void {
+  noteArrived(s, block.bundles);
   s.pool.noteProposed(block.bundles, { now: s.now, hadRoom: hadRoom(s.parameters, block) });
 }
 
@@ -59,7 +61,9 @@ export function noteCommitCertificate(s: PbftState, certificate: Certificate): v
       decided?.height !== certificate.height || equalBytes(decided.hash, certificate.hash),
       'a decided block never changes: more than f replicas are faulty',
     );
-  if (s.headCertificate === null || certificate.height > s.headCertificate.height) s.headCertificate = certificate;
+  if (s.headCertificate !== null && certificate.height <= s.headCertificate.height) return;
+  s.headCertificate = certificate;
+  s.certifiedAt = s.now;
 }
 
 /**
@@ -95,9 +99,11 @@ const endsQuarantine = ({ quarantine, quorums }: PbftState, end: Height): boolea
 
 export function forgetUndecided(s: PbftState, height: Height): void {
   s.view.votes.forgetUpTo(height);
+  s.uplink.forget(-height);
   for (const map of [s.view.proposals, s.view.proposed]) for (const at of map.keys()) if (at <= height) map.delete(at);
   for (const at of s.view.commitPledged) if (at <= height) s.view.commitPledged.delete(at);
-  for (const map of [s.view.pledged, s.view.phases]) for (const at of map.keys()) if (at <= height) map.delete(at);
+  for (const map of [s.view.pledged, s.view.phases, s.view.outlines, s.view.outlined])
+    for (const at of map.keys()) if (at <= height) map.delete(at);
   for (const [key, { block }] of s.known) if (block.header.height <= height) s.known.delete(key);
 }
 
@@ -120,6 +126,7 @@ export function decideFetched(s: PbftState, block: Block, certificate: Certifica
 /** [PBFT-NV-6] The accepted blocks leave the chain; their bundles go back to the pool. The blocks stay known. */
 export function giveUpChain(s: PbftState): void {
   for (const { block } of s.chain) for (const bundle of block.bundles) s.pool.admit(bundle, s);
+  for (const { block } of s.chain) s.uplink.forget(-block.header.height);
   s.chain = [];
   s.mayPropose = true;
 }

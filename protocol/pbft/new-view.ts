@@ -10,6 +10,7 @@ import type { NewView, Verified } from '../wire/replica-messages.ts';
 import { compareNewView } from './accuse.ts';
 import { accept, decideFetched, noteCommitCertificate, noteProposed, remember } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
+import { awaitsBodies } from './outline.ts';
 import { noticeOwnViewChange, noticeOwnVote } from './own-signatures.ts';
 import { hexOf, type PbftState, primaryOf } from './state.ts';
 import { type ActiveView, activeView, type ViewBase } from './view.ts';
@@ -122,7 +123,7 @@ function walkBack(s: PbftState, certificate: Certificate): Block[] | 'apart' | u
     const known = s.known.get(hexOf(wanted));
     if (known === undefined) {
       // [PBFT-NV-4] A block's signers hold the block and its ancestors.
-      s.catchUp.want(s, asHeight(at), wanted, holders);
+      if (!awaitsBodies(s, asHeight(at), wanted)) s.catchUp.want(s, asHeight(at), wanted, holders);
       return undefined;
     }
     path.unshift(known.block);

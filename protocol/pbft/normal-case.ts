@@ -7,12 +7,14 @@ import { ACCEPTED_INTERVALS, ACCEPTED_MAX, PROPOSED_INTERVALS } from '../base/bo
 import { isLater } from '../base/certificate.ts';
 import { asHeight, type Height, next, plus, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
+import { bytesOf } from '../engine/bodies.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
 import { blockClock, timeProblem } from '../engine/wall-clock.ts';
-import type { PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
-import { accuse, countedVote } from './accuse.ts';
+import type { Outline, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
+import { accuse, countedVote, voteOfProposal } from './accuse.ts';
 import { accept, decide, noteCommitCertificate } from './chain.ts';
-import { acceptedAt, hexOf, horizonOf, type PbftState, parentOf, primaryOf, tip } from './state.ts';
+import { awaitsBodies, chooseBundles, notePrepared, sayNewProposal } from './outline.ts';
+import { acceptedAt, hexOf, horizonOf, isWaiting, type PbftState, parentOf, primaryOf, tip } from './state.ts';
 import { startViewChange } from './view-change.ts';
 
 /** A block of this size is worth its votes at any depth. */
@@ -27,22 +29,21 @@ export function propose(s: PbftState): void {
   while (s.mayPropose && s.chain.length < window && !s.chainState.endsEpoch(s.chain)) {
     const height = plus.height(tip(s).height, 1);
     if (height > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return;
-    const bundles = s.pool.pick(s.chain, s.chainState, s.parameters);
+    const chosen = chooseBundles(s);
+    if (chosen === null) return;
+    const { bundles, isOutline } = chosen;
     if (bundles.length === 0) {
       s.mayPropose = false;
       return;
     }
-    if (s.chain.length >= s.pace.eagerDepth) {
-      const bytes = bundles.reduce((sum, bundle) => sum + bundle.payload.length, 0);
-      if (bytes < WORTHWHILE_BYTES) return;
-    }
+    if (s.chain.length >= s.pace.eagerDepth && bytesOf(bundles) < WORTHWHILE_BYTES) return;
     const extension = s.chainState.build(s.chain, { bundles, time: blockClock(s), proposer: s.self });
     if (extension === null) {
       s.mayPropose = false;
       return;
     }
     accept(s, extension, { broadcast: false });
-    s.out.say('all', { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block: extension.block });
+    sayNewProposal(s, extension.block, isOutline);
   }
 }
 
@@ -66,12 +67,28 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
     return startViewChange(s, next.view(s.view.number), 'the primary proposed two blocks for one height');
   }
   // From now on this replica waits for something to be decided.
-  if (s.chain.length === 0 && s.view.proposals.size === 0) s.waitingSince = s.now;
+  if (!isWaiting(s) && !s.view.outlined.has(header.height)) s.waitingSince = s.now;
+  s.view.outlines.delete(header.height);
   s.view.proposed.set(header.height, signed);
   s.view.proposals.set(header.height, signed);
   // [PBFT-PP-5] The signature of a proposal is its primary's prepare.
   const counted = s.view.votes.add('prepare', header.height, hash, sender, signature);
   if (counted === 'conflicting') accuse(s, countedVote(s, 'prepare', header.height, sender)!, signed); // one was counted
+}
+
+/** [BODY-7] Keeps an outline until its bodies are here. Its signature counts as the primary's prepare at once. */
+export function onOutline(s: PbftState, signed: Verified<Outline>): void {
+  const { message, sender } = signed;
+  const { height, payloadBytes } = message.header;
+  if (message.view < s.view.number || height <= s.chainState.height) return;
+  if (sender !== primaryOf(s, message.view)) return s.out.refuse(sender, message.kind, 'not-primary'); // PBFT-PP-1
+  if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
+  if (height > horizonOf(s)) return;
+  onVote(s, voteOfProposal(signed));
+  if (s.view.proposed.has(height)) return;
+  if (!isWaiting(s)) s.waitingSince = s.now;
+  s.view.outlines.set(height, { at: s.now, hasAsked: false, ...s.view.outlines.get(height), signed, found: 0 });
+  s.view.outlined.set(height, payloadBytes);
 }
 
 export function onVote(s: PbftState, signed: Verified<Vote>): void {
@@ -139,7 +156,8 @@ function certifiedButUnproposed(s: PbftState, height: Height): Block | undefined
   const hash = s.view.votes.quorumHash('prepare', height);
   if (hash === undefined) return undefined;
   const known = s.known.get(hexOf(hash));
-  if (known === undefined) s.catchUp.want(s, height, hash, s.view.votes.voters('prepare', height, hash));
+  if (known === undefined && !awaitsBodies(s, height, hash))
+    s.catchUp.want(s, height, hash, s.view.votes.voters('prepare', height, hash));
   return known?.block;
 }
 
@@ -156,7 +174,8 @@ export function fetchWithheld(s: PbftState): void {
     if (height <= accepted || s.view.proposals.has(height)) continue;
     for (const hash of s.view.votes.hashes(height)) {
       const holders = s.view.votes.voters('prepare', height, hash);
-      if (holders.length >= s.quorums.oneHonest && !s.known.has(hexOf(hash))) s.catchUp.want(s, height, hash, holders);
+      if (holders.length >= s.quorums.oneHonest && !s.known.has(hexOf(hash)) && !awaitsBodies(s, height, hash))
+        s.catchUp.want(s, height, hash, holders);
     }
   }
 }
@@ -171,6 +190,7 @@ export function prepareAccepted(s: PbftState): void {
     if (certificate === undefined) continue;
     const phases = s.view.phases.get(height);
     if (phases !== undefined) phases.preparedAt ??= s.now;
+    notePrepared(s, height);
     const isHighest = s.prepared === null || isLater(certificate, s.prepared);
     if (isHighest) s.prepared = certificate;
     if (s.quarantine !== null) continue; // REC-1: the others' certificate (REC-4); no commit follows, and the guard keeps no lock
@@ -233,4 +253,5 @@ export function keepForLater(s: PbftState, signed: Verified<PbftMessage & { read
   s.early.set(signed.sender, kept);
 }
 
-const isProposal = (signed: Verified<PbftMessage>): boolean => signed.message.kind === 'pre-prepare';
+const isProposal = (signed: Verified<PbftMessage>): boolean =>
+  signed.kind === 'pre-prepare' || signed.kind === 'outline';

@@ -16,6 +16,9 @@ const ALLOWED_HEARTBEATS = 0.1;
 const FORGIVEN_SHARE = 1 / 4;
 /** A primary is replaced when its total delay exceeds this many timeouts. */
 const LATE_TIMEOUTS_MAX = 2;
+/** [BODY-8] Delay while bodies travel is excused, up to this many timeouts. Time restores the excuse at this rate. */
+const EXCUSED_TIMEOUTS_MAX = 8;
+const EXCUSED_SHARE = 1 / 32;
 /** A round is quick if it takes no longer than this, nor than twice the allowance for timers. */
 const QUICK_ROUND_MS = 20;
 /** The members count as near when quick rounds outnumber the others by so many. */
@@ -41,6 +44,12 @@ export class Pace {
   owedSince: Millis | null = null;
   /** Doubles each time a primary is replaced for slowness. */
   patience: Patience;
+  /** The delay that was excused because bodies travelled, less the restored part. */
+  excusedMs = 0;
+  /** The timeout in force (PBFT-VC-4), if it is longer than T. */
+  timeoutMs = 0;
+  /** [LINK-6] True while the primary says that its uplink is full. */
+  isFull = false;
   /** The time of the last update. */
   keptTo: Millis;
 
@@ -61,12 +70,13 @@ export class Pace {
     return this.quickRounds >= QUICK_ROUNDS_MIN ? 1 : 2;
   }
 
-  /** [PACE-2] Returns how long the primary may take to propose a forwarded bundle: at most half the timeout. */
+  /** [PACE-2] Returns how long the primary may take to propose a forwarded bundle: at most half the timeout, and T/2 more if its uplink is full. */
   allowedMs({ viewTimeoutMs, heartbeatMs }: Pacing): number {
-    const most = viewTimeoutMs / 2;
-    if (this.roundMs === null) return most;
+    const most = Math.max(viewTimeoutMs, this.timeoutMs) / 2;
+    const queuesMs = this.isFull ? viewTimeoutMs / 2 : 0; // LINK-6
+    if (this.roundMs === null) return most + queuesMs;
     const usual = ALLOWED_ROUNDS * this.roundMs + ALLOWED_HEARTBEATS * heartbeatMs;
-    return Math.min(most, usual * factorOf(this.patience));
+    return Math.min(most, usual * factorOf(this.patience)) + queuesMs;
   }
 
   /** Returns the total delay at which the primary is replaced. */
@@ -75,13 +85,15 @@ export class Pace {
   }
 
   /** [PACE-3] Accounts for the time since the last update. `owedSince` is null if the primary owed nothing then, or could not be judged. */
-  keep(now: Millis, owedSince: Millis | null, isBusy: boolean, pacing: Pacing): void {
+  keep(now: Millis, owedSince: Millis | null, isBusy: boolean, pacing: Pacing, awaitsBodies = false): void {
     const elapsed = now - this.keptTo;
     this.owedSince = owedSince;
     if (elapsed <= 0) return;
     const due = owedSince === null ? now : owedSince + this.allowedMs(pacing);
     const late = Math.max(0, now - Math.max(due, this.keptTo));
-    this.lateMs = Math.max(0, this.lateMs + late - FORGIVEN_SHARE * (elapsed - late));
+    const excused = awaitsBodies ? Math.min(late, EXCUSED_TIMEOUTS_MAX * pacing.viewTimeoutMs - this.excusedMs) : 0;
+    this.excusedMs = Math.max(0, this.excusedMs + excused - EXCUSED_SHARE * elapsed);
+    this.lateMs = Math.max(0, this.lateMs + late - excused - FORGIVEN_SHARE * (elapsed - late));
     if (isBusy || owedSince !== null) {
       this.busyMs += elapsed;
       this.busyLateMs += late;
@@ -108,6 +120,7 @@ export class Pace {
   beginView(now: Millis): void {
     this.quickRounds = 0;
     this.lateMs = 0;
+    this.excusedMs = 0;
     this.busyMs = 0;
     this.busyLateMs = 0;
     this.owedSince = null;

@@ -6,14 +6,17 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { InvariantViolation, unreachable } from '../base/assert.ts';
 import { ACCEPTED_MAX } from '../base/bounds.ts';
 import { byzantineQuorums } from '../base/quorum.ts';
+import { SendWindow } from '../base/send-window.ts';
 import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Core, Stall } from '../core.ts';
+import { Bodies } from '../engine/bodies.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState } from '../engine/chain-state.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
 import { adoptState, type CheckpointState } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
+import { countHeld, Forwarder } from '../engine/forward.ts';
 import { CoreOutbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
 import { Stalls } from '../engine/stalls.ts';
@@ -23,7 +26,7 @@ import { Tally } from '../engine/votes.ts';
 import type { BundleExplanation, Explanation, HeightExplanation } from '../explanation.ts';
 import type { SnapshotRefusal } from '../recording/snapshot.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
-import type { ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
+import type { Holding, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { isOtherNewView, isOtherViewChange } from './accuse.ts';
 import { decideFetched, forgetUndecided, giveUpChain, noteCommitCertificate } from './chain.ts';
 import { explain } from './explain.ts';
@@ -34,17 +37,19 @@ import {
   countTurnout,
   decideCovered,
   noticeCommitQuorums,
+  onOutline,
   onPrePrepare,
   onVote,
   prepareAccepted,
   propose,
 } from './normal-case.ts';
+import { heedHolding, rebuildOutlines } from './outline.ts';
 import { Pace } from './pace.ts';
 import { onFetchStanding, onReadmitted, onStanding } from './quarantine.ts';
 import { recover } from './recover.ts';
 import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
-import { newTiming } from './timeouts.ts';
-import { blameSelf, keepAccounts, onHandOver, onTime, sayAgainTo, statusOf, wakeAt } from './timers.ts';
+import { newTiming, timeoutOf } from './timeouts.ts';
+import { blameSelf, keepAccounts, onHandOver, onTime, sayAgainTo, sendBundles, statusOf, wakeAt } from './timers.ts';
 import { activeView } from './view.ts';
 import {
   followPrimary,
@@ -55,7 +60,7 @@ import {
   onViewChange,
   showNewView,
 } from './view-change.ts';
-import { isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
+import { isAwaited, isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 
 export class Pbft extends Shell implements Core {
   protected readonly s: PbftState;
@@ -89,6 +94,7 @@ export class Pbft extends Shell implements Core {
       countTurnout,
       onTime,
       propose,
+      sendBundles,
     ])
       if (s.chainState.ended === null) go(s); // EPO-12
   }
@@ -100,6 +106,15 @@ export class Pbft extends Shell implements Core {
 
   protected peer(replica: ReplicaId): PbftPeer {
     return peerOf(this.s, replica);
+  }
+
+  protected override get primaryForOffers(): ReplicaId {
+    return this.primary;
+  }
+
+  protected override afterHolding(message: Holding, sender: ReplicaId): void {
+    heedHolding(this.s, message, sender);
+    countHeld(this.s, message.held, timeoutOf(this.s));
   }
 
   protected onInput(input: ProtocolInput): void {
@@ -142,6 +157,8 @@ export class Pbft extends Shell implements Core {
       case 'pre-prepare':
         if (sender === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
         return onPrePrepare(s, signed);
+      case 'outline':
+        return onOutline(s, signed);
       case 'prepare':
       case 'commit':
         return onVote(s, signed);
@@ -215,7 +232,10 @@ export class Pbft extends Shell implements Core {
       case 'commit':
         return wantsVote(s, message, sender, others);
       case 'pre-prepare':
+      case 'outline':
         return wantsProposal(s, message);
+      case 'offer':
+        return isAwaited(s, message, sender);
       case 'view-change':
         return (
           message.view > (s.viewChanges.get(sender)?.message.view ?? -1) ||
@@ -283,6 +303,7 @@ const tick = (s: PbftState): void => s.catchUp.tick(s);
 
 /** Reaches the base, accepts proposals, prepares and decides, as far as possible. */
 function advance(s: PbftState): void {
+  for (const signed of rebuildOutlines(s)) onPrePrepare(s, signed);
   if (s.view.mode === 'active') {
     reachBase(s);
     if (s.view.base === null) acceptProposals(s);
@@ -339,17 +360,20 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     accused: new Set(),
     early: new Map(),
     pool: new Pool(),
+    bodies: new Bodies(),
+    forwarder: new Forwarder(),
+    uplink: new SendWindow(),
     pace: new Pace(now),
     stalls: new Stalls(now),
     peers: new Map(),
     turnout: new Turnout(),
     primaryHeardAt: now,
     decidedAt: now,
+    certifiedAt: now,
     waitingSince: now,
     heartbeatAt: now,
     sweptAt: now,
     requestsCheckedAt: now,
-    handedOnAt: now,
     mayPropose: true,
   };
   for (const member of members) if (member.id !== self) peerOf(s, member.id);

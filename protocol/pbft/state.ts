@@ -68,12 +68,13 @@ export interface PbftState extends SharedState {
   cutOff: { readonly since: Millis; readonly until: Millis } | null;
   primaryHeardAt: Millis;
   decidedAt: Millis;
+  /** When `headCertificate` last rose. */
+  certifiedAt: Millis;
   /** When the chain last went from empty to not empty. */
   waitingSince: Millis;
   heartbeatAt: Millis;
   sweptAt: Millis;
   requestsCheckedAt: Millis;
-  handedOnAt: Millis;
 }
 
 export const primaryOf = (s: Pick<PbftState, 'members'>, view: View): ReplicaId => asReplicaId(view % s.members.length);
@@ -111,6 +112,10 @@ export function tip(s: PbftState): { readonly height: Height; readonly hash: Has
 /** The accepted block at a height above the decided head. */
 export const acceptedAt = (s: PbftState, height: Height): Extension | undefined =>
   s.chain[height - s.chainState.height - 1];
+
+/** True if a block of this view waits to be decided here. */
+export const isWaiting = ({ chain, view }: PbftState): boolean =>
+  chain.length > 0 || view.proposals.size > 0 || view.outlines.size > 0;
 
 /** Votes and proposals above this height are ignored, which bounds their memory. */
 export const horizonOf = (s: PbftState): Height => horizonAbove(s.chainState.height, s.parameters);

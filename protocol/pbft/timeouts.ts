@@ -3,7 +3,7 @@
 // longest are rare.
 
 import type { Height, Millis, View } from '../base/types.ts';
-import { type PbftState, seesQuorum } from './state.ts';
+import { isWaiting, type PbftState, seesQuorum } from './state.ts';
 
 /** The base timeout T is doubled at most this many times. */
 const DOUBLINGS_MAX = 8;
@@ -81,10 +81,7 @@ function forgetFailedViews({ timing }: PbftState): void {
 
 /** True if nothing waits to be ordered. Otherwise only a decision shows that the timeout is long enough. */
 const isQuiet = (s: PbftState): boolean =>
-  s.chain.length === 0 &&
-  s.view.base === null &&
-  s.view.proposals.size === 0 &&
-  s.pool.overdue(s.chainState, s.now, 1).length === 0;
+  !isWaiting(s) && s.view.base === null && s.pool.overdue(s.chainState, s.now, 1).length === 0;
 
 /** True if a quorum, including this replica, has recently reported that it is active in this view. */
 function hearsQuorum(s: PbftState): boolean {

@@ -5,12 +5,13 @@ import { asView, type Millis, next, plus, type ReplicaId } from '../base/types.t
 import type { Block } from '../chain/block.ts';
 import type { Stall } from '../core.ts';
 import { sweep } from '../engine/deliver.ts';
-import { handOn } from '../engine/forward.ts';
+import { handOn, knowsOffers } from '../engine/forward.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import { baseOf } from './new-view.ts';
 import { fetchWithheld } from './normal-case.ts';
+import { announceFull, bodiesMs, isFull, sayProposalAgain, warnPrimary } from './outline.ts';
 import { onQuarantineTime } from './quarantine.ts';
-import { isPrimary, type PbftState, primaryOf, seesQuorum, tip } from './state.ts';
+import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum, tip } from './state.ts';
 import { noteFailedView, noteHeartbeat, timeoutOf } from './timeouts.ts';
 import { followTheLonely, startViewChange } from './view-change.ts';
 
@@ -37,8 +38,13 @@ export function onTime(s: PbftState): void {
     startViewChange(s, next.view(s.view.number), 'the new primary did not open its view in time');
   }
   sayAgain(s);
-  handOn(s, isPrimary(s) || s.view.mode !== 'active' ? null : primaryOf(s, s.view.number), timeoutOf(s));
   sweep(s);
+}
+
+/** [REQ-1] A primary sends bundles outside its proposals only while its uplink is full. */
+export function sendBundles(s: PbftState): void {
+  const sends = s.view.mode === 'active' && (!isPrimary(s) || (isFull(s) && knowsOffers(s, s.self)));
+  handOn(s, sends ? primaryOf(s, s.view.number) : null, timeoutOf(s));
 }
 
 /** [PBFT-HB-1] */
@@ -47,6 +53,10 @@ function heartbeat(s: PbftState): void {
   s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);
   s.out.say('all', statusOf(s));
   noteHeartbeat(s);
+  if (isPrimary(s)) announceFull(s);
+  else warnPrimary(s);
+  // The end of a doubt, or of a full uplink, can make bundles ready.
+  s.mayPropose ||= s.pool.bundles > 0;
   fetchWithheld(s);
   s.checkpoints.sayResumed(s);
 }
@@ -81,7 +91,9 @@ function suspectPrimary(s: PbftState): void {
   };
   const since = (at: Millis) => s.now - Math.max(at, s.view.since);
   if (!isPrimary(s) && since(s.primaryHeardAt) > timeout) return give('no heartbeat of the primary');
-  const undecided = s.chain.length > 0 || s.view.base !== null || s.view.proposals.size > 0;
+  // [BODY-8] If the others decide blocks whose bodies are missing here, the primary is not to blame.
+  const orderedAt = Math.max(s.decidedAt, s.certifiedAt) as Millis; // the later of two Millis
+  const undecided = isWaiting(s) || s.view.base !== null;
   // [PACE-3] This is not a failed view, so the timeout does not grow.
   if (!isPrimary(s) && s.pace.isTooSlow(s.parameters)) {
     s.pace.gaveUp(s.now);
@@ -89,14 +101,14 @@ function suspectPrimary(s: PbftState): void {
   }
   // A primary that is alive and busy gets twice the time. Measured at full load on two cores, large blocks sometimes take longer than T,
   // and a view change would only add load.
-  if (undecided && since(Math.max(s.decidedAt, s.waitingSince) as Millis) > 2 * timeout)
+  if (undecided && since(Math.max(orderedAt, s.waitingSince) as Millis) > 2 * timeout + bodiesMs(s))
     return give('accepted blocks are not decided');
   if (isPrimary(s) || s.now < s.requestsCheckedAt) return;
   s.requestsCheckedAt = plus.millis(s.now, s.parameters.heartbeatMs);
   // [REQ-2] [REQ-5] A bundle could have been ordered, but the primary orders nothing or skips it.
-  for (const waiting of s.pool.overdue(s.chainState, plus.millis(s.now, -timeout), 16)) {
+  for (const waiting of s.pool.overdue(s.chainState, plus.millis(s.now, -timeout), 16, true)) {
     if (since(waiting.since) <= timeout) continue;
-    if (since(s.decidedAt) > timeout) return give('a bundle waits and nothing is ordered');
+    if (since(orderedAt) > timeout + bodiesMs(s)) return give('a bundle waits and nothing is ordered');
     const rightly = 4 * Math.ceil(waiting.waitingBefore / s.parameters.blockBundlesMax);
     if (waiting.passedOver.roomy > PASSED_ROOMY_MAX || waiting.passedOver.all > PASSED_FULL_MAX + rightly)
       return give('the primary keeps skipping a bundle');
@@ -107,7 +119,9 @@ function suspectPrimary(s: PbftState): void {
 export function keepAccounts(s: PbftState): void {
   s.stalls.keep(s.now, s.parameters.viewTimeoutMs);
   const mayJudge = s.view.mode === 'active' && s.quarantine === null && !isPrimary(s) && couldPropose(s);
-  s.pace.keep(s.now, mayJudge ? s.pool.owedSince(s.chainState, s.chain) : null, s.chain.length > 0, s.parameters);
+  const owedSince = mayJudge ? s.pool.owedSince(s.chainState, s.chain) : null;
+  Object.assign(s.pace, { timeoutMs: timeoutOf(s), isFull: isFull(s) });
+  s.pace.keep(s.now, owedSince, s.chain.length > 0, s.parameters, bodiesMs(s) > 0);
 }
 
 /** [PACE-4] True if this replica can tell that the primary could propose the next block. */
@@ -137,7 +151,7 @@ function handsOver(s: PbftState): boolean {
   if (
     s.chain.length === 0 ||
     s.view.base !== null ||
-    s.now - Math.max(s.decidedAt, s.waitingSince, s.view.since) <= timeoutOf(s)
+    s.now - Math.max(s.decidedAt, s.waitingSince, s.view.since) <= timeoutOf(s) + bodiesMs(s)
   )
     return false;
   // A view may begin above undecided blocks. A vote for its base, or for a higher block, covers them too.
@@ -205,9 +219,7 @@ export function sayAgainTo(s: PbftState, to: ReplicaId | 'all'): void {
     if (s.view.leading) {
       // Blocks up to the base were proposed in an older view, perhaps by this replica. The new-view covers them.
       const base = s.view.newView === null ? 0 : (baseOf(s.view.newView.message)?.certificate.height ?? 0);
-      for (const { block } of s.chain)
-        if (block.header.height > base)
-          s.out.send.push({ to, message: { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block } });
+      for (const { block } of s.chain) if (block.header.height > base) sayProposalAgain(s, block, to);
     }
     for (const votes of s.view.pledged.values()) for (const signed of votes) s.out.resend.push({ to, signed });
   }

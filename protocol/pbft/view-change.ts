@@ -1,7 +1,7 @@
 // Leaving a view: Castro and Liskov, OSDI 1999, section 4.4, with one prepared certificate instead of a set of slots (ADR 1).
 
 import { assert } from '../base/assert.ts';
-import { asView, next, type ReplicaId, type View } from '../base/types.ts';
+import { asMillis, asView, next, type ReplicaId, type View } from '../base/types.ts';
 import type { NewView, ReplicaPledge, Status, Verified, ViewChange } from '../wire/replica-messages.ts';
 import { compareViewChange, voteOfProposal } from './accuse.ts';
 import { giveUpChain } from './chain.ts';
@@ -30,6 +30,7 @@ export function replaceView(s: PbftState, view: ViewState): void {
   giveUpChain(s);
   if (s.view.proposed.size > 0) s.proposedBefore = [...s.view.proposed.values()].map(voteOfProposal);
   s.view = view;
+  s.forwarder.fullUntil = asMillis(0);
   s.turnout.beginView(s.now, s.parameters.viewTimeoutMs);
 }
 

@@ -4,7 +4,7 @@ import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
 import type { Epoch, Height, Millis, View } from '../base/types.ts';
 import { VoteBox } from '../engine/votes.ts';
-import type { NewView, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+import type { NewView, Outline, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 
 /** The certified block from which a view starts. */
 export interface ViewBase {
@@ -30,6 +30,19 @@ interface AnyView {
   readonly proposals: Map<Height, Verified<PrePrepare>>;
   /** The primary's proposals in this view, by height, to detect a second one. */
   readonly proposed: Map<Height, Verified<PrePrepare>>;
+  /** [BODY-7] Outlines that wait for bodies, by height. The first `found` bodies are here. */
+  readonly outlines: Map<
+    Height,
+    { readonly signed: Verified<Outline>; readonly at: Millis; found: number; hasAsked: boolean }
+  >;
+  /** The payload bytes of the undecided blocks that came as outlines. */
+  readonly outlined: Map<Height, number>;
+  /** [LINK-5] At the primary: how long its uplink last counted as full, and since when a bundle waits for room. */
+  fullMs: number;
+  blockedSince: Millis | null;
+  /** At the primary: when it last had load, and the bytes that it has proposed since. */
+  loadedAt: Millis;
+  proposedBytes: number;
   readonly votes: VoteBox;
   /** Heights of this view for which a commit was pledged. */
   readonly commitPledged: Set<Height>;
@@ -85,6 +98,12 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
     contradicted: false,
     proposals: new Map(),
     proposed: new Map(),
+    outlines: new Map(),
+    outlined: new Map(),
+    fullMs: 0,
+    blockedSince: null,
+    loadedAt: now,
+    proposedBytes: 0,
     votes: new VoteBox(epoch, quorums),
     commitPledged: new Set(),
     phases: new Map(),

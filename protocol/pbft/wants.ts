@@ -1,9 +1,10 @@
 // Decides, before any signature is checked, which messages are worth verifying and which need a step at once (LOOP-1, LOOP-2).
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import type { ReplicaId } from '../base/types.ts';
+import { plus, type ReplicaId } from '../base/types.ts';
+import { expectsHolding, hasShare, isNewBody, referenceOf } from '../engine/bodies.ts';
 import { POOL_LIMITS } from '../engine/pool-limits.ts';
-import type { PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
+import type { Offer, Outline, PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
 import { horizonOf, type PbftState, primaryOf, tip } from './state.ts';
 
 /** [LOOP-2] True if the vote is still needed for a quorum, or contradicts a counted vote (ACC-1). */
@@ -62,12 +63,24 @@ export function tellsNews(
 }
 
 /** True if the proposal is new and within the horizon, or is for a view not yet entered. Proposals are expensive to verify. */
-export function wantsProposal(s: PbftState, { view, block }: PrePrepare): boolean {
+export function wantsProposal(s: PbftState, proposal: PrePrepare | Outline): boolean {
+  const { view } = proposal;
+  const block = proposal.kind === 'outline' ? proposal : proposal.block;
   const { height } = block.header;
   if (view < s.view.number || height <= s.chainState.height) return false;
   if (view > s.view.number || s.view.mode !== 'active') return true;
   const known = s.view.proposed.get(height);
   return height <= horizonOf(s) && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
+}
+
+/** [BODY-2] True if the primary sends bodies that an outline waits for. Those are taken even if its share of the store is full. */
+export function isAwaited(s: PbftState, { bundles }: Offer, sender: ReplicaId): boolean {
+  const references = s.view.outlines.get(plus.height(tip(s).height, 1))?.signed.message.references ?? [];
+  return (
+    sender === primaryOf(s, s.view.number) &&
+    bundles.some((bundle) => references.includes(referenceOf(s.sha256, bundle)) && isNewBody(s, bundle)) &&
+    hasShare(s, sender, 2)
+  );
 }
 
 /** [SHARE-1] True if ordering needs this wanted message. A peer can send only a few such messages for each block, view or request. */
@@ -84,6 +97,15 @@ export function isNeeded(s: PbftState, message: ReplicaMessage, sender: ReplicaI
       const isNear = message.block.header.height <= tip(s).height + 2 * s.parameters.window;
       return isCurrent && isNear && sender === primaryOf(s, message.view);
     }
+    case 'outline': {
+      const { height } = message.header;
+      const isNew = height <= tip(s).height + 2 * s.parameters.window && !s.view.outlined.has(height);
+      return isCurrent && isNew && sender === primaryOf(s, message.view);
+    }
+    case 'offer': // SHARE-7
+      return message.bundles.length > 0 && message.bundles.every((bundle) => isNewBody(s, bundle));
+    case 'holding':
+      return expectsHolding(s, sender);
     case 'view-change':
       return !isCurrent && (message.view === s.view.number || message.view === s.view.number + 1);
     case 'forward':

@@ -56,9 +56,10 @@ export type OpenContext = Omit<VerifyContext, 'document'>;
 /** [WIRE-18] Returns the bytes that a message's signature covers. */
 export function signingBytes(chainId: Hash, message: Message, payload: Bytes): Bytes {
   switch (message.kind) {
-    case 'pre-prepare': {
+    case 'pre-prepare':
+    case 'outline': {
       // A proposal is also its primary's prepare (PBFT), so its signature goes into certificates unchanged.
-      const { header, hash } = message.block;
+      const { header, hash } = message.kind === 'outline' ? message : message.block;
       const { epoch, height } = header;
       return voteSigningBytes(chainId, { phase: 'prepare', epoch, view: message.view, height, hash });
     }
@@ -171,6 +172,7 @@ export type BundleVerification = Pick<VerifyContext, 'crypto' | 'chainId' | 'doc
 function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRefusal | null {
   switch (message.kind) {
     case 'forward':
+    case 'offer':
       return verifyBundles(message.bundles, message.kind, context);
     case 'pre-prepare':
     case 'block-data':
@@ -207,7 +209,7 @@ function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRe
 /** [WIRE-20] [CFT-W-2] Checks the clients' signatures. Crash-fault mode skips this, because the admitting member has checked them. */
 function verifyBundles(
   bundles: readonly SignedBundle[],
-  kind: 'forward' | 'pre-prepare' | 'block-data',
+  kind: 'forward' | 'offer' | 'pre-prepare' | 'block-data',
   context: VerifyContext,
 ): VerifyRefusal | null {
   if (!isByzantine(context.protocol)) return null; // CFT-W-2

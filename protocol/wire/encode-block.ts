@@ -119,11 +119,11 @@ export function readBundleItem(item: Fields): BundleBytes {
 /**
  * [WIRE-10] Returns the block if the header commits to exactly this body: counts, sizes, body hash and transaction root. Other code checks
  * the chain, the views and the signatures. The root of a crash-fault value is trusted (CFT-V-4). The bundles are views into the input, and
- * the header is a copy.
+ * the header is a copy. An item that is already a decoded bundle is taken as it is.
  */
 export function blockOf(
   headerPart: Bytes,
-  items: readonly BundleBytes[],
+  items: readonly (BundleBytes | SignedBundle)[],
   context: WireContext,
   kind: Kind | StoredKind,
 ): Block | WireRefusal {
@@ -135,13 +135,15 @@ export function blockOf(
   if (wrong !== undefined) return refuse(wrong.code, kind, wrong.field);
 
   // Check the body hash first, so that a forged body costs no leaf hashes.
-  const digests = items.map((item) => ({ digest: asHash(sha256(item.payload)), signature: item.signature }));
+  const digests = items.map((item) =>
+    'digest' in item ? item : { digest: asHash(sha256(item.payload)), signature: item.signature },
+  );
   if (!equalBytes(bodyHash(sha256, digests), header.bodyHash)) return refuse('block-body-mismatch', kind, 'bodyHash');
 
   const bundles: SignedBundle[] = [];
   let transactions = 0;
   for (const [index, item] of items.entries()) {
-    const bundle = bundleOf(item, digests[index]!.digest, context);
+    const bundle = 'digest' in item ? item : bundleOf(item, digests[index]!.digest, context);
     if (isRefusal(bundle)) return { ...bundle, kind, field: `block.bundles.${bundle.field}` };
     bundles.push(bundle);
     transactions += bundle.transactions.length;

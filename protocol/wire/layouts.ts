@@ -1,9 +1,9 @@
 // The fields and the scan limits of every message that holds no block and no other message. They are those of
 // docs/reference/wire.md, "Kinds" and "The client API".
 
-import type { Bytes } from '../../crypto/bytes.ts';
+import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import { encodeMsgpack, type ScanLimits } from '../base/msgpack.ts';
-import { asReplicaId, asWallTime, type Height } from '../base/types.ts';
+import { asReplicaId, asWallTime, type Height, type Hex, hexOf } from '../base/types.ts';
 import { type EpochInclusion, HEADER_BYTES, LOG_LEAF_BYTES } from '../chain/block.ts';
 import { CERTIFICATE_VALUES_MAX, certificate, checkpointCertificate, checkpointFields } from './certificate.ts';
 import {
@@ -94,6 +94,8 @@ export const nonce = bytes(32);
 export const header = bytes(HEADER_BYTES);
 export const links = list(header, { max: limit.LINKS_MAX });
 const hashes = (max: number) => list(bytes(32), { max });
+const reference: Field<Hex> = { read: (f, name) => hexOf(f.hash(name)), write: (hex) => fromHex(hex)! }; // a Hex is valid
+export const references = (max = limit.REFERENCES_MAX) => list(reference, { max });
 const ballot = { epoch: epoch(), ballot: view(1) };
 const term = { epoch: epoch(), term: view(1) };
 const vote = { epoch: epoch(), view: view(), height: height(1), hash };
@@ -130,6 +132,8 @@ type AnyMessage = ReplicaMessage | ClientMessage | GatewayMessage;
 /** replica-payloads.ts and client-payloads.ts have the code for these kinds. */
 type NestingKind =
   | 'forward'
+  | 'offer'
+  | 'outline'
   | 'blocks'
   | 'block-data'
   | 'pre-prepare'
@@ -154,6 +158,14 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
     time: scalar((f, name) => asWallTime(f.uint(name))),
     voting: flag,
     diskLow: flag,
+  },
+  holding: {
+    epoch: epoch(),
+    offeredBy: replica,
+    seen: uint(),
+    held: references(2 * limit.FORWARD_BUNDLES_MAX),
+    lacked: references(),
+    isFull: flag,
   },
   'fetch-blocks': { from: height(1), to: scalar((f, name, { from }) => f.height(name, from)) },
   'fetch-block': { height: height(1), hash },
@@ -274,6 +286,8 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'read-query':
     case 'read-reply':
       return { bytesMax: 256, depthMax: 1, valuesMax: 11 };
+    case 'holding':
+      return { bytesMax: 64 + 2 * 34 * limit.REFERENCES_MAX, depthMax: 2, valuesMax: 7 + 2 * limit.REFERENCES_MAX };
     case 'checkpoint-proof':
       return { bytesMax: 16_384, depthMax: 4, valuesMax: 2 + CERTIFICATE_VALUES_MAX };
     case 'state-chunk':

@@ -8,6 +8,9 @@ import { MEMBERS_MAX } from './fields.ts';
 /** [REQ-1] Bundles in one message. They have no more transactions than a block may have, and their payloads stay below half a frame. */
 export const FORWARD_BUNDLES_MAX = 256;
 
+/** References in one list: those of the largest block. */
+export const REFERENCES_MAX = 2048;
+
 export const CHANGES_MAX = 32;
 
 /** More than the largest payload: 32 new members. */

@@ -3,7 +3,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate, SignatureOf } from '../base/certificate.ts';
-import type { Epoch, Hash, Height, ReplicaId, View, WallTime } from '../base/types.ts';
+import type { Epoch, Hash, Height, Hex, ReplicaId, View, WallTime } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 
@@ -35,6 +35,31 @@ export interface Status {
 export interface Forward {
   readonly kind: 'forward';
   readonly bundles: readonly SignedBundle[];
+}
+
+/** [BODY-3] Bodies to keep, and references to bodies that the receiver should have. Answered by `holding`. */
+export interface Offer {
+  readonly kind: 'offer';
+  readonly epoch: Epoch;
+  /** Rises with each offer of the sender, from 1 at each start. */
+  readonly number: number;
+  /** True if the primary has left these bundles unordered, so that every replica should start a timer. */
+  readonly isOverdue: boolean;
+  readonly references: readonly Hex[];
+  readonly bundles: readonly SignedBundle[];
+}
+
+/** [BODY-4] The bodies that the sender has, and those that it asks `offeredBy` for. Not binding. */
+export interface Holding {
+  readonly kind: 'holding';
+  readonly epoch: Epoch;
+  readonly offeredBy: ReplicaId;
+  /** The number of the last offer that came from `offeredBy`. */
+  readonly seen: number;
+  readonly held: readonly Hex[];
+  readonly lacked: readonly Hex[];
+  /** [LINK-5] True if the primary's uplink has no room for bodies. From a backup, this is a warning (LINK-6). */
+  readonly isFull: boolean;
 }
 
 /** Asks for decided blocks from..to, both included; answered by `blocks`, as many as fit. */
@@ -129,6 +154,8 @@ export interface StateChunk {
 export type SharedMessage =
   | Status
   | Forward
+  | Offer
+  | Holding
   | FetchBlocks
   | Blocks
   | FetchBlock
@@ -147,6 +174,31 @@ export interface PrePrepare {
   readonly epoch: Epoch;
   readonly view: View;
   readonly block: Block;
+  /** Only in a core's output. If set, the caller signs the proposal as usual, and sends `outlineOf` it instead. */
+  readonly references?: readonly Hex[];
+}
+
+/** [BODY-6] A proposal with a reference in place of each bundle. It has the signature of the pre-prepare. */
+export interface Outline extends Pick<Block, 'header' | 'headerBytes' | 'hash'> {
+  readonly kind: 'outline';
+  readonly epoch: Epoch;
+  readonly view: View;
+  readonly references: readonly Hex[];
+}
+
+/** Returns the outline that travels in place of this message, or null if the message travels as it is. */
+export function outlineOf(message: ReplicaMessage): Outline | null {
+  if (message.kind !== 'pre-prepare' || message.references === undefined) return null;
+  const { epoch, view, block, references } = message;
+  return {
+    kind: 'outline',
+    epoch,
+    view,
+    header: block.header,
+    headerBytes: block.headerBytes,
+    hash: block.hash,
+    references,
+  };
 }
 
 export interface Vote {
@@ -198,7 +250,15 @@ export interface StandingMessage {
   readonly asked: SignedMessage<ViewChange> | null;
 }
 
-export type PbftMessage = SharedMessage | PrePrepare | Vote | ViewChange | NewView | FetchStanding | StandingMessage;
+export type PbftMessage =
+  | SharedMessage
+  | PrePrepare
+  | Outline
+  | Vote
+  | ViewChange
+  | NewView
+  | FetchStanding
+  | StandingMessage;
 
 /** The messages that bind a PBFT replica. Each is sent only after its records are durable. */
 export type PbftPledge = Vote | CheckpointVote | ViewChange | NewView;

@@ -4,7 +4,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeMsgpack, type ScanLimits } from '../base/msgpack.ts';
 import { asEpoch, asHash, asHeight, asView } from '../base/types.ts';
-import type { Block } from '../chain/block.ts';
+import { type Block, blockHash, decodeHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import { own, plain } from './bytes.ts';
@@ -23,21 +23,23 @@ import { decodeBundle, type WireContext } from './encode-bundle.ts';
 import { type Fields, MEMBERS_MAX } from './fields.ts';
 import { PAYLOAD_BYTES_MAX } from './frame.ts';
 import type { ReplicaKind } from './kinds.ts';
-import { decodeFlat, encodeFlat, frameLimits, links, nonce } from './layouts.ts';
-import { BLOCKS_MAX, FORWARD_BUNDLES_MAX, VIEW_CHANGE_BYTES_MAX } from './limits.ts';
+import { decodeFlat, encodeFlat, frameLimits, header, links, nonce, references } from './layouts.ts';
+import { BLOCKS_MAX, FORWARD_BUNDLES_MAX, REFERENCES_MAX, VIEW_CHANGE_BYTES_MAX } from './limits.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
 import type {
   AppendEntries,
   Blocks,
   CertifiedBlock,
   NewView,
+  Offer,
+  Outline,
   ReplicaMessage,
   SignedMessage,
   StandingMessage,
   ViewChange,
   Vote,
 } from './replica-messages.ts';
-import { bytes, decodeFields, epoch, list, nullable, replica, Tuple, view } from './table.ts';
+import { bytes, decodeFields, epoch, flag, list, nullable, replica, Tuple, uint, view } from './table.ts';
 
 /** A view-change inside another message, as it was signed. It is opened once the outer message is well formed. */
 type SignedPayload = Omit<SignedMessage<ViewChange>, 'message'>;
@@ -60,6 +62,17 @@ const standing = new Tuple<Omit<StandingMessage, 'asked'> & { readonly asked: Si
   stable: nullable(checkpointCertificate),
   asked: nullable(signedPayload),
 });
+const offerHead = new Tuple<Omit<Offer, 'bundles'>>({
+  epoch: epoch(),
+  number: uint(undefined, 1),
+  isOverdue: flag,
+  references: references(FORWARD_BUNDLES_MAX),
+});
+const outline = new Tuple<Pick<Outline, 'view' | 'headerBytes' | 'references'>>({
+  view: view(),
+  headerBytes: header,
+  references: references(),
+});
 const blocksTail = nullable(new Tuple<NonNullable<Blocks['tail']>>({ links, certificate }));
 
 export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
@@ -72,6 +85,15 @@ export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
     }
     case 'forward':
       return writeBody(new Scribe(1 + bodyBytes(message.bundles)).array(1), message.bundles).done();
+    case 'offer': {
+      const head = encodeMsgpack(offerHead.write(message));
+      return writeBody(
+        new Scribe(1 + head.length + bodyBytes(message.bundles)).array(2).raw(head),
+        message.bundles,
+      ).done();
+    }
+    case 'outline':
+      return encodeMsgpack(outline.write(message));
     case 'blocks':
       return encodeBlocks(message);
     case 'block-data':
@@ -133,6 +155,8 @@ function blockLimits(parameters: Parameters, bytes: number, depthMax: number, va
 }
 
 const forwardLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 2 + 3 * FORWARD_BUNDLES_MAX };
+const offerLimits = { ...forwardLimits, valuesMax: 7 + 4 * FORWARD_BUNDLES_MAX };
+const outlineLimits = { bytesMax: 280 + 34 * REFERENCES_MAX, depthMax: 2, valuesMax: 4 + REFERENCES_MAX };
 const newViewLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 4 + 4 * MEMBERS_MAX };
 const standingLimits = { bytesMax: 2 * VIEW_CHANGE_BYTES_MAX, depthMax: 4, valuesMax: 8 + 3 * CERTIFICATE_VALUES_MAX };
 
@@ -148,7 +172,13 @@ export function decodeReplicaPayload(
     case 'commit':
       return soundVote(kind, payload) ?? decodeFlat(kind, payload);
     case 'forward':
-      return decodeFields(kind, payload, forwardLimits, 1, (f) => readForward(f, context));
+      return decodeFields(kind, payload, forwardLimits, 1, (f) => withBundles({ kind }, f, context));
+    case 'offer':
+      return decodeFields(kind, payload, offerLimits, 2, (f) =>
+        withBundles({ ...offerHead.read(f, 'head'), kind }, f, context),
+      );
+    case 'outline':
+      return decodeOutline(payload, context);
     case 'blocks':
       return decodeFields(kind, payload, frameLimits, 2, (f) => readBlocks(f, context));
     case 'block-data':
@@ -195,20 +225,33 @@ function soundVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
 }
 
 /** [REQ-1] Stops decoding as soon as there are too many transactions. A member could send 300,000 one-byte transactions in a frame. */
-function readForward(f: Fields, context: WireContext): ReplicaMessage | WireRefusal {
+function withBundles<M extends { readonly kind: 'forward' | 'offer' }>(
+  message: M,
+  f: Fields,
+  context: WireContext,
+): (M & { readonly bundles: readonly SignedBundle[] }) | WireRefusal {
+  const { kind } = message;
   const items = readBundleItems(f, FORWARD_BUNDLES_MAX);
-  if (f.problem.found !== undefined) return { kind: 'forward', bundles: [] };
   const bundles: SignedBundle[] = [];
   let transactions = 0;
-  for (const item of items) {
+  for (const item of f.problem.found === undefined ? items : []) {
     const bundle = decodeBundle(item, context);
-    if (isRefusal(bundle)) return { ...bundle, kind: 'forward', field: `bundles.${bundle.field}` };
+    if (isRefusal(bundle)) return { ...bundle, kind, field: `bundles.${bundle.field}` };
     bundles.push(bundle);
     transactions += bundle.transactions.length;
     if (transactions > blockTransactionsMax(context.parameters))
-      return refuse('field-out-of-range', 'forward', 'bundles.transactions');
+      return refuse('field-out-of-range', kind, 'bundles.transactions');
   }
-  return { kind: 'forward', bundles };
+  return { ...message, bundles };
+}
+
+function decodeOutline(payload: Bytes, { sha256 }: WireContext): Outline | WireRefusal {
+  const fields = outline.decode('outline', payload, outlineLimits);
+  if (isRefusal(fields)) return fields;
+  const header = decodeHeader(fields.headerBytes);
+  if (header === undefined) return refuse('payload-malformed', 'outline', 'headerBytes');
+  if (header.bundleCount !== fields.references.length) return refuse('block-body-mismatch', 'outline', 'bundleCount');
+  return { kind: 'outline', epoch: header.epoch, ...fields, header, hash: blockHash(sha256, fields.headerBytes) };
 }
 
 function readBlocks(f: Fields, context: WireContext): ReplicaMessage | WireRefusal {

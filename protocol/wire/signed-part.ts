@@ -3,16 +3,19 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutWriter, pooledBytes } from '../base/layout.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
+import { bodyBytes } from './encode-block.ts';
 import type { RemoteEnd } from './handshake.ts';
 import type { Message } from './payload.ts';
 
 /** [WIRE-18] Returns the payload itself. If it holds bundles, returns a layout of its content, with hashes in place of bundles and blocks. */
 export function signedPart(message: Message, payload: Bytes): Bytes {
   switch (message.kind) {
-    case 'forward': {
-      const layout = new LayoutWriter(message.bundles.length * 96, pooledBytes);
-      for (const { digest, signature } of message.bundles) layout.bytes(digest, 32).bytes(signature, 64);
-      return layout.done();
+    case 'forward':
+      return withBundles(new Uint8Array(0), message.bundles);
+    case 'offer': {
+      // The head is a whole MessagePack value, so its end is certain.
+      return withBundles(payload.subarray(0, payload.length - bodyBytes(message.bundles)), message.bundles);
     }
     case 'accept':
     case 'fast-accept':
@@ -27,6 +30,12 @@ export function signedPart(message: Message, payload: Bytes): Bytes {
     default:
       return payload;
   }
+}
+
+function withBundles(head: Bytes, bundles: readonly SignedBundle[]): Bytes {
+  const layout = new LayoutWriter(head.length + bundles.length * 96, pooledBytes).bytes(head, head.length);
+  for (const { digest, signature } of bundles) layout.bytes(digest, 32).bytes(signature, 64);
+  return layout.done();
 }
 
 /** Returns the bytes that the signature of a client's next query covers. Call it once for each query, in order. */

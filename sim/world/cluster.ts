@@ -16,6 +16,7 @@ import { type EpochDocument, genesisEpoch } from '../../protocol/epoch/document.
 import { SeenSignatures } from '../../protocol/verify/verify.ts';
 import { describeMessage } from '../../protocol/wire/describe.ts';
 import type { ReplicaMessage, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
+import { outlineOf } from '../../protocol/wire/replica-messages.ts';
 import { CheckFailure, Checks, fail } from '../checks/checks.ts';
 import { ModelChecks } from '../checks/model-checks.ts';
 import { deserved, memberIn, nodeOf } from '../membership.ts';
@@ -478,7 +479,8 @@ export class Cluster {
       if (message === null) return;
       if (message !== signed.message) sent = this.sign(from, message);
     }
-    this.network.send(from, to, sent);
+    const outline = sent === signed ? outlineOf(signed.message) : null;
+    this.network.send(from, to, outline === null ? sent : this.sign(from, outline));
   }
 
   /** Sends a message in a replica's name, as an adversary with its key would. */

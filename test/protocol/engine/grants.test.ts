@@ -245,7 +245,7 @@ t.test('GRANT-7: no primary owes a forbidden bundle', async (t) => {
   w.decide(change());
   const [pool, now, { chainState }, { parameters }] = [new Pool(), asMillis(1), w, w.epoch];
   pool.admit(w.bundle('x'), { now, chainState, chain: [], parameters });
-  pool.markForwarded(pool.takeFresh(), now);
+  for (const { bundle } of pool.takeFresh()) pool.markOwed(bundle, now);
   const revoking = chainState.build([], { bundles: [change({ serial: 2, share: 0 })], ...byPrimary })!;
   t.same([pool.owedSince(chainState, []), pool.owedSince(chainState, [revoking])], [now, null]);
   t.same(pool.pick([revoking], chainState, parameters), []);

@@ -238,23 +238,23 @@ t.test('REQ-4, SES-1, SES-2: picked bundles are valid in the block they are pick
   t.equal(tight.pick().length, 2, 'within the bytes of a block');
 });
 
-t.test('REQ-1: each bundle is forwarded once, again after a while, and once to all', async (t) => {
-  const { admit, pool, state } = world();
-  const [a, b] = [bundle(1), bundle(2)];
+t.test('REQ-6: a bundle counts against the primary only once the others hold it, and anew in each view', async (t) => {
+  const { admit, pool, state, chainState } = world();
+  const a = bundle(1);
   admit(a);
-  t.strictSame(pool.takeFresh(), [a]);
+  t.match(pool.takeFresh(), [{ bundle: a, source: null }]);
   t.strictSame(pool.takeFresh(), []);
   const at = (ms: number) => asMillis(state.now + ms);
-  pool.markForwarded([a], at(0));
-  t.strictSame(pool.toForward(at(100), at(0), 9), [], 'just handed on');
-  admit(b);
-  t.strictSame(pool.toForward(at(300), at(50), 1), [a], 'not since long');
-  t.strictSame(pool.toForward(at(301), at(50), 9), [b]);
+  const counted = () => [pool.owedSince(chainState, []), pool.overdue(chainState, at(900), 1, true)[0]?.since ?? null];
+  pool.markOwed(a, at(1));
+  t.strictSame(counted(), [at(1), null], 'a forward starts no timer');
+  pool.markOffered(a, at(2));
+  t.strictSame(counted(), [null, null], 'the body is on its way');
+  pool.markHeld(a, at(3));
+  t.strictSame(counted(), [at(3), at(3)]);
   pool.beginView();
-  t.strictSame(pool.toForward(at(302), at(0), 9), [a, b], 'a new primary gets everything');
-  t.strictSame(pool.toSpread(at(300), at(-1), 9), []);
-  t.strictSame(pool.toSpread(at(300), at(0), 9), [a, b]);
-  t.strictSame(pool.toSpread(at(900), at(500), 9), [], 'to all only once');
+  t.strictSame(counted(), [null, null]);
+  t.match(pool.unproposed(), [{ bundle: a }], 'a new primary gets everything');
 });
 
 t.test('REQ-2: a bundle is overdue only if it could have been ordered', async (t) => {
@@ -378,8 +378,8 @@ t.test('LINK-41: an early bundle is dropped if its session stands still', async 
 t.test('LINK-42: the primary owes an early bundle only after it was forwarded without a gap', async (t) => {
   const { admit, decide, pool, state, chainState } = world();
   const forward = () => {
-    const fresh = pool.takeFresh();
-    pool.markForwarded(fresh, state.now);
+    const fresh = pool.takeFresh().map(({ bundle }) => bundle);
+    for (const each of fresh) pool.markOwed(each, state.now);
     return fresh.map(name);
   };
   const owed = () => [pool.owedSince(chainState, []), pool.overdue(chainState, state.now, 1)[0]?.since ?? null];

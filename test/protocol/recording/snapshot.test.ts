@@ -219,7 +219,11 @@ t.test('FLR-1: a core that has not taken a step yet, and fresh bundles of a pool
   pool.settle(bundles.slice(0, 1), { now: asMillis(6), hadRoom: true });
   const again = new Pool();
   again.load(pool.dump());
-  t.same(again.takeFresh(), bundles.slice(1), 'and one that has left is not in it');
+  t.same(
+    again.takeFresh().map(({ bundle }) => bundle),
+    bundles.slice(1),
+    'and one that has left is not in it',
+  );
   t.same([again.bundles, again.bytes], [pool.bundles, pool.bytes]);
 });
 

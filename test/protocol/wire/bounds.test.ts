@@ -17,9 +17,7 @@ import {
 import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, storedParameters } from '../../../protocol/chain/genesis.ts';
-import type { Outgoing } from '../../../protocol/core.ts';
-import { handOn } from '../../../protocol/engine/forward.ts';
-import { Pool } from '../../../protocol/engine/pool.ts';
+import { batchOf } from '../../../protocol/engine/bodies.ts';
 import {
   ADMISSIONS_MAX,
   decodePayload,
@@ -32,12 +30,7 @@ import {
   type Message,
   STATE_CHUNK_BYTES_MAX,
 } from '../../../protocol/wire/codec.ts';
-import type {
-  CheckpointCertificate,
-  Forward,
-  SignedMessage,
-  ViewChange,
-} from '../../../protocol/wire/replica-messages.ts';
+import type { CheckpointCertificate, SignedMessage, ViewChange } from '../../../protocol/wire/replica-messages.ts';
 import * as fx from '../../support/wire/fixtures.ts';
 
 t.setTimeout(0);
@@ -173,16 +166,10 @@ t.test('[PBFT-B-1] messages whose size does not depend on the members also fit a
 t.test('[PBFT-B-1] a forward can be decoded in an epoch whose blocks hold few bundles', async (t) => {
   const parameters = { ...fx.parameters, blockBundlesMax: 3 };
   const waiting = Array.from({ length: 8 }, (_, i) => fx.bundle(i + 1, [fx.filled(i + 1)]));
-  const sent: Outgoing<Forward>[] = [];
-  const pool = Object.assign(new Pool(), { takeFresh: () => waiting, toForward: () => [], toSpread: () => waiting });
-  Object.assign(pool, { markForwarded: () => {} });
-  const [now, out] = [fx.calm(asReplicaId(0)).at, { send: sent }];
-  handOn({ now, parameters, pool, handedOnAt: now, out }, asReplicaId(0), 500);
-  t.ok(sent.length > 0);
-  for (const { message } of sent) {
-    const read = decodePayload('forward', encodePayload(message), { ...fx.wire, parameters });
-    t.notOk('refused' in read && read.refused);
-  }
+  const message = { kind: 'forward', bundles: batchOf(waiting, parameters, FRAME_BYTES_MAX) } as const;
+  t.ok(message.bundles.length > 3);
+  const read = decodePayload('forward', encodePayload(message), { ...fx.wire, parameters });
+  t.notOk('refused' in read && read.refused);
 });
 
 t.test(
