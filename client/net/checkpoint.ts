@@ -10,8 +10,10 @@ import { verifyCheckpointProof } from '../../protocol/verify/verify.ts';
 import type { CheckpointHere, StateHere } from '../../protocol/wire/client-messages.ts';
 import { Conversation, type ConversationRequest } from './conversation.ts';
 
-/** Chunks requested at once. Each may have almost a megabyte. */
-const CHUNKS_IN_FLIGHT_MAX = 4;
+/** Chunks requested at once: at least, and at most. Each may have almost a megabyte. */
+const [IN_FLIGHT_MIN, IN_FLIGHT_MAX] = [4, 32];
+/** [PBFT-CU-8] Between those numbers, the requested chunks have about this size together. */
+const IN_FLIGHT_BYTES = 1 << 20;
 
 export interface CheckpointRequest extends ConversationRequest {
   /** The checkpoint must be above this height. */
@@ -24,9 +26,11 @@ export function fetchCheckpoint(request: CheckpointRequest): Promise<FetchedStat
     const { crypto, epochs, above } = request;
     let proof: CheckpointHere['proof'] = null;
     const chunks = new Map<number, Bytes>();
-    let next = 0;
+    let [next, largest] = [0, 0];
     const askMore = () => {
-      for (; proof !== null && next < STATE_CHUNKS && next - chunks.size < CHUNKS_IN_FLIGHT_MAX; next++)
+      // Only the chunks after the first have similar sizes.
+      const fit = chunks.size < 2 ? 0 : Math.min(IN_FLIGHT_MAX, IN_FLIGHT_BYTES / largest);
+      for (; proof !== null && next < STATE_CHUNKS && next - chunks.size < Math.max(IN_FLIGHT_MIN, fit); next++)
         talk.ask({ kind: 'query-state', height: proof.checkpoint.height, chunk: next });
     };
     /** Returns an error code if the proof is not valid. */
@@ -53,6 +57,7 @@ export function fetchCheckpoint(request: CheckpointRequest): Promise<FetchedStat
       const place = { leaf, index: chunk, size: STATE_CHUNKS, proof: found.proof, root: proof.checkpoint.stateDigest };
       if (!verifyInclusion({ sha256: crypto.sha256, ...place })) return 'state-chunk-proof';
       chunks.set(chunk, found.bytes);
+      largest = Math.max(largest, found.bytes.length);
       return undefined;
     };
     const talk = new Conversation(request, {

@@ -40,7 +40,6 @@ export interface CrashState extends SharedState {
   readonly peers: Map<ReplicaId, SharedPeer>;
   /** Reads of local clients and, at a leader, of followers. */
   readonly reads: Reads;
-  decidedAt: Millis;
   heartbeatAt: Millis;
   resentAt: Millis;
   /** When there was last nothing to retransmit. Keeps a new message from being retransmitted at once. */

@@ -4,8 +4,11 @@
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
+import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
+import { Requests } from '../base/requests.ts';
+import { transferMs } from '../base/send-window.ts';
 import { asHeight, type Hash, type Height, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import { type Block, type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
@@ -16,6 +19,7 @@ import { certifiedBlockBytes, PAYLOAD_BYTES_MAX } from '../wire/codec.ts';
 import type {
   BlockData,
   Blocks,
+  CertifiedBlock,
   CheckpointCertificate,
   CheckpointProof,
   FetchBlock,
@@ -28,12 +32,14 @@ import type {
 } from '../wire/replica-messages.ts';
 import { type ChainState, STATE_CHUNKS } from './chain-state.ts';
 import type { Checkpoints } from './checkpoints.ts';
+import { BUCKET_SESSIONS_MAX, SESSION_BYTES } from './client-sessions.ts';
 
 type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
 
 /** The part of a core that catch-up uses. */
 export interface CatchUpHost {
   readonly now: Millis;
+  readonly decidedAt: Millis;
   readonly self: ReplicaId;
   readonly sha256: Sha256;
   readonly parameters: Parameters;
@@ -70,6 +76,8 @@ interface Want {
   readonly hash: Hash;
   readonly holders: readonly ReplicaId[];
   readonly since: Millis;
+  /** [LINK-22] True if the block may come without a request. */
+  inTransit: boolean;
   turn: number;
   /** The last request for this block. */
   asked: { readonly peer: ReplicaId; readonly at: Millis } | null;
@@ -80,14 +88,28 @@ interface Transfer {
   readonly header: BlockHeader;
   readonly headerBytes: Bytes;
   readonly chunks: Map<number, Bytes>;
-  readonly asked: Map<number, { readonly peer: ReplicaId; readonly at: Millis }>;
+  /** The size of the largest chunk of sessions so far. Null before the first. */
+  chunkBytes: number | null;
   /** The peers that left a request unanswered, and have sent no chunk since. */
   readonly silent: Set<ReplicaId>;
 }
 
+/** Blocks that are requested, or that have arrived before lower ones. */
+interface Range {
+  readonly to: Height;
+  answer: { readonly peer: ReplicaId; readonly blocks: readonly CertifiedBlock[] } | null;
+}
+
 const WANTS_MAX = 64;
 const BLOCKS_PER_REQUEST = 256;
-const CHUNKS_IN_FLIGHT_MAX = 16;
+/** Each range may hold a frame in memory. */
+const RANGES_MAX = 16;
+/** The least size that is expected of a block before the first answer. */
+const BLOCK_BYTES_GUESS = 8 << 10;
+/** A chunk's proof and frame. */
+const CHUNK_OVERHEAD_BYTES = 512;
+/** [PBFT-CU-6] After a transfer, a replica that fetches this many times as fast as the chain grows needs no further checkpoint. */
+const GAIN_FACTOR = 9 / 8;
 const SHORTFALL_MAX = 8;
 const REQUESTS_PER_FULL_ANSWER = 4;
 /** [PBFT-CU-7] In view timeouts: long enough to ask a skipped peer again. Each faulty peer can waste one more. */
@@ -104,9 +126,19 @@ export class CatchUp {
   #behind: { since: Millis; at: Height } | null = null;
   /** The time of the last progress. Null unless this replica is behind. */
   #gainedAt: Millis | null = null;
-  #request: { readonly peer: ReplicaId; readonly at: Millis; readonly what: 'blocks' | 'checkpoint' } | null = null;
+  /** The open request for a checkpoint. */
+  #request: { readonly peer: ReplicaId; readonly at: Millis } | null = null;
+  /** By the first height. */
+  #ranges: Map<number, Range> = new Map();
+  #blockRequests = new Requests();
+  #chunkRequests = new Requests();
+  /** The mean size of the blocks in the last answer. Null if this catch-up has had none. */
+  #blockBytes: number | null = null;
+  /** The head of this replica and of the chain, after a transfer in this catch-up. */
+  #installed: { readonly height: Height; readonly believed: Height } | null = null;
   /** [PBFT-CU-6] The requests for pruned blocks that no answers have made up for. */
   #shortfall = 0;
+  #shortfallAt: Millis | null = null;
   /** [PBFT-CU-7] Since when a checkpoint has proved that the block above height `at` exists. */
   #owed: { readonly since: Millis; readonly at: Height } | null = null;
   #transfer: Transfer | null = null;
@@ -124,15 +156,18 @@ export class CatchUp {
     return this.#announced || this.#transfer !== null;
   }
 
-  /** [PBFT-NV-4] Requests a block by its hash. `holders` are the replicas that voted for it. */
-  want(host: CatchUpHost, height: Height, hash: Hash, holders: readonly ReplicaId[]): void {
+  /** [PBFT-NV-4] Requests a block by its hash. `holders` are the replicas that voted for it. [LINK-22] A proposal may be `inTransit`. */
+  want(host: CatchUpHost, height: Height, hash: Hash, holders: readonly ReplicaId[], inTransit = false): void {
     const key = toHex(hash) as Hex; // toHex of 32 bytes is what Hex means
-    if (this.#wants.has(key) || this.#wants.size >= WANTS_MAX) return;
+    const known = this.#wants.get(key);
+    if (known !== undefined) known.inTransit &&= inTransit;
+    if (known !== undefined || this.#wants.size >= WANTS_MAX) return;
     this.#wants.set(key, {
       height,
       hash,
       holders: holders.filter((r) => r !== host.self),
       since: host.now,
+      inTransit,
       turn: this.#turn++,
       asked: null,
     });
@@ -141,12 +176,11 @@ export class CatchUp {
 
   /** True if this answer was requested from this peer. */
   awaits(kind: 'blocks' | 'checkpoint-proof', sender: ReplicaId): boolean {
-    const what = kind === 'blocks' ? 'blocks' : 'checkpoint';
-    return this.#request?.peer === sender && this.#request.what === what;
+    return kind === 'blocks' ? this.#blockRequests.owed(sender).length > 0 : this.#request?.peer === sender;
   }
 
   awaitsChunk(chunk: number, sender: ReplicaId): boolean {
-    return this.#transfer?.asked.get(chunk)?.peer === sender;
+    return this.#transfer !== null && this.#chunkRequests.owed(sender).includes(chunk);
   }
 
   awaitsBlock(hash: Hash): boolean {
@@ -164,6 +198,9 @@ export class CatchUp {
   /** [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step. */
   tick(host: CatchUpHost): void {
     this.#askForWants(host);
+    for (const peer of this.#blockRequests.expire(host.now, host.parameters.viewTimeoutMs)) this.#passOver(host, peer);
+    if (this.#ranges.size > 0) this.#decideRanges(host);
+    if (host.chainState.ended !== null) return;
     if (this.#transfer !== null) return this.#askForChunks(host, this.#transfer);
     const height = host.chainState.height;
     const goal = this.#goal(host);
@@ -176,9 +213,9 @@ export class CatchUp {
     }
     if (this.#behind === null || (this.#behind.at < height && !this.#announced))
       this.#behind = { since: host.now, at: height };
-    // Votes usually arrive shortly after the status, so wait for them.
-    const near = goal - height <= 2 * host.parameters.window;
-    if (near && host.now - this.#behind.since < 2 * host.parameters.heartbeatMs) return;
+    // [LINK-22] Votes usually arrive shortly after the status, and large blocks some time later, so wait for them.
+    const near = goal <= horizonAbove(height, host.parameters) && !this.#announced;
+    if (near && host.now - this.#behind.since < 2 * host.parameters.heartbeatMs + transitMs(host)) return;
     this.#ask(host, goal);
   }
 
@@ -203,7 +240,12 @@ export class CatchUp {
     this.#shortfall = 0;
     // A lagging replica also gets here while it skips all peers that are ahead.
     if (this.#gainedAt !== null && this.believed(host) <= host.chainState.height) this.#gainedAt = null;
-    if (this.#request?.what === 'blocks') this.#request = null;
+    this.#installed = null;
+    // The sizes of blocks and the state of the links may differ at the next catch-up.
+    if (this.#blockBytes !== null && this.#blockRequests.keys().length === 0) {
+      this.#blockBytes = null;
+      this.#blockRequests = new Requests();
+    }
     this.#learnStable(host);
   }
 
@@ -221,19 +263,13 @@ export class CatchUp {
       this.#unstableSince ??= host.now;
       if (host.now - this.#unstableSince < host.parameters.viewTimeoutMs) return;
       this.#unstableSince = null;
-      return this.#send(host, replica, 'checkpoint', { kind: 'fetch-checkpoint' });
+      return this.#askForCheckpoint(host, replica);
     }
   }
 
   #ask(host: CatchUpHost, goal: Height): void {
     const from = plus.height(host.chainState.height, 1);
-    const ahead = [...host.peers].filter(
-      ([replica, { connected, status }]) =>
-        connected &&
-        !this.#isPassedOver(host, replica) &&
-        ((status?.height ?? 0) >= from ||
-          host.headCertificate?.signatures.some((by) => by.replica === replica) === true),
-    );
+    const ahead = this.#having(host, from);
     if (ahead.length === 0) return;
     // One peer's claim justifies a request, but not a `catching-up` event.
     const believed = this.believed(host);
@@ -241,21 +277,72 @@ export class CatchUp {
       this.#announced = true;
       host.out.events.push({ type: 'catching-up', from, to: believed });
     }
-    const serving = ahead.filter(([, { status }]) => status === null || status.lowest <= from);
     const isScarce = honestClaim(host, 'lowest') > from || isOverdue(host, this.#gainedAt ?? host.now);
     if (!isScarce) this.#shortfall = 0;
-    if (serving.length > 0 && this.#shortfall < SHORTFALL_MAX) {
-      if (isScarce) this.#shortfall += 1;
-      const [peer] = serving[this.#turn++ % serving.length]!;
-      const to = asHeight(Math.min(goal, host.chainState.height + BLOCKS_PER_REQUEST));
-      this.#send(host, peer, 'blocks', { kind: 'fetch-blocks', from, to });
-    } else {
+    const isAsked = this.#rangeAt(from) !== undefined;
+    const isServed = isAsked || ahead.some((peer) => serves(host, peer, from));
+    if (isServed && this.#shortfall < SHORTFALL_MAX) {
+      const hasAsked = this.#askForBlocks(host, goal);
+      if (hasAsked && isScarce) this.#noteShortfall(host, believed);
+    } else if (!isAsked) {
       // [PBFT-CU-3] No peer serves the next blocks, or only too slowly, so fetch a checkpoint.
-      const [peer] = ahead[this.#turn++ % ahead.length]!;
       this.#shortfall = Math.max(0, this.#shortfall - 1);
+      this.#shortfallAt = null;
       this.#announced ||= this.#maySkip(host);
-      this.#send(host, peer, 'checkpoint', { kind: 'fetch-checkpoint' });
+      this.#askForCheckpoint(host, ahead[this.#turn++ % ahead.length]!); // not empty
     }
+  }
+
+  /** Returns the first height of a range that holds this height. */
+  #rangeAt(height: number): number | undefined {
+    return [...this.#ranges].find(([first, { to }]) => first <= height && height <= to)?.[0];
+  }
+
+  /** Returns the usable peers that have decided this height. */
+  #having(host: CatchUpHost, height: number): ReplicaId[] {
+    const { headCertificate: head } = host;
+    const signers = head !== null && head.height >= height ? head.signatures.map(({ replica }) => replica) : [];
+    return [...host.peers].flatMap(([peer, { connected, status }]) =>
+      connected && !this.#isPassedOver(host, peer) && ((status?.height ?? 0) >= height || signers.includes(peer))
+        ? peer
+        : [],
+    );
+  }
+
+  /** [PBFT-CU-6] */
+  #noteShortfall(host: CatchUpHost, believed: Height): void {
+    if (this.#shortfallAt !== null && host.now - this.#shortfallAt < host.parameters.viewTimeoutMs) return;
+    this.#shortfallAt = host.now;
+    const then = this.#installed;
+    const isGaining = then !== null && host.chainState.height - then.height > GAIN_FACTOR * (believed - then.believed);
+    this.#shortfall = isGaining ? 0 : this.#shortfall + 1;
+  }
+
+  /** [PBFT-CU-8] Requests the lowest missing ranges, as far as the peers' windows allow. Returns true if it has asked. */
+  #askForBlocks(host: CatchUpHost, goal: Height): boolean {
+    const blockBytes = this.#blockBytes ?? Math.max(BLOCK_BYTES_GUESS, host.chainState.head.header.payloadBytes);
+    const next = host.chainState.height + 1;
+    const before = this.#ranges.size;
+    for (let from = next; from <= goal; from = this.#ranges.get(from)!.to + 1) {
+      from = this.#rangeAt(from) ?? from;
+      if (this.#ranges.has(from)) continue;
+      // The first answer tells the size of the blocks.
+      if (from > next && (this.#blockBytes === null || this.#ranges.size >= RANGES_MAX)) break;
+      const serving = this.#having(host, from).filter((peer) => serves(host, peer, from));
+      const source = this.#blockRequests.withRoom(rotated(serving, this.#turn));
+      if (source === undefined) break;
+      const bytes = Math.min(source.bytesMax / 2, (3 / 4) * PAYLOAD_BYTES_MAX);
+      const count = Math.max(1, Math.min(BLOCKS_PER_REQUEST, Math.floor(bytes / blockBytes)));
+      // The newest few blocks come with the answer before them.
+      if (from > next && goal - from + 1 < Math.min(count, host.parameters.window)) break;
+      this.#turn += 1;
+      // The request reaches beyond the goal, because the chain grows while the request travels.
+      const to = asHeight(Math.min(from + count, ...[...this.#ranges.keys()].filter((first) => first > from)) - 1);
+      this.#ranges.set(from, { to: asHeight(Math.min(to, goal)), answer: null });
+      this.#blockRequests.sent(source.peer, from, (to - from + 1) * blockBytes, host.now);
+      host.out.send.push({ to: source.peer, message: { kind: 'fetch-blocks', from: asHeight(from), to } });
+    }
+    return this.#ranges.size > before;
   }
 
   /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
@@ -268,39 +355,63 @@ export class CatchUp {
     );
   }
 
-  #send(host: CatchUpHost, peer: ReplicaId, what: 'blocks' | 'checkpoint', message: Request): void {
-    this.#request = { peer, at: host.now, what };
-    host.out.send.push({ to: peer, message });
+  #askForCheckpoint(host: CatchUpHost, peer: ReplicaId): void {
+    this.#request = { peer, at: host.now };
+    host.out.send.push({ to: peer, message: { kind: 'fetch-checkpoint' } });
   }
 
   /** [PBFT-CU-2] Consecutive blocks whose hash links and certificates have been checked (verify/verify.ts). */
-  onBlocks(host: CatchUpHost, signed: Verified<Blocks>): void {
-    if (this.#request?.peer !== signed.sender || this.#request.what !== 'blocks') return;
-    this.#request = null;
-    const { blocks, tail } = signed.message;
+  onBlocks(host: CatchUpHost, { sender: peer, message, payload }: Verified<Blocks>): void {
+    const { blocks, tail } = message;
+    const owed = this.#blockRequests.owed(peer);
+    const from = owed.find((first) => first === blocks[0]?.block.header.height) ?? owed[0];
+    if (from === undefined) return;
+    this.#blockRequests.answered(peer, from, host.now);
     if (tail !== null) this.#actions.noteCertificate(tail.certificate);
     const certified = tail !== null ? blocks.length - 1 : blocks.findLastIndex((entry) => entry.certificate !== null);
-    const before = host.chainState.height;
-    for (const { block, certificate } of blocks.slice(0, certified + 1)) {
-      const above = block.header.height - host.chainState.height;
-      if (above <= 0) continue;
-      if (above > 1) break; // PBFT-B-3: perhaps the answer to a request from before a restart
+    // PBFT-B-3: an answer with another height is perhaps for a request from before a restart.
+    if (certified < 0 || blocks[0]?.block.header.height !== from) {
+      this.#passOver(host, peer);
+    } else {
+      this.#blockBytes = Math.ceil(payload.length / blocks.length);
+      // An overdue answer has no range, and is taken only if it can be used at once.
+      if (this.#ranges.has(from) || from <= host.chainState.height + 1)
+        this.#ranges.set(from, {
+          to: asHeight(from + certified),
+          answer: { peer, blocks: blocks.slice(0, certified + 1) },
+        });
+    }
+    this.#decideRanges(host);
+  }
+
+  /** Decides the answers that follow the head, and forgets the ranges that are decided or no longer requested. */
+  #decideRanges(host: CatchUpHost): void {
+    const open = this.#blockRequests.keys();
+    for (const [from, { to, answer }] of [...this.#ranges].sort(([a], [b]) => a - b)) {
+      if (answer !== null && from <= host.chainState.height + 1) this.#decide(host, answer.peer, answer.blocks);
+      else if (to > host.chainState.height && (answer !== null || open.includes(from))) continue;
+      this.#ranges.delete(from);
+    }
+  }
+
+  #decide(host: CatchUpHost, peer: ReplicaId, blocks: readonly CertifiedBlock[]): void {
+    for (const { block, certificate } of blocks) {
+      if (block.header.height <= host.chainState.height) continue;
       if (!equalBytes(block.header.parent, host.chainState.head.hash)) {
-        host.out.refuse(signed.sender, 'blocks', 'blocks-not-linked');
-        break;
+        host.out.refuse(peer, 'blocks', 'blocks-not-linked');
+        return this.#passOver(host, peer);
       }
       if (this.#shortfall > 0) {
         const share = Math.max(1 / BLOCKS_PER_REQUEST, certifiedBlockBytes({ block, certificate }) / PAYLOAD_BYTES_MAX);
         this.#shortfall = Math.max(0, this.#shortfall - share * REQUESTS_PER_FULL_ANSWER);
       }
       this.#actions.decideFetched(block, certificate);
+      this.#gainedAt = host.now;
     }
-    if (host.chainState.height === before) this.#passOver(host, signed.sender);
-    else this.#gainedAt = host.now;
   }
 
   onCheckpointProof(host: CatchUpHost, signed: Verified<CheckpointProof>): void {
-    if (this.#request?.peer !== signed.sender || this.#request.what !== 'checkpoint') return;
+    if (this.#request?.peer !== signed.sender) return;
     this.#request = null;
     const { checkpoint, headerBytes } = signed.message;
     const header = decodeHeader(headerBytes);
@@ -327,33 +438,42 @@ export class CatchUp {
       header,
       headerBytes: Uint8Array.from(headerBytes),
       chunks: new Map(),
-      asked: new Map(),
+      chunkBytes: null,
       silent: new Set(),
     };
+    this.#chunkRequests = new Requests();
     this.#askForChunks(host, this.#transfer);
   }
 
   /** [PBFT-CU-3] Keeps several requests in flight, spread over the peers. */
   #askForChunks(host: CatchUpHost, transfer: Transfer): void {
-    for (const [chunk, { peer, at }] of transfer.asked) {
-      if (host.now - at < host.parameters.viewTimeoutMs) continue;
-      transfer.asked.delete(chunk);
+    for (const peer of this.#chunkRequests.expire(host.now, host.parameters.viewTimeoutMs)) {
       transfer.silent.add(peer);
       this.#passOver(host, peer);
     }
     const peers = [...host.peers]
       .filter(([replica, { connected }]) => connected && !this.#isPassedOver(host, replica))
       .map(([replica]) => replica);
+    const asked = new Set(this.#chunkRequests.keys());
     if (peers.every((peer) => transfer.silent.has(peer))) {
       // [PBFT-CU-5] Perhaps no peer has this checkpoint any more. Start again with a newer one.
-      if (transfer.asked.size === 0) this.#transfer = null;
+      if (asked.size === 0) this.#transfer = null;
       return;
     }
-    for (let chunk = 0; chunk < STATE_CHUNKS && transfer.asked.size < CHUNKS_IN_FLIGHT_MAX; chunk++) {
-      if (transfer.chunks.has(chunk) || transfer.asked.has(chunk)) continue;
-      const peer = peers[this.#turn++ % peers.length]!;
-      transfer.asked.set(chunk, { peer, at: host.now });
-      host.out.send.push({ to: peer, message: { kind: 'fetch-state', height: transfer.certificate.height, chunk } });
+    // The buckets of sessions have similar sizes. Chunk 0 tells nothing about them, so it comes last.
+    const bytes = (transfer.chunkBytes ?? BUCKET_SESSIONS_MAX * SESSION_BYTES) + CHUNK_OVERHEAD_BYTES;
+    for (let chunk = STATE_CHUNKS - 1; chunk >= 0; chunk--) {
+      if (transfer.chunks.has(chunk) || asked.has(chunk)) continue;
+      // A silent peer is tried with one chunk at a time.
+      const busy = this.#chunkRequests.peers();
+      const usable = peers.filter((peer) => !transfer.silent.has(peer) || !busy.includes(peer));
+      const source = this.#chunkRequests.withRoom(rotated(usable, chunk));
+      if (source === undefined) return;
+      this.#chunkRequests.sent(source.peer, chunk, bytes, host.now);
+      host.out.send.push({
+        to: source.peer,
+        message: { kind: 'fetch-state', height: transfer.certificate.height, chunk },
+      });
     }
   }
 
@@ -361,17 +481,18 @@ export class CatchUp {
     const transfer = this.#transfer;
     const { height, chunk, bytes, proof } = signed.message;
     if (transfer === null || height !== transfer.certificate.height) return;
-    if (transfer.asked.get(chunk)?.peer !== signed.sender) return;
-    transfer.asked.delete(chunk);
+    if (!this.awaitsChunk(chunk, signed.sender)) return;
+    this.#chunkRequests.answered(signed.sender, chunk, host.now);
     const leaf = leafHash(host.sha256, bytes);
     const root = transfer.certificate.stateDigest;
     if (!verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root })) {
       host.out.refuse(signed.sender, 'state-chunk', 'state-chunk-proof');
       this.#passOver(host, signed.sender);
       // Move this peer's other requests to other peers, so that a liar costs one chunk. A peer that is only late may still deliver.
-      for (const [other, { peer }] of transfer.asked) if (peer === signed.sender) transfer.asked.delete(other);
+      this.#chunkRequests.cancel(signed.sender);
     } else {
       transfer.chunks.set(chunk, Uint8Array.from(bytes));
+      transfer.chunkBytes = Math.max(transfer.chunkBytes ?? 0, bytes.length);
       transfer.silent.delete(signed.sender);
       this.#gainedAt = host.now;
     }
@@ -380,6 +501,7 @@ export class CatchUp {
     if (transfer.certificate.height <= host.chainState.height || !this.#maySkip(host)) return; // blocks came first
     this.#shortfall = 0;
     this.#actions.install(transfer);
+    this.#installed = { height: transfer.certificate.height, believed: this.believed(host) };
     host.out.events.push({ type: 'checkpoint-installed', height: transfer.certificate.height });
   }
 
@@ -387,10 +509,10 @@ export class CatchUp {
   view(host: CatchUpHost): CatchUpView | null {
     if (this.#gainedAt === null) return null;
     const transfer = this.#transfer;
-    const asked = transfer === null ? [this.#request?.peer] : [...transfer.asked.values()].map(({ peer }) => peer);
+    const asked = [this.#request?.peer, ...(transfer === null ? this.#blockRequests : this.#chunkRequests).peers()];
     return {
       since: this.#gainedAt,
-      what: transfer === null ? (this.#request?.what ?? 'blocks') : 'state',
+      what: transfer !== null ? 'state' : this.#request !== null ? 'checkpoint' : 'blocks',
       asked: [...new Set(asked)].filter((peer) => peer !== undefined),
       passedOver: [...this.#passedOver.keys()].filter((peer) => this.#isPassedOver(host, peer)),
       chunks: transfer === null ? null : { have: transfer.chunks.size, need: STATE_CHUNKS },
@@ -408,9 +530,15 @@ export class CatchUp {
         this.#wants.delete(key);
         continue;
       }
+      const isComing =
+        host.now - Math.max(want.since, host.decidedAt) < transitMs(host) || this.#rangeAt(want.height) !== undefined;
+      if (want.inTransit && isComing) continue;
       if (want.asked !== null) {
         const { peer, at } = want.asked;
-        if (host.now - at < host.parameters.viewTimeoutMs / 2) continue;
+        // [LINK-21] The block is probably as large as the last one, and waits behind the others that this peer owes.
+        const owed = [...this.#wants.values()].filter(({ asked }) => asked?.peer === peer).length;
+        const bytes = Math.min(PAYLOAD_BYTES_MAX, owed * host.chainState.head.header.payloadBytes);
+        if (host.now - at < host.parameters.viewTimeoutMs / 2 + Math.floor(transferMs(bytes))) continue;
         this.#unanswered.set(peer, (this.#unanswered.get(peer) ?? 0) + 1);
       }
       const peer = this.#holderOf(want);
@@ -421,8 +549,7 @@ export class CatchUp {
 
   /** [LIVE-1] Returns the holder with the fewest unanswered requests. Holders with equally many take turns. */
   #holderOf(want: Want): ReplicaId {
-    const first = want.turn++ % want.holders.length;
-    const inTurn = [...want.holders.slice(first), ...want.holders.slice(0, first)];
+    const inTurn = rotated(want.holders, want.turn++);
     const unanswered = (peer: ReplicaId): number => this.#unanswered.get(peer) ?? 0;
     return inTurn.reduce((best, peer) => (unanswered(peer) < unanswered(best) ? peer : best));
   }
@@ -443,6 +570,12 @@ export class CatchUp {
       behind: this.#behind,
       gainedAt: this.#gainedAt,
       request: this.#request,
+      ranges: this.#ranges,
+      blockRequests: this.#blockRequests.dump(),
+      chunkRequests: this.#chunkRequests.dump(),
+      blockBytes: this.#blockBytes,
+      installed: this.#installed,
+      shortfallAt: this.#shortfallAt,
       shortfall: this.#shortfall,
       owed: this.#owed,
       transfer: this.#transfer,
@@ -459,6 +592,13 @@ export class CatchUp {
     this.#behind = fields.behind;
     this.#gainedAt = fields.gainedAt;
     this.#request = fields.request;
+    // These six are absent from recordings of earlier builds.
+    this.#ranges = fields.ranges ?? new Map();
+    this.#blockRequests.load(fields.blockRequests ?? []);
+    this.#chunkRequests.load(fields.chunkRequests ?? []);
+    this.#blockBytes = fields.blockBytes ?? null;
+    this.#installed = fields.installed ?? null;
+    this.#shortfallAt = fields.shortfallAt ?? null;
     this.#shortfall = fields.shortfall ?? 0; // absent from recordings of 0.1.0
     this.#owed = fields.owed ?? null; // as above
     this.#transfer = fields.transfer;
@@ -467,6 +607,19 @@ export class CatchUp {
     this.#turn = fields.turn;
   }
 }
+
+function rotated(peers: readonly ReplicaId[], turn: number): ReplicaId[] {
+  const first = turn % peers.length;
+  return [...peers.slice(first), ...peers.slice(0, first)];
+}
+
+/** True unless the peer has said that it has pruned this block. */
+const serves = ({ peers }: CatchUpHost, peer: ReplicaId, height: number): boolean =>
+  (peers.get(peer)?.status?.lowest ?? 0) <= height;
+
+/** [LINK-22] Returns how long the copies of a block like the last one take on the thinnest uplink, in ms. At most half a view timeout. */
+const transitMs = ({ peers, chainState, parameters }: CatchUpHost): number =>
+  Math.floor(Math.min(parameters.viewTimeoutMs / 2, transferMs(peers.size * chainState.head.header.payloadBytes)));
 
 /** True if a peer that has the next block would have delivered it by now. */
 const isOverdue = ({ now, quorums, parameters }: CatchUpHost, since: Millis): boolean =>

@@ -35,6 +35,7 @@ export interface SharedState {
   readonly quorums: Quorums;
   readonly sha256: Sha256;
   now: Millis;
+  decidedAt: Millis;
   /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
   wallAheadMs: number;
   readonly stalls: Stalls;

@@ -115,7 +115,7 @@ function pathTo(s: PbftState, view: ActiveView, certificate: Certificate): Block
 }
 
 /** Walks from the certified block down to the decided head. Returns undefined if a block is missing, 'apart' if the path misses the head. */
-function walkBack(s: PbftState, certificate: Certificate): Block[] | 'apart' | undefined {
+function walkBack(s: PbftState, certificate: Certificate, inTransit = false): Block[] | 'apart' | undefined {
   const holders = certificate.signatures.map((by) => by.replica);
   const path: Block[] = [];
   let wanted = certificate.hash;
@@ -123,7 +123,7 @@ function walkBack(s: PbftState, certificate: Certificate): Block[] | 'apart' | u
     const known = s.known.get(hexOf(wanted));
     if (known === undefined) {
       // [PBFT-NV-4] A block's signers hold the block and its ancestors.
-      if (!awaitsBodies(s, asHeight(at), wanted)) s.catchUp.want(s, asHeight(at), wanted, holders);
+      if (!awaitsBodies(s, asHeight(at), wanted)) s.catchUp.want(s, asHeight(at), wanted, holders, inTransit);
       return undefined;
     }
     path.unshift(known.block);
@@ -140,7 +140,7 @@ export function reachDecided(s: PbftState): void {
   const certificate = s.headCertificate;
   const distance = certificate === null ? 0 : certificate.height - s.chainState.height;
   if (certificate === null || distance <= 0 || distance > 2 * s.parameters.window) return;
-  const path = walkBack(s, certificate);
+  const path = walkBack(s, certificate, true); // LINK-22
   if (path === undefined) return;
   assert(path !== 'apart', 'a decided block extends the decided head: more than f replicas are faulty');
   for (const block of path) decideFetched(s, block, block.header.height === certificate.height ? certificate : null);

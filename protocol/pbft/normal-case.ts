@@ -157,7 +157,7 @@ function certifiedButUnproposed(s: PbftState, height: Height): Block | undefined
   if (hash === undefined) return undefined;
   const known = s.known.get(hexOf(hash));
   if (known === undefined && !awaitsBodies(s, height, hash))
-    s.catchUp.want(s, height, hash, s.view.votes.voters('prepare', height, hash));
+    s.catchUp.want(s, height, hash, s.view.votes.voters('prepare', height, hash), true);
   return known?.block;
 }
 

@@ -67,7 +67,6 @@ export interface PbftState extends SharedState {
   /** When this replica last lost its quorum, and until when a proposal from then may still come. */
   cutOff: { readonly since: Millis; readonly until: Millis } | null;
   primaryHeardAt: Millis;
-  decidedAt: Millis;
   /** When `headCertificate` last rose. */
   certifiedAt: Millis;
   /** When the chain last went from empty to not empty. */

@@ -28,7 +28,7 @@ t.test('PBFT-CU-1: a peer that claims a greater height is asked, without a resta
   const ahead = { height: asHeight(3), hash: blocks[2]!.hash };
   t.equal(sentKinds(solo.wait(100, { ahead }), 'fetch-blocks').length, 0, 'votes may be about to arrive');
   const [asked] = sentKinds(solo.wait(200, { ahead }), 'fetch-blocks');
-  t.strictSame(asked?.message, { kind: 'fetch-blocks', from: 1, to: 3 });
+  t.strictSame(asked?.message, { kind: 'fetch-blocks', from: 1, to: 4 }, 'and for a block that may follow');
   const to = Number(asked!.to);
   const entries = blocks.map((block) => ({
     block,

@@ -20,6 +20,7 @@ import {
 import type {
   CheckpointContent,
   CheckpointProof,
+  FetchBlocks,
   StateChunk,
   Status,
 } from '../../../protocol/wire/replica-messages.ts';
@@ -154,7 +155,9 @@ function transferring(): { solo: Solo; old: Snapshot; snapshot: Snapshot; ahead:
   const ahead = { height: asHeight(8), stable: asHeight(8), lowest: asHeight(9) };
   solo.wait(T, { ahead });
   const out = solo.hear(Number(solo.asked.get('fetch-checkpoint')), snapshot.proof());
-  return { solo, old, snapshot, ahead, fetches: fetchesOf(out) };
+  // The first chunk of each peer shows that chunks are small.
+  const more = solo.all(...fetchesOf(out).map(({ to, chunk }) => heard(to, snapshot.answer(chunk))));
+  return { solo, old, snapshot, ahead, fetches: fetchesOf(more) };
 }
 
 t.test('PBFT-CU-3, A16: a liar costs one chunk, and its other requests go to other peers', async (t) => {
@@ -164,14 +167,16 @@ t.test('PBFT-CU-3, A16: a liar costs one chunk, and its other requests go to oth
   t.ok(owed(liar).length > 1, 'several of its answers are under way');
   const out = solo.all(...owed(liar).map((chunk) => heard(liar, snapshot.answer(chunk, text('lie')))));
   t.strictSame(codes(out), ['state-chunk-proof'], 'the first is refused, the others are not even looked at');
-  const again = fetchesOf(out);
-  t.strictSame(again.map(({ chunk }) => chunk).sort(), [...owed(liar)].sort(), 'at once');
+  const honest = fetches.filter(({ to }) => to !== liar);
+  const again = fetchesOf(solo.all(...honest.map(({ to, chunk }) => heard(to, snapshot.answer(chunk)))));
+  const first = again.slice(0, owed(liar).length).map(({ chunk }) => chunk);
+  t.strictSame(first, owed(liar), 'as soon as the others have room');
   t.notOk(again.some(({ to }) => to === liar));
   const [chunk] = owed(liar);
   t.notOk(solo.core.wants(snapshot.answer(chunk!), asReplicaId(liar)), 'nor would the truth be, from it');
 
   // The others answer in their own time: the liar is not asked again for a while.
-  const open = [...fetches.filter(({ to }) => to !== liar), ...again];
+  const open = [...again];
   const asked: Fetch[] = [];
   for (let waited = 0; waited < 3 * T && open.length > 0; waited += T / 4) {
     const { to, chunk } = open.shift()!;
@@ -186,12 +191,12 @@ t.test(
   'PBFT-CU-3: a chunk counts only from the requested peer, for the requested checkpoint, with its own proof',
   async (t) => {
     const { solo, old, snapshot, fetches } = transferring();
-    const { to, chunk } = fetches.find((fetch) => fetch.chunk === 0)!;
+    const { to, chunk } = fetches[0]!;
     const other = fetches.find((fetch) => fetch.to !== to)!;
     for (const [what, from, answer] of [
       ['an older checkpoint', to, old.answer(chunk)],
       ['the right chunk from another peer', other.to, snapshot.answer(chunk)],
-      ['a chunk that nobody was asked for', to, snapshot.answer(STATE_CHUNKS - 1)],
+      ['a chunk that nobody was asked for', to, snapshot.answer(0)],
     ] as const) {
       const out = solo.hear(from, answer);
       t.strictSame([codes(out), fetchesOf(out)], [[], []], what);
@@ -199,7 +204,7 @@ t.test(
     const out = solo.hear(to, snapshot.answer(chunk));
     t.equal(fetchesOf(out).length, 1, 'still awaited; with its answer the next one is asked for');
     t.notOk(fetchesOf(out).some((fetch) => fetch.chunk === chunk));
-    const { proof } = snapshot.answer(chunk);
+    const { proof } = snapshot.answer(0);
     t.strictSame(
       codes(solo.hear(other.to, { ...snapshot.answer(other.chunk), proof })),
       ['state-chunk-proof'],
@@ -211,10 +216,12 @@ t.test(
 t.test('PBFT-CU-5: a transfer ends if no peer serves it, also if the peers fail one after another', async (t) => {
   const { solo, snapshot, ahead, fetches } = transferring();
   solo.asked.delete('fetch-checkpoint');
-  // Each peer deletes the state at another time, so the periods in which they are skipped never all overlap.
+  // Each peer deletes the state at another time, so the periods in which they are skipped never all overlap. Chunk 0 comes too late.
   let open = fetches;
   for (let waited = 0; waited < 20 * T && !solo.asked.has('fetch-checkpoint'); waited += T / 2) {
-    const served = open.filter(({ to }) => waited < to * T).map(({ to, chunk }) => heard(to, snapshot.answer(chunk)));
+    const served = open
+      .filter(({ to, chunk }) => waited < to * T && chunk > 0)
+      .map(({ to, chunk }) => heard(to, snapshot.answer(chunk)));
     open = [...fetchesOf(solo.all(...served)), ...fetchesOf(solo.wait(T / 2, { ahead }))];
   }
   t.ok(solo.asked.has('fetch-checkpoint'), 'it asks for a newer checkpoint');
@@ -232,7 +239,7 @@ t.test('PBFT-CU-5: a checkpoint is refused if honest peers have deleted its stat
 
 /**
  * Only the first f peers offer `blocks`, and each of their answers has `each` blocks. With 0 they stay silent.
- * Returns the number of requests for blocks before the first one for a checkpoint, or null if none follows within 40 T.
+ * Returns the number of timeouts with requests for blocks before the first request for a checkpoint, or null if none follows within 40 T.
  */
 function requestsBeforeCheckpoint(solo: Solo, blocks: readonly Block[], each: number): number | null {
   const f = solo.others.length / 3;
@@ -245,13 +252,14 @@ function requestsBeforeCheckpoint(solo: Solo, blocks: readonly Block[], each: nu
     );
     const out = solo.all(...answers, ...statuses);
     if (solo.asked.has('fetch-checkpoint')) return requests;
-    const { height } = solo.core.explain();
-    const next = blocks
-      .slice(height, height + each)
-      .map((block) => ({ block, certificate: solo.certificate('commit', block) }));
     const asked = sentKinds(out, 'fetch-blocks');
-    requests += asked.length;
-    answers = each === 0 ? [] : asked.map(({ to }) => heard(Number(to), { kind: 'blocks', blocks: next, tail: null }));
+    requests += Math.min(1, asked.length);
+    answers = (each === 0 ? [] : asked).map(({ to, message }) => {
+      const { from } = message as FetchBlocks;
+      const next = blocks.slice(from - 1, from - 1 + each);
+      const certified = next.map((block) => ({ block, certificate: solo.certificate('commit', block) }));
+      return heard(Number(to), { kind: 'blocks', blocks: certified, tail: null });
+    });
   }
   return null;
 }

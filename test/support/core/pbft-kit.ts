@@ -156,10 +156,12 @@ export function install(solo: Solo, blocks: readonly Block[]): Out {
   return solo.all(
     ...rest.map(disconnected),
     heard(server, { kind: 'checkpoint-proof', checkpoint, headerBytes: last.headerBytes }),
-    ...chunks.map((bytes, chunk) => {
-      const proof = levels.flatMap((level, up) => level[(chunk >> up) ^ 1] ?? []);
-      return heard(server, { kind: 'state-chunk', height: chainState.height, chunk, bytes, proof });
-    }),
+    ...chunks
+      .map((bytes, chunk) => {
+        const proof = levels.flatMap((level, up) => level[(chunk >> up) ^ 1] ?? []);
+        return heard(server, { kind: 'state-chunk', height: chainState.height, chunk, bytes, proof });
+      })
+      .reverse(), // the order of the requests
     ...rest.map(connected),
     ...solo.others.map((id) => heard(id, solo.status())),
   );

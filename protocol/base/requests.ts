@@ -1,0 +1,99 @@
+// The open requests of a replica that catches up. Each peer has a window of expected bytes, which follows the delay of its answers.
+// So a long path is kept busy, and a thin uplink keeps room for ordering (LINK-20).
+
+import { SendWindow, transferMs } from './send-window.ts';
+import type { Millis, ReplicaId } from './types.ts';
+
+/** Open requests to one peer. A peer drops those beyond 32 (loop/limits.ts). */
+const PEER_REQUESTS_MAX = 24;
+/** An answer shares its uplink with ordering, so it may take this many times as long as on the thinnest uplink alone. */
+const SHARED_FACTOR = 3;
+
+interface Source {
+  readonly window: SendWindow;
+  /** When the peer last answered its oldest request. */
+  movedAt: number;
+  /** The keys of overdue requests. Their answers still count, until the peer is asked again. */
+  late: readonly number[];
+}
+
+/** A request is known by its peer and a key: the number of a chunk, or a height. */
+export class Requests {
+  #sources = new Map<ReplicaId, Source>();
+
+  /** Returns the keys of the open requests that are not overdue. */
+  keys(): number[] {
+    return [...this.#sources.values()].flatMap(({ window }) => [...window.flights.keys()]);
+  }
+
+  /** Returns the peers that owe such a request. */
+  peers(): ReplicaId[] {
+    return [...this.#sources].flatMap(([peer, { window }]) => (window.flights.size > 0 ? peer : []));
+  }
+
+  /** Returns the keys whose answers are taken from this peer, the oldest first. */
+  owed(peer: ReplicaId): number[] {
+    const source = this.#sources.get(peer);
+    return source === undefined ? [] : [...source.late, ...source.window.flights.keys()];
+  }
+
+  /** Returns the first of these peers whose window has room, and the size of that window in bytes. */
+  withRoom(peers: readonly ReplicaId[]): { peer: ReplicaId; bytesMax: number } | undefined {
+    for (const peer of peers) {
+      const { room, flights, bytesMax } = this.#source(peer).window;
+      if (room > 0 && flights.size < PEER_REQUESTS_MAX) return { peer, bytesMax };
+    }
+    return undefined;
+  }
+
+  /** @param bytes the expected size of the answer */
+  sent(peer: ReplicaId, key: number, bytes: number, now: Millis): void {
+    const source = this.#source(peer);
+    source.late = [];
+    source.window.sent(key, bytes, now);
+  }
+
+  answered(peer: ReplicaId, key: number, now: Millis): void {
+    const source = this.#source(peer);
+    const { window } = source;
+    const [oldest] = window.flights.keys();
+    if (oldest === key) source.movedAt = now;
+    source.late = source.late.filter((each) => each !== key);
+    window.delivered(key, now);
+  }
+
+  /** [LINK-21] Returns the peers whose oldest answer had `timeoutMs`, and the time for its bytes. All their requests become overdue. */
+  expire(now: Millis, timeoutMs: number): ReplicaId[] {
+    const overdue: ReplicaId[] = [];
+    for (const [peer, { window, movedAt }] of this.#sources) {
+      const [oldest] = window.flights.values();
+      if (oldest === undefined) continue;
+      const waitedMs = now - Math.max(oldest.sentAt, movedAt);
+      if (waitedMs < timeoutMs + SHARED_FACTOR * transferMs(oldest.bytes)) continue;
+      this.#sources.set(peer, { window: new SendWindow(), movedAt, late: this.owed(peer) });
+      overdue.push(peer);
+    }
+    return overdue;
+  }
+
+  /** Takes no further answer from this peer. */
+  cancel(peer: ReplicaId): void {
+    this.#sources.delete(peer);
+  }
+
+  #source(peer: ReplicaId): Source {
+    const source = this.#sources.get(peer) ?? { window: new SendWindow(), movedAt: 0, late: [] };
+    this.#sources.set(peer, source);
+    return source;
+  }
+
+  dump() {
+    return [...this.#sources].map(([peer, source]) => ({ ...source, peer, window: { ...source.window } }));
+  }
+
+  load(sources: ReturnType<Requests['dump']>): void {
+    this.#sources = new Map();
+    for (const { peer, window, ...rest } of sources)
+      this.#sources.set(peer, { ...rest, window: Object.assign(new SendWindow(), window) });
+  }
+}
