@@ -101,7 +101,7 @@ export class Backfill {
     const { log } = this.#parts;
     const { signal } = this.#closing;
     const endsAt = performance.now() + TURN_MS_MAX;
-    for (let from = 1; this.#isWanted && performance.now() < endsAt; ) {
+    for (let from = 1, isChasing = false; this.#isWanted && performance.now() < endsAt; ) {
       const gap = log.gaps.find(({ from: first, to }) => (log.gaps.length < SPLIT_GAPS_MAX ? to : first) >= from);
       if (gap === undefined) return;
       from = Math.max(from, gap.from);
@@ -111,9 +111,13 @@ export class Backfill {
       signal.addEventListener('abort', end);
       try {
         from = (await this.#take(stream)) + 1;
+        isChasing = false;
       } catch (error) {
         if (!(error instanceof ClientError) || error.code !== 'pruned') throw error;
-        from = Math.max(from + 1, Number(error.details.lowest));
+        const lowest = Math.max(from + 1, Number(error.details.lowest));
+        // If the node prunes while a request travels, its lowest block is always gone on arrival. So aim ahead of it.
+        from = isChasing ? lowest + 2 * (lowest - from) : lowest;
+        isChasing = true;
       } finally {
         clearTimeout(timer);
         signal.removeEventListener('abort', end);

@@ -94,3 +94,25 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
   t.ok(isPlaced(sha256, oldest, (await log.readPlace(oldest.height, end.height)) ?? null, end));
   t.equal(await log.findBundle(world.blocks[70]!.block.bundles[0]!.digest), 71);
 });
+
+t.test('LOG-18: a node that prunes while each request travels still gives its blocks', async (t) => {
+  const { world, log, epochs, genesis } = await logWithGap();
+  const node = await serve(t, world);
+  let lowest = 10;
+  node.lowest = () => {
+    lowest += 5;
+    return lowest;
+  };
+  const backfill = new Backfill({
+    log,
+    genesis,
+    epochs,
+    nodes: () => [{ name: 'pruning', url: node.url }],
+    key: () => SecretKey.generate(),
+    disk: { isShort: false, filled: () => {} },
+    logger: { info: () => {}, warn: () => {}, debug: () => {} },
+  });
+  t.teardown(() => backfill.close());
+  await until(() => log.gaps.at(-1)!.to < 80 || lowest > 80);
+  t.same(log.gaps, [{ from: 4, to: 29 }]);
+});

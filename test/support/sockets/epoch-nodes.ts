@@ -29,6 +29,8 @@ export class EpochNode {
   places = true;
   /** Replaces a chunk of the state. */
   changesChunk: (answer: api.StateHere) => api.StateHere | null = (same) => same;
+  /** Returns the lowest block at each `follow`. */
+  lowest = (): number => 1;
   readonly heard: string[] = [];
   readonly submitted: Bytes[] = [];
   #server: WebSocketServer | null = null;
@@ -210,9 +212,12 @@ class Api {
         if (!world.blocks.some(({ block }) => block.bundles.some((each) => equalBytes(each.digest, message.digest))))
           return this.#deny(message);
         return this.pump();
-      case 'follow':
+      case 'follow': {
+        const lowest = asHeight(this.#node.lowest());
+        if (message.from < lowest) return this.send({ kind: 'follow-end', code: 'pruned', lowest });
         this.#stream = { ...message, next: message.from };
         return this.pump();
+      }
       case 'credit':
         if (this.#stream !== null) this.#stream.credit += message.blocks;
         return this.pump();
