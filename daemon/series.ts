@@ -113,6 +113,11 @@ export const seriesTable = {
   // Transport.
   synod_peer_duplicate: { type: 'gauge', help: '1 while two processes use the key of a peer.', labels: ['peer'] },
   synod_peer_held_back: { type: 'gauge', help: '1 while a peer asks for more than its share.', labels: ['peer'] },
+  synod_uplink_full: {
+    type: 'gauge',
+    help: "1 while a member's uplink stays full. A replica knows its own and the primary's.",
+    labels: ['peer'],
+  },
   synod_transport_connections: { type: 'gauge', help: 'Open sockets of the listener.' },
   synod_transport_connections_unauthenticated: { type: 'gauge', help: 'Sockets whose handshake is not finished.' },
   synod_transport_clients: { type: 'gauge', help: 'Clients after their handshake.' },

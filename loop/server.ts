@@ -36,6 +36,9 @@ const BLOCKS_PER_ANSWER_MAX = 256;
 /** The space reserved for a tail's headers and certificate. */
 const TAIL_BYTES_MAX = 32 << 10;
 
+/** State trees kept in memory: more than the transfers that usually run at once. */
+const TREES_MAX = 8;
+
 /** The part of a log that the server reads (storage/port.ts). */
 export interface ServedLog {
   readBlock(height: Height, hash: Hash): Eventually<BlockBytes | undefined>;
@@ -48,7 +51,11 @@ export interface ServedLog {
   }): Eventually<{ readonly blocks: readonly StoredBlock[] }>;
   readCheckpoint(height?: Height): Eventually<(StoredCheckpoint & { readonly header: Bytes | null }) | undefined>;
   readStateChunk(checkpointHeight: Height, chunk: number): Eventually<Bytes | undefined>;
+  hold(owner: Asker, height: Height): void;
 }
+
+/** A member's number, or the address or key of a client. */
+type Asker = number | string;
 
 export class FetchServer {
   readonly #log: ServedLog;
@@ -63,13 +70,13 @@ export class FetchServer {
     this.#wire = wire;
   }
 
-  /** The answer; null if this replica does not have what is asked for. Rejects only if the log does. */
-  answer(request: FetchRequest): Eventually<FetchAnswer | null> {
-    return run(this.reading(request));
+  /** The answer; null if this replica does not have what is asked for. Rejects only if the log does. [LOG-20] The log holds a checkpoint for `asker`. */
+  answer(request: FetchRequest, asker?: Asker): Eventually<FetchAnswer | null> {
+    return run(this.reading(request, asker));
   }
 
   /** The same, for a caller that runs the steps itself. */
-  *reading(request: FetchRequest): Reading<FetchAnswer | null> {
+  *reading(request: FetchRequest, asker?: Asker): Reading<FetchAnswer | null> {
     switch (request.kind) {
       case 'fetch-blocks':
         return yield* this.#blocks(request);
@@ -78,8 +85,9 @@ export class FetchServer {
         return bytes === undefined ? null : { kind: 'block-data', block: this.#decode(bytes) };
       }
       case 'fetch-checkpoint':
-        return yield* this.#checkpoint();
+        return yield* this.#checkpoint(asker);
       case 'fetch-state':
+        if (asker !== undefined) this.#log.hold(asker, request.height);
         return yield* this.#chunk(request);
     }
   }
@@ -129,9 +137,10 @@ export class FetchServer {
     };
   }
 
-  *#checkpoint(): Reading<CheckpointProof | null> {
+  *#checkpoint(asker: Asker | undefined): Reading<CheckpointProof | null> {
     const stored = yield* now(this.#log.readCheckpoint());
     if (stored === undefined || stored.certificate === null || stored.header === null) return null;
+    if (asker !== undefined) this.#log.hold(asker, stored.height);
     const checkpoint = decodeCheckpointCertificate(stored.certificate);
     if (isRefusal(checkpoint)) throw new Error(`the log holds a malformed checkpoint at ${stored.height}`);
     return { kind: 'checkpoint-proof', checkpoint, headerBytes: stored.header };
@@ -154,8 +163,7 @@ export class FetchServer {
     if (tree === undefined) {
       tree = run(this.#hashState(height, digest));
       this.#trees.set(height, tree);
-      // Only the last two stable checkpoints are whole (LOG-9).
-      for (const older of [...this.#trees.keys()].slice(0, -2)) this.#trees.delete(older);
+      for (const older of [...this.#trees.keys()].slice(0, -TREES_MAX)) this.#trees.delete(older);
     }
     return tree;
   }

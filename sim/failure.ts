@@ -48,11 +48,6 @@ export class CheckFailure extends Error {
   }
 }
 
-/** A promise that synod is known not to keep yet (docs/explain/simulator.md). The run counts it, and continues. */
-export class KnownFailure extends Error {
-  override readonly name = 'KnownFailure';
-}
-
 export function fail(check: CheckName, message: string, cause?: unknown): never {
   throw new CheckFailure(check, message, cause);
 }

@@ -7,7 +7,6 @@ import { isByzantine, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts'
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { BUCKET_SESSIONS_MAX, SessionTable } from '../protocol/engine/client-sessions.ts';
 import { CheckFailure, type CheckName, fail } from './checks/checks.ts';
-import { KnownFailure } from './failure.ts';
 import { Changes } from './faults/changes.ts';
 import { Dawdler, type Dawdling } from './faults/dawdler.ts';
 import { brokenForEver, type Fault } from './faults/faults.ts';
@@ -70,8 +69,6 @@ export interface RunOutcome {
   /** Quarantines that ended. */
   readonly readmissions: number;
   readonly faults: number;
-  /** Trials in which a member did not catch up under load (docs/explain/simulator.md). */
-  readonly knownFailures: number;
 }
 
 /** Clients keep submitting for this long in the liveness phase, so that there is something to order. */
@@ -106,7 +103,6 @@ class Simulation {
   readonly #changes: Changes;
   readonly #broken: ReadonlySet<number>;
   #recoveryMs = 0;
-  #knownFailures = 0;
 
   constructor(options: SimulationOptions) {
     const { seed, only, onLine, Replica, protocol = 'pbft' } = options;
@@ -164,7 +160,6 @@ class Simulation {
       epochs: Math.max(...nodes.map(({ epoch }) => epoch.epoch)),
       readmissions,
       faults: this.#faults.length,
-      knownFailures: this.#knownFailures,
     };
   }
 
@@ -249,20 +244,12 @@ class Simulation {
       );
   }
 
-  /** Runs a trial while new clients submit. A known failure is counted, and must end when the clients stop. */
+  /** Runs a trial while new clients submit. */
   #withClients(prefix: string, habits: Partial<Habits>, trial: (clients: readonly PatientClient[]) => void): void {
     const clients = this.#clients(prefix, { ...this.#plan.habits, ...habits });
     this.#awaitIssuers();
-    const known = this.#knownFailures;
-    try {
-      trial(clients);
-    } catch (error) {
-      if (!(error instanceof KnownFailure)) throw error;
-      this.#cluster.remark(`known failure: ${error.message}`);
-      this.#knownFailures += 1;
-    }
+    trial(clients);
     for (const client of clients) client.stop();
-    if (this.#knownFailures > known) this.#awaitHeads();
   }
 
   #awaitIssuers(): void {

@@ -16,7 +16,6 @@ const SUMS = {
   epochs: 0,
   readmissions: 0,
   faults: 0,
-  knownFailures: 0,
 };
 type Summed = keyof typeof SUMS;
 

@@ -8,6 +8,7 @@ import { type BlockHeader, blockHash, decodeHeader } from '../protocol/chain/blo
 import { gapAt, lacks, withGap, without } from '../protocol/chain/gaps.ts';
 import type { LogRecord, StoredBlock } from '../protocol/chain/log-records.ts';
 import { Batch } from './batch.ts';
+import type { Holds } from './holds.ts';
 import type { KeyValueStore } from './kv.ts';
 import {
   bodyHashIn,
@@ -29,6 +30,7 @@ export interface ApplyContext {
   readonly sha256: Sha256;
   readonly chainId: Bytes;
   readonly state: LogState;
+  readonly holds: Holds;
 }
 
 /** The changes that readers see once the batch is durable. */
@@ -188,7 +190,7 @@ class Run {
     state.previousStableSequence = state.stableSequence;
     state.stable = height;
     state.stableSequence = state.position.sequence + 1;
-    retireChunks(state);
+    retireChunks(state, this.#context.holds.heights(state.head));
   }
 
   /** [LOG-10] Moves the head up to a checkpoint of the peers. Every decided block stays, and the heights in between become a gap. */

@@ -12,6 +12,7 @@ import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } fr
 import { type Applied, addFilled, applyRecords, isLinked } from './apply.ts';
 import { Batch } from './batch.ts';
 import { StorageError } from './errors.ts';
+import { type HoldOwner, Holds } from './holds.ts';
 import { encodeEntry, entryHash } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
 import { damaged, decodeCheckpoint, decodeHeight, keys, seal, unseal } from './layout.ts';
@@ -57,6 +58,7 @@ class Log implements LogStore {
   readonly #options: LogOptions;
   readonly #state: LogState;
   readonly #recent: RecentBlocks;
+  readonly #holds: Holds;
   /** The state that readers see. It follows the writer's state when a batch is durable; `lowest` and the floors move earlier. */
   readonly #view: {
     lowest: number;
@@ -92,6 +94,7 @@ class Log implements LogStore {
     this.#options = options;
     this.#state = state;
     this.#recent = recent;
+    this.#holds = new Holds(options.now ?? (() => performance.now()));
     this.#position = state.position;
     // Sequence 0 means that no signature depends on this log, so no floor limits the trimming of the journal.
     this.#floor = options.floor?.sequence || Number.POSITIVE_INFINITY;
@@ -208,12 +211,18 @@ class Log implements LogStore {
     this.#retainFrom = height;
   }
 
+  hold(owner: HoldOwner, height: Height): void {
+    this.#holds.set(owner, height, this.#state);
+  }
+
   get #retain(): number {
     const { retainBlocks } = this.#options;
+    const { head } = this.#state;
+    const held = head - Math.min(...this.#holds.heights(head));
     return Math.max(
       this.#retainMin,
-      this.#state.head - (this.#retainFrom ?? this.#options.retainFrom ?? Number.POSITIVE_INFINITY),
-      retainBlocks === 'all' ? this.#retainMax : Math.min(retainBlocks, this.#retainMax),
+      head - (this.#retainFrom ?? this.#options.retainFrom ?? Number.POSITIVE_INFINITY),
+      retainBlocks === 'all' ? this.#retainMax : Math.min(Math.max(retainBlocks, held), this.#retainMax),
     );
   }
 
@@ -234,6 +243,8 @@ class Log implements LogStore {
 
   async readDecidedRange(query: DecidedRangeQuery): Promise<DecidedRange> {
     this.#assertUsable();
+    const { retainBlocks } = this.#options;
+    if (retainBlocks !== 'all' && query.from <= this.#view.head - retainBlocks) this.#holds.read(query.from);
     return await readDecidedRange(this.#reader(), query);
   }
 
@@ -277,7 +288,9 @@ class Log implements LogStore {
   async readStateChunk(checkpointHeight: Height, chunk: number): Promise<Bytes | undefined> {
     this.#assertUsable();
     const { previousStable, chunkFloor } = this.#view;
-    if (checkpointHeight < Math.max(previousStable, chunkFloor)) return undefined;
+    const isKept =
+      checkpointHeight >= previousStable || this.#holds.heights(this.#state.head).includes(checkpointHeight);
+    if (!isKept || checkpointHeight < chunkFloor) return undefined;
     const range = { gte: keys.chunk(chunk, chunkFloor), lt: keys.chunk(chunk, checkpointHeight + 1) };
     for await (const { key, value } of this.#kv.range({ ...range, reverse: true, limit: 1 })) return unseal(key, value);
     return undefined;
@@ -298,7 +311,7 @@ class Log implements LogStore {
 
   async #write(records: readonly LogRecord[]): Promise<LogPosition> {
     const { sha256, chainId } = this.#options;
-    const context = { kv: this.#kv, sha256, chainId, state: this.#state };
+    const context = { kv: this.#kv, sha256, chainId, state: this.#state, holds: this.#holds };
     const applied = await applyRecords(context, records);
     this.#addPurge(applied.batch);
     await this.#commit(applied.batch, applied);

@@ -14,6 +14,7 @@ import type {
   StoredBlock,
   StoredCheckpoint,
 } from '../protocol/chain/log-records.ts';
+import type { HoldOwner } from './holds.ts';
 import type { Tile, TileRead } from './log-tree.ts';
 import type { DecidedRange, DecidedRangeQuery } from './reader.ts';
 import type { RetainBlocks } from './retention.ts';
@@ -35,6 +36,8 @@ export interface LogOptions {
   readonly retainFrom?: number;
   /** Decided blocks kept in memory, in bytes. Default: 32 MiB. */
   readonly recentBytesMax?: number;
+  /** The clock of the holds, in ms. Default: the process's. */
+  readonly now?: () => number;
 }
 
 export interface LogStore {
@@ -63,6 +66,8 @@ export interface LogStore {
   retainAtMost(blocks: number): void;
   /** Keeps the blocks from this height on, regardless of all limits. */
   retainFrom(height: number): void;
+  /** [LOG-20] Keeps the state of this stable checkpoint, and the blocks above it, while `owner` fetches them. `retainAtMost` still binds. */
+  hold(owner: HoldOwner, height: Height): void;
   /**
    * [LOG-18] Stores consecutive blocks of a gap, between two calls of `write`. Resolves to false, and stores nothing, if they do not link
    * to their stored neighbours.
@@ -86,7 +91,7 @@ export interface LogStore {
   findBundle(digest: Hash): Promise<Height | undefined>;
   /** The checkpoint at this height, stable or not; without a height the newest stable one. */
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined>;
-  /** Returns the chunk's newest version at or below the checkpoint. Only the last two stable checkpoints are complete. */
+  /** Returns the chunk's newest version at or below the checkpoint. Only the last two stable checkpoints, and held ones, are complete. */
   readStateChunk(checkpointHeight: Height, chunk: number): Promise<Bytes | undefined>;
   /** Bytes on disk. */
   sizeBytes(): Promise<number>;

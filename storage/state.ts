@@ -30,15 +30,17 @@ export interface LogState {
   chunkGarbage: { readonly chunk: number; readonly height: number }[];
 }
 
-/** [LOG-9] Moves the versions older than what the last two stable checkpoints need to the garbage. */
-export function retireChunks(state: LogState): void {
+/** [LOG-9] Moves the versions older than what the last two stable checkpoints need to the garbage, except those of `held` checkpoints. */
+export function retireChunks(state: LogState, held: readonly number[] = []): void {
   for (const [chunk, versions] of state.chunkVersions) {
     let keepFrom = 0;
     for (let i = 0; i < versions.length; i++) if (versions[i]! <= state.previousStable) keepFrom = i;
-    const void_ = versions.filter((height, i) => i < keepFrom || height < state.bounds.chunkFloor);
-    if (void_.length === 0) continue;
-    for (const height of void_) state.chunkGarbage.push({ chunk, height });
-    const kept = versions.filter((height, i) => i >= keepFrom && height >= state.bounds.chunkFloor);
+    const needed = held.map((at) => versions.findLastIndex((height) => height <= at));
+    const kept = versions.filter(
+      (height, i) => (i >= keepFrom || needed.includes(i)) && height >= state.bounds.chunkFloor,
+    );
+    if (kept.length === versions.length) continue;
+    for (const height of versions) if (!kept.includes(height)) state.chunkGarbage.push({ chunk, height });
     if (kept.length === 0) state.chunkVersions.delete(chunk);
     else state.chunkVersions.set(chunk, kept);
   }

@@ -187,10 +187,6 @@ async function report(options: SimOptions, { totals, wallMs, found, digest }: Re
     } else await writeLine(`      its ${faults.length} faults:`);
     for (const fault of faults) await writeLine(`      ${String(fault.number).padStart(5)} ${describeFault(fault)}`);
   }
-  if (totals.knownFailures > 0)
-    await writeLine(
-      `KNOWN ${totals.knownFailures} times a member did not catch up under load (docs/explain/simulator.md)`,
-    );
   const verdict = totals.failed === 0 ? green('PASS') : red('FAIL');
   const seeds = totals.seeds === 1 ? '1 seed' : `${totals.seeds} seeds`;
   await writeLine(`${verdict}  ${seeds}, ${totals.failed} failed, ${totals.realSignatures} with real signatures`);

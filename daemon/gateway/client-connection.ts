@@ -63,7 +63,7 @@ export interface GatewayParts {
   /** Returns one connection's share of the limit on waiting bundles. */
   evenShare(): number;
   /** A sealed answer from the log's newest stable checkpoint. */
-  state(question: QueryCheckpoint | QueryState): Promise<Bytes>;
+  state(question: QueryCheckpoint | QueryState, asker: string): Promise<Bytes>;
   /** Returns a sealed answer with the epoch proofs from this epoch on. */
   epochsFrame(from: Epoch): Bytes;
   readonly report: () => Bytes;
@@ -385,7 +385,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const read = async () =>
       question.kind === 'query-app'
         ? sealer.seal({ kind: 'app-here', found: (await app?.answer(question, this.account)) ?? null })
-        : state(question);
+        : state(question, this.#holder);
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
     const job = async () => {

@@ -137,7 +137,7 @@ export class Gateway {
         this.tracker.size < limits.waitingBundlesMax / 2
           ? limits.waitingBundlesMax
           : Math.max(1, Math.floor(limits.waitingBundlesMax / this.#connections.size)),
-      state: async (question) => this.#sealer.seal(await this.#stateAnswer(question)),
+      state: async (question, asker) => this.#sealer.seal(await this.#stateAnswer(question, asker)),
       epochsFrame: (from) => this.#sealer.seal(epochsFrom(from, options.epochs?.proofs ?? [])),
       headFrame: () => this.#headFrame(),
       gone: (connection) => {
@@ -214,13 +214,13 @@ export class Gateway {
   }
 
   /** [EPO-20] Gives the same answers as peers get (loop/server.ts). */
-  async #stateAnswer(question: QueryCheckpoint | QueryState): Promise<CheckpointHere | StateHere> {
+  async #stateAnswer(question: QueryCheckpoint | QueryState, asker: string): Promise<CheckpointHere | StateHere> {
     if (question.kind === 'query-checkpoint') {
-      const proof = await this.#server.answer({ kind: 'fetch-checkpoint' });
+      const proof = await this.#server.answer({ kind: 'fetch-checkpoint' }, asker);
       return { kind: 'checkpoint-here', proof: proof?.kind === 'checkpoint-proof' ? proof : null };
     }
     const { height, chunk } = question;
-    const found = await this.#server.answer({ kind: 'fetch-state', height, chunk });
+    const found = await this.#server.answer({ kind: 'fetch-state', height, chunk }, asker);
     return { kind: 'state-here', height, chunk, found: found?.kind === 'state-chunk' ? found : null };
   }
 

@@ -1,6 +1,7 @@
 // Drives the loop (loop/loop.ts) with real sockets, timers and files. In production, only this class calls a core. It takes a turn when
 // input arrives or the core's timer is due, and passes decided blocks to the APIs. docs/explain/architecture.md follows one transaction through it.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
@@ -10,6 +11,7 @@ import { type Left, Loop } from '../../loop/loop.ts';
 import { run, timed } from '../../loop/reading.ts';
 import { FetchServer } from '../../loop/server.ts';
 import { PeerShares, SHARE_LIMITS, SHARE_PRICES } from '../../loop/shares.ts';
+import { UplinkWatch } from '../../loop/uplink-watch.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
@@ -20,6 +22,7 @@ import type { Admission, Core, EpochEnd, Input, ReadAnswer, Ready, Stall } from 
 import type { BlockSigner, Proven } from '../../protocol/engine/crash-proof.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { VerifyContext } from '../../protocol/verify/verify.ts';
+import { encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { Logger, Meter, PeerEvents, PeerTransport, ReadPoint, ReplicaEvents } from '../ports.ts';
@@ -71,6 +74,7 @@ export class Replica implements PeerEvents {
   readonly #shares: PeerShares | undefined;
   /** [SHARE-6] The peers that were last reported as held back, and when. */
   #reported = { peers: [] as readonly ReplicaId[], at: Number.NEGATIVE_INFINITY };
+  readonly #uplinks: UplinkWatch;
   readonly #loop: Loop<Bytes>;
   #turn: NodeJS.Immediate | null = null;
   #alarm: NodeJS.Timeout | null = null;
@@ -102,6 +106,7 @@ export class Replica implements PeerEvents {
     const faultyMax = quorumsOf(verify.document).f;
     const now = () => performance.now();
     this.#shares = core.needs && new PeerShares({ core, self, faultyMax, now, stopwatch });
+    this.#uplinks = new UplinkWatch(core, self);
     this.#inbox = frameInbox({
       core,
       shares: this.#shares,
@@ -213,6 +218,7 @@ export class Replica implements PeerEvents {
     const ready = this.#stepped(inputs, now);
     // Record the core's unchanged output, which a replay can reproduce without a key.
     recorder?.after(ready);
+    this.#uplinks.note(now);
     meter.observe('synod_step_ms', performance.now() - started);
     meter.observe('synod_step_inputs', inputs.length);
     for (const { to, message } of ready.send) {
@@ -286,16 +292,17 @@ export class Replica implements PeerEvents {
       for (const subscriber of this.#subscribers) subscriber.event?.(event);
     }
     if (ready.ended !== null) return this.#end(ready.ended);
-    this.#reportHeldBack();
+    this.#reportLoad();
     this.#setAlarm();
   }
 
-  /** [SHARE-6] */
-  #reportHeldBack(): void {
+  /** [SHARE-6] [WHY-12] */
+  #reportLoad(): void {
     const { meter, logger, clock } = this.#parts;
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
-    const peers = this.heldBack();
+    const [peers, full] = [this.heldBack(), this.fullUplinks()];
     for (const { id, name } of this.document.members) {
+      meter.gauge('synod_uplink_full', Number(full.includes(id)), { peer: name });
       if (id !== this.view.self) meter.gauge('synod_peer_held_back', Number(peers.includes(id)), { peer: name });
       if (peers.includes(id) && !this.#reported.peers.includes(id))
         logger.warn({ peer: name, code: 'held-back' }, 'a peer asks for more than its share, and is held back');
@@ -305,6 +312,10 @@ export class Replica implements PeerEvents {
 
   heldBack(): ReplicaId[] {
     return this.#shares?.heldBack() ?? [];
+  }
+
+  fullUplinks(): ReplicaId[] {
+    return this.#uplinks.full(this.#parts.clock.now());
   }
 
   /** Takes no further turn. The owner prepares the next epoch meanwhile, and begins it when this epoch is durable. */
@@ -343,9 +354,12 @@ export class Replica implements PeerEvents {
     const isLarge = request.kind === 'fetch-blocks' || request.kind === 'fetch-block';
     const advanceMs = isLarge ? 4 * SHARE_PRICES.byteOut * FRAME_BYTES_MAX : 0;
     charge(advanceMs);
-    const reading = timed(this.#server.reading(request), stopwatch, charge);
+    const reading = timed(this.#server.reading(request, from), stopwatch, charge);
     Promise.resolve(run(reading))
-      .then((answer) => {
+      .then(async (answer) => {
+        const waitMs =
+          answer && this.#uplinks.answerDelayMs(from, this.#parts.clock.now(), () => encodePayload(answer).length);
+        if (waitMs) await pause(waitMs, null, { ref: false });
         const elapsed = stopwatch();
         const bytes = answer === null || this.#stopped ? 0 : this.#speaker.sendStatement(from, answer);
         charge(elapsed() + SHARE_PRICES.read + SHARE_PRICES.byteOut * bytes - advanceMs);
@@ -416,7 +430,7 @@ export class Replica implements PeerEvents {
       const isLed = phase !== 'view-change' && primary !== this.view.self;
       return (inFlight > 0 && timeouts < 2) || (this.#handsOver && !isLed && timeouts < 1);
     };
-    do await later(10);
+    do await pause(10);
     while (!this.#stopped && isBusy());
     await this.#speaker.flush();
     this.stop();
@@ -454,8 +468,6 @@ export class Replica implements PeerEvents {
     return this.document.members[replica]?.name ?? String(replica);
   }
 }
-
-const later = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 /** Some systems count processor time in coarse ticks, so shorter times are taken from the clock. */
 const TICK_MS = 2;

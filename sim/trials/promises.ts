@@ -1,6 +1,6 @@
 // What a network promises to its users, tried at the end of every run. `sound` are the members without a permanent fault.
 
-import { fail, KnownFailure } from '../failure.ts';
+import { fail } from '../failure.ts';
 import type { Changes } from '../faults/changes.ts';
 import type { Dice } from '../random.ts';
 import type { Courier } from '../users/courier.ts';
@@ -13,8 +13,6 @@ const MISSED_BLOCKS = [2, 10, 80];
 /** The others may lack a quorum while a member is away. */
 const AWAY_MS_MAX = 4_000;
 const RETURN_MS_MAX = 30_000;
-/** Longer than one state transfer. */
-const TRANSFER_MS_MAX = 3_000;
 /** [REQ-5] If every block is full, a bundle may wait for a few hundred blocks. */
 const LIVENESS_BLOCKS_MAX = 600;
 
@@ -40,19 +38,7 @@ export function holdReturn(cluster: Cluster, sound: readonly number[], dice: Dic
     fail('member-returns', `the chain stays at height ${missed} after node-${away} has returned`);
   const { window } = cluster.latestEpoch.parameters;
   if (cluster.until(() => cluster.height(away) > Math.max(missed, chain.size - window - 1), RETURN_MS_MAX)) return;
-  throwIfOutrun(cluster, sound);
   fail('member-returns', `node-${away} is at height ${cluster.height(away)} of ${chain.size} while clients go on`);
-}
-
-/** Throws the one known failure: peers delete blocks faster than a member fetches their state, so it never catches up under load. */
-export function throwIfOutrun(cluster: Cluster, sound: readonly number[]): void {
-  const isOutrun = (id: number) =>
-    sound.every((peer) => {
-      const [{ disk }, next] = [cluster.nodes[peer]!, cluster.height(id) + 1];
-      return peer === id || (disk.head > next && !disk.decided.has(next));
-    }) && cluster.nodes[id]!.core?.explain().catchUp?.what === 'state';
-  if (cluster.until(() => sound.some(isOutrun), TRANSFER_MS_MAX))
-    throw new KnownFailure(`node-${sound.find(isOutrun)} does not catch up while clients go on`);
 }
 
 /** Fails unless a change that a quorum has signed is decided. A hostile operator first gets the time to end the epoch alone. */

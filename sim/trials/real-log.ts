@@ -10,6 +10,7 @@ import { decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { LogPosition, LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { isPlaced } from '../../protocol/verify/place.ts';
+import type { HoldOwner } from '../../storage/holds.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { MemoryStore } from '../../storage/memory.ts';
 import { type RunOutcome, type SimulationOptions, simulate } from '../run.ts';
@@ -90,6 +91,8 @@ class RealLog {
       floor: this.#positions[floor - 1] ?? null,
       retainBlocks: Number.isFinite(retain) ? retain : 'all',
       recentBytesMax: RECENT_BYTES_MAX,
+      // No hold ends here, so this log keeps at least what the model keeps.
+      now: () => 0,
     });
     this.#store = log;
     return recovered;
@@ -154,6 +157,13 @@ class NotingDisk extends SimDisk {
   override moveFloor(floor: LogPosition): void {
     super.moveFloor(floor);
     this.#note('floor', () => this.#real.moveFloor(floor.sequence));
+  }
+
+  override hold(owner: HoldOwner, height: Height): void {
+    super.hold(owner, height);
+    // The model refuses a hold whose state it has deleted, and its owner keeps the old one.
+    if (this.holds.heights(this.head).includes(height))
+      this.#note(`hold ${height}`, () => this.#real.store.hold(owner, height));
   }
 
   override recover(): RecoveredLog {

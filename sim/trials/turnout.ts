@@ -5,7 +5,6 @@ import { fail } from '../failure.ts';
 import { memberIn } from '../membership.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { sampled } from '../world/timeline.ts';
-import { throwIfOutrun } from './promises.ts';
 
 /** Within this time every replica must know which members vote. */
 const KNOWN_MS_MAX = 30_000;
@@ -36,7 +35,6 @@ export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
     const isKnown = sampled(cluster, () => silent(expected).length === 0);
     if (cluster.until(isKnown, KNOWN_MS_MAX)) return;
     const wrong = silent(expected);
-    throwIfOutrun(cluster, sound);
     fail('silence-is-known', `${what}, and after ${KNOWN_MS_MAX / 1000} s these reports are still wrong: ${wrong}`);
   };
   hold(null, 'all vote');

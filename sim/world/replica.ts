@@ -20,6 +20,7 @@ import {
   type Situation,
 } from '../../loop/role.ts';
 import { FetchServer } from '../../loop/server.ts';
+import { UplinkWatch } from '../../loop/uplink-watch.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { undecidedMax } from '../../protocol/base/bounds.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
@@ -47,6 +48,7 @@ import type {
   SignedMessage,
   Verified,
 } from '../../protocol/wire/replica-messages.ts';
+import { Holds } from '../../storage/holds.ts';
 import { fail, type Held } from '../checks/checks.ts';
 import { memberIn } from '../membership.ts';
 import { SimClock } from './clock.ts';
@@ -150,8 +152,9 @@ export class SimReplica {
   hold: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
   protected readonly world: Surroundings;
   readonly #server: FetchServer;
-  /** This field and the next three belong to the running core. */
+  /** This field and the next four belong to the running core. */
   #inbox: PeerInbox<Heard> | null = null;
+  #uplinks: UplinkWatch | null = null;
   #loop: Loop<Heard> | null = null;
   #persister: Persister | null = null;
   /** The writes in progress. */
@@ -205,6 +208,7 @@ export class SimReplica {
     this.stalledUntil = 0;
     this.#isObserving = false;
     this.#ending = null;
+    this.disk.holds = new Holds(() => this.world.timeline.now);
     const log = this.disk.recover();
     this.#openEpoch(log);
     const lack = this.member === null ? null : this.disk.lacks(this.guard.durable.floor);
@@ -331,6 +335,7 @@ export class SimReplica {
       wake: () => this.wake(),
     });
     this.#inbox = inbox;
+    this.#uplinks = new UplinkWatch(core, self);
     this.#persister = persister;
     this.#loop = loop;
   }
@@ -453,9 +458,12 @@ export class SimReplica {
     const { message } = signed;
     if (isRequest(message)) {
       if (this.accepts(this.world.heard(this, signed) ?? signed) === null) return;
-      const answer = this.answer(message);
-      if (answer !== null) this.world.answer(this, from, this.world.sign(this.id, answer));
-      return;
+      const answer = this.answer(message, from);
+      if (answer === null) return;
+      const sealed = this.world.sign(this.id, answer);
+      const waitMs = this.#uplinks?.answerDelayMs(from, this.world.timeline.now, () => sealed.payload.length) ?? 0;
+      const send = () => this.world.answer(this, from, sealed);
+      return waitMs > 0 ? this.#soon(waitMs, send) : send();
     }
     const member = memberIn(this.epoch, from);
     // A sender that is a member only of another epoch retransmits in that epoch.
@@ -463,8 +471,8 @@ export class SimReplica {
   }
 
   /** Answers a catch-up request from the disk. Null if the data is missing. */
-  answer(request: FetchRequest): FetchAnswer | null {
-    const answer = this.#server.answer(request);
+  answer(request: FetchRequest, from?: ReplicaId): FetchAnswer | null {
+    const answer = this.#server.answer(request, from);
     assert(!(answer instanceof Promise), 'a simulated disk answers at once');
     return answer;
   }
@@ -509,6 +517,7 @@ export class SimReplica {
     try {
       const ready = loop.turn(this.clock.now());
       if (ready === null) return;
+      this.#uplinks?.note(this.world.timeline.now);
       this.#ending = ready.ended;
       this.world.observe(this, ready);
       this.#persistSoon();
@@ -619,8 +628,8 @@ export class SimReplica {
       inFlightMax: undecidedMax(this.epoch.parameters),
       undecidedOnDisk: disk.blockCount - disk.decided.size,
       decidedOnDisk: disk.decided.size,
-      // The retained blocks, or all blocks from the stable checkpoint on (LOG-8).
-      decidedMax: Math.max(disk.retain, disk.head - disk.stable + 1),
+      // The retained blocks, or all blocks from the stable or a held checkpoint on (LOG-8, LOG-20).
+      decidedMax: Math.max(disk.retain, disk.head - Math.min(disk.stable, disk.heldFrom) + 1),
       marks: this.guard.marks.votes.size,
       inbox: (this.#loop?.waiting ?? 0) + (this.#inbox?.size ?? 0),
       inboxMax: LOOP_LIMITS.framesPerPeerMax * this.world.genesis.initial.members.length * 2,

@@ -10,7 +10,7 @@ import { ChainState } from '../../protocol/engine/chain-state.ts';
 import { isFiller } from '../../protocol/engine/filler.ts';
 import { decodeControl, isControl } from '../../protocol/epoch/control.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
-import { type CheckName, KnownFailure } from '../../sim/failure.ts';
+import type { CheckName } from '../../sim/failure.ts';
 import { falsified } from '../../sim/faults/falsifier.ts';
 import type { FaultKind } from '../../sim/faults/faults.ts';
 import { drawPlan, type Plan } from '../../sim/plan.ts';
@@ -188,15 +188,13 @@ function busyCluster(oneWayMs: number): Cluster {
   return cluster;
 }
 
-t.test('KNOWN FAILURE: a distant member that fell below the retention never catches up under load', async (t) => {
+t.test('[LOG-20] a distant member that fell below the retention catches up under load', async (t) => {
   // Node 3 misses the most blocks.
   const last = Object.assign(new Dice(0), { next: () => 0.99 });
-  t.doesNotThrow(() => holdReturn(busyCluster(1), [0, 1, 2, 3], last), 'a near one does');
-  t.throws(
-    () => holdReturn(busyCluster(80), [0, 1, 2, 3], last),
-    new KnownFailure('node-3 does not catch up while clients go on'),
-    'if this is repaired, remove KnownFailure from the simulator',
-  );
+  t.doesNotThrow(() => holdReturn(busyCluster(150), [0, 1, 2, 3], last));
+  const forgetful = busyCluster(150);
+  for (const { disk } of forgetful.nodes) disk.hold = () => {};
+  t.throws(() => holdReturn(forgetful, [0, 1, 2, 3], last), /node-3 is at height/, 'only if its peers hold the state');
 });
 
 t.test('the falsifier reaches every field of a status', async (t) => {

@@ -10,6 +10,7 @@ import { decodeHeader, logLeafData } from '../../protocol/chain/block.ts';
 import { contiguousFrom, lackInWords } from '../../protocol/chain/gaps.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import { isPlaced } from '../../protocol/verify/place.ts';
+import { HOLD_LIMITS, Holds } from '../../storage/holds.ts';
 import { decodeBounds, encodeBounds, keys, seal } from '../../storage/layout.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { journalEntriesMin } from '../../storage/retention.ts';
@@ -288,4 +289,45 @@ compliance(t, 'memory', async () => {
     disk.crash();
     return disk.open();
   };
+});
+
+t.test('LOG-20: a held checkpoint keeps its state and the blocks above it, while they are read', async (t) => {
+  let now = 0;
+  const { log, kv } = await open(new MemoryDisk(), { retainBlocks: 5, now: () => now });
+  /** Adds checkpoints that each change chunk 1. */
+  const growTo = async (end: number) => {
+    for (let height = log.head + 10; height <= end; height += 10) {
+      const chunk = { type: 'state-chunk', height: asHeight(height), chunk: 1, bytes: ascii(`${height}`) } as const;
+      await log.write([...decide(height - 9, height), chunk, checkpoint(height)]);
+    }
+    await log.prune();
+  };
+  const chunkAt = (height: number) => log.readStateChunk(asHeight(height), 1);
+  await growTo(30);
+  log.hold(1, asHeight(10));
+  log.hold(2, asHeight(30));
+  await growTo(80);
+  t.same([await chunkAt(10), await chunkAt(30), await chunkAt(40)], [undefined, ascii('30'), undefined]);
+  t.equal(log.lowest, 30, 'a state that is gone cannot be held');
+  t.equal(await keysIn(kv, 'chunk'), 3, 'the versions in between are deleted');
+  const readAfter = async (ms: number, height: number) => {
+    now += ms;
+    await log.readDecidedRange({ from: asHeight(height), to: asHeight(height), bytesMax: 1 });
+    await growTo(log.head + 10);
+    return log.lowest;
+  };
+  t.same([await readAfter(9_000, 31), await readAfter(9_000, 50)], [30, 30]);
+  log.retainAtMost(65);
+  t.equal(await readAfter(9_000, 100), 45, 'the limit of the disk binds');
+  t.equal(await readAfter(2_000, 110), 115, 'a reader at the head needs no hold');
+  t.equal(await keysIn(kv, 'chunk'), 2);
+});
+
+t.test('LOG-20: holds are bounded in number and length', async (t) => {
+  const holds = new Holds(() => 0);
+  const log = { head: 20, stable: 20, previousStable: 10 };
+  for (let client = 0; client < 20; client++) holds.set(`client ${client}`, 10, log);
+  for (const height of [10, 20]) holds.set(1, height, log);
+  t.same(holds.heights(20), [...Array(HOLD_LIMITS.holdsMax).fill(10), 20]);
+  t.same(holds.heights(20 + HOLD_LIMITS.blocksMax), [20]);
 });

@@ -1,0 +1,112 @@
+// Catch-up over long and thin links, in virtual time.
+
+import t from 'tap';
+import { asHeight } from '../../../protocol/base/types.ts';
+import type { FetchBlocks } from '../../../protocol/wire/replica-messages.ts';
+import { SimClient } from '../../../sim/users/clients.ts';
+import { Cluster, calm } from '../../../sim/world/cluster.ts';
+import { standInKey } from '../../../sim/world/signatures.ts';
+import { fetches, replica, votes } from '../../support/core/pbft-kit.ts';
+import { heard, history, type Out, type Solo, sentKinds, T } from '../../support/core/solo.ts';
+
+t.setTimeout(0);
+
+const FAR = 3;
+
+/** Returns a busy cluster whose member FAR has missed `missed` blocks and has just started. `fetched` counts the bytes of its answers. */
+function returning({ oneWayMs = 0, everyMs = 10, bytes = 1, missed = 0, retain = Infinity, bytesPerMs = Infinity }) {
+  const cluster = new Cluster({ history: false });
+  cluster.faults = { ...calm, delayMs: [1, 1], writeMs: [1, 1], inOrder: bytesPerMs === Infinity };
+  const send = cluster.network.send.bind(cluster.network);
+  const fetched = { bytes: 0, requests: 0 };
+  cluster.network.send = (from, to, signed) => {
+    if (signed.message.kind === 'blocks') fetched.bytes += signed.payload.length;
+    if (signed.message.kind === 'fetch-blocks') fetched.requests += 1;
+    cluster.after(from === FAR || to === FAR ? oneWayMs : 0, () => send(from, to, signed));
+  };
+  for (const { disk } of cluster.nodes) disk.retain = retain;
+  cluster.crash(FAR);
+  const client = new SimClient(cluster.genesis, 'alice', 1, standInKey('alice'));
+  const work = () => {
+    cluster.submit(0, client.bundle([new Uint8Array(bytes)], { validUntil: cluster.chain.size + 3_000 }));
+    cluster.after(everyMs, work);
+  };
+  work();
+  cluster.until(() => cluster.chain.size >= missed, 60_000);
+  for (const uplink of cluster.network.uplinks) uplink.bytesPerMs = bytesPerMs;
+  cluster.boot(FAR);
+  return { cluster, fetched };
+}
+
+t.test(
+  '[PBFT-CU-8] [LOG-20] 300 ms away, at 100 blocks a second: the member returns, and then needs no fetches',
+  async (t) => {
+    const { cluster, fetched } = returning({ oneWayMs: 150, retain: 8, missed: 80 });
+    cluster.run(3_500);
+    const { requests } = fetched;
+    cluster.run(500);
+    t.equal(fetched.requests, requests);
+    t.ok(cluster.chain.size - cluster.height(FAR) < 20, 'only the delay of its link is left');
+    t.equal(cluster.nodes[FAR]!.disk.gaps.length, 0);
+  },
+);
+
+t.test('[LINK-20] [LINK-21] at 5 Mbit/s little is fetched twice, and ordering goes on', async (t) => {
+  const [bytes, missed] = [20_000, 60];
+  const { cluster, fetched } = returning({ bytes, missed, everyMs: 250, bytesPerMs: 625 });
+  const since = cluster.now;
+  t.ok(cluster.until(() => cluster.height(FAR) >= cluster.chain.size, 4_000));
+  t.ok(fetched.bytes < 1.1 * bytes * cluster.chain.size, `${fetched.bytes} bytes`);
+  t.ok(cluster.chain.size - missed >= (cluster.now - since) / 250 - 2);
+  t.equal(cluster.viewChanges, 0);
+});
+
+const BYTES = 250_000;
+const large = (solo: Solo) => solo.block({ bundles: [solo.client.bundle([new Uint8Array(BYTES)])] });
+const rangesOf = (out: Out) =>
+  sentKinds(out, 'fetch-blocks').map(({ to, message }) => ({ ...(message as FetchBlocks), peer: Number(to) }));
+
+t.test(
+  '[LINK-21] [LINK-22] after a large block, the next one gets time to arrive, and so does its answer',
+  async (t) => {
+    const solo = replica();
+    solo.decide(large(solo));
+    const next = large(solo);
+    const ahead = { height: asHeight(2) };
+    t.same(rangesOf(solo.wait(400, { ahead })), [], 'the proposal may be in transit');
+    const [first] = rangesOf(solo.wait(200, { ahead }));
+    t.match(first, { from: 2, to: 2 });
+    t.same(rangesOf(solo.wait(3 * T, { ahead })), []);
+    t.equal(rangesOf(solo.wait(T, { ahead })).length, 1, 'then another peer is asked');
+    const blocks = [{ block: next, certificate: solo.certificate('commit', next) }];
+    t.equal(solo.hear(first!.peer, { kind: 'blocks', blocks, tail: null }).deliver.length, 1, 'a late answer counts');
+  },
+);
+
+t.test('[LINK-21] [LINK-22] the same holds for a block that is fetched by its hash', async (t) => {
+  const solo = replica();
+  solo.decide(large(solo));
+  t.same(fetches(solo.all(...votes('prepare', large(solo)))), []);
+  t.same(fetches(solo.wait(T / 2)), [2]);
+  t.same(fetches(solo.wait(T)), []);
+  t.same(fetches(solo.wait(T / 2)), [2]);
+});
+
+t.test('[PBFT-CU-8] ranges are requested from several peers at once, and are decided in order', async (t) => {
+  const solo = replica();
+  const blocks = history(solo, 200);
+  const answer = ({ peer, from, to }: ReturnType<typeof rangesOf>[number], most = Infinity) => {
+    const some = blocks.slice(from - 1, Math.min(to, from - 1 + most));
+    const certified = some.map((block) => ({ block, certificate: solo.certificate('commit', block) }));
+    return heard(peer, { kind: 'blocks', blocks: certified, tail: null });
+  };
+  const probes = rangesOf(solo.wait(50, { ahead: { height: asHeight(200) } }));
+  t.equal(probes.length, 1, 'the size of the blocks is not known yet');
+  const [lowest, ...higher] = rangesOf(solo.all(answer(probes[0]!)));
+  t.equal(new Set([lowest!, ...higher].map(({ peer }) => peer)).size, 3);
+  t.equal(solo.all(...higher.map((range) => answer(range))).deliver.length, 0);
+  const [rest] = rangesOf(solo.all(answer(lowest!, 1)));
+  t.match(rest, { from: lowest!.from + 1, to: lowest!.to }, 'a short answer leaves a hole');
+  solo.all(answer(rest!));
+  t.equal(solo.core.explain().height, Math.min(200, higher.at(-1)!.to));
+});
