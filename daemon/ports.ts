@@ -73,6 +73,8 @@ export interface ReplicaPort {
   uplink?(): UplinkLoad;
   /** [SHARE-6] Returns the peers that keep asking for more than their share. Absent at an observer. */
   heldBack?(): ReplicaId[];
+  /** [WHY-12] Returns this replica and the primary, if their uplinks stay full. Absent at an observer. */
+  fullUplinks?(): ReplicaId[];
   /** Returns how long the current synced write has taken, or 0 if there is none. */
   writingMs(): number;
   /** The last decided height, with a certificate that covers it once one is known. */

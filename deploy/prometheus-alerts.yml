@@ -68,6 +68,17 @@ groups:
           summary: "{{ $labels.peer }} asks for more than its share, says {{ $labels.member }}"
           description: "If that member neither catches up nor forwards for many clients, it is faulty."
 
+      - alert: SynodUplinkFull
+        expr: >-
+          (synod_uplink_full == 1)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "The uplink of {{ $labels.peer }} is full, says {{ $labels.member }}"
+          description: "Nothing is broken, but transactions may wait or be refused. Add bandwidth, or submit through other members."
+
       - alert: SynodEvidence
         expr: >-
           (synod_evidence_kept > 0 and on (job, instance, peer) synod_peer_up)

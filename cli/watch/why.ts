@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
 import type { Mismatch } from '../../daemon/transport/builds.ts';
-import { type Cause, type Diagnosis, diagnose, type Report } from '../../inspect/why/diagnosis.ts';
+import { type Cause, type Diagnosis, diagnose, isFault, type Report } from '../../inspect/why/diagnosis.ts';
 import { marginForm } from '../../inspect/why/margin.ts';
 import { type Asked, diagnoseNetwork, type NetworkDiagnosis, networkSpeech } from '../../inspect/why/network.ts';
 import { id, reportSchema, word } from '../../inspect/why/schema.ts';
@@ -95,7 +95,7 @@ async function ask(endpoint: Endpoint, chainId: string | null, timeout: number):
   if ('problem' in answer) return failed(answer.problem);
   const parsed = whySchema.safeParse(answer.json);
   if (!parsed.success) return failed('not-synod');
-  const { replica, chain, draining, writingMs, app, duplicates, heldBack, explanation } = parsed.data;
+  const { replica, chain, draining, writingMs, app, duplicates, heldBack, fullUplinks, explanation } = parsed.data;
   if (explanation.peers.length === 0 && explanation.self === chain.members.length) return failed('observer');
   const isSound = explanation.self === replica.replica && explanation.peers.length === chain.members.length - 1;
   const inRange = [
@@ -109,7 +109,15 @@ async function ask(endpoint: Endpoint, chainId: string | null, timeout: number):
   if (chainId !== null && chain.chainId !== chainId) return failed('other-chain');
   if (endpoint.name !== null && chain.members[replica.replica] !== endpoint.name) return failed('other-replica');
   // The cast: numbers and hex become the core's own types, which differ in name only; nothing here signs or orders by them.
-  const report = { explanation: explanation as unknown as Explanation, draining, writingMs, app, duplicates, heldBack };
+  const report = {
+    explanation: explanation as unknown as Explanation,
+    draining,
+    writingMs,
+    app,
+    duplicates,
+    heldBack,
+    fullUplinks,
+  };
   return {
     endpoint,
     chain,
@@ -167,7 +175,7 @@ async function tellOne(reached: readonly Reached[], { json }: Options): Promise<
     if (json === true) await writeLine(JSON.stringify(oneForm(each, diagnosis)));
     else for (const line of oneLines(each, diagnosis)) await writeLine(line);
   }
-  return results.every(({ diagnosis }) => diagnosis !== null && diagnosis.causes.length === 0);
+  return results.every(({ diagnosis }) => diagnosis !== null && !diagnosis.causes.some(isFault));
 }
 
 function oneForm(each: Reached, diagnosis: Diagnosis | null) {
@@ -181,7 +189,7 @@ function oneForm(each: Reached, diagnosis: Diagnosis | null) {
     reached: true,
     mismatches: each.mismatches,
     problem,
-    healthy: diagnosis.causes.length === 0,
+    healthy: !diagnosis.causes.some(isFault),
     ready: diagnosis.ready,
     state: diagnosis.state,
     words: headline(diagnosis, explanation, speech),
@@ -281,7 +289,7 @@ async function tellNetwork(
     network,
     asked,
     speech,
-    healthy: first === null && nameless === 0,
+    healthy: (first === null || !isFault(first)) && nameless === 0,
     words:
       nameless === 0
         ? told

@@ -229,6 +229,7 @@ const causeCodes = [
   'proven-faulty',
   'duplicate-process',
   'held-back',
+  'uplink-full',
   'not-voting',
   'member-away',
 ] as const;

@@ -2,7 +2,7 @@
 // with stable codes, and in words (inspect/why/).
 
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../inspect/why/diagnosis.ts';
+import { type Diagnosis, diagnose, isBetweenViews, isFault, type Report } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import { marginForm } from '../../inspect/why/margin.ts';
 import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../../inspect/why/place.ts';
@@ -50,7 +50,14 @@ export class Why {
     const { genesis, document, self } = replica;
     const duplicates = this.#parts.duplicates?.() ?? [];
     const heldBack = replica.heldBack?.() ?? [];
-    const report = { ...reportOf(replica, draining()), duplicates, heldBack, app: this.#parts.app?.trouble };
+    const fullUplinks = replica.fullUplinks?.() ?? [];
+    const report = {
+      ...reportOf(replica, draining()),
+      duplicates,
+      heldBack,
+      fullUplinks,
+      app: this.#parts.app?.trouble,
+    };
     const { explanation } = report;
     const diagnosis = diagnose(report);
     const { state, causes, ready, action, margin } = diagnosis;
@@ -63,7 +70,7 @@ export class Why {
         chainId: toHex(genesis.chainId),
         members: document.members.map(({ name }) => name),
       },
-      healthy: causes.length === 0,
+      healthy: !causes.some(isFault),
       ready,
       state,
       words: headline(diagnosis, explanation, speech),
@@ -77,6 +84,7 @@ export class Why {
       ...(report.app ? { app: report.app } : {}),
       ...(duplicates.length > 0 ? { duplicates } : {}),
       ...(heldBack.length > 0 ? { heldBack } : {}),
+      ...(fullUplinks.length > 0 ? { fullUplinks } : {}),
       explanation: { ...explanation, hash: toHex(explanation.hash) },
     };
   }

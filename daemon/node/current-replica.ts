@@ -146,6 +146,9 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   heldBack(): ReplicaId[] {
     return this.#now.heldBack();
   }
+  fullUplinks(): ReplicaId[] {
+    return this.#now.fullUplinks();
+  }
   writingMs(): number {
     return this.#now.writingMs();
   }

@@ -126,6 +126,7 @@ export class Reporter {
       draining: this.draining,
       duplicates: this.#parts.duplicates?.(),
       heldBack: replica.heldBack?.(),
+      fullUplinks: replica.fullUplinks?.(),
       wallClock: Date.now(),
       writingMs: Math.round(replica.writingMs()),
       app: app?.trouble ?? undefined,

@@ -24,6 +24,7 @@ export interface Report {
   readonly app?: AppTrouble | null | undefined;
   readonly duplicates?: readonly Duplicate[] | undefined;
   readonly heldBack?: readonly number[] | undefined;
+  readonly fullUplinks?: readonly number[] | undefined;
 }
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
@@ -37,6 +38,8 @@ export type ReplicaCause =
   | DuplicateCause
   /** [SHARE-6] These peers ask for more than their share of this replica's time. */
   | About<'held-back'>
+  /** [WHY-12] The uplinks of these members stay full. This limits the rate, and is no fault. */
+  | About<'uplink-full'>
   | (About<'application'> & AppTrouble)
   /**
    * This replica (`who`) does not vote, because it may have forgotten votes (REC-1). Standing: `have` of `need` peers have answered, and
@@ -150,6 +153,7 @@ export const actionCodes = [
   'submit',
   'replace',
   'stop',
+  'widen',
   'wait',
 ] as const;
 
@@ -186,12 +190,18 @@ export const notReadyCodes = [
 export const isNotReady = (code: CauseCode): code is (typeof notReadyCodes)[number] =>
   notReadyCodes.some((each) => each === code);
 
+/** [WHY-10] False for a cause that leaves a replica healthy. */
+export const isFault = ({ code }: Cause): boolean => code !== 'uplink-full';
+
 export function diagnose(report: Report): Diagnosis {
   const { explanation, draining } = report;
   const causes = draining ? [drainingOf(explanation)] : [...duplicatesOf(report), ...causesOf(report)];
   const held = explanation.peers.flatMap(({ replica }) => (report.heldBack?.includes(replica) ? replica : []));
   if (held.length > 0) causes.push({ code: 'held-back', who: held, since: null });
   if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
+  // A replica cannot know the uplinks of other backups.
+  const full = [...new Set([explanation.self, explanation.primary])].filter((id) => report.fullUplinks?.includes(id));
+  if (full.length > 0) causes.push({ code: 'uplink-full', who: full.sort((a, b) => a - b), since: null });
   const answering = explanation.peers.filter((peer) => answers(explanation, peer));
   return {
     state: stateOf(explanation, causes),
@@ -505,6 +515,8 @@ export function actionFor(cause: Cause): Action | null {
     case 'not-voting':
     case 'door-silent':
       return { code: 'look', who, count: who.length };
+    case 'uplink-full':
+      return { code: 'widen', who, count: who.length };
     case 'disk-slow':
       return { code: 'disk', who, count: who.length };
     case 'disk-low':

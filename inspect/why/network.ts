@@ -12,6 +12,7 @@ import {
   earliestOf,
   isBetweenViews,
   isDiskStop,
+  isFault,
   latestOf,
 } from './diagnosis.ts';
 import { confirmedDuplicates } from './duplicates.ts';
@@ -81,6 +82,7 @@ export function diagnoseNetwork({
     : [...first, ...connections, ...others, ...disks];
   const duplicates = confirmedDuplicates(respondents, Math.floor((members - 1) / 3));
   causes.splice(network.stopped || isFull || set.length > 0 ? causes.length : 0, 0, ...duplicates);
+  causes.sort((a, b) => Number(isFault(b.cause)) - Number(isFault(a.cause))); // WHY-12
   const main = respondents.filter(({ replica }) => network.inQuorum.has(replica));
   return {
     state: network.stopped || isFull || set.length > 0 ? 'stopped' : stateOf(main, quorum),
@@ -322,6 +324,7 @@ const unitedCodes: readonly CauseCode[] = [
   'not-voting',
   'proven-faulty',
   'disk-low',
+  'uplink-full',
 ];
 
 /** Equal for causes that differ only in when they were noticed, or in whom they name if members are united. */

@@ -112,5 +112,6 @@ export const reportSchema = z.object({
     .max(127)
     .optional()
     .describe("Members that ask for more than their share of this replica's time."),
+  fullUplinks: ids.optional().describe('This replica and the primary, if their uplinks stay full.'),
   explanation: explanationSchema.describe('The explain() of the core, with hashes in hex.'),
 });

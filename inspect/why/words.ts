@@ -5,7 +5,7 @@ import { printable } from '../../protocol/base/printable.ts';
 import { asReplicaId, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import type { Action, AppTrouble, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
-import { isBetweenViews, isDiskStop, waitBetweenViews } from './diagnosis.ts';
+import { isBetweenViews, isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
 
 /** The context for building sentences. */
@@ -42,6 +42,7 @@ export function headline(diagnosis: Diagnosis, explanation: Explanation, speech:
   const first = causes[0];
   const isAtWork = state === 'idle' || state === 'ordering';
   if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${causeWords(first, speech)}`;
+  if (first !== undefined && !isFault(first)) return `at capacity: ${causeWords(first, speech)}`;
   if (first !== undefined)
     return isAtWork && goesOn(first)
       ? `degraded: ${causeWords(first, speech)}; ${mayFailWords(margin)}`
@@ -189,6 +190,8 @@ export function causeWords(cause: Cause, speech: Speech): string {
     }
     case 'held-back':
       return `the messages of ${who()} cost more than a member's share, and are held back`;
+    case 'uplink-full':
+      return `the ${cause.who.length === 1 ? `uplink of ${who()} is` : `uplinks of ${who()} are`} full`;
     case 'not-voting':
       return `${who()} ${answer(cause.who)} and ${cause.who.length === 1 ? 'does' : 'do'} not vote${lasting}`;
     case 'member-away':
@@ -279,6 +282,8 @@ export function actionWords({ code, who, count }: Action, speech: Speech): strin
       return `replace ${all}: add another member first, then remove ${who.length === 1 ? 'this one' : 'these'} (\`synod member add\`, \`synod member remove\`)`;
     case 'stop':
       return `stop the second process of ${all}; if its operator did not start it, replace the key (\`synod member rotate\`)`;
+    case 'widen':
+      return `nothing is broken; for a higher rate, give ${all} more bandwidth, or submit through other members`;
     case 'submit':
       return 'submit transactions if the network is idle: new blocks end the quarantine';
     case 'wait':
@@ -303,6 +308,7 @@ export function networkHeadline(
   const isLed = (state === 'idle' || state === 'ordering') && explanation !== null && !isBetweenViews(explanation);
   const cause = isLed ? ledWords(first, explanation.primary, speech) : causeWords(first, speech);
   if (state === 'unreachable' || first.code === 'working-set') return cause;
+  if (isLed && !isFault(first)) return `at capacity: ${cause}`;
   if ((state === 'idle' || state === 'ordering') && goesOn(first))
     return `degraded: ${cause}${margin === null ? '' : `; ${mayFailWords(margin)}`}${aheadWords(explanation)}`;
   return state === 'stopped'

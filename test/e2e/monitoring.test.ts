@@ -207,6 +207,7 @@ t.test('[OPS-7] the alerts fire with the name, and only then', needsPromtool, as
     Quarantined: 'synod_quarantined 1',
     ViewChanges: 'synod_view_changes_total 99',
     ClockOff: 'synod_clock_offset_seconds -9',
+    UplinkFull: 'synod_uplink_full{peer="node-1"} 1',
     DiskLow: 'synod_disk_low 1',
     DiskFilling: 'synod_disk_days_to_full 2',
     ApplicationDiverged: 'synod_app_diverged 1',

@@ -308,6 +308,8 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'held-back', who: ids(2), since: null },
     "the messages of east cost more than a member's share, and are held back",
   ],
+  [{ code: 'uplink-full', who: ids(2), since: null }, 'the uplink of east is full'],
+  [{ code: 'uplink-full', who: ids(1, 2), since: null }, 'the uplinks of south and east are full'],
   [{ code: 'not-voting', who: ids(2), since: ago(90_000) }, 'east answers and does not vote for 90.0 s'],
   [{ code: 'not-voting', who: ids(1, 2), since: null }, 'south and east answer and do not vote'],
   [
@@ -388,6 +390,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     stalled: 'disk',
     'member-away': 'start',
     'held-back': 'look',
+    'uplink-full': 'widen',
     'not-voting': 'look',
     'two-proposals': 'wait',
     'proven-faulty': 'replace',

@@ -1,0 +1,76 @@
+// Full uplinks over time: the report, its diagnosis, and the pace of answers.
+
+import t from 'tap';
+import { diagnose } from '../../inspect/why/diagnosis.ts';
+import { diagnoseNetwork, networkSpeech } from '../../inspect/why/network.ts';
+import { networkHeadline } from '../../inspect/why/words.ts';
+import { UplinkWatch } from '../../loop/uplink-watch.ts';
+import { asReplicaId } from '../../protocol/base/types.ts';
+import type { UplinkLoad } from '../../protocol/explanation.ts';
+import { begin, codesOf, T } from '../support/core/why-cluster.ts';
+
+const [primary, self, peer] = [asReplicaId(0), asReplicaId(1), asReplicaId(2)];
+
+function watching() {
+  const idle: UplinkLoad = {
+    isFull: false,
+    fullPrimary: null,
+    waitingBytes: 0,
+    bytesPerSecond: 100_000,
+    bundleBytes: 1,
+  };
+  let [load, now] = [idle, 0];
+  const watch = new UplinkWatch({ uplink: () => load }, self);
+  /** Lets time pass under this load, and returns the report. */
+  const pass = (ms: number, more: Partial<UplinkLoad> = {}) => {
+    load = { ...idle, ...more };
+    for (const end = now + ms; now < end; now += 100) watch.note(now);
+    return watch.full(now);
+  };
+  return { pass, delay: (to = peer) => watch.answerDelayMs(to, now, () => 100_000) };
+}
+
+t.test('[WHY-12] a burst is not reported, and a pause does not end a report', async (t) => {
+  const { pass } = watching();
+  for (let i = 0; i < 3; i++) t.same([pass(1_500, { isFull: true }), pass(1_500)], [[], []]);
+  t.same(pass(2_500, { isFull: true }), [self]);
+  t.same([pass(4_000), pass(100, { isFull: true }), pass(4_000)], [[self], [self], [self]]);
+  t.same(pass(2_500, { fullPrimary: primary }), [primary]);
+  t.same(pass(5_000), []);
+});
+
+t.test('[LINK-23] answers are paced for each peer, and only while ordering needs the uplink', async (t) => {
+  const { pass, delay } = watching();
+  pass(100, { fullPrimary: primary });
+  t.same([delay(), delay()], [0, 0]);
+  pass(100, { isFull: true });
+  t.same([delay(), delay(), delay(), delay(primary)], [0, 500, 1_000, 0]);
+  pass(1_000);
+  t.equal(delay(), 500, 'the pacing itself makes room for a moment');
+  pass(5_000);
+  t.same([delay(), delay()], [0, 0]);
+});
+
+t.test('[WHY-12] `synod why` names every full uplink last, and every replica stays ready', async (t) => {
+  const { cluster } = begin();
+  // Replica 2 is of an older build, and replica 3 cannot know the uplink of replica 2.
+  const said = [[0], [0, 1], undefined, [0, 2]];
+  const ask = () =>
+    cluster.nodes.map(({ id, core }) => ({
+      replica: id,
+      report: core && { explanation: core.explain(), draining: false, writingMs: 0, fullUplinks: said[id] },
+    }));
+  const asked = ask();
+  const { state, causes, action } = diagnoseNetwork({ members: 4, quorum: 3, asked });
+  const speech = networkSpeech(asked, (id) => `node-${id}`);
+  t.equal(
+    networkHeadline(state, causes[0]!.cause, asked[0]!.report!.explanation, speech),
+    'at capacity: the uplinks of node-0 and node-1 are full',
+  );
+  t.match(action, { code: 'widen', who: [0, 1] });
+  t.ok(asked.every(({ report }) => diagnose(report!).ready));
+  cluster.nodes[2]!.isDiskLow = true;
+  cluster.run(T);
+  const later = diagnoseNetwork({ members: 4, quorum: 3, asked: ask() });
+  t.same(codesOf(later.causes.map(({ cause }) => cause)), ['disk-low 2', 'uplink-full 0,1']);
+});
