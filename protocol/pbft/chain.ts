@@ -3,6 +3,7 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
+import { transferMs } from '../base/send-window.ts';
 import type { Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Extension } from '../engine/chain-state.ts';
@@ -32,6 +33,7 @@ export function accept(s: PbftState, extension: Extension, { broadcast }: { broa
 
 /** [PACE-1] Notes that the primary no longer owes the bundles of this block. */
 export function noteProposed(s: PbftState, block: Block): void {
+  s.pace.loadMs += transferMs(block.header.payloadBytes * (s.members.length - 1));
   noteArrived(s, block.bundles);
   s.pool.noteProposed(block.bundles, { now: s.now, hadRoom: hadRoom(s.parameters, block) });
 }

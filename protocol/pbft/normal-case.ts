@@ -7,6 +7,7 @@ import { ACCEPTED_INTERVALS, ACCEPTED_MAX, PROPOSED_INTERVALS } from '../base/bo
 import { isLater } from '../base/certificate.ts';
 import { asHeight, type Height, next, plus, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
 import { bytesOf } from '../engine/bodies.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
 import { blockClock, timeProblem } from '../engine/wall-clock.ts';
@@ -36,7 +37,7 @@ export function propose(s: PbftState): void {
       s.mayPropose = false;
       return;
     }
-    if (s.chain.length >= s.pace.eagerDepth && bytesOf(bundles) < WORTHWHILE_BYTES) return;
+    if (s.chain.length >= s.pace.eagerDepth && !isWorthwhile(s, chosen)) return;
     const extension = s.chainState.build(s.chain, { bundles, time: blockClock(s), proposer: s.self });
     if (extension === null) {
       s.mayPropose = false;
@@ -45,6 +46,13 @@ export function propose(s: PbftState): void {
     accept(s, extension, { broadcast: false });
     sayNewProposal(s, extension.block, isOutline);
   }
+}
+
+/** [PACE-6] The bodies of an outline have already travelled, so waiting leaves no link idle, and saves votes. */
+function isWorthwhile(s: PbftState, { bundles, isOutline }: { bundles: SignedBundle[]; isOutline: boolean }): boolean {
+  const { blockBytesMax, blockBundlesMax } = s.parameters;
+  if (!isOutline) return bytesOf(bundles) >= WORTHWHILE_BYTES;
+  return 2 * bytesOf(bundles) >= blockBytesMax || 2 * bundles.length >= blockBundlesMax;
 }
 
 // ---- the backups --------------------------------------------------------------------------------------------------

@@ -44,8 +44,7 @@ export function chooseBundles(s: PbftState): { bundles: SignedBundle[]; isOutlin
   if (canOffer && isFull(s)) return { bundles: pool.pick(chain, chainState, parameters, isHeld), isOutline: true };
   const picked = pool.pick(chain, chainState, parameters);
   const isOutline = canOffer && picked.every(isHeld);
-  let room = uplink.room / (s.members.length - 1);
-  const fitting = isOutline ? picked : picked.filter(({ payload }) => (room -= payload.length) >= 0);
+  const fitting = isOutline ? picked : within(picked, uplink.room / (s.members.length - 1));
   s.view.blockedSince = fitting.length === picked.length ? null : (s.view.blockedSince ?? s.now);
   if (s.view.blockedSince === null) return { bundles: picked, isOutline };
   const isTooLarge = fitting.length === 0 && uplink.flights.size === 0;
@@ -55,6 +54,15 @@ export function chooseBundles(s: PbftState): { bundles: SignedBundle[]; isOutlin
   }
   if (isTooLarge) return { bundles: picked.slice(0, 1), isOutline };
   return fitting.length === 0 ? null : { bundles: fitting, isOutline };
+}
+
+function within(bundles: SignedBundle[], bytesMax: number): SignedBundle[] {
+  let bytes = 0;
+  for (const [count, { payload }] of bundles.entries()) {
+    bytes += payload.length;
+    if (bytes > bytesMax) return bundles.slice(0, count);
+  }
+  return bundles;
 }
 
 /** [VER-9] Sends a proposal as an outline. An older build gets the whole block. */
