@@ -6,7 +6,7 @@ import { assert } from './base/assert.ts';
 import { asHeight, asView, type Hash, type Height, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
 import type { Evidence, Input, Ready, Stall } from './core.ts';
-import { dropDecided, hasShare, onHolding, onOffer, resetExchange } from './engine/bodies.ts';
+import { admitFrom, dropDecided, hasShare, onHolding, onOffer, resetExchange } from './engine/bodies.ts';
 import type { ChainState } from './engine/chain-state.ts';
 import { noteArrived, uplinkLoad } from './engine/forward.ts';
 import type { Grants } from './engine/grants.ts';
@@ -181,7 +181,7 @@ export abstract class Shell {
         return this.onMessage(signed);
       case 'forward':
         if (!this.keepsLog) return;
-        for (const bundle of message.bundles) s.pool.admit(bundle, s, sender);
+        for (const bundle of message.bundles) admitFrom(s, bundle, sender);
         s.mayPropose = true;
         return;
       case 'offer':

@@ -24,8 +24,9 @@ const REMEMBERED_MAX = 8192;
 /** A peer gets no more bodies while it has not acknowledged this many bytes, and twice its part of the window. */
 const UNACKNOWLEDGED_BYTES_MIN = 1 << 20;
 const MESSAGE_BYTES_MAX = 512 << 10;
-/** A peer's `holding` may arrive this many offers early or late, and still be expected. */
-const HOLDINGS_DUE_MAX = 256;
+/** The credit of a peer for holdings: what f faulty peers can make it send at once. This many references count as one more holding. */
+const HOLDINGS_DUE_MAX = STORE.bundles / 3;
+const REFERENCES_PER_HOLDING = 64;
 /** A backup takes this many overdue bundles from a peer in each heartbeat. One is enough to start a timer. */
 const OVERDUE_TAKEN_MAX = 4;
 
@@ -34,6 +35,8 @@ export interface KeptBody {
   /** The peer whose share holds the body. Null if the body is here only because the bundle is pooled. */
   readonly offeredBy: ReplicaId | null;
   at: Millis;
+  /** The `Pool.view` in which the primary was last told that the body is here. */
+  toldIn: number | null;
   /** By peer: the number of the last offer that carried the body to that peer, or that was sent behind the body. */
   readonly givenIn: Map<ReplicaId, number>;
 }
@@ -52,9 +55,11 @@ export interface BodyExchange {
   seen: number;
   /** The peer's part of the store. */
   readonly share: { bundles: number; cost: number };
-  /** [SHARE-7] Offers that this replica knows of, less the peer's holdings. */
+  /** [SHARE-7] How many more holdings of the peer are free. */
   holdingsDue: number;
   overdueAt: Millis;
+  /** The earliest time of the next answer. */
+  answerAt: Millis;
   /** [BODY-9] Until then, the peer does not count as a holder. */
   doubtedUntil: Millis;
 }
@@ -67,6 +72,8 @@ export class Bodies {
   number = 0;
   /** By offer: the acknowledgements that are missing until the offer has left the window. */
   awaited = new Map<number, number>();
+  /** [BODY-10] Offered bodies that the pool refused for a rival. */
+  rivals = new Set<Hex>();
   sweptAt = asMillis(0);
 }
 
@@ -92,8 +99,9 @@ export function exchangeWith({ bodies }: SharedState, peer: ReplicaId): BodyExch
     bytes: 0,
     seen: 0,
     share: { bundles: 0, cost: 0 },
-    holdingsDue: 0,
+    holdingsDue: HOLDINGS_DUE_MAX,
     overdueAt: asMillis(0),
+    answerAt: asMillis(0),
     doubtedUntil: asMillis(0),
   };
   bodies.exchanges.set(peer, exchange);
@@ -133,7 +141,7 @@ export function keep(s: SharedState, bundle: SignedBundle, offeredBy: ReplicaId 
   const reference = referenceOf(s.sha256, bundle);
   const known = s.bodies.kept.get(reference);
   if (known !== undefined) return known;
-  const body = { bundle, offeredBy, at: s.now, givenIn: new Map() };
+  const body = { bundle, offeredBy, at: s.now, toldIn: null, givenIn: new Map() };
   s.bodies.kept.set(reference, body);
   count(s, body, 1);
   return body;
@@ -150,6 +158,7 @@ function drop(s: SharedState, reference: Hex): void {
   const body = s.bodies.kept.get(reference);
   if (body === undefined) return;
   s.bodies.kept.delete(reference);
+  s.bodies.rivals.delete(reference);
   count(s, body, -1);
   for (const { held } of s.bodies.exchanges.values()) held.delete(reference);
 }
@@ -164,6 +173,8 @@ export function sweepBodies(s: SharedState): void {
   const { viewTimeoutMs } = s.parameters;
   if (now - bodies.sweptAt < viewTimeoutMs) return;
   bodies.sweptAt = now;
+  // Faulty peers can offer bodies to one backup alone, which then tells the primary.
+  expectHoldings(s, HOLDINGS_DUE_MAX / KEPT_TIMEOUTS);
   for (const [reference, { bundle, offeredBy, at }] of bodies.kept) {
     const keptMs = offeredBy === null ? 0 : KEPT_TIMEOUTS * viewTimeoutMs;
     if (now - at > keptMs && !s.pool.has(bundle.digest)) drop(s, reference);
@@ -194,7 +205,7 @@ export function onOffer(s: SharedState, offer: Offer, sender: ReplicaId, primary
   const exchange = exchangeWith(s, sender);
   exchange.seen = offer.number;
   const leads = primary === null || primary === s.self;
-  if (leads) expectHoldings(s);
+  if (leads) expectHoldings(s, weightOf(offer.references.length + offer.bundles.length));
   for (const bundle of offer.bundles) if (isNewBody(s, bundle)) keep(s, bundle, sender);
   // A backup needs only a sample of the overdue bundles: it offers each of them to all.
   let takes = leads ? Number.POSITIVE_INFINITY : 0;
@@ -203,17 +214,32 @@ export function onOffer(s: SharedState, offer: Offer, sender: ReplicaId, primary
     takes = OVERDUE_TAKEN_MAX;
   }
   const held: Hex[] = [];
+  let isNews = takes > 0;
   for (const reference of [...offer.references, ...offer.bundles.map((bundle) => referenceOf(s.sha256, bundle))]) {
     const body = s.bodies.kept.get(reference);
     if (body === undefined) continue;
     body.at = s.now;
     held.push(reference);
-    if (takes-- > 0) s.pool.admit(body.bundle, s, sender);
+    isNews ||= body.toldIn !== s.pool.view;
+    body.toldIn = s.pool.view;
+    if (takes-- > 0) admitFrom(s, body.bundle, sender);
+    const isRefused = primary === s.self && s.pool.get(body.bundle.digest) !== body.bundle;
+    if (isRefused) s.bodies.rivals.add(reference);
   }
   if (leads) noteHeld(exchange, held);
   s.mayPropose = true;
   const lacked = offer.references.filter((reference) => !s.bodies.kept.has(reference));
-  sayHolding(s, leads || primary === sender ? [sender] : [sender, primary], { offeredBy: sender, held, lacked });
+  sayHolding(s, leads || primary === sender || !isNews ? [sender] : [sender, primary], {
+    offeredBy: sender,
+    held,
+    lacked,
+  });
+}
+
+/** [BODY-10] Pools a peer's bundle, unless the peer has a whole share there. Otherwise bodies that nobody else holds could fill the pool. */
+export function admitFrom(s: SharedState, bundle: SignedBundle, peer: ReplicaId): void {
+  const [used, most] = [s.pool.usedBy(peer), shareMax(s)];
+  if (used.bundles < most.bundles && used.cost < most.cost) s.pool.admit(bundle, s, peer);
 }
 
 export function sayHolding(
@@ -226,21 +252,23 @@ export function sayHolding(
   if (able.length > 0) s.out.say(able, { kind: 'holding', epoch: s.epoch, offeredBy, seen, held, lacked, isFull });
 }
 
-function expectHoldings(s: SharedState): void {
+const weightOf = (references: number): number => 1 + references / REFERENCES_PER_HOLDING;
+
+function expectHoldings(s: SharedState, weight: number): void {
   for (const id of s.peers.keys()) {
     const exchange = exchangeWith(s, id);
-    exchange.holdingsDue = Math.min(HOLDINGS_DUE_MAX, exchange.holdingsDue + 1);
+    exchange.holdingsDue = Math.min(HOLDINGS_DUE_MAX, exchange.holdingsDue + weight);
   }
 }
 
 /** [SHARE-7] True if the peer has sent no more holdings than the offers explain. */
 export const expectsHolding = (s: SharedState, sender: ReplicaId): boolean =>
-  (s.bodies.exchanges.get(sender)?.holdingsDue ?? 0) > -HOLDINGS_DUE_MAX;
+  (s.bodies.exchanges.get(sender)?.holdingsDue ?? 1) > 0;
 
 /** [BODY-4] Notes what the peer holds, and queues the bodies that it lacks, unless they are still on their way. */
 export function onHolding(s: SharedState, { offeredBy, seen, held, lacked }: Holding, sender: ReplicaId): void {
   const exchange = exchangeWith(s, sender);
-  exchange.holdingsDue = Math.max(-HOLDINGS_DUE_MAX, exchange.holdingsDue - 1);
+  exchange.holdingsDue = Math.max(-1, exchange.holdingsDue - weightOf(held.length + lacked.length));
   noteHeld(exchange, held);
   for (const reference of lacked) exchange.held.delete(reference);
   s.mayPropose ||= held.length > 0;
@@ -326,7 +354,7 @@ export function offer(
   const getBodies = to.filter((peer) => isAnswer || (lacks(peer) && !isClogged(s, exchangeWith(s, peer))));
   const others = to.filter((peer) => !getBodies.includes(peer));
   const common = { kind: 'offer', epoch: s.epoch, number, isOverdue } as const;
-  expectHoldings(s);
+  expectHoldings(s, weightOf(batch.length));
   if (others.length > 0)
     s.out.say(others, { ...common, references: batch.map((bundle) => referenceOf(s.sha256, bundle)), bundles: [] });
   if (getBodies.length === 0) return;
@@ -346,11 +374,15 @@ export function offer(
 export function answerRequests(s: SharedState): void {
   for (const [peer, exchange] of s.bodies.exchanges) {
     const { asked, unacknowledged } = exchange;
-    if (asked.size === 0 || unacknowledged.some(({ isAnswer }) => isAnswer) || isClogged(s, exchange)) continue;
+    if (asked.size === 0 || s.now < exchange.answerAt) continue;
+    if (unacknowledged.some(({ isAnswer }) => isAnswer) || isClogged(s, exchange)) continue;
     for (const reference of asked) if (!s.bodies.kept.has(reference)) asked.delete(reference);
     const waiting = [...asked].map((reference) => s.bodies.kept.get(reference)!.bundle); // the others were just deleted
     const batch = batchOf(waiting, s.parameters, s.uplink.bytesMax / Math.max(1, s.quorums.f));
     for (const bundle of batch) asked.delete(referenceOf(s.sha256, bundle));
+    // A second copy is needed only after a loss. So those get half of the peer's even part of the uplink.
+    const repeated = bytesOf(batch.filter((bundle) => keep(s, bundle).givenIn.has(peer)));
+    exchange.answerAt = plus.millis(s.now, Math.floor((2 * (s.members.length - 1) * repeated) / s.uplink.bytesPerMs));
     if (batch.length > 0) offer(s, batch, [peer], { how: 'answer' });
   }
 }

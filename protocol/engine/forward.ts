@@ -20,6 +20,7 @@ import {
   shareMax,
   sweepBodies,
 } from './bodies.ts';
+import type { PooledBundle } from './pool.ts';
 import { costOf } from './pool-limits.ts';
 import type { SharedState } from './state.ts';
 
@@ -48,8 +49,8 @@ export class Forwarder {
   view = 0;
   /** False while there is nobody to send to. Bundles are then not queued. */
   isActive = false;
-  /** Unsent bundles, by the replica that they came from. The sources take turns. */
-  waiting = new Map<ReplicaId, SignedBundle[]>();
+  /** Unsent bundles, by the replica that they came from. Those behind a gap in their session have their own queue. The queues take turns. */
+  waiting = new Map<ReplicaId | 'early', SignedBundle[]>();
   waitingBytes = 0;
   /** By reference, and their memory use. */
   sent = new Map<Hex, SentBundle>();
@@ -86,7 +87,7 @@ export function handOn(s: SharedState, primary: ReplicaId | null, timeoutMs: num
   if (primary !== null) sendWaiting(s, primary, timeoutMs);
 }
 
-function enqueue(s: SharedState, entry: { bundle: SignedBundle; source: ReplicaId | null }, timeoutMs: number): void {
+function enqueue(s: SharedState, entry: PooledBundle, timeoutMs: number): void {
   const { forwarder } = s;
   const { bundle } = entry;
   const source = entry.source ?? s.self;
@@ -96,11 +97,11 @@ function enqueue(s: SharedState, entry: { bundle: SignedBundle; source: ReplicaI
   // A peer is offering this bundle to all. The primary steps in only if that fails.
   if (forwarder.to === s.self && source !== s.self && !exchangeWith(s, source).isOld)
     return noteSent(s, bundle, null, timeoutMs + transferMs(bundle.payload.length * (s.members.length - 1)));
-  queueOf(s, source).push(bundle);
+  queueOf(s, entry.isEarly ? 'early' : source).push(bundle);
   forwarder.waitingBytes += bundle.payload.length;
 }
 
-function queueOf({ forwarder }: SharedState, source: ReplicaId): SignedBundle[] {
+function queueOf({ forwarder }: SharedState, source: ReplicaId | 'early'): SignedBundle[] {
   const queue = forwarder.waiting.get(source) ?? [];
   forwarder.waiting.set(source, queue);
   return queue;
@@ -121,6 +122,8 @@ function sendWaiting(s: SharedState, primary: ReplicaId, timeoutMs: number): voi
   const { forwarder, uplink, pool } = s;
   // A source that has been served moves to the end of the map, and so comes again in this loop.
   for (const [source, queue] of forwarder.waiting) {
+    // Early bundles may never be ordered, so they must leave room for the others.
+    if (source === 'early' && !hasShareLeft(s, 1 / 4)) continue;
     const first = queue[0]!; // no queue is empty
     const canOffer = knowsOffers(s, primary);
     const fits = first.payload.length <= uplink.room || (!canOffer && uplink.flights.size === 0);
@@ -128,12 +131,12 @@ function sendWaiting(s: SharedState, primary: ReplicaId, timeoutMs: number): voi
     const isFull = s.now < forwarder.fullUntil;
     const isForward = !canOffer || (fits && !isFull && spread === 'unsent');
     const to = isForward ? [primary] : audienceOf(s, primary);
-    if (!(isForward ? fits : mayOffer(s)) || to.length === 0 || !hasShareLeft(s)) {
+    if (!(isForward ? fits : mayOffer(s)) || to.length === 0 || !hasShareLeft(s, 1 / 2)) {
       forwarder.blockedAt = s.now;
       return;
     }
-    const isEarly = s.bodies.awaited.size > 0 && s.now - forwarder.offeredAt < QUEUE_MS / 2;
-    if (!isForward && isEarly && forwarder.waitingBytes < WORTHWHILE_BYTES) return;
+    const isSoon = s.bodies.awaited.size > 0 && s.now - forwarder.offeredAt < QUEUE_MS / 2;
+    if (!isForward && isSoon && forwarder.waitingBytes < WORTHWHILE_BYTES) return;
     const taken = batchOf(queue, s.parameters, isForward ? uplink.room : bundleBytesFor(s, to.length));
     const other = taken.findIndex((bundle) => spreadOf(s, bundle, primary) !== spread);
     if (other > 0) taken.length = other;
@@ -141,7 +144,9 @@ function sendWaiting(s: SharedState, primary: ReplicaId, timeoutMs: number): voi
     forwarder.waitingBytes -= bytesOf(taken);
     forwarder.waiting.delete(source);
     if (queue.length > 0) forwarder.waiting.set(source, queue);
-    const batch = taken.filter(({ digest }) => pool.isUnproposed(digest));
+    const batch = taken.filter(
+      (bundle) => pool.isUnproposed(bundle.digest) && !forwarder.sent.has(referenceOf(s.sha256, bundle)),
+    );
     if (batch.length === 0) continue;
     if (isForward) forward(s, batch, primary, timeoutMs / 2);
     else offerToAll(s, batch, to, timeoutMs, spread === 'forwarded' && !isFull);
@@ -157,9 +162,9 @@ function spreadOf(s: SharedState, bundle: SignedBundle, primary: ReplicaId): 'un
 }
 
 /** [BODY-2] An honest replica uses half of its share of a peer's store, because that peer may decide later. */
-function hasShareLeft(s: SharedState): boolean {
+function hasShareLeft(s: SharedState, part: number): boolean {
   const { bundles, cost } = shareMax(s);
-  return s.forwarder.sent.size < bundles / 2 && s.forwarder.sentCost < cost / 2;
+  return s.forwarder.sent.size < bundles * part && s.forwarder.sentCost < cost * part;
 }
 
 const bundleBytesFor = (s: SharedState, copies: number): number =>

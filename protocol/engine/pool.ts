@@ -32,6 +32,8 @@ export interface PoolEntry {
   isEarly: boolean;
 }
 
+export type PooledBundle = Pick<PoolEntry, 'bundle' | 'source' | 'isEarly'>;
+
 export interface Queue {
   readonly key: SessionKey;
   readonly bySequence: Map<number, PoolEntry>;
@@ -95,6 +97,7 @@ export class Pool {
   readonly #owed = new Map<Hex, PoolEntry>();
   /** When a full block was last accepted. The primary is not blamed for waiting time before that. */
   #fullAt: Millis | null = null;
+  readonly #sources = new Map<ReplicaId | null, { bundles: number; cost: number }>();
   #bytes = 0;
   #cost = 0;
   #blocks: BlockCounters = { all: 0, roomy: 0 };
@@ -150,6 +153,20 @@ export class Pool {
       ahead += 1;
     }
     return { since: entry.arrivedAt, ahead, forwardedAt: entry.forwardedAt };
+  }
+
+  /** Returns the part of the pool that came from this peer, or from clients. */
+  usedBy(source: ReplicaId | null): { bundles: number; cost: number } {
+    const used = this.#sources.get(source) ?? { bundles: 0, cost: 0 };
+    this.#sources.set(source, used);
+    return used;
+  }
+
+  /** [BODY-10] Removes the bundle that has this one's place in its session, if a peer sent it, no block holds it, and `mayLeave` agrees. */
+  evictRival(bundle: SignedBundle, mayLeave: (rival: SignedBundle) => boolean): void {
+    const client = this.#clients.get(toHex(bundle.client) as Hex); // as above
+    const rival = client?.sessions.get(sessionKey(bundle))?.bySequence.get(bundle.sequence);
+    if (rival !== undefined && rival.source !== null && !rival.proposed && mayLeave(rival.bundle)) this.#remove(rival);
   }
 
   has(digest: Hash): boolean {
@@ -392,7 +409,7 @@ export class Pool {
       if (!entry.isEarly) {
         // The primary gets the bundle again, and its full time to order it.
         session.advanced = { at: now, blocks: this.#blocks };
-        if (entry.forwardedAt !== null && !entry.proposed) this.#fresh.push(entry);
+        if (!entry.proposed) this.#fresh.push(entry);
       } else if (waitedMs > this.#limits.earlyTimeoutsMax * parameters.viewTimeoutMs) {
         this.#remove(entry);
         dropped.push({ digest: bundle.digest, code: 'sequence-gap' });
@@ -402,14 +419,14 @@ export class Pool {
   }
 
   /** Returns the entries that were admitted since the last call and are still pooled. */
-  takeFresh(): Pick<PoolEntry, 'bundle' | 'source'>[] {
+  takeFresh(): PooledBundle[] {
     const fresh = this.#fresh.filter((entry) => this.#entries.get(hex(entry.bundle.digest)) === entry);
     this.#fresh = [];
     return fresh;
   }
 
   /** Returns the entries that are in no block of this view, oldest first. */
-  unproposed(): Pick<PoolEntry, 'bundle' | 'source'>[] {
+  unproposed(): PooledBundle[] {
     return [...this.#entries.values()].filter(({ proposed }) => !proposed);
   }
 
@@ -539,6 +556,7 @@ export class Pool {
     this.#entries.clear();
     this.#clients.clear();
     this.#owed.clear();
+    this.#sources.clear();
     this.#bytes = 0;
     this.#cost = 0;
     for (const { name, sessions } of clients) {
@@ -573,9 +591,11 @@ export class Pool {
   #put(entry: PoolEntry): void {
     const { bundle, client, session } = entry;
     session.bySequence.set(bundle.sequence, entry);
-    client.bundles += 1;
     const cost = costOf(bundle);
-    client.cost += cost;
+    for (const used of [client, this.usedBy(entry.source)]) {
+      used.bundles += 1;
+      used.cost += cost;
+    }
     this.#cost += cost;
     this.#bytes += bundle.payload.length;
     this.#entries.set(hex(bundle.digest), entry);
@@ -588,8 +608,10 @@ export class Pool {
     const cost = costOf(entry.bundle);
     this.#bytes -= entry.bundle.payload.length;
     this.#cost -= cost;
-    entry.client.bundles -= 1;
-    entry.client.cost -= cost;
+    for (const used of [entry.client, this.usedBy(entry.source)]) {
+      used.bundles -= 1;
+      used.cost -= cost;
+    }
     entry.session.bySequence.delete(entry.bundle.sequence);
     if (entry.session.bySequence.size === 0) entry.client.sessions.delete(entry.session.key);
     if (entry.client.sessions.size === 0) this.#clients.delete(entry.client.name);

@@ -7,7 +7,7 @@ import { type Height, type Hex, next, plus, type ReplicaId } from '../base/types
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Audience } from '../core.ts';
-import { connectedPeers, exchangeWith, keep, offer, referenceOf, sayHolding } from '../engine/bodies.ts';
+import { admitFrom, connectedPeers, exchangeWith, keep, offer, referenceOf, sayHolding } from '../engine/bodies.ts';
 import { knowsOffers } from '../engine/forward.ts';
 import { blockOf, encodePayload, isRefusal } from '../wire/codec.ts';
 import { FORWARD_BUNDLES_MAX } from '../wire/limits.ts';
@@ -41,6 +41,7 @@ export function chooseBundles(s: PbftState): { bundles: SignedBundle[]; isOutlin
   const { pool, chain, chainState, parameters, uplink } = s;
   const canOffer = knowsOffers(s, s.self);
   const isHeld = heldByQuorum(s);
+  preferHeld(s, isHeld);
   if (canOffer && isFull(s)) return { bundles: pool.pick(chain, chainState, parameters, isHeld), isOutline: true };
   const picked = pool.pick(chain, chainState, parameters);
   const isOutline = canOffer && picked.every(isHeld);
@@ -54,6 +55,17 @@ export function chooseBundles(s: PbftState): { bundles: SignedBundle[]; isOutlin
   }
   if (isTooLarge) return { bundles: picked.slice(0, 1), isOutline };
   return fitting.length === 0 ? null : { bundles: fitting, isOutline };
+}
+
+/** [BODY-10] Pools the refused bundles that a quorum holds. Backups time those, while a rival that only the primary has could not be proposed. */
+function preferHeld(s: PbftState, isHeld: (bundle: SignedBundle) => boolean): void {
+  for (const reference of s.bodies.rivals) {
+    const { bundle, offeredBy } = s.bodies.kept.get(reference)!; // a rival leaves with its body
+    if (!isHeld(bundle)) continue;
+    s.bodies.rivals.delete(reference);
+    s.pool.evictRival(bundle, (rival) => !isHeld(rival));
+    if (offeredBy !== null) admitFrom(s, bundle, offeredBy);
+  }
 }
 
 function within(bundles: SignedBundle[], bytesMax: number): SignedBundle[] {
