@@ -3,6 +3,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
+import { END_SIGNALS } from '../cli/shared/cluster.ts';
 import { wholeNumber } from '../cli/shared/options.ts';
 import { membersMin, type Protocol, protocols } from '../protocol/base/modes.ts';
 import { measureApplication } from './application.ts';
@@ -12,11 +13,12 @@ import { type DelaysResult, measureDelays } from './delays.ts';
 import { type EpochsResult, measureEpochs } from './epochs.ts';
 import { type FailoverResult, measureFailover } from './failover.ts';
 import { MEMBER_ATTACKS, type MemberAttack } from './faulty-member.ts';
+import { drawResults } from './figures.ts';
 import { measureFloors } from './floors.ts';
 import { makeDirectory, removeDirectory } from './harness/cluster.ts';
 import { isIsolated, isolate } from './harness/hosts.ts';
 import { hotSpots } from './harness/hot-spots.ts';
-import { asJson, asTables, describeMachine, loadNow, type RunResult } from './report.ts';
+import { asJson, asTables, describeMachine, loadNow, type RunResult, revisionNow } from './report.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
 import { measureCrowd, measureFaultyMember, measureSiege } from './siege.ts';
 import { SWEEPS, type SweepPlan, sweep, sweepTable } from './sweeps.ts';
@@ -70,8 +72,10 @@ interface Options {
   readonly mbit?: readonly number[];
   readonly delay: number;
   readonly relay?: true;
+  readonly warmup: number;
   readonly rounds: number;
   readonly results: string;
+  readonly draw?: true;
   readonly profile?: string;
   readonly check?: true;
 }
@@ -104,21 +108,29 @@ const program = new Command('bench')
     wholeNumbers(0, 65_536),
   )
   .option('--chain <mib>', 'size of the chain for catch-up (default: 1024; quick: 64)', wholeNumber(1, 65_536))
-  .option('--users <n...>', 'links, users: the loads (default: 4 to 4000; 1 to 10000)', wholeNumbers(1, 20_000))
+  .option('--users <n...>', 'links, users: the loads (default: 4 to 1500; 1 to 10000)', wholeNumbers(1, 20_000))
   .option('--mbit <n...>', "links: each member's uplink; the last repeats (default: 20)", wholeNumbers(1, 100_000))
   .option('--delay <ms>', 'links: delay between members, in each direction; uses the relay', wholeNumber(0, 1_000), 0)
   .option('--relay', 'links: use the relay in user space, even as root')
+  .option('--warmup <n>', 'links, users: seconds of load before synod is first measured', wholeNumber(0, 600), 15)
   .option('--rounds <n>', 'links, users: how often each system gets its turn', wholeNumber(1, 99), 1)
   .option('--results <dir>', 'links, users: where their results are saved', 'bench-results')
+  .option('--draw', 'measure nothing, and draw the saved results as SVG')
   .option('--json <file>', 'also write the results of the other parts to this file')
   .option('--profile <dir>', 'leave CPU profiles there, and print where the time went; slows the run')
   .option('--check', 'exit with 1 if a target is missed')
-  .action(bench);
+  .action((options: Options) => (options.draw ? draw(options) : bench(options)));
 
 // Exit handlers end all children.
-for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => process.exit(130));
+for (const signal of END_SIGNALS) process.on(signal, () => process.exit(130));
 
 await program.parseAsync();
+
+function draw({ results }: Options): void {
+  const figures = drawResults(results);
+  if (figures.length === 0) program.error(`${results} holds no results; run --only links or --only users first`);
+  process.stdout.write(`${figures.join('\n')}\n`);
+}
 
 async function bench(options: Options): Promise<void> {
   const startedAt = new Date().toISOString();
@@ -255,14 +267,24 @@ function plan(options: Options, seconds: number, wants: (part: Part) => boolean)
 function sweepPlan(part: (typeof SWEEPS)[number], options: Options, seconds: number): SweepPlan {
   const { n, rounds, mbit = [20], protocol: protocols = ['pbft', 'raft'] } = options;
   const transactionBytes = options.size ?? (part === 'links' ? 1_024 : 256);
-  const users = options.users ?? (part === 'links' ? [4, 40, 400, 1_500, 4_000] : [1, 10, 100, 1_000, 10_000]);
+  const users = options.users ?? (part === 'links' ? [4, 40, 150, 400, 1_500] : [1, 10, 100, 1_000, 10_000]);
   const uplinks = Array.from({ length: n ?? 4 }, (_, i) => mbit[i] ?? mbit.at(-1)!);
   if (transactionBytes < 32) program.error(`--size ${transactionBytes}: ${part} needs at least 32 bytes`);
   if (mbit.length > uplinks.length) program.error(`--mbit: more uplinks than the ${uplinks.length} members; give --n`);
   for (const protocol of protocols)
     if (uplinks.length < membersMin(protocol)) program.error(`--n ${n}: too few replicas for ${protocol}`);
   const links = part === 'links' ? { mbit: uplinks, delayMs: options.delay } : null;
-  return { links, n, protocols, users, transactionBytes, seconds, rounds };
+  return {
+    revision: revisionNow(),
+    links,
+    n,
+    protocols,
+    users,
+    transactionBytes,
+    seconds,
+    warmupSeconds: options.warmup,
+    rounds,
+  };
 }
 
 function chosen(asked: number | undefined, all: readonly number[]): readonly number[] {

@@ -1,6 +1,8 @@
 // The results as tables for people and as JSON for programs. The machine is described without names of hosts or places.
 
+import { spawnSync } from 'node:child_process';
 import { cpus, loadavg, release, totalmem } from 'node:os';
+import { projectPath } from '../daemon/own-files.ts';
 import type { CatchUpResult } from './catch-up.ts';
 import type { DelaysResult } from './delays.ts';
 import type { EpochsResult } from './epochs.ts';
@@ -35,6 +37,12 @@ export interface RunResult {
 }
 
 export const loadNow = (): number => loadavg()[0] ?? Number.NaN;
+
+/** Returns the short hash of the commit, with `-dirty` if files have changed. */
+export function revisionNow(): string {
+  const git = spawnSync('git', ['describe', '--always', '--dirty', '--exclude=*'], { cwd: projectPath('.') });
+  return git.status === 0 ? `${git.stdout}`.trim() : 'unknown';
+}
 
 export function describeMachine(loadBefore: number): Machine {
   const processors = cpus();

@@ -1,8 +1,6 @@
 // Measures the rate of HTTP users as their number rises: on thin uplinks (`links`), and on the loopback interface (`users`).
 // CometBFT and etcd get the same load if they are on the PATH. figures.ts draws the results.
 
-import { spawnSync } from 'node:child_process';
-import { projectPath } from '../daemon/own-files.ts';
 import { membersMin, type Protocol } from '../protocol/base/modes.ts';
 import { behindRelay, type Host, inNamespaces, isIsolated, onLoopback } from './harness/hosts.ts';
 import { PATIENCE_MS, type UsersResult, type UsersTask } from './harness/http-users.ts';
@@ -14,6 +12,7 @@ import { describeMachine, loadNow, type Machine, machineLine, ms, table, whole }
 export const SWEEPS = ['links', 'users'] as const;
 
 export interface SweepPlan {
+  readonly revision: string;
   /** Null: the loopback interface, with the fewest members that tolerate one fault. */
   readonly links: { readonly mbit: readonly number[]; readonly delayMs: number } | null;
   /** The number of members on the loopback interface, if it is not the fewest. */
@@ -22,6 +21,8 @@ export interface SweepPlan {
   readonly users: readonly number[];
   readonly transactionBytes: number;
   readonly seconds: number;
+  /** Before the first load on a new cluster of synod. */
+  readonly warmupSeconds: number;
   readonly rounds: number;
 }
 
@@ -38,19 +39,17 @@ export interface Point extends Omit<UsersResult, 'failedRounds'> {
 }
 
 export interface SweepResult extends SweepPlan {
-  readonly revision: string;
   readonly machine: Machine;
   readonly network: 'loopback' | 'network namespaces with tbf' | 'a relay in user space';
   readonly points: readonly Point[];
 }
 
-/** The load that compiles the code before the first measurement on the loopback interface. */
+/** The load under which V8 compiles synod's code. The other programs are compiled already. */
 const WARMUP_USERS = 40;
 
 export async function sweep(plan: SweepPlan, say: (what: string) => void): Promise<SweepResult> {
   const { links, transactionBytes, seconds } = plan;
   const loadBefore = loadNow();
-  const git = spawnSync('git', ['describe', '--always', '--dirty', '--exclude=*'], { cwd: projectPath('.') });
   const namespaces = links !== null && isIsolated ? inNamespaces(links.mbit) : null;
   const network = links === null ? 'loopback' : namespaces ? 'network namespaces with tbf' : 'a relay in user space';
   const systems = [
@@ -65,9 +64,16 @@ export async function sweep(plan: SweepPlan, say: (what: string) => void): Promi
     const dialect = name === 'cometbft' || name === 'etcd' ? name : 'synod';
     const load = { dialect, apis: hosts.map(({ api }) => api), transactionBytes, ms: 1_000 * seconds } as const;
     try {
-      if (links === null) await measure(system, { kind: 'users', ...load, users: WARMUP_USERS, warmupMs: 0 });
+      if (dialect === 'synod' && plan.warmupSeconds > 0)
+        await measure(system, {
+          kind: 'users',
+          ...load,
+          users: WARMUP_USERS,
+          warmupMs: 0,
+          ms: 1_000 * plan.warmupSeconds,
+        });
       for (const users of plan.users) {
-        say(`${points.length + 1} of ${turns.length * plan.users.length}: ${label}, ${users} users, ${network}`);
+        say(`${points.length + 1} of ${turns.length * plan.users.length}: ${label}, users: ${users}, ${network}`);
         const measured = await measure(system, { kind: 'users', ...load, users, warmupMs: 400 * seconds });
         points.push({ system: label, members: hosts.length, users, ...measured });
       }
@@ -75,8 +81,7 @@ export async function sweep(plan: SweepPlan, say: (what: string) => void): Promi
       await system.stop();
     }
   }
-  const revision = git.status === 0 ? `${git.stdout}`.trim() : 'unknown';
-  return { ...plan, revision, machine: describeMachine(loadBefore), network, points };
+  return { ...plan, machine: describeMachine(loadBefore), network, points };
 }
 
 function hostsOf({ links, n }: SweepPlan, name: Protocol | Rival): Promise<Host[]> {

@@ -33,7 +33,7 @@ export interface UsersResult {
   readonly failedRounds: number;
 }
 
-/** The longest wait for a commit, and for the last answers. */
+/** The most by which a phase is prolonged, and the longest wait for the last answers. */
 export const PATIENCE_MS = 20_000;
 const RETRY_MS = 20;
 const POLL_MS = 3;
@@ -45,7 +45,7 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
   const blocks = task.dialect === 'cometbft' ? new CometBlocks(task.apis[0]!) : null;
   const prefix = randomBytes(4).toString('hex');
   const latency = new Histogram();
-  let [serial, refusals, isMeasuring, isOver] = [0, 0, false, false];
+  let [serial, commits, refusals, isMeasuring, isOver] = [0, 0, 0, false, false];
   let onCommit = () => {};
   const user = async (connection: Connection) => {
     while (!isOver) {
@@ -57,30 +57,36 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
         await pause(RETRY_MS);
       }
       await inBlock;
+      commits += 1;
       onCommit();
       if (isMeasuring) latency.record(performance.now() - since);
     }
   };
-  // A block answers many users at once. So a phase begins and ends at a commit, and counts whole blocks.
-  const switchAtCommit = (isOn: boolean) =>
+  // A block answers many users at once, so a phase ends at a commit. It also lasts until there are as many commits as users.
+  const phase = (ms: number, mark: 'begin' | 'end') =>
     new Promise<number>((resolve) => {
-      const timer = setTimeout(() => onCommit(), PATIENCE_MS);
-      onCommit = () => {
-        clearTimeout(timer);
+      const [due, enough] = [performance.now() + ms, commits + task.users];
+      const finish = () => {
         onCommit = () => {};
-        isMeasuring = isOn;
-        tell({ type: 'mark', name: isOn ? 'begin' : 'end' });
+        isMeasuring = mark === 'begin';
+        tell({ type: 'mark', name: mark });
         resolve(performance.now());
+      };
+      const timer = setTimeout(finish, ms + PATIENCE_MS);
+      onCommit = () => {
+        if (commits < enough || performance.now() < due) return;
+        onCommit = () => {};
+        clearTimeout(timer);
+        // The other answers of this block belong to this phase too.
+        setImmediate(finish);
       };
     });
   const connections = Array.from({ length: task.users }, (_, i) => new Connection(task.apis[i % task.apis.length]!));
   // One at a time, so that no server's backlog overflows.
   for (const connection of connections) await once(connection.open(), 'connect');
   const users = Promise.all(connections.map(user));
-  await pause(task.warmupMs);
-  const began = await switchAtCommit(true);
-  await pause(task.ms);
-  const seconds = ((await switchAtCommit(false)) - began) / 1_000;
+  const began = await phase(task.warmupMs, 'begin');
+  const seconds = ((await phase(task.ms, 'end')) - began) / 1_000;
   isOver = true;
   // The next load must not inherit a queue.
   await Promise.race([users, pause(PATIENCE_MS)]);

@@ -51,8 +51,9 @@ export async function startSystem(name: Protocol | Rival, hosts: readonly Host[]
 
 async function startRival(name: Rival, hosts: readonly Host[]): Promise<System> {
   const directory = makeDirectory();
+  // Each is detached like a replica, because Linux may share the processors between sessions first.
   const children = (name === 'etcd' ? etcdCommands : cometCommands)(hosts, directory).map((command, i) =>
-    spawn('env', [...hosts[i]!.launcher, 'env', ...command], { stdio: 'ignore' }),
+    spawn('env', [...hosts[i]!.launcher, 'env', ...command], { stdio: 'ignore', detached: true }),
   );
   const exits = Promise.all(children.map((child) => once(child, 'exit')));
   const kill = () => {

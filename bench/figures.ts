@@ -1,0 +1,85 @@
+// Draws the saved results of sweeps.ts as SVG: the rate against the number of users, with one line for each system.
+
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { median } from './harness/histogram.ts';
+import { whole } from './report.ts';
+import { bestRate, captionOf, SWEEPS, type SweepResult, sweepTable } from './sweeps.ts';
+
+const [WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM] = [760, 400, 70, 580, 70, 310];
+const LABEL_HEIGHT = 17;
+/** Of Okabe and Ito's palette, which colour-blind readers can tell apart. */
+const COLOURS = ['#0072b2', '#009e73', '#d55e00', '#cc79a7', '#e69f00', '#56b4e9'];
+/** The figure brings its own background, because a page's theme may differ from the system's. */
+const STYLE = `text{font:13px system-ui,sans-serif;fill:#1f2328}rect{fill:#fff}.title{font-size:16px;font-weight:600}
+.note{font-size:11px}.middle{text-anchor:middle}.end{text-anchor:end}.grid{stroke:#8884}.best{stroke:#888;stroke-dasharray:2 4}
+@media(prefers-color-scheme:dark){text{fill:#e6edf3}rect{fill:#0d1117}}`;
+
+/** Writes a figure and a table beside each saved result in the directory. Returns the paths of the figures. */
+export function drawResults(directory: string): string[] {
+  const saved = SWEEPS.map((part) => join(directory, part)).filter((base) => existsSync(`${base}.json`));
+  return saved.map((base) => {
+    const result: SweepResult = JSON.parse(readFileSync(`${base}.json`, 'utf8')); // written by main.ts
+    writeFileSync(`${base}.txt`, sweepTable(result));
+    writeFileSync(`${base}.svg`, figureOf(result));
+    return `${base}.svg`;
+  });
+}
+
+const text = (x: number, y: number, words: string, kind = '') =>
+  `<text x="${x}" y="${y}" class="${kind}">${words.replaceAll('&', '&amp;').replaceAll('<', '&lt;')}</text>`;
+const rule = (y: number, kind: string) => `<path d="M${LEFT} ${y}H${RIGHT}" class="${kind}"/>`;
+
+/** Returns the ticks of the rate's axis, and the height of a rate between 0 and 1. */
+function axisOf(rates: readonly number[], isLogarithmic: boolean) {
+  const [low, high] = [Math.max(1, Math.min(...rates)), Math.max(10, ...rates)];
+  const round = Array.from({ length: 24 }, (_, i) => [1, 2, 5][i % 3]! * 10 ** Math.floor(i / 3));
+  if (isLogarithmic) {
+    const [first, last] = [round.findLast((tick) => tick <= low)!, round.find((tick) => tick > high)!];
+    const ticks = round.filter((tick) => tick >= first && tick <= last);
+    return { ticks, shareOf: (rate: number) => Math.log(Math.max(1, rate) / first) / Math.log(last / first) };
+  }
+  const step = round.find((tick) => 7 * tick >= high)!;
+  const ticks = Array.from({ length: Math.ceil(high / step) + 1 }, (_, i) => i * step);
+  return { ticks, shareOf: (rate: number) => rate / ticks.at(-1)! };
+}
+
+function figureOf(result: SweepResult): string {
+  const loads = [...new Set(result.users)].sort((a, b) => a - b);
+  const lines = [...new Set(result.points.map(({ system }) => system))].map((name, i) => {
+    const rounds = loads.map((load) => result.points.filter(({ system, users }) => system === name && users === load));
+    const rates = rounds.map((points) => median(points.map(({ transactions, seconds }) => transactions / seconds)));
+    return { name, rates, colour: COLOURS[i % COLOURS.length] };
+  });
+  const best = bestRate(result);
+  // Without a limit the rates span decades, and a linear axis would hide the small loads.
+  const { ticks, shareOf } = axisOf([...lines.flatMap(({ rates }) => rates), best ?? []].flat(), best === null);
+  const span = Math.log(loads.at(-1)! / loads[0]!) || 1;
+  const xs = loads.map((load) => Math.round(LEFT + ((RIGHT - LEFT) * Math.log(load / loads[0]!)) / span));
+  const yOf = (rate: number) => Math.round(BOTTOM - (BOTTOM - TOP) * shareOf(rate));
+  const [title = '', ...notes] = captionOf(result);
+  const parts = [
+    text(16, 28, title, 'title'),
+    text(16, 52, `transactions/s${best === null ? ', logarithmic' : ''}`),
+    ...ticks.map((tick) => rule(yOf(tick), 'grid') + text(LEFT - 10, yOf(tick) + 4, whole(tick), 'end')),
+    ...loads.map((load, i) => text(xs[i]!, BOTTOM + 20, whole(load), 'middle')),
+    text((LEFT + RIGHT) / 2, BOTTOM + 40, 'users, each with one transaction in flight', 'middle'),
+    ...notes.map((note, i) => text(16, BOTTOM + 64 + 15 * i, note, 'note')),
+  ];
+  if (best !== null) parts.push(rule(yOf(best), 'best'), text(RIGHT + 44, yOf(best) + 4, 'best possible'));
+  // Labels stand at the ends of their lines, and move up until they are clear of each other.
+  let labelY = Number.POSITIVE_INFINITY;
+  for (const { name, rates, colour } of lines.sort((a, b) => a.rates.at(-1)! - b.rates.at(-1)!)) {
+    labelY = Math.min(labelY - LABEL_HEIGHT, yOf(rates.at(-1)!));
+    const path = rates.map((rate, i) => `${xs[i]} ${yOf(rate)}`).join('L');
+    const dashes = name.startsWith('synod') ? 'none' : '6 3';
+    parts.push(
+      `<path d="M${path}M${RIGHT + 14} ${labelY}h24" fill="none" stroke="${colour}" stroke-width="2.5" stroke-dasharray="${dashes}"/>`,
+      ...rates.map((rate, i) => `<circle cx="${xs[i]}" cy="${yOf(rate)}" r="3.5" fill="${colour}"/>`),
+      text(RIGHT + 44, labelY + 4, name),
+    );
+  }
+  return `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${HEIGHT}" viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img">
+<title>${title}</title><style>${STYLE}</style><rect width="${WIDTH}" height="${HEIGHT}" rx="8"/>
+${parts.join('\n')}\n</svg>\n`;
+}

@@ -1,0 +1,56 @@
+// Runs the benchmarks `links` and `users` at tiny sizes, and draws their results. A slow machine cannot break the bounds that are asserted.
+// Suite: long, 20 s.
+
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { SHAPE } from '../../bench/harness/relay.ts';
+import type { SweepResult } from '../../bench/sweeps.ts';
+import { modulePath } from '../../daemon/own-files.ts';
+import { synod } from '../support/program.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+
+/** Measures one part for Raft, draws it, and returns the output with synod's results. */
+async function measure(t: Test, part: string, options: string) {
+  const cwd = testdir(t);
+  const bench = (args: string) => synod(args.split(' '), { main: modulePath('bench/main.ts'), cwd });
+  const run = await bench(`--only ${part} --protocol raft --n 3 --seconds 1 ${options}`);
+  t.equal(run.code, 0, 'the run ends well', { stderr: run.stderr });
+  t.match(run.stderr, `bench: ${part}, 1 of `);
+  await bench('--draw');
+  const read = (ending: string) => readFileSync(join(cwd, 'bench-results', `${part}.${ending}`), 'utf8');
+  const { network, points }: SweepResult = JSON.parse(read('json'));
+  t.equal(read('svg').match(/<circle cx="\d+" cy="\d+"/g)?.length, points.length, 'the figure has every point');
+  for (const text of [run.stdout, read('svg')]) t.match(text, network);
+  return { network, points: points.filter(({ system }) => system === 'synod raft') };
+}
+
+// As root, the first run uses network namespaces.
+for (const delayMs of [0, 50])
+  t.test(`links: the uplinks limit the rate, with a delay of ${delayMs} ms`, async (t) => {
+    const [users, bytes] = [2, 8_192];
+    const { network, points } = await measure(
+      t,
+      'links',
+      `--mbit 2 --size ${bytes} --users ${users} --delay ${delayMs} --warmup 0`,
+    );
+    const { transactions, seconds, latencyMs } = points[0]!;
+    const carried = (3 * (250_000 * seconds + SHAPE.burstBytes)) / 2 / bytes;
+    t.ok(transactions > 0 && transactions <= carried + users, `${transactions} transactions in ${seconds} s`);
+    if (delayMs === 0) return;
+    t.equal(network, 'a relay in user space');
+    t.ok(latencyMs.p50 >= 2 * delayMs, 'a commit needs a round trip');
+  });
+
+t.test('users: every load gets its commits', async (t) => {
+  const { points } = await measure(t, 'users', '--users 1 20 --warmup 1');
+  t.strictSame(
+    points.map(({ users, transactions }) => [users, transactions >= users]),
+    [
+      [1, true],
+      [20, true],
+    ],
+  );
+});
