@@ -176,7 +176,9 @@ export function sweepBodies(s: SharedState): void {
   // Faulty peers can offer bodies to one backup alone, which then tells the primary.
   expectHoldings(s, HOLDINGS_DUE_MAX / KEPT_TIMEOUTS);
   for (const [reference, { bundle, offeredBy, at }] of bodies.kept) {
-    const keptMs = offeredBy === null ? 0 : KEPT_TIMEOUTS * viewTimeoutMs;
+    // A client could otherwise fill an honest peer's share with the rivals of decided bundles.
+    const isAwaited = offeredBy !== null && s.pool.chainStateProblem(bundle, s) === null;
+    const keptMs = isAwaited ? KEPT_TIMEOUTS * viewTimeoutMs : 0;
     if (now - at > keptMs && !s.pool.has(bundle.digest)) drop(s, reference);
   }
   for (const number of bodies.awaited.keys()) {
@@ -218,7 +220,7 @@ export function onOffer(s: SharedState, offer: Offer, sender: ReplicaId, primary
   for (const reference of [...offer.references, ...offer.bundles.map((bundle) => referenceOf(s.sha256, bundle))]) {
     const body = s.bodies.kept.get(reference);
     if (body === undefined) continue;
-    body.at = s.now;
+    if (sender === body.offeredBy || sender === primary) body.at = s.now;
     held.push(reference);
     isNews ||= body.toldIn !== s.pool.view;
     body.toldIn = s.pool.view;
@@ -295,7 +297,7 @@ function noteHeld({ held, asked }: BodyExchange, references: readonly Hex[]): vo
 
 function acknowledge(s: SharedState, exchange: BodyExchange, seen: number): void {
   const { awaited } = s.bodies;
-  for (const { number, bytes } of exchange.unacknowledged.filter(({ number }) => number <= seen)) {
+  for (const { number, bytes, isAnswer } of exchange.unacknowledged.filter(({ number }) => number <= seen)) {
     exchange.bytes -= bytes;
     const missing = awaited.get(number) ?? 0;
     if (missing > 1) {
@@ -303,7 +305,8 @@ function acknowledge(s: SharedState, exchange: BodyExchange, seen: number): void
       continue;
     }
     awaited.delete(number);
-    if (number === seen) s.uplink.delivered(number, s.now);
+    // A single peer acknowledges an answer, and may choose the time. So an answer is not measured.
+    if (number === seen && !isAnswer) s.uplink.delivered(number, s.now);
     else s.uplink.forget(number);
   }
   exchange.unacknowledged = exchange.unacknowledged.filter(({ number }) => number > seen);

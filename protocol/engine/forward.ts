@@ -229,6 +229,7 @@ function checkSent(s: SharedState, primary: ReplicaId | null, timeoutMs: number)
   forwarder.checkedAt = plus.millis(s.now, s.parameters.heartbeatMs);
   for (const [reference, { bundle }] of forwarder.sent) if (!s.pool.isUnproposed(bundle.digest)) forget(s, reference);
   if (primary === null) return;
+  dropUnwaited(s);
   countHeld(s, forwarder.sent.keys(), timeoutMs);
   const isFull = s.now < forwarder.fullUntil;
   const due = [...forwarder.sent.values()].filter(({ dueAt, flight }) => s.now >= dueAt || (isFull && flight !== null));
@@ -249,6 +250,16 @@ function checkSent(s: SharedState, primary: ReplicaId | null, timeoutMs: number)
   // A replica of an older build starts its timer only for a forward.
   const old = isOverdue ? connectedPeers(s, 'old') : [];
   if (old.length > 0 && offered[0]?.repeats === 1) s.out.say(old, { kind: 'forward', bundles: bundles.slice(0, 1) });
+}
+
+/** Takes the bundles that were proposed or dropped meanwhile out of the queues. A blocked queue would otherwise outgrow the pool. */
+function dropUnwaited({ forwarder, pool }: SharedState): void {
+  for (const [source, queue] of forwarder.waiting) {
+    const rest = queue.filter(({ digest }) => pool.isUnproposed(digest));
+    forwarder.waitingBytes -= bytesOf(queue) - bytesOf(rest);
+    if (rest.length > 0) forwarder.waiting.set(source, rest);
+    else forwarder.waiting.delete(source);
+  }
 }
 
 function postpone(s: SharedState, sent: SentBundle, timeoutMs: number): void {
@@ -285,6 +296,8 @@ export function countHeld(s: SharedState, references: Iterable<Hex>, timeoutMs: 
     const bytes = Math.min(AWAITED_BYTES_MAX, Math.max(sent.bundle.payload.length, ...late.map(({ bytes }) => bytes)));
     if (late.length > 0 && s.now - sent.heldAt < timeoutMs / 2 + transferMs(bytes)) continue;
     sent.heldAt = 'counted';
+    // The others must start their timers before this replica's ends. Otherwise it would leave the view alone.
+    sent.dueAt = asMillis(Math.min(sent.dueAt, s.now + Math.ceil(timeoutMs / 2)));
     s.pool.markHeld(sent.bundle, s.now);
   }
 }

@@ -456,7 +456,7 @@ export class Pool {
   /** [REQ-6] Notes that the others hold the bundle, and starts its timer. */
   markHeld(bundle: SignedBundle, now: Millis): void {
     const entry = this.markOwed(bundle, now);
-    if (entry !== undefined) entry.held ??= { at: now, blocks: this.#blocks, waiting: this.#entries.size };
+    if (entry !== undefined) entry.held ??= { at: now, blocks: this.#blocks, waiting: this.#entries.size - 1 };
   }
 
   /** Records a block that was accepted in this view. The primary no longer owes its bundles. */

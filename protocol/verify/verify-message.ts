@@ -179,6 +179,10 @@ function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRe
       if (!equalBytes(message.block.header.chainId, context.chainId))
         return refuseVerify('chain-mismatch', message.kind, 'block.header.chainId');
       return verifyBundles(message.block.bundles, message.kind, context);
+    case 'outline':
+      return equalBytes(message.header.chainId, context.chainId)
+        ? null
+        : refuseVerify('chain-mismatch', message.kind, 'header.chainId');
     case 'accept':
     case 'fast-accept': {
       const { header } = message.value;
