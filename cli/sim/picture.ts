@@ -42,7 +42,8 @@ export class SimPicture {
     const isLost = scene?.marks.some((mark) => mark.kind === 'crash' && mark.id === to);
     // Replicas show the new-view again to a peer whose last heartbeat was of the old view.
     const isRepeat = kind === 'new-view' && scene?.messages.some((sent) => sent.kind === kind && sent.ms < ms);
-    if (kind !== 'forward' && !isLost && !isRepeat) scene?.messages.push({ ms, from, to, kind });
+    const handsOn = kind === 'forward' || kind === 'offer' || kind === 'holding';
+    if (!handsOn && !isLost && !isRepeat) scene?.messages.push({ ms, from, to, kind });
   }
 
   did(ms: number, id: number, text: string, mark?: string): void {

@@ -126,7 +126,8 @@ export class Survey {
     const waiting = this.#waiting;
     for (const input of inputs) {
       const message = input.type === 'message' ? input.signed.message : null;
-      const bundles = input.type === 'bundle' ? [input.bundle] : message?.kind === 'forward' ? message.bundles : [];
+      const handedOn = message?.kind === 'forward' || message?.kind === 'offer' ? message.bundles : [];
+      const bundles = input.type === 'bundle' ? [input.bundle] : handedOn;
       for (const { digest } of bundles)
         if (waiting.size < WAITING_MAX && !waiting.has(toHex(digest))) waiting.set(toHex(digest), now);
     }

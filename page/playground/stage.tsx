@@ -179,7 +179,8 @@ function Message({
   run: Run;
   flight: Flight;
 }) {
-  const block = message.kind === 'pre-prepare' ? message.block : valueIn(message);
+  const block =
+    message.kind === 'pre-prepare' ? message.block : message.kind === 'outline' ? message : valueIn(message);
   let label = block && fingerprint(block.hash);
   if (message.kind === 'view-change')
     label = message.prepared ? `keep ${fingerprint(message.prepared.hash)}` : 'next view';

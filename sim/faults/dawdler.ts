@@ -72,10 +72,11 @@ export class Dawdler {
     if (!this.#leads) return inputs;
     return inputs.flatMap((input): Input[] => {
       if (input.type === 'bundle') return this.#released.has(input.bundle) || this.#keep([input.bundle]) ? [input] : [];
-      if (input.type !== 'message' || input.signed.message.kind !== 'forward') return [input];
+      if (input.type !== 'message') return [input];
       const { message } = input.signed;
+      if (message.kind !== 'forward' && message.kind !== 'offer') return [input];
       const bundles = message.bundles.filter((bundle) => this.#keep([bundle]));
-      return bundles.length === 0
+      return bundles.length === 0 && message.kind === 'forward'
         ? []
         : [{ type: 'message', signed: heardInstead(input.signed, { ...message, bundles }) }];
     });
