@@ -281,7 +281,8 @@ t.test('REQ-2: a bundle is overdue only if it could have been ordered', async (t
 t.test(
   'REQ-5, REQ-2: the pool tracks which clients were skipped in this view, by full and non-full blocks',
   async (t) => {
-    const { admit, pool, state, chainState, decide } = world();
+    const { admit: admitOnly, pool, state, chainState, decide } = world();
+    const admit = (each: SignedBundle) => [admitOnly(each), pool.markHeld(each, state.now)];
     for (const client of [1, 2]) admit(bundle(client));
     const other = (sequence: number) => bundle(9, { sequence });
     const passed = () =>

@@ -13,6 +13,7 @@ import { encodePayload, LINKS_MAX } from '../../../protocol/wire/codec.ts';
 import type { PrePrepare } from '../../../protocol/wire/replica-messages.ts';
 import { calm } from '../../../sim/world/cluster.ts';
 import { afterViews, begin, everywhere, orders, views } from '../../support/core/cluster-world.ts';
+import { sized, submitted } from '../../support/core/offers.ts';
 import {
   asking,
   bundle,
@@ -202,14 +203,16 @@ t.test('PBFT-PP-2: a primary goes W blocks ahead and no further', async (t) => {
 t.test('PBFT-PP-2: above two undecided blocks a primary proposes only 48 KiB or more', async (t) => {
   for (const short of [0, 1]) {
     const solo = replica({ self: 0 });
+    // LINK-1: quick rounds open the send window.
+    for (const bytes of [24_000, 40_000]) solo.decide(proposed(solo.all(...submitted(sized(solo, bytes))))[0]!);
     t.strictSame(
       ['bob', 'carol'].flatMap((name) => proposedHeights(solo.all(bundle(solo, name)))),
-      [1, 2],
+      [3, 4],
     );
     const holding = (bytes: number) => solo.client.bundle([new Uint8Array(bytes)], { sequence: 1 });
     const overhead = holding(1000).payload.length - 1000;
     const out = solo.all({ type: 'bundle', bundle: holding(48 * 1024 - overhead - short) });
-    t.strictSame(proposedHeights(out), short === 0 ? [3] : []);
+    t.strictSame(proposedHeights(out), short === 0 ? [5] : []);
   }
 });
 

@@ -16,6 +16,7 @@ import {
   replica,
   stalled,
   submit,
+  timed,
   votes,
 } from '../../support/core/pbft-kit.ts';
 import { heard, history, type Solo, small, T } from '../../support/core/solo.ts';
@@ -86,13 +87,13 @@ t.test('PACE-3, PACE-5: a late primary is left, and the next one starts with a c
   leftAfter(solo, 100);
   solo.all(...proposals([solo.block()]));
   leftAfter(solo, 100);
-  solo.all(bundle(solo));
+  timed(solo);
   leftAfter(solo, 300);
   solo.all(stalled('disk', 90));
   t.match(
     solo.core.explain().pace,
-    { lateMs: 198, percent: 50 },
-    '290 ms late, less the stall and a quarter of the 10 ms allowed',
+    { lateMs: 197, percent: 50 },
+    '290 ms late, less the stall, the transfer time of the load, and a quarter of the 10 ms allowed',
   );
   for (let i = 0; i < 2; i++) {
     catchUp(solo, [solo.chain.at(-1)!.block]);
@@ -108,7 +109,7 @@ t.test('PACE-3, PACE-5: a late primary is left, and the next one starts with a c
 
 t.test('PACE-3: the time in which a bundle is owed counts, also with no block in flight', async (t) => {
   const solo = replica();
-  solo.all(bundle(solo));
+  timed(solo);
   leftAfter(solo, T);
   t.equal(solo.core.explain().pace?.percent, 50);
 });

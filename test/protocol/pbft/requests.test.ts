@@ -10,40 +10,28 @@ import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { afterViews, begin, between, everywhere, orders, views } from '../../support/core/cluster-world.ts';
 import { adding, controlFor, EpochWorld, start } from '../../support/core/epoch-world.ts';
-import { bundle, catchUp, enter, leave, leftAfter, replica } from '../../support/core/pbft-kit.ts';
-import { history, type Out, Solo, sentKinds, T, text } from '../../support/core/solo.ts';
+import { offer, traffic } from '../../support/core/offers.ts';
+import { bundle, catchUp, leave, leftAfter, replica, saysFull, timed } from '../../support/core/pbft-kit.ts';
+import { heard, history, Solo, sentKinds, T, text } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
 t.test('REQ-1: a bundle goes to the primary at once, and to all when it stays unordered', async (t) => {
   const solo = new Solo().connect();
   const bundle = solo.client.bundle([text('x')]);
-  const forwards = (out: Out) =>
-    sentKinds(out, 'forward').flatMap(({ to, message }) =>
-      message.kind === 'forward' ? message.bundles.map(({ digest }) => [to, toHex(digest)]) : [],
-    );
-  const digest = toHex(bundle.digest);
-  t.strictSame(forwards(solo.all({ type: 'bundle', bundle })), [[0, digest]]);
-  t.strictSame(forwards(solo.wait(T / 2 - 50)), []);
-  const late = forwards(solo.wait(200));
-  t.ok(
-    late.some(([to]) => to === 'all'),
-    'so that all of them time it',
-  );
-  t.ok(
-    late.some(([to]) => to === 0),
-    'and to the primary again',
-  );
+  t.strictSame(traffic(solo.all({ type: 'bundle', bundle })), ['1 forwarded to 0']);
+  t.strictSame(traffic(solo.wait(T / 2 - 50)), []);
+  t.strictSame(traffic(solo.wait(200)), ['1 references to 0, overdue', '1 bodies to 1,2, overdue']);
 
-  // A replica that receives the bundle this way forwards it to the primary, and times it.
+  // A replica that receives the bundle this way names it to all, and times it.
   const backup = new Solo({ self: 2 }).connect();
-  t.strictSame(forwards(backup.hear(3, { kind: 'forward', bundles: [bundle] })), [[0, digest]]);
+  t.strictSame(traffic(backup.hear(3, offer([bundle], { isOverdue: true }))), ['1 references to 0,1,3']);
   backup.wait(T + 200);
   t.equal(backup.view, '1?');
+  const relay = new Solo({ self: 2 }).connect();
+  t.strictSame(traffic(relay.hear(3, { kind: 'forward', bundles: [bundle] })), ['1 forwarded to 0']);
   const primary = new Solo({ self: 0 }).connect();
-  const proposes = primary.hear(3, { kind: 'forward', bundles: [bundle] });
-  t.equal(sentKinds(proposes, 'pre-prepare').length, 1);
-  t.strictSame(forwards(proposes), []);
+  t.strictSame(traffic(primary.hear(3, { kind: 'forward', bundles: [bundle] })), ['block of 1 to all']);
 });
 
 t.test('REQ-1: a bundle is forwarded only by a backup in an active view', async (t) => {
@@ -60,9 +48,11 @@ t.test('REQ-1, A5: a primary that leaves out one client is replaced; the others 
   between(cluster, 0, (step, inputs, now) =>
     step(
       inputs.flatMap((input): Input[] => {
-        if (input.type !== 'message' || input.signed.kind !== 'forward') return [input];
-        const bundles = input.signed.message.bundles.filter(({ digest }) => !equalBytes(digest, victim.digest));
-        return [{ ...input, signed: { ...input.signed, message: { ...input.signed.message, bundles } } }];
+        if (input.type !== 'message') return [input];
+        const { sender, message } = input.signed;
+        if (message.kind !== 'forward' && message.kind !== 'offer') return [input];
+        const bundles = message.bundles.filter(({ digest }) => !equalBytes(digest, victim.digest));
+        return [heard(sender, { ...message, bundles })];
       }),
       now,
     ),
@@ -72,7 +62,7 @@ t.test('REQ-1, A5: a primary that leaves out one client is replaced; the others 
   const more = () => {
     if (orders(cluster, client, { at: 1, ms: 2_000 })) ordered += 1;
   };
-  for (let i = 0; i < 60 && !everywhere(cluster, victim); i++) more();
+  for (let i = 0; i < 200 && !everywhere(cluster, victim); i++) more();
   t.ok(everywhere(cluster, victim), 'the one that was left out');
   t.ok(cluster.now - cluster.start < 5 * T + afterViews(1), 'in time');
   t.ok(ordered > 3, `the others: ${ordered}`);
@@ -82,7 +72,7 @@ t.test('REQ-1, A5: a primary that leaves out one client is replaced; the others 
 t.test('REQ-2: only bundles that are valid in the next block are timed', async (t) => {
   const turn = new Solo().connect();
   const [first, second] = [turn.client.bundle([text('1')]), turn.client.bundle([text('2')])];
-  turn.all({ type: 'bundle', bundle: first }, { type: 'bundle', bundle: second });
+  timed(turn, { type: 'bundle', bundle: first }, { type: 'bundle', bundle: second });
   turn.wait(T - 50);
   turn.decide(turn.block({ bundles: [first] }));
   turn.wait(T);
@@ -91,12 +81,12 @@ t.test('REQ-2: only bundles that are valid in the next block are timed', async (
   t.equal(turn.view, '1?');
 
   const gap = new Solo().connect();
-  gap.all({ type: 'bundle', bundle: gap.client.bundle([text('x')], { sequence: 2 }) });
+  timed(gap, { type: 'bundle', bundle: gap.client.bundle([text('x')], { sequence: 2 }) });
   gap.wait(5 * T);
   t.equal(gap.view, '0', "a gap in the session is the client's");
 
   const late = new Solo().connect();
-  late.all({ type: 'bundle', bundle: late.client.bundle([text('x')], { validUntil: 1 }) });
+  timed(late, { type: 'bundle', bundle: late.client.bundle([text('x')], { validUntil: 1 }) });
   late.decide(late.block({ bundles: [new SimClient(late.genesis, 'bob').bundle([text('y')])] }));
   late.wait(5 * T);
   t.equal(late.view, '0', "what is out of date is nobody's to order");
@@ -106,14 +96,14 @@ t.test(
   'REQ-2, REQ-5: a bundle is timed from the start of the view, and eight blocks with room may pass it',
   async (t) => {
     const solo = replica();
-    solo.all(bundle(solo));
+    timed(solo);
     leftAfter(solo, 400);
-    enter(solo, 4);
+    solo.all(heard(0, solo.newView(4)), saysFull(0));
     for (const block of history(solo, 9)) solo.decide(block, 4);
     t.equal(leftAfter(solo, 2 * T), 600);
     for (const count of [8, 9]) {
       const passed = replica();
-      passed.all(bundle(passed));
+      timed(passed);
       leftAfter(passed, 400);
       for (const block of history(passed, count)) passed.decide(block);
       t.equal(leftAfter(passed, 2 * T), count === 8 ? 600 : 200);
@@ -176,7 +166,7 @@ t.test('REQ-5, REQ-2, A4: a primary that skips a bundle is abandoned, unless its
 
 t.test('REQ-5: 256 full blocks may pass a bundle, and no more', async (t) => {
   const solo = replica({ parameters: { blockBundlesMax: 1, checkpointInterval: 512 } });
-  solo.all(bundle(solo));
+  timed(solo);
   leftAfter(solo, 400);
   catchUp(solo, history(solo, 256));
   t.equal(leftAfter(solo, 200), null);

@@ -16,6 +16,7 @@ import {
   leftAfter,
   replica,
   stalled,
+  timed,
   timeout,
   undecided,
 } from '../../support/core/pbft-kit.ts';
@@ -31,7 +32,7 @@ t.test('STALL-1: a stall moves each timer that blames others by its length', asy
     ['a decision', undecided['an accepted block']!, 950, [0]],
     ['a base', lackBase, 950, [0]],
     ['a new-view', (solo) => solo.all(...asking(1)), 450, []],
-    ['a bundle', (solo) => [solo.decide(solo.block()), solo.all(bundle(solo))], 500, [0]],
+    ['a bundle', (solo) => [solo.decide(solo.block()), timed(solo)], 500, [0]],
   ];
   for (const [name, begin, left, alive] of waits) {
     const solo = replica();

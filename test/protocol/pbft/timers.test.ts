@@ -89,7 +89,7 @@ t.test('PBFT-VC-1: an accepted block that is not decided, a bundle that is not o
 
   const bundle = new Solo().connect();
   bundle.all({ type: 'bundle', bundle: bundle.client.bundle([text('x')]) });
-  bundle.wait(T);
+  bundle.wait(T / 2 + T); // REQ-6: its timer starts when it has been offered
   t.equal(bundle.view, '0');
   bundle.wait(200);
   t.equal(bundle.view, '1?', 'the bundle');
@@ -411,7 +411,7 @@ t.test('PBFT-HB-2: pledges and proposals are retransmitted on connect, and to al
     sentKinds(again, 'pre-prepare').map(({ to }) => to),
     [2],
   );
-  t.ok(sentKinds(primary.wait(T), 'pre-prepare').some(({ to }) => to === 'all'));
+  t.ok(sentKinds(primary.wait(T), 'pre-prepare').some(({ to }) => `${to}` === '1,2,3'));
 
   const asking = new Solo().connect();
   asking.wait(T + 50, { alive: [1, 2] });

@@ -63,6 +63,9 @@ const messages: readonly ReplicaMessage[] = [
     diskLow: false,
   },
   { kind: 'forward', bundles: b1.bundles },
+  { kind: 'offer', epoch: fx.epoch, number: 1, isOverdue: false, references: [], bundles: b1.bundles },
+  { kind: 'holding', epoch: fx.epoch, offeredBy: asReplicaId(1), seen: 1, held: [], lacked: [], isFull: false },
+  fx.outline(b1, 2),
   { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(9) },
   {
     kind: 'blocks',
@@ -135,14 +138,16 @@ t.test('WIRE-18 WIRE-19: a frame is accepted only from its sender, on its chain,
       `${message.kind} on another chain`,
     );
     // Changing any byte of the payload breaks either the signature or the format.
-    for (let i = 0; i < frame.payload.length; i += frame.payload.length > 600 ? 11 : 1) {
+    // [BODY-7] An outline's references come last, and only the header's body hash binds them.
+    const unsigned = message.kind === 'outline' ? 34 * message.references.length : 0;
+    for (let i = 0; i < frame.payload.length - unsigned; i += frame.payload.length > 600 ? 11 : 1) {
       const payload = Uint8Array.from(frame.payload);
       payload[i]! ^= 1;
       if (codeOf(verifyFrame({ ...frame, payload }, context)) === 'ok')
         t.fail(`${message.kind}: byte ${i} is not signed`);
     }
   }
-  const commit = fx.frameOf(messages[14]!);
+  const commit = fx.frameOf(messages.find(({ kind }) => kind === 'commit')!);
   t.equal(codeOf(verifyFrame({ ...commit, kind: 'prepare' }, context)), 'signature-invalid', 'a commit is no prepare');
   const fetch = fx.frameOf({ kind: 'fetch-state', height: asHeight(3), chunk: 5 });
   t.equal(
@@ -312,6 +317,8 @@ t.test('WIRE-20: bundles and client messages', async (t) => {
   const [good] = b1.bundles as [SignedBundle];
   const forged: SignedBundle = { ...good, signature: fx.replicas[0]!.sign(good.payload) };
   t.equal(verdict({ kind: 'forward', bundles: [good, forged] }), 'bundle-signature');
+  const offer = { kind: 'offer', epoch: fx.epoch, number: 1, isOverdue: false, references: [] } as const;
+  t.equal(verdict({ ...offer, bundles: [good, forged] }), 'bundle-signature');
   const dirty = fx.block([forged]);
   t.equal(verdict({ kind: 'pre-prepare', epoch: fx.epoch, view: asView(0), block: dirty }), 'bundle-signature');
   t.equal(verdict({ kind: 'block-data', block: dirty }), 'bundle-signature');
@@ -333,6 +340,7 @@ t.test('WIRE-20: bundles and client messages', async (t) => {
   t.equal(verdict(tailed([b2], fx.certificate(b2, 'commit', 0, [0, 1]))), 'certificate-below-quorum');
   const elsewhere = fx.block(b1.bundles, { chainId: fx.hashOf(5) });
   t.equal(verdict({ kind: 'pre-prepare', epoch: fx.epoch, view: asView(0), block: elsewhere }), 'chain-mismatch');
+  t.equal(verdict(fx.outline(elsewhere)), 'chain-mismatch');
 
   const submit = fx.frameOf({ kind: 'submit', bundle: good }, fx.client);
   t.equal(codeOf(verifyClientFrame(submit, context)), 'ok');

@@ -61,6 +61,8 @@ t.test('WIRE-4, A26: a minimal change to any field of any kind is refused, or gi
       // [VER-2] A hello with one more field is read as the hello without it.
       const meant = message.kind === 'hello' && field === '' && what === 'its last twice' ? frame.payload : payload;
       if (!equalBytes(encodePayload(decoded), meant)) t.fail(`${name}: read as something else than what was written`);
+      // [BODY-7] An outline's references are not signed. The header's body hash binds them when the block is rebuilt.
+      if (message.kind === 'outline' && /^2(\.|$)/.test(field)) continue;
       // A third replica's changes do not affect what two replicas signed.
       if (isReplicaKind(message.kind) && !isRefusal(verifyFrame(received, fx.verifyContext)))
         t.fail(`${name}: passes with the signature of another message`);
@@ -111,6 +113,10 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
   // One replica has prepare votes for a block that it never received.
   cluster.tamper = hiding(cluster.tamper);
   for (let i = 0; i < 3; i++) orders(cluster, client, { at: 1, ms: 2_000 });
+  // A bundle that exceeds the send window is offered, and proposed in an outline.
+  const large = client.bundle([new Uint8Array(40_000), new Uint8Array(40_000)]);
+  cluster.submit(1, large);
+  if (!cluster.until(() => everywhere(cluster, large), 5_000)) return t.fail('stuck');
   cluster.crash(0);
   if (!orders(cluster, client, { at: 1, ids: [1, 2, 3], ms: 5_000 })) return t.fail('no view change');
   cluster.boot(0);

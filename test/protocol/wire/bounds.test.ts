@@ -14,7 +14,8 @@ import {
   protocols,
   quorumsAmong,
 } from '../../../protocol/base/modes.ts';
-import { asEpoch, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView, hexOf } from '../../../protocol/base/types.ts';
+import { encodeHeader } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, storedParameters } from '../../../protocol/chain/genesis.ts';
 import { batchOf } from '../../../protocol/engine/bodies.ts';
@@ -30,7 +31,12 @@ import {
   type Message,
   STATE_CHUNK_BYTES_MAX,
 } from '../../../protocol/wire/codec.ts';
-import type { CheckpointCertificate, SignedMessage, ViewChange } from '../../../protocol/wire/replica-messages.ts';
+import type {
+  CheckpointCertificate,
+  ReplicaMessage,
+  SignedMessage,
+  ViewChange,
+} from '../../../protocol/wire/replica-messages.ts';
 import * as fx from '../../support/wire/fixtures.ts';
 
 t.setTimeout(0);
@@ -135,6 +141,22 @@ t.test('[PBFT-B-1] the largest message of every kind fits a frame, whatever the 
   t.strictSame(refused, []);
 });
 
+const references = (count: number) => hashes(count).map(hexOf);
+const offer = { kind: 'offer', epoch, number: 2 ** 53 - 1, isOverdue: true, references: references(256) } as const;
+
+t.test('[PBFT-B-1] the longest lists of references can be decoded', async (t) => {
+  const offeredBy = asReplicaId(127);
+  const headerBytes = encodeHeader({ ...block.header, bundleCount: limits.blockBundlesMax });
+  const lacked = references(limits.blockBundlesMax);
+  const messages: ReplicaMessage[] = [
+    { ...offer, bundles: new Array(256).fill(fx.bundle(1, [fx.filled(1)])) },
+    { kind: 'holding', epoch, offeredBy, seen: offer.number, held: references(512), lacked, isFull: true },
+    { ...fx.outline(fx.block([]), view), headerBytes, references: lacked },
+  ];
+  for (const message of messages)
+    t.notOk(isRefusal(decodePayload(message.kind, encodePayload(message), fx.wire)), message.kind);
+});
+
 t.test('[PBFT-B-1] messages whose size does not depend on the members also fit a frame', async (t) => {
   const chunk = { bytes: fx.filled(1, STATE_CHUNK_BYTES_MAX), proof: hashes(53) };
   const admission = { digest: hash, code: 'valid-until-too-far', height } as const;
@@ -153,6 +175,7 @@ t.test('[PBFT-B-1] messages whose size does not depend on the members also fit a
       entry: { term: view, value: block },
     },
     { kind: 'forward', bundles: bundles(256, 512 << 10) },
+    { ...offer, bundles: bundles(256, 512 << 10) },
     { kind: 'state-chunk', height, chunk: 0xffff_ffff, ...chunk },
     { kind: 'state-here', height, chunk: 0xffff_ffff, found: chunk },
     { kind: 'admissions', admissions: Array.from({ length: ADMISSIONS_MAX }, () => admission) },

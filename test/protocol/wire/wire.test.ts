@@ -339,7 +339,7 @@ t.test('WIRE-7: frames', async (t) => {
     t.strictSame(got, { refused, kind, field, msgpack: null }, name);
   expect('a later version', crafted(2, 68, payload, sender, signature), 'frame-version', null, 'version');
   expect('version 0', crafted(0, 68, payload, sender, signature), 'frame-version', null, 'version');
-  expect('an unknown kind', crafted(1, 12, payload, sender, signature), 'frame-kind-unknown', null, 'kind');
+  expect('an unknown kind', crafted(1, 15, payload, sender, signature), 'frame-kind-unknown', null, 'kind');
   expect('a kind of 2^53 - 1', crafted(1, 2 ** 53 - 1, payload, sender, signature), 'frame-kind-unknown', null, 'kind');
   expect('a word for a kind', crafted(1, 'status', payload, sender, signature), 'frame-malformed', null, 'kind');
   expect(
@@ -396,6 +396,8 @@ t.test('WIRE-7: every kind has one number, for ever', async (t) => {
     'checkpoint-proof': 9,
     'fetch-state': 10,
     'state-chunk': 11,
+    offer: 12,
+    holding: 13,
     'pre-prepare': 16,
     prepare: 17,
     commit: 18,
@@ -403,6 +405,7 @@ t.test('WIRE-7: every kind has one number, for ever', async (t) => {
     'new-view': 20,
     'fetch-standing': 21,
     standing: 22,
+    outline: 23,
     'paxos-prepare': 32,
     promise: 33,
     accept: 34,
@@ -1213,6 +1216,7 @@ t.test('WIRE-4: a frame of a megabyte never takes much more memory than its size
     'follow-blocks',
     'receipts',
     'forward',
+    'offer',
     'pre-prepare',
     'new-view',
     'state-chunk',

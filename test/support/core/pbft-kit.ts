@@ -21,6 +21,7 @@ import {
   epoch,
   heard,
   history,
+  holding,
   type Out,
   other,
   proposal,
@@ -69,6 +70,11 @@ export const bundle = (solo: Solo, name = 'bob'): Step => ({
   type: 'bundle',
   bundle: new SimClient(solo.genesis, name).bundle([text('y')]),
 });
+/** The primary says that its uplink is full, or a backup warns it. */
+export const saysFull = (sender: number): Step => heard(sender, holding(sender, { isFull: true }));
+/** [REQ-6] Submits bundles whose timers start at once: the primary has them offered, and all peers hold them. */
+export const timed = (solo: Solo, ...bundles: Step[]): Out =>
+  solo.all(saysFull(solo.core.explain().primary!), ...(bundles.length > 0 ? bundles : [bundle(solo)]));
 export const give = (block: Block): Step => heard(1, { kind: 'block-data', block });
 export const proposals = (blocks: readonly Block[], view = 0): Step[] =>
   blocks.map((block) => heard(view % 4, proposal(block, view)));

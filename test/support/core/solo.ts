@@ -8,11 +8,13 @@ import { type Block, type BlockHeader, blockHash, encodeHeader } from '../../../
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { Audience, Input, Ready } from '../../../protocol/core.ts';
+import { referenceOf } from '../../../protocol/engine/bodies.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import type {
+  Holding,
   NewView,
   PrePrepare,
   ReplicaMessage,
@@ -65,6 +67,8 @@ export class Solo {
   readonly asked = new Map<ReplicaMessage['kind'], Audience>();
   /** Holds the core's writes. */
   readonly disk = new SimDisk();
+  /** The peers that acknowledge each offer at once, and hold what it names. Null: all. */
+  holders: readonly number[] | null = null;
 
   constructor({
     n = 4,
@@ -118,10 +122,21 @@ export class Solo {
     for (let next: Step[] = inputs; all === undefined || next.length > 0; ) {
       const out = this.step(...next);
       next = out.pledges.map(({ pledge }): Step => ({ type: 'own', signed: said(this.self, pledge) }));
+      next.push(...this.#holdings(out));
       if (out.lead !== null) next.unshift({ type: 'leading', view: out.lead });
       all = all === undefined ? out : join(all, out);
     }
     return all;
+  }
+
+  #holdings({ send }: Out): Step[] {
+    return send.flatMap(({ to, message }) => {
+      if (message.kind !== 'offer') return [];
+      const held = [...message.references, ...referencesOf(message.bundles)];
+      return (to === 'all' ? this.others : [to].flat())
+        .filter((peer) => this.holders?.includes(peer) ?? true)
+        .map((peer) => heard(peer, holding(this.self, { seen: message.number, held })));
+    });
   }
 
   hear(sender: number, message: ReplicaMessage): Out {
@@ -207,8 +222,8 @@ export class Solo {
   }
 
   /** A quorum of view-changes, the first ones with what they hold. */
-  newView(view: number, holding: Partial<Pick<ViewChange, 'commit' | 'prepared'>>[] = []): NewView {
-    const viewChanges = Array.from({ length: this.quorum }, (_, id) => said(id, viewChange(view, holding[id])));
+  newView(view: number, held: Partial<Pick<ViewChange, 'commit' | 'prepared'>>[] = []): NewView {
+    const viewChanges = Array.from({ length: this.quorum }, (_, id) => said(id, viewChange(view, held[id])));
     return { kind: 'new-view', epoch, view: asView(view), viewChanges };
   }
 
@@ -255,6 +270,18 @@ export const viewChange = (
   view: number,
   { commit = null, prepared = null }: Partial<Pick<ViewChange, 'commit' | 'prepared'>> = {},
 ): ViewChange => ({ kind: 'view-change', epoch, view: asView(view), commit, prepared });
+export const referencesOf = (bundles: readonly SignedBundle[]) =>
+  bundles.map((bundle) => referenceOf(native.sha256, bundle));
+export const holding = (offeredBy: number, more: Partial<Holding> = {}): Holding => ({
+  kind: 'holding',
+  epoch,
+  offeredBy: asReplicaId(offeredBy),
+  seen: 0,
+  held: [],
+  lacked: [],
+  isFull: false,
+  ...more,
+});
 export const codes = (out: Out) => out.refusals.map(({ code }) => code);
 export const sentKinds = (out: Out, kind: ReplicaMessage['kind']) =>
   out.send.filter(({ message }) => message.kind === kind);

@@ -30,6 +30,7 @@ import {
 } from '../../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { EpochSettings, Genesis, Parameters } from '../../../protocol/chain/genesis.ts';
+import { referenceOf } from '../../../protocol/engine/bodies.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { checkpointSigningBytes } from '../../../protocol/verify/checkpoint-note.ts';
 import { firstSpan, genesisEpoch, signingBytes, type VerifyContext } from '../../../protocol/verify/verify.ts';
@@ -45,6 +46,7 @@ import {
 import type {
   CheckpointCertificate,
   CheckpointContent,
+  Outline,
   ReplicaMessage,
   SignedMessage,
   ViewChange,
@@ -194,6 +196,11 @@ export function certificate(
     ...place,
     signatures: signers.map((i) => ({ replica: asReplicaId(i), signature: replicas[i]!.sign(message) })),
   };
+}
+
+export function outline({ header, headerBytes, hash, bundles }: Block, view = 0): Outline {
+  const references = bundles.map((each) => referenceOf(sha256, each));
+  return { kind: 'outline', epoch: header.epoch, view: asView(view), header, headerBytes, hash, references };
 }
 
 export function placeOf({ header, hash }: Block): CheckpointContent {

@@ -1,6 +1,6 @@
 // A message of every kind, with real signatures: for tests that must leave none out.
 
-import { asEpoch, asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight, asReplicaId, asView, asWallTime, hexOf } from '../../../protocol/base/types.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import { admissionCodes, type Message } from '../../../protocol/wire/codec.ts';
 import * as fx from './fixtures.ts';
@@ -12,6 +12,7 @@ export const [first, second, third] = blocks as [
   (typeof blocks)[0] & object,
 ];
 export const three = [0, 1, 2].map((i) => fx.viewChange(5, i, i === 2 ? null : first));
+const references = [1, 2].map((value) => hexOf(fx.hashOf(value)));
 
 /** One of each kind, at least; big numbers where they fit. */
 const answer = { question: 9, digest: fx.hashOf(8), lowest: asHeight(3), height: asHeight(12) };
@@ -31,6 +32,17 @@ export const samples: readonly Message[] = [
   },
   { kind: 'forward', bundles: [...first.bundles, ...second.bundles] },
   { kind: 'forward', bundles: [] },
+  { kind: 'offer', epoch: asEpoch(1), number: 2 ** 40, isOverdue: true, references, bundles: second.bundles },
+  { kind: 'offer', epoch: fx.epoch, number: 1, isOverdue: false, references: [], bundles: [] },
+  {
+    kind: 'holding',
+    epoch: asEpoch(1),
+    offeredBy: asReplicaId(127),
+    seen: 2 ** 40,
+    held: references,
+    lacked: [hexOf(fx.hashOf(3))],
+    isFull: true,
+  },
   { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(2 ** 53 - 1) },
   {
     kind: 'blocks',
@@ -62,6 +74,7 @@ export const samples: readonly Message[] = [
   { kind: 'state-chunk', height: asHeight(64), chunk: 0, bytes: new Uint8Array(0), proof: [] },
   { kind: 'pre-prepare', epoch: first.header.epoch, view: asView(2 ** 33), block: first },
   { kind: 'pre-prepare', epoch: first.header.epoch, view: asView(0), block: fx.block([]) },
+  fx.outline(first, 2 ** 33),
   { kind: 'prepare', epoch: asEpoch(1), view: asView(2), height: asHeight(3), hash: fx.hashOf(4) },
   { kind: 'commit', epoch: asEpoch(1), view: asView(2), height: asHeight(3), hash: fx.hashOf(4) },
   three[0]!.message,

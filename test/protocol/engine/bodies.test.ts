@@ -1,0 +1,173 @@
+// The store of offered bodies, and their exchange between replicas.
+
+import t from 'tap';
+import { concat, toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
+import { asReplicaId } from '../../../protocol/base/types.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import {
+  holdingsIn,
+  newSession,
+  offer,
+  offerByReference,
+  offersIn,
+  sized,
+  submitted,
+  timeline,
+  traffic,
+  unanswered,
+} from '../../support/core/offers.ts';
+import { connected, disconnected, saysFull, wants } from '../../support/core/pbft-kit.ts';
+import { heard, holding, referencesOf, type Solo, T, text } from '../../support/core/solo.ts';
+import { outline } from '../../support/wire/fixtures.ts';
+
+t.setTimeout(0);
+
+/** Asks as replica 2, which is neither the primary nor the sender of any body here. */
+const holds = (solo: Solo, bundle: SignedBundle) =>
+  holdingsIn(solo.hear(2, offerByReference([bundle])))[0]?.held.length === 1;
+const pooled = (solo: Solo) => solo.core.explain().pool.bundles;
+const many = (solo: Solo, count: number) => Array.from({ length: count }, () => sized(solo));
+
+t.test('[BODY-1] a reference names one signature of one payload', async (t) => {
+  const solo = unanswered();
+  const bundle = sized(solo);
+  t.strictSame(referencesOf([bundle]), [toHex(native.sha256(concat(bundle.digest, bundle.signature)))]);
+  solo.hear(1, offer([bundle]));
+  t.ok(holds(solo, bundle));
+  t.notOk(holds(solo, { ...bundle, signature: new Uint8Array(64) }));
+});
+
+t.test(
+  '[BODY-2] a body is kept until it is decided or ruled out, or its sender has been silent for 20 T',
+  async (t) => {
+    const solo = unanswered();
+    const session = newSession(solo);
+    const [decided, rival] = [session.bundle([text('a')]), session.bundle([text('b')], { sequence: 1 })];
+    const [idle, repeated] = [sized(solo), sized(solo)];
+    const held = () => [decided, rival, idle, repeated].map((bundle) => holds(solo, bundle));
+    solo.hear(1, offer([decided, rival, idle, repeated]));
+    t.strictSame(held(), [true, true, true, true]);
+    solo.decide(solo.block({ bundles: [decided] }));
+    solo.wait(20 * T);
+    t.strictSame(held(), [false, false, true, true]);
+    solo.hear(1, offerByReference([repeated]));
+    solo.wait(T + 50);
+    t.strictSame(held(), [false, false, false, true], "another peer's offer keeps nothing in the sender's share");
+    t.strictSame([pooled(solo), solo.view], [0, '0'], 'a stored body starts no timer');
+    solo.hear(1, offer([rival]));
+    t.notOk(holds(solo, rival), 'what is ruled out is not stored');
+  },
+);
+
+t.test('[BODY-2] a peer fills only its own share, and the primary has more for an outline', async (t) => {
+  const n = 97;
+  const solo = unanswered(3, [], n);
+  const share = 6144 / (n - 1);
+  const next = offer([sized(solo)]);
+  const first = many(solo, share - 1);
+  solo.hear(0, offer(first));
+  t.ok(wants(solo, next, 0));
+  solo.hear(0, offer([sized(solo)]));
+  t.strictSame([wants(solo, next, 0), wants(solo, next, 1)], [false, true]);
+  t.ok(wants(solo, offerByReference(first), 0), 'references take no room');
+  solo.hear(0, outline(solo.block({ bundles: [...next.bundles] })));
+  t.strictSame([wants(solo, next, 0), wants(solo, offer([sized(solo)]), 0)], [true, false]);
+  solo.hear(0, offer(many(solo, share)));
+  t.notOk(wants(solo, next, 0), 'twice its share');
+
+  const large = unanswered(3, [], n);
+  large.hear(1, offer(Array.from({ length: 21 }, () => sized(large, 100_000))));
+  t.notOk(wants(large, next, 1), 'bytes count too');
+
+  const sender = unanswered(3, [], n);
+  const sent = many(sender, share).flatMap((bundle) => traffic(sender.all(...submitted(bundle))));
+  t.equal(sent.length, share / 2, 'a replica uses half of its share');
+});
+
+t.test('[BODY-3] an offer is acknowledged to its sender and to the primary', async (t) => {
+  const solo = unanswered();
+  const [body, missing] = [sized(solo), sized(solo)];
+  const [held, lacked] = [referencesOf([body]), referencesOf([missing])];
+  t.strictSame(holdingsIn(solo.hear(1, offer([body], { number: 7, references: lacked }))), [
+    { to: [1, 0], ...holding(1, { seen: 7, held, lacked }) },
+  ]);
+  t.strictSame(holdingsIn(solo.hear(2, offerByReference([body])))[0]?.to, [2], 'the primary knows already');
+  t.strictSame(holdingsIn(solo.hear(0, offerByReference([body])))[0]?.to, [0]);
+  t.equal(pooled(solo), 0);
+  const primary = unanswered(0);
+  t.strictSame(traffic(primary.hear(1, offer(many(primary, 6)))), ['block of 6 to all']);
+});
+
+t.test('[BODY-3] a backup admits four bundles of an overdue offer, once in a heartbeat for each peer', async (t) => {
+  const solo = unanswered();
+  const after = (sender: number) => {
+    solo.hear(sender, offer(many(solo, 6), { isOverdue: true }));
+    return pooled(solo);
+  };
+  t.strictSame([after(1), after(1), after(2)], [4, 4, 8]);
+  solo.wait(100);
+  t.equal(after(1), 12);
+});
+
+t.test('[BODY-4] a lacked body is sent unless it is on its way, one answer at a time', async (t) => {
+  const solo = unanswered();
+  const [first, second] = [sized(solo), sized(solo)];
+  const { number } = offersIn(solo.all(saysFull(0), ...submitted(first, second)))[0]!;
+  const ask = (peer: number, bundle: SignedBundle, seen: number) =>
+    traffic(solo.hear(peer, holding(3, { seen, lacked: referencesOf([bundle]) })));
+  t.strictSame(ask(1, first, number - 1), []);
+  t.strictSame(ask(1, first, number), ['1 bodies to 1']);
+  t.strictSame(ask(1, second, number), []);
+  t.strictSame(traffic(solo.wait(50)), []);
+  t.strictSame(traffic(solo.hear(1, holding(3, { seen: number + 1 }))), ['1 bodies to 1']);
+  t.strictSame(ask(2, sized(solo), number), [], 'an unknown body');
+  t.strictSame(traffic(solo.hear(2, holding(1, { seen: 9, lacked: referencesOf([first]) }))), [], 'asked of another');
+});
+
+t.test('[BODY-4] a peer that keeps asking gets a small part of the uplink, and cannot change the window', async (t) => {
+  const solo = unanswered();
+  const bundle = sized(solo, 60_000);
+  solo.hear(2, offer([bundle]));
+  const { bytesPerSecond } = solo.core.uplink(); // for each of the three peers
+  const ask = () => [heard(1, holding(3, { seen: answers, lacked: referencesOf([bundle]) }))];
+  let answers = 0;
+  for (let ms = 0; ms < 3_000; ms += 50) answers += timeline(solo, 50, ask).length;
+  const repeated = (answers - 2) * bundle.payload.length; // the first copy is free, and the last one is not yet paid for
+  t.ok(repeated > 0 && repeated <= (3 * bytesPerSecond) / 2, `${answers} answers`);
+  t.equal(solo.core.uplink().bytesPerSecond, bytesPerSecond);
+});
+
+t.test('[BODY-5] a peer that has stopped acknowledging gets references, until it connects again', async (t) => {
+  const solo = unanswered();
+  solo.holders = [0, 1];
+  const send = () => {
+    solo.now += 100;
+    const bundle = sized(solo, 120_000);
+    const lines = traffic(solo.all(heard(0, solo.status()), saysFull(0), ...submitted(bundle)));
+    solo.decide(solo.block({ bundles: [bundle] }));
+    return lines.join('; ');
+  };
+  t.strictSame(new Set(Array.from({ length: 9 }, send)), new Set(['1 bodies to 0,1,2']));
+  t.equal(send(), '1 references to 2; 1 bodies to 0,1');
+  solo.all(disconnected(2), connected(2));
+  t.equal(send(), '1 bodies to 0,1,2');
+});
+
+t.test('[SHARE-7] new bodies are needed, and so are the holdings that offers explain', async (t) => {
+  const solo = unanswered(0);
+  const needs = (message: Parameters<Solo['hear']>[1], sender = 1) => solo.core.needs(message, asReplicaId(sender));
+  const [known, fresh] = [sized(solo), sized(solo)];
+  solo.hear(2, offer([known]));
+  const offers = [offer([fresh]), offer([fresh, known]), offerByReference([fresh])];
+  t.strictSame(
+    offers.map((message) => needs(message)),
+    [true, false, false],
+  );
+  let free = 0;
+  for (; needs(holding(2)) && free < 10_000; free++) solo.hear(1, holding(2));
+  t.equal(free, 2048);
+  t.ok(needs(holding(2), 3), 'another peer');
+  solo.hear(2, offer([fresh]));
+  t.ok(needs(holding(2)));
+});
