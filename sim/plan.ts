@@ -181,6 +181,7 @@ function drawCorePlan({
       validFor,
       replay: dice.pick([0, 0.1]),
       sessionBundles: dice.pick([5, 50, 1_000_000]),
+      spread: new Dice(seedOf(seed, 140)).pick([0, 0, 0.5, 0.9]),
       ...(window === null ? {} : FILLS_WINDOWS),
     },
     noticeMs: dice.pick([null, 300, 2_000]),

@@ -73,6 +73,8 @@ export interface Habits {
   readonly validFor: number;
   /** How often a client sends an old bundle again. */
   readonly replay: number;
+  /** How often a client gives each of its bundles to a replica of its own (default: never). */
+  readonly spread?: number;
   /** Bundles per session; then the client starts a new session. */
   readonly sessionBundles: number;
 }
@@ -137,7 +139,11 @@ export class PatientClient {
     this.#settle(live);
     if (!this.#stopped) while (this.#open.length < this.#habits.ahead && this.#begin()) {}
     const asked = live.length === 0 ? undefined : this.#dice.pick(live);
-    if (asked !== undefined) for (const { bundle } of this.#open) this.#service.submit(asked, bundle);
+    const { spread = 0 } = this.#habits;
+    // [LINK-40] A client that spreads its bundles gives the replicas early ones.
+    const spreads = spread > 0 && this.#dice.chance(spread);
+    if (asked !== undefined)
+      for (const { bundle } of this.#open) this.#service.submit(spreads ? this.#dice.pick(live) : asked, bundle);
     if (asked !== undefined && this.#old.length > 0 && this.#dice.chance(this.#habits.replay))
       this.#service.submit(asked, this.#dice.pick(this.#old));
     if (this.#stopped && this.#open.length === 0) return;

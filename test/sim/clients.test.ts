@@ -48,3 +48,30 @@ t.test('SES-3: a client whose session the chain has forgotten begins another one
   ];
   t.same(look(), anew, 'bundle 3 is valid up to height 15, but nothing can follow bundle 2 above height 10');
 });
+
+t.test('LINK-40: a client that spreads its bundles gives them to different replicas', async (t) => {
+  const asked = new Set<number>();
+  const looks: (() => void)[] = [];
+  const service: Service = {
+    genesis: new Cluster({ seed: 1 }).genesis,
+    after: (_, run) => looks.push(run),
+    live: () => [0, 1, 2, 3],
+    submit: (to) => asked.add(to),
+    height: () => 0,
+    placeOf: () => undefined,
+    acknowledge: () => {},
+  };
+  const habits = {
+    everyMs: 10,
+    ahead: 8,
+    bytesMax: 64,
+    validFor: 10,
+    replay: 0,
+    sessionBundles: 100,
+    clients: 1,
+    spread: 1,
+  };
+  new PatientClient(service, { name: 'alice', key: standInKey('alice'), dice: new Dice(1), habits });
+  looks.shift()!();
+  t.ok(asked.size > 1);
+});
