@@ -14,9 +14,9 @@ export class ByteWindow {
   /** The time for a receipt if this client has no queue, in ms. */
   #baseMs = Number.POSITIVE_INFINITY;
 
-  /** The size of a bundle on full links, in bytes. */
-  get bundleBytes(): number {
-    return Math.max(BUNDLE_BYTES_MIN, this.bytesMax / WINDOW_BUNDLES);
+  /** Returns the size for a new bundle, in bytes. */
+  bundleBytes(areLinksFull: boolean): number {
+    return Math.max(BUNDLE_BYTES_MIN, this.bytesMax / (areLinksFull ? WINDOW_BUNDLES : 2));
   }
 
   /** Notes a receipt that took `ms`. `ahead` is the bytes that were already in flight when its bundle was sent. */

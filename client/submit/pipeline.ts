@@ -161,10 +161,7 @@ export class Pipeline {
       this.#bytesInFlight < this.#bytes.bytesMax &&
       targets.every((connection) => connection.unsentBytes <= unsentBytesMax)
     ) {
-      const batch = this.queue.take(
-        this.#flight.size === 0,
-        this.#areLinksFull(now) ? this.#bytes.bundleBytes : undefined,
-      );
+      const batch = this.queue.take(this.#flight.size === 0, this.#bytes.bundleBytes(this.#areLinksFull(now)));
       if (batch === undefined) return;
       const lastHeight = this.#lastHeight(batch.transactions);
       if (lastHeight === null) {

@@ -14,7 +14,7 @@ function flood(window: ByteWindow, bytesPerMs: number, pathMs: number) {
   let [now, freeAt, inFlight, committed, waitMs] = [0, 0, 0, 0, 0];
   while (now < 60_000) {
     while (inFlight < window.bytesMax) {
-      const bytes = window.bundleBytes;
+      const bytes = window.bundleBytes(true);
       freeAt = Math.max(freeAt, now) + bytes / bytesPerMs;
       flight.push({ bytes, ahead: inFlight, sentAt: now, dueAt: freeAt + pathMs });
       inFlight += bytes;

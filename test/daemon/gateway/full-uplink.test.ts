@@ -6,6 +6,7 @@ import { PoolShares } from '../../../daemon/gateway/pool-shares.ts';
 import { UplinkTurns } from '../../../daemon/gateway/uplink-turns.ts';
 import { RequestQueue } from '../../../daemon/http/request-queue.ts';
 import { asEpoch, asReplicaId } from '../../../protocol/base/types.ts';
+import { thisBuild } from '../../../protocol/base/versions.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { adding, controlFor, EpochWorld } from '../../support/core/epoch-world.ts';
 import { bundleOf, type FakeReplica, turn, Waits, type World, world } from '../../support/sockets/gateway-world.ts';
@@ -171,6 +172,16 @@ t.test('[LINK-34] a control transaction passes the backlog, and a full share', a
   t.same(await finish(here, answers), [200]);
 });
 
+t.test('LINK-44: a client of an older build is not told `queued`, which it could not decode', async (t) => {
+  const here = await world(t);
+  const send = fill(here.replica);
+  const old = await here.client(fixture.client, { ...thisBuild, wireMax: 2 });
+  old.submit(bundleOf());
+  await old.settled();
+  send();
+  t.same([(await old.admission()).code, old.queued], ['pooled', []]);
+});
+
 t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and clients take turns', async (t) => {
   const here = await world(t);
   const { replica, gateway } = here;
@@ -183,7 +194,13 @@ t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and cli
   other.submit(one);
   await other.settled();
   t.equal(await settled(here), 0);
-  t.same(new Set(busy.messages.map(({ kind }) => kind)), new Set(['head']), 'polls are answered, and nothing else');
+  t.same(new Set(busy.messages.map(({ kind }) => kind)), new Set(['head']), 'polls are answered, and no verdict comes');
+  await busy.until('the answers', () => busy.queued.length === many.length || undefined);
+  t.same(
+    busy.queued.map(({ digest }) => [...digest]),
+    many.map(({ digest }) => [...digest]),
+    'LINK-44: each is reported as queued, once',
+  );
   // Another member has had this one ordered.
   await replica.decide([[many[0]!]]);
   await busy.next('receipts');

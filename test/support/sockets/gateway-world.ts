@@ -19,6 +19,7 @@ import { Transport } from '../../../daemon/transport/peers.ts';
 import type { ClientSigner } from '../../../keys/client-key.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView, type Hash, type Height } from '../../../protocol/base/types.ts';
+import type { Build } from '../../../protocol/base/versions.ts';
 import { blockHash, decodeHeader } from '../../../protocol/chain/block.ts';
 import { type AdmissionCode, bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis, Parameters } from '../../../protocol/chain/genesis.ts';
@@ -282,7 +283,7 @@ export class GatewayClient {
   #taken = 0;
   #verdicts: BundleAdmission[] = [];
 
-  static async connect(port: number, key: TestKey = fixture.client): Promise<GatewayClient> {
+  static async connect(port: number, key: TestKey = fixture.client, build?: Build): Promise<GatewayClient> {
     const ws = new WebSocket(`ws://127.0.0.1:${port}/client`, { perMessageDeflate: false });
     const client = new GatewayClient(ws, key);
     const handshake = new Handshake({
@@ -295,6 +296,7 @@ export class GatewayClient {
       key: key.publicKey,
       nonce: randomBytes(32),
       expected: replicas[1]!.publicKey,
+      build,
     });
     let up = false;
     const say = (messages: readonly Message[]) => {
@@ -409,7 +411,7 @@ export interface World {
   readonly errors: unknown[];
   /** The server's end of each client connection, in order. */
   readonly sockets: ClientSocket[];
-  client(key?: TestKey): Promise<GatewayClient>;
+  client(key?: TestKey, build?: Build): Promise<GatewayClient>;
 }
 
 interface WorldOptions {
@@ -511,8 +513,8 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     url: `http://127.0.0.1:${http.port}`,
     errors,
     sockets,
-    client: async (key) => {
-      const client = await GatewayClient.connect(transport.port, key);
+    client: async (key, build) => {
+      const client = await GatewayClient.connect(transport.port, key, build);
       clients.push(client);
       return client;
     },
