@@ -68,8 +68,9 @@ export class Pipeline {
   readonly #bytes = new ByteWindow();
   #bytesInFlight = 0;
   #carriers = new Carriers<ReplicaConnection>();
-  /** When a member last said that its uplink is full, and when a target last refused an early bundle. */
+  /** When a member last said that its uplink is full, when receipts were last slow, and when a target last refused an early bundle. */
   #fullAt = Number.NEGATIVE_INFINITY;
+  #slowAt = Number.NEGATIVE_INFINITY;
   #gapAt = Number.NEGATIVE_INFINITY;
   /** Since when the oldest bundle is the oldest, and with its present carrier. */
   #oldestSince = 0;
@@ -237,7 +238,8 @@ export class Pipeline {
   #possibleCarriers(now: number): ReplicaConnection[] {
     const { chain, connections, settings } = this.#world;
     if (!this.#areLinksFull(now) || !isByzantine(chain.document.protocol)) return [];
-    return now - this.#gapAt < fullRetries * settings.retryMs ? [] : connections.filter(({ trusted }) => trusted);
+    const since = now - fullRetries * settings.retryMs;
+    return this.#slowAt > since && this.#gapAt <= since ? connections.filter(({ trusted }) => trusted) : [];
   }
 
   /** Returns the open connections to backups, in the order in which they would lead. Suspected ones come last. */
@@ -486,7 +488,7 @@ export class Pipeline {
       if (bundle.session === this.#session.id) this.#session.begun = true;
       this.#bytes.committed(batch.bytes, bundle.bytesAhead, now - bundle.sentAt);
       this.receiptAt = now;
-      this.#latency.add(now - bundle.sentAt);
+      if (this.#latency.add(now - bundle.sentAt) >= this.#world.chain.parameters.viewTimeoutMs / 2) this.#slowAt = now;
       this.#progress(now);
       this.#window = Math.min(this.#window + 1, this.#world.settings.bundlesInFlightMax);
       this.#pauseMs = pauseMsMin;
@@ -567,14 +569,16 @@ class Latency {
   #meanMs: number | null = null;
   #deviationMs = 0;
 
-  add(ms: number): void {
+  /** Returns the new mean. */
+  add(ms: number): number {
     if (this.#meanMs === null) {
       this.#meanMs = ms;
       this.#deviationMs = ms / 2;
-      return;
+      return ms;
     }
     this.#deviationMs += (Math.abs(ms - this.#meanMs) - this.#deviationMs) / 4;
     this.#meanMs += (ms - this.#meanMs) / 8;
+    return this.#meanMs;
   }
 
   /** Returns the time in ms after which a receipt is late; null before the first receipt. */

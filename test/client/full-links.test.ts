@@ -69,15 +69,18 @@ t.test('LINK-45: the shares of the members follow their links', async (t) => {
   t.ok(picks() >= 10, 'until the client has waited as long for the others');
 });
 
-/** Makes the replicas answer `queued` first, and submits one transaction, so that the client knows. */
-async function fill(replicas: readonly Replica[], client: Client): Promise<void> {
+/** Makes the replicas answer `queued` first, and submits one transaction that takes at least `slowMs`, so that the client knows. */
+async function fill(replicas: readonly Replica[], client: Client, slowMs = 30): Promise<void> {
   await until(() => client.status().every(({ state }) => state === 'open'));
+  let isFirst = true;
   for (const replica of replicas)
     replica.onSubmit = (api, bundle) => {
       api.admission(bundle, 'queued');
-      replica.admit(api, bundle);
+      if (isFirst) setTimeout(() => replica.admit(api, bundle), slowMs);
+      else replica.admit(api, bundle);
     };
   await client.submit(text('first'));
+  isFirst = false;
 }
 
 const names = range(1, 200).map((number) => String(number).padEnd(1_000));
@@ -90,7 +93,7 @@ t.test('LINK-44, LINK-45: only on full links, small bundles go to all members, o
   const client = await connect();
   await submitAll(client);
   t.same(counts(replicas).slice(1), [0, 0, 0]);
-  await fill(replicas, client);
+  await fill(replicas, client, 250);
   for (const replica of replicas) replica.submitted.length = 0;
   await submitAll(client);
   const bundles = replicas.flatMap(({ submitted }) => submitted);
