@@ -85,7 +85,7 @@ const SMALL_TABLE_PLACES = 24;
 const FULL_BLOCKS_MAX = 300;
 /** Clients that always have a small bundle waiting, or soon. */
 const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
-const BUSY = { clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 } as const;
+const BUSY = { spread: 0, clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 } as const;
 const NEWCOMER: Partial<Habits> = { ...STEADY, everyMs: 20, ahead: 2, sessionBundles: 1_000_000 };
 
 export function simulate(options: SimulationOptions): RunOutcome {
