@@ -39,6 +39,8 @@ async function withCluster(
     profileDirectory: null,
     viewTimeoutMs,
     recorderMiB: [],
+    // Fewer places than by default, so that the squatters can take all of them soon.
+    limits: { clientsMax: 1024, connectionsPerAddressMax: 512 },
     preload: moduleUrl('bench/harness/turn-probe.ts'),
   });
   return await measure(cluster).finally(() => cluster.stop());

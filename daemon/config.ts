@@ -43,8 +43,17 @@ const RECORDER_MIB_MAX = 65_536;
 const recorderSizes = `0, or ${RECORDER_MIB_MIN} to ${RECORDER_MIB_MAX}`;
 
 const limitsSchema = z.strictObject({
-  clientsMax: count(1, 100_000).default(1024).describe('Clients connected at the same time.'),
-  connectionsPerAddressMax: count(1, 100_000).default(512).describe('Clients from one address.'),
+  clientsMax: count(1, 100_000)
+    .default(4096)
+    .describe('Clients of the SDK connected at the same time. Fewer if the limit of open files is low.'),
+  connectionsPerAddressMax: count(1, 100_000)
+    .default(2048)
+    .describe('Clients of the SDK from one address. It shrinks together with `clientsMax`.'),
+  httpConnectionsMax: count(1, 100_000)
+    .default(12_288)
+    .describe(
+      'Connections and open requests of the HTTP API; one address gets seven eighths. Fewer if the limit of open files is low.',
+    ),
   clientBufferedBytesMax: count(2 << 20, 1 << 30)
     .default(16 << 20)
     .describe('A client is disconnected if more bytes wait for it to read them.'),

@@ -35,6 +35,7 @@ export interface ClusterOptions {
   readonly viewTimeoutMs: number | null;
   /** Sizes of the flight recorders, assigned to the replicas in rotation. Empty: the default. */
   readonly recorderMiB: readonly number[];
+  readonly limits?: NodeConfigDocument['limits'];
   /** More arguments for `synod start`. */
   readonly args?: readonly string[];
   /** A module that each replica loads first. */
@@ -113,6 +114,7 @@ export class BenchCluster {
       for (const [i, config] of configs.entries()) {
         const peers = hosts[i]!.peers.map((peer, j) => [`node-${j}`, urlOf(peer)]).filter((_, j) => j !== i);
         setField(config, 'peers', Object.fromEntries(peers));
+        if (options.limits !== undefined) setField(config, 'limits', options.limits);
         if (recorderMiB.length > 0) setField(config, 'recorderMiB', recorderMiB[i % recorderMiB.length]!);
       }
       const cluster = new BenchCluster(root, options);

@@ -119,6 +119,10 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
   // ---- from the transport ----
 
+  get queuedBytes(): number {
+    return this.#framesBytes;
+  }
+
   frame(bytes: Bytes): void {
     if (!this.#open) return;
     this.#frames.push(bytes);

@@ -20,17 +20,13 @@ export class PoolShares {
     this.#free = room;
   }
 
-  heldBy(address: string): number {
-    return this.#held.get(address) ?? 0;
-  }
-
   hasRoom(address: string): boolean {
-    return this.heldBy(address) < this.#factor * this.#free;
+    return (this.#held.get(address) ?? 0) < this.#factor * this.#free;
   }
 
   /** A negative cost gives room back. */
   hold(address: string, cost: number): void {
-    const held = this.heldBy(address) + cost;
+    const held = (this.#held.get(address) ?? 0) + cost;
     this.#free -= cost;
     if (held > 0) this.#held.set(address, held);
     else this.#held.delete(address);

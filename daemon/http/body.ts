@@ -48,7 +48,8 @@ function collect(request: IncomingMessage, bytesMax: number, tooLarge: Problem):
       body.set(chunk, bytes);
       bytes += chunk.length;
     });
-    request.once('end', () => resolve(body.subarray(0, bytes)));
+    // A short body of unknown length must not keep the whole buffer while it is queued.
+    request.once('end', () => resolve(bytes === bytesMax ? body : new Uint8Array(body.subarray(0, bytes))));
     request.once('error', () => resolve(null));
     request.once('close', () => resolve(null));
   });

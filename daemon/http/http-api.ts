@@ -19,6 +19,7 @@ import { RecentRefusals } from '../gateway/refused.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import { addressGroup } from '../transport/admission.ts';
+import { ACCEPTORS, Acceptors } from './acceptors.ts';
 import { Events, type Feed } from './events.ts';
 import {
   type Exchange,
@@ -42,6 +43,11 @@ import { LoopHealth, type NodeInfo } from './status.ts';
 import { Submitters } from './submitters.ts';
 import { Transactions } from './transactions.ts';
 import { Why } from './why.ts';
+
+/** Node's default. */
+const BACKLOG_MIN = 511;
+/** Queries of an address are refused while this part of all requests waits for its time budget. */
+const WAITING_PART_MAX = 1 / 4;
 
 export interface HttpListen {
   readonly host: string;
@@ -86,6 +92,9 @@ export class HttpApi {
   readonly #served: readonly Route[];
   readonly #events: Events;
   readonly #servers: ReadonlyMap<HttpListener, Server>;
+  readonly #acceptors = new Acceptors();
+  /** Each function writes one answer to a submission. Oldest first. */
+  readonly #due: (() => void)[] = [];
   readonly #names: HostNames;
   readonly #submitters: Submitters | null;
   readonly #health = new LoopHealth();
@@ -100,6 +109,8 @@ export class HttpApi {
   readonly #requests: PoolShares;
   /** [HTTP-5] The memory of unsent answers. Strangers may reach the first three, which must not take the room of the chain's users. */
   readonly #answersBytes = { public: 0, probe: 0, metrics: 0, chain: 0 };
+  /** Open requests, without the first two of each connection. */
+  #pipelined = 0;
   #draining = false;
   #closing: Promise<void> | null = null;
 
@@ -108,7 +119,7 @@ export class HttpApi {
     const api = new HttpApi(options);
     try {
       for (const [{ host, port }, server] of api.#servers) {
-        await once(server.listen(port, host), 'listening');
+        await once(server.listen({ port, host, backlog: api.#backlog }), 'listening');
         server.on('error', (error) => options.onError?.(error, 'listener'));
       }
     } catch (error) {
@@ -175,7 +186,12 @@ export class HttpApi {
       (request, response) => void this.#answer(listener, request, response),
     );
     server.setTimeout(limits.idleMsMax);
-    server.on('connection', (socket: Socket) => this.#connected(socket));
+    server.on('connection', (socket: Socket) => {
+      this.#connected(socket);
+      // A node with few users never needs them.
+      if (this.#connections.size > ACCEPTORS && listener.serves.has('submit'))
+        this.#acceptors.start(server, this.#backlog, (error) => this.#options.onError?.(error, 'listener'));
+    });
     server.on('clientError', (error: NodeJS.ErrnoException, socket: Duplex) => {
       // No second answer to one request.
       if (this.#answered.has(socket)) socket.destroy();
@@ -202,7 +218,8 @@ export class HttpApi {
     this.#events.close();
     const closeOne = async (server: Server) => {
       const timer = setTimeout(() => server.closeAllConnections(), this.#limits.closeMsMax);
-      await new Promise((resolve) => server.close(resolve).closeIdleConnections());
+      const closed = new Promise((resolve) => server.close(resolve).closeIdleConnections());
+      await Promise.all([closed, this.#acceptors.close()]);
       clearTimeout(timer);
     };
     this.#closing ??= Promise.all([...this.#servers.values()].map(closeOne)).then(() => {
@@ -215,6 +232,11 @@ export class HttpApi {
   /** The limit for all ports together. */
   get #socketsMax(): number {
     return this.#limits.connectionsMax + this.#limits.probeConnectionsMax;
+  }
+
+  /** All users may connect at once, after a restart. The system may allow less (net.core.somaxconn). */
+  get #backlog(): number {
+    return Math.max(BACKLOG_MIN, this.#socketsMax);
   }
 
   #connected(socket: Socket): void {
@@ -247,9 +269,12 @@ export class HttpApi {
   #track(socket: Socket, response: ServerResponse): Promise<void> | null {
     const open = this.#connections.get(socket);
     if (open === undefined || open.size >= this.#limits.pipelinedMax) return null;
+    const pipelined = open.size < 2 ? 0 : 1;
+    if (this.#pipelined + pipelined > this.#limits.pipelinedTotalMax) return null;
+    this.#pipelined += pipelined;
     return new Promise((resolve) => {
       const end = () => {
-        open.delete(end);
+        if (open.delete(end)) this.#pipelined -= pipelined;
         if (!socket.destroyed) this.#idle.add(socket);
         resolve();
       };
@@ -268,6 +293,8 @@ export class HttpApi {
     const { socket } = request;
     const gone = this.#track(socket, response);
     if (gone === null) return void socket.destroy();
+    // A body that nobody reads would keep up to 64 KiB for each waiting request.
+    if (request.method !== 'POST') request.resume();
     this.#answered.delete(socket);
     this.#idle.delete(socket);
     const matched = matchRoute(this.#served, request.method ?? '', request.url ?? '');
@@ -289,10 +316,11 @@ export class HttpApi {
       this.#options.onError?.(error, name);
       reply = problemReply(problem('internal'));
     }
-    if (request.method === 'POST' ? reply.status >= 400 : reply.status === 401) await this.#payRefusal(socket, account);
-    this.#send(response, reply, 'route' in matched ? matched.route.role : 'public', gone);
+    if (request.method === 'POST' ? reply.status >= 400 : reply.status === 401)
+      await this.#payRefusal(request, account);
+    const status = this.#send(response, reply, 'route' in matched ? matched.route.role : 'public', gone);
     const { meter } = this.#options;
-    meter.count('synod_http_requests_total', { route: name, status: String(response.statusCode) });
+    meter.count('synod_http_requests_total', { route: name, status: String(status) });
     meter.observe('synod_http_request_ms', performance.now() - startedAt, { route: name });
   }
 
@@ -342,7 +370,8 @@ export class HttpApi {
   }
 
   /** [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one. */
-  async #payRefusal(socket: Socket, account: Account): Promise<void> {
+  async #payRefusal(request: IncomingMessage, account: Account): Promise<void> {
+    const { socket } = request.resume();
     // With more waiting steps than connections, the client sends without waiting for answers.
     if (account.waiting > this.#socketsMax) socket.destroy();
     if (socket.destroyed) return;
@@ -353,7 +382,7 @@ export class HttpApi {
   /** [BUD-2] Answers a query when its address can pay for it. */
   async #read(route: Route, exchange: Exchange): Promise<Reply | Problem> {
     const { account } = exchange;
-    if (account.waiting >= this.#limits.waitingPerAddressMax)
+    if (account.waiting >= WAITING_PART_MAX * this.#limits.requestsMax)
       return problem('busy', 'too many requests from this address', { retryAfterSeconds: 1 });
     await whenSolvent(account, () => account.surcharge(account.prices.lookup));
     const answer = await route.answer(exchange);
@@ -361,8 +390,9 @@ export class HttpApi {
     return answer;
   }
 
-  #send(response: ServerResponse, full: Reply, role: Route['role'], gone: Promise<void>): void {
-    if (response.destroyed) return;
+  /** Returns the status of the answer. */
+  #send(response: ServerResponse, full: Reply, role: Route['role'], gone: Promise<void>): number {
+    if (response.destroyed) return full.status;
     this.#answered.add(response.req.socket);
     const room = role === 'read' || role === 'submit' ? 'chain' : role;
     let reply = full;
@@ -374,8 +404,19 @@ export class HttpApi {
     void gone.then(() => {
       this.#answersBytes[room] -= bytes;
     });
-    if (this.#closing !== null) response.setHeader('connection', 'close');
-    writeReply(response, reply);
+    const write = () => {
+      if (this.#closing !== null) response.setHeader('connection', 'close');
+      writeReply(response, reply);
+    };
+    if (role !== 'submit') write();
+    else if (this.#due.push(write) === 1) setImmediate(() => this.#writeDue());
+    return reply.status;
+  }
+
+  /** [HTTP-7] One block can answer thousands of submissions, and their users send the next ones at once. Votes must not wait for all that. */
+  #writeDue(): void {
+    for (const write of this.#due.splice(0, this.#limits.answersPerTurnMax)) write();
+    if (this.#due.length > 0) setImmediate(() => this.#writeDue());
   }
 }
 

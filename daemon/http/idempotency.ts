@@ -18,13 +18,15 @@ export class IdempotencyKeys {
   /** By owner, then by key, least recently used first. */
   readonly #owners = new Map<string, Map<string, Entry>>();
   #size = 0;
+  /** By owner and key, the entries of unfinished jobs. More than `keysMax` may wait, and none of them is forgotten. */
+  readonly #open = new Map<string, Entry>();
 
   /** Returns the job that this owner submitted with this key, or null. @param key the raw header */
   find(owner: string, key: string | string[] | undefined, bodyDigest: () => string): Job | Problem | null {
     if (key === undefined) return null;
     if (typeof key !== 'string' || !parameters.idempotencyKey.pattern.test(key))
       return plainProblem('idempotency-key-invalid', { field: 'idempotency-key' });
-    const entry = this.#owners.get(owner)?.get(key);
+    const entry = this.#open.get(`${owner} ${key}`) ?? this.#owners.get(owner)?.get(key);
     if (entry === undefined || entry.refused) return null;
     this.#set(owner, key, entry);
     if (entry.bodyDigest === bodyDigest()) return entry.job;
@@ -34,10 +36,12 @@ export class IdempotencyKeys {
   keep(owner: string, key: string | string[] | undefined, bodyDigest: () => string, job: Job): void {
     if (typeof key !== 'string') return;
     const entry: Entry = { bodyDigest: bodyDigest(), job, refused: false };
-    this.#set(owner, key, entry);
+    this.#open.set(`${owner} ${key}`, entry);
     // Never rejects: a job ends with a value.
     void job.committed.then((outcome) => {
-      if ('refused' in outcome) entry.refused = true;
+      entry.refused = 'refused' in outcome;
+      this.#open.delete(`${owner} ${key}`);
+      this.#set(owner, key, entry);
     });
   }
 

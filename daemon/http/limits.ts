@@ -8,8 +8,8 @@ export interface HttpLimits {
   readonly requestsMax: number;
   /** Open requests of one connection. One more closes the connection. */
   readonly pipelinedMax: number;
-  /** Queries of one address that wait for its time budget. */
-  readonly waitingPerAddressMax: number;
+  /** Open requests of all connections, without the first two of each. One more closes its connection. */
+  readonly pipelinedTotalMax: number;
   readonly headerBytesMax: number;
   /** From a connection's first byte to the end of its headers. */
   readonly headersMsMax: number;
@@ -23,10 +23,12 @@ export interface HttpLimits {
   readonly checkMs: number;
   /** Memory of all bodies that are being received. */
   readonly bodiesBytesMax: number;
-  /** Bytes of the requests that wait for a bundle. */
+  /** Memory of the requests that wait for a bundle. */
   readonly queuedBytesMax: number;
   /** Memory of the answers that are being sent, for each group of routes (HTTP-5). */
   readonly answersBytesMax: number;
+  /** Answers to submissions that are written in one turn of the event loop. Fewer would make smaller bundles, which cost more. */
+  readonly answersPerTurnMax: number;
   /** How long open requests may take when the API closes. */
   readonly closeMsMax: number;
 }
@@ -35,11 +37,11 @@ export interface HttpLimits {
 export const SHARE_FACTOR = 7;
 
 export const defaultHttpLimits: HttpLimits = {
-  connectionsMax: 512,
+  connectionsMax: 12_288,
   probeConnectionsMax: 64,
-  requestsMax: 512,
+  requestsMax: 12_288,
   pipelinedMax: 32,
-  waitingPerAddressMax: 128,
+  pipelinedTotalMax: 16_384,
   headerBytesMax: 8192,
   headersMsMax: 5_000,
   requestMsMax: 15_000,
@@ -49,5 +51,6 @@ export const defaultHttpLimits: HttpLimits = {
   bodiesBytesMax: 64 << 20,
   queuedBytesMax: 64 << 20,
   answersBytesMax: 64 << 20,
+  answersPerTurnMax: 256,
   closeMsMax: 2_000,
 };

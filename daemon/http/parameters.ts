@@ -32,7 +32,7 @@ export const parameters = {
     isHeader: true,
     pattern: /^[\x21-\x7e]{1,128}$/,
     about:
-      'A repeated request with the same key and body joins the first one. This process remembers 1,024 keys, but not across restarts. If more arrive, the token with the most keys loses its oldest.',
+      'A repeated request with the same key and body joins the first one. This process remembers the keys of waiting requests and 1,024 more, but not across restarts. If more arrive, the token with the most keys loses its oldest.',
   },
   digest: { name: 'digest', pattern: /^[0-9a-f]{64}$/, about: 'SHA-256 of the bundle.' },
   first: { name: 'first', min: 0, fallback: 0, about: 'Index in the bundle of the first transaction asked for.' },

@@ -7,6 +7,9 @@ import type { Submission } from './submission.ts';
 /** The queue's rate is known after this time without a gap. Older measurements lose half of their weight in the same time. */
 const MEASURED_MS = 2_000;
 
+/** A request's memory in bytes. Each transaction is an object of its own. */
+const memoryOf = ({ bundleBytes, transactions }: Submission): number => bundleBytes + 256 * transactions.length;
+
 export interface Queued extends Submission {
   readonly address: string;
 }
@@ -15,14 +18,14 @@ export class RequestQueue<Request extends Queued> {
   /** The sum of `bundleBytes`. */
   bytes = 0;
   /** By address, oldest first. No set is empty. */
-  readonly #lanes = new Map<string, Set<Request>>();
+  readonly #lanes = new Map<string, { readonly requests: Set<Request>; bytes: number }>();
   readonly #turns = new Rotation<string>();
   readonly #shares: PoolShares;
   readonly #now: () => number;
   /** The bytes that were taken from `since` until `until`. The queue was never empty in that time. */
   #taken = { bytes: 0, since: 0, until: 0 };
 
-  /** `shares` counts the queued bytes of each address. `now` is a monotonic clock in ms. */
+  /** `shares` counts the memory of each address. `now` is a monotonic clock in ms. */
   constructor(shares: PoolShares, now: () => number) {
     this.#shares = shares;
     this.#now = now;
@@ -31,9 +34,12 @@ export class RequestQueue<Request extends Queued> {
   add(request: Request): void {
     const { address, bundleBytes } = request;
     if (this.bytes === 0) this.#taken = { bytes: 0, since: this.#now(), until: 0 };
-    this.#lanes.set(address, (this.#lanes.get(address) ?? new Set<Request>()).add(request));
+    const lane = this.#lanes.get(address) ?? { requests: new Set<Request>(), bytes: 0 };
+    this.#lanes.set(address, lane);
+    lane.requests.add(request);
+    lane.bytes += bundleBytes;
     this.#turns.charge(address, 0);
-    this.#shares.hold(address, bundleBytes);
+    this.#shares.hold(address, memoryOf(request));
     this.bytes += bundleBytes;
   }
 
@@ -41,12 +47,13 @@ export class RequestQueue<Request extends Queued> {
   delete(request: Request): boolean {
     const { address, bundleBytes } = request;
     const lane = this.#lanes.get(address);
-    if (lane?.delete(request) !== true) return false;
-    if (lane.size === 0) {
+    if (lane?.requests.delete(request) !== true) return false;
+    lane.bytes -= bundleBytes;
+    if (lane.requests.size === 0) {
       this.#lanes.delete(address);
       this.#turns.leave(address);
     }
-    this.#shares.hold(address, -bundleBytes);
+    this.#shares.hold(address, -memoryOf(request));
     this.bytes -= bundleBytes;
     return true;
   }
@@ -71,7 +78,7 @@ export class RequestQueue<Request extends Queued> {
 
   #next(): Request | undefined {
     for (let address = this.#turns.next(); address !== undefined; address = this.#turns.next()) {
-      const [oldest] = this.#lanes.get(address) ?? [];
+      const [oldest] = this.#lanes.get(address)?.requests ?? [];
       if (oldest !== undefined) return oldest;
       this.#turns.leave(address);
     }
@@ -83,6 +90,7 @@ export class RequestQueue<Request extends Queued> {
     const { bytes, since, until } = this.#taken;
     if (until - since < MEASURED_MS) return 0;
     // Each other address sends at most as much as this one meanwhile.
-    return (Math.min(this.bytes, this.#lanes.size * this.#shares.heldBy(address)) * (until - since)) / bytes;
+    const ahead = Math.min(this.bytes, this.#lanes.size * (this.#lanes.get(address)?.bytes ?? 0));
+    return (ahead * (until - since)) / bytes;
   }
 }

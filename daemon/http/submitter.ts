@@ -28,6 +28,8 @@ import type { Submission } from './submission.ts';
 const flightsUsual = 8;
 /** [LINK-31] Small bundles on a long path need this many to keep the uplink busy. */
 const flightsMax = 256;
+/** Keeps large bundles within this replica's part of the pools. */
+const flightBytesMax = 16 << 20;
 /** A bundle that takes longer is waiting in some queue, and more bundles would only lengthen that queue. */
 const flightMsMax = 3_000;
 /** The part of its time limit that a request may spend in the queue. The rest is for ordering it. */
@@ -105,7 +107,7 @@ export interface SubmitterParts {
   readonly tracker: ReceiptTracker;
   readonly uplink: UplinkTurns;
   readonly signer: ClientSigner;
-  /** The bytes of queued requests, by address. */
+  /** The memory of queued requests, by address. */
   readonly shares: PoolShares;
   /** A monotonic clock, in milliseconds. */
   readonly now: () => number;
@@ -281,17 +283,18 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     const { bundleBytesMax, bundleTransactionsMax } = this.#replica.document.parameters;
     const bytesMax = Math.min(bundleBytesMax, this.#parts.uplink.bundleBytes);
     const queued = this.#queue.bytes;
-    if (queued === 0 || !this.#mayFly(queued >= bytesMax)) return 0;
+    if (queued === 0 || !this.#mayFly(bytesMax)) return 0;
     this.#send(this.#queue.take(bytesMax, bundleTransactionsMax));
     return queued - this.#queue.bytes;
   }
 
-  /** [LINK-31] True if one more bundle may be in flight. */
-  #mayFly(isFull: boolean): boolean {
+  /** [LINK-31] True if one more bundle of this size may be in flight. */
+  #mayFly(bundleBytes: number): boolean {
     if (this.#byDigest.size < flightsUsual) return true;
     const [oldest] = this.#byDigest.values();
     const waitedMs = this.#parts.now() - (oldest?.flight?.sentAt ?? 0);
-    return isFull && this.#byDigest.size < flightsMax && waitedMs < flightMsMax;
+    const most = Math.min(flightsMax, flightBytesMax / bundleBytes);
+    return this.#queue.bytes >= bundleBytes && this.#byDigest.size < most && waitedMs < flightMsMax;
   }
 
   #send(jobs: readonly OpenJob[]): void {

@@ -2,6 +2,7 @@
 
 import { engineFilesMax, openFilesMax } from '../../storage/open-files.ts';
 import type { NodeConfig } from '../config.ts';
+import { ACCEPTORS } from '../http/acceptors.ts';
 import { defaultHttpLimits } from '../http/limits.ts';
 import { HANDSHAKES_PER_MEMBER_MAX } from '../transport/admission.ts';
 import type { Log } from '../transport/log.ts';
@@ -13,26 +14,43 @@ const FILES_RESERVED = 64;
 const FILES_PER_MEMBER = 4 + HANDSHAKES_PER_MEMBER_MAX;
 const PLACES_MIN = 2;
 
-/** [NET-5] Returns the limits of the transport, the client API and the HTTP API. If files are short, all places shrink by the same factor. */
+/** Places for clients and for HTTP that count as much as those for handshakes and probes. Further places get the files that are left. */
+const [CLIENTS_FIRST, HTTP_FIRST] = [1024, 512];
+
+/** [NET-5] Returns the limits of the transport, the client API and the HTTP API, and the limit of open files that all settings need. */
 export function socketLimits(
   { limits }: Pick<NodeConfig, 'limits'>,
   members: number,
   log: Pick<Log, 'warn'>,
   filesMax = openFilesMax(),
 ) {
-  const { connectionsMax, probeConnectionsMax } = defaultHttpLimits;
+  const { probeConnectionsMax } = defaultHttpLimits;
   const { unauthenticatedMax } = defaultOptions;
-  const wanted = limits.clientsMax + unauthenticatedMax + connectionsMax + probeConnectionsMax;
-  const free = filesMax - engineFilesMax(filesMax) - FILES_RESERVED - FILES_PER_MEMBER * members;
-  const fit = (places: number) => Math.min(places, Math.max(PLACES_MIN, Math.floor((places * free) / wanted)));
-  const clientsMax = fit(limits.clientsMax);
+  const others = unauthenticatedMax + probeConnectionsMax;
+  const wanted = others + limits.clientsMax + limits.httpConnectionsMax;
+  const first = others + Math.min(limits.clientsMax, CLIENTS_FIRST) + Math.min(limits.httpConnectionsMax, HTTP_FIRST);
+  const reserved = FILES_RESERVED + ACCEPTORS + FILES_PER_MEMBER * members;
+  const free = Math.min(wanted, filesMax - engineFilesMax(filesMax) - reserved);
+  const fit = (places: number, firstPlaces = places) => {
+    const early = Math.min(places, firstPlaces);
+    const got = free <= first ? (early * free) / first : early + ((places - early) * (free - first)) / (wanted - first);
+    return Math.min(places, Math.max(PLACES_MIN, Math.floor(got)));
+  };
+  const clientsMax = fit(limits.clientsMax, CLIENTS_FIRST);
+  const connectionsMax = fit(limits.httpConnectionsMax, HTTP_FIRST);
+  const filesWanted = wanted + reserved + engineFilesMax(Number.POSITIVE_INFINITY);
   if (free < wanted)
-    log.warn({ filesMax, clientsMax }, 'the open file limit is low, so fewer clients can connect: raise ulimit -n');
-  const { connectionsPerAddressMax, clientBufferedBytesMax } = limits;
+    log.warn(
+      { filesMax, filesWanted, clientsMax, httpConnectionsMax: connectionsMax },
+      'the open file limit is low, so fewer clients can connect: raise ulimit -n',
+    );
+  // One address keeps its part of the places.
+  const connectionsPerAddressMax = Math.ceil((limits.connectionsPerAddressMax * clientsMax) / limits.clientsMax);
   return {
+    filesWanted,
     transport: { clientsMax, connectionsPerAddressMax, unauthenticatedMax: fit(unauthenticatedMax) },
     // A client that is displaced leaves a moment after the newcomer has come.
-    gateway: { connectionsMax: 2 * clientsMax, bufferedBytesMax: clientBufferedBytesMax },
-    http: { connectionsMax: fit(connectionsMax), probeConnectionsMax: fit(probeConnectionsMax) },
+    gateway: { connectionsMax: 2 * clientsMax, bufferedBytesMax: limits.clientBufferedBytesMax },
+    http: { connectionsMax, requestsMax: connectionsMax, probeConnectionsMax: fit(probeConnectionsMax) },
   };
 }

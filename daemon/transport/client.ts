@@ -35,6 +35,8 @@ export interface ClientSocket {
 export interface ClientSocketEvents {
   /** Receipts and blocks that the client has been given. If places are short, the client with the fewest leaves. */
   readonly merit?: number;
+  /** Bytes of received frames that wait for their turn. */
+  readonly queuedBytes?: number;
   /** A whole frame, not yet decoded. The memory belongs to the receiver. */
   frame(bytes: Bytes): void;
   /** Called when `bufferedBytes` falls to zero after a backlog. */

@@ -52,6 +52,8 @@ export interface TransportOptions {
 
   /** Unfinished messages of all clients together. Above this, the connections with the largest ones are closed. */
   readonly clientUnfinishedBytesMax: number;
+  /** The same for whole frames that wait to be handled or sent. */
+  readonly clientWaitingBytesMax: number;
 
   /** The interval for checking silence, ingress rates and handshake deadlines, and for updating metrics. */
   readonly sweepMs: number;
@@ -99,12 +101,13 @@ export const defaultOptions: TransportOptions = {
   rekeyMsMax: 2000,
   closeMsMax: 1000,
 
-  connectionsPerAddressMax: 512,
+  connectionsPerAddressMax: 2048,
   unauthenticatedMax: 256,
   unauthenticatedPerAddressMax: 192,
-  clientsMax: 1024,
+  clientsMax: 4096,
   regularAfterMs: 60_000,
   clientUnfinishedBytesMax: 64 << 20,
+  clientWaitingBytesMax: 1 << 30,
 
   sweepMs: 250,
   pingIntervalMs: 2000,

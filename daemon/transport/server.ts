@@ -68,6 +68,12 @@ interface Call {
   readonly isBound: boolean;
 }
 
+interface Client extends PlacedClient {
+  readonly connection: Connection;
+  /** Returns the bytes of whole frames that wait to be handled or sent. */
+  waitingBytes(): number;
+}
+
 export class SocketServer {
   readonly #parts: ServerParts;
   readonly #context: Context;
@@ -79,7 +85,7 @@ export class SocketServer {
   readonly #ws: WebSocketServer;
   readonly #admission: HandshakeAdmission;
   readonly #connections = new Set<Connection>();
-  readonly #places: ClientSlots<PlacedClient & { readonly connection: Connection }>;
+  readonly #places: ClientSlots<Client>;
   #closing = false;
   /** Postponed handshakes. Null if handshakes are not being held. */
   #held: (() => void)[] | null = null;
@@ -137,7 +143,9 @@ export class SocketServer {
     this.#admission.sweep(now);
     for (const connection of this.#connections) connection.sweep(now);
     this.#places.promote(now);
-    this.#boundUnfinished();
+    const { clientUnfinishedBytesMax, clientWaitingBytesMax } = this.#context.options;
+    this.#bound(({ connection }) => connection.unfinishedBytes, clientUnfinishedBytesMax, 'clients-unfinished-max');
+    this.#bound((client) => client.waitingBytes(), clientWaitingBytesMax, 'clients-waiting-max');
     const { tally } = this.#context;
     tally.gauge('synod_transport_connections', this.#admission.open);
     tally.gauge('synod_transport_connections_unauthenticated', this.#admission.unauthenticated);
@@ -166,18 +174,15 @@ export class SocketServer {
     clearTimeout(timer);
   }
 
-  /** Many clients that each hold back the end of a large message must not fill the memory together. */
-  #boundUnfinished(): void {
-    let bytes = 0;
-    const connections = [...this.#places.all].map(({ connection }) => connection);
-    for (const connection of connections) bytes += connection.unfinishedBytes;
-    const { clientUnfinishedBytesMax } = this.#context.options;
-    if (bytes <= clientUnfinishedBytesMax) return;
-    const largestFirst = connections.sort((a, b) => b.unfinishedBytes - a.unfinishedBytes);
-    for (const connection of largestFirst) {
-      if (bytes <= clientUnfinishedBytesMax) return;
-      bytes -= connection.unfinishedBytes;
-      connection.terminate('clients-unfinished-max');
+  /** [NET-7] Many clients must not fill the memory together. Closes those that hold most, until the sum is within the limit. */
+  #bound(bytesOf: (client: Client) => number, bytesMax: number, code: string): void {
+    const clients = [...this.#places.all];
+    let bytes = clients.reduce((sum, client) => sum + bytesOf(client), 0);
+    if (bytes <= bytesMax) return;
+    for (const client of clients.sort((a, b) => bytesOf(b) - bytesOf(a))) {
+      if (bytes <= bytesMax) return;
+      bytes -= bytesOf(client);
+      client.connection.terminate(code);
     }
   }
 
@@ -299,6 +304,7 @@ export class SocketServer {
       grant: holds() ? { key: Buffer.from(clientKey).toString('hex'), holds } : undefined,
       since: context.now(),
       merit: () => events?.merit ?? 0,
+      waitingBytes: () => connection.bufferedBytes + (events?.queuedBytes ?? 0),
     };
     const leaves = onClient === undefined ? client : this.#places.add(client);
     if (leaves !== null) context.tally.count('synod_transport_connections_refused_total', { code: 'clients-max' });

@@ -56,10 +56,11 @@ export async function checkSpace(config: NodeConfig): Promise<DoctorFinding> {
 }
 
 export function checkOpenFiles(config: NodeConfig, members: number, filesMax = openFilesMax()): DoctorFinding {
-  const { clientsMax } = socketLimits(config, members, { warn: () => {} }, filesMax).transport;
-  const found = `this shell's limit of ${filesMax} allows ${clientsMax} of ${config.limits.clientsMax} clients`;
-  return clientsMax < config.limits.clientsMax
-    ? warn(found, 'raise `ulimit -n`, or LimitNOFILE in the unit')
+  const { transport, http, filesWanted } = socketLimits(config, members, { warn: () => {} }, filesMax);
+  const { clientsMax, httpConnectionsMax } = config.limits;
+  const found = `this shell's limit of ${filesMax} allows ${transport.clientsMax} of ${clientsMax} clients, and ${http.connectionsMax} of ${httpConnectionsMax} HTTP connections`;
+  return transport.clientsMax < clientsMax || http.connectionsMax < httpConnectionsMax
+    ? warn(found, `raise \`ulimit -n\`, or LimitNOFILE in the unit, to ${filesWanted}`)
     : ok(found);
 }
 

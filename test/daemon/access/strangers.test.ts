@@ -167,8 +167,9 @@ t.test('NET-4: a newcomer displaces the idlest stranger of the fullest address',
 t.test('NET-5: connection slots follow the limit of open files', async (t) => {
   const config = {
     limits: {
-      clientsMax: 1024,
-      connectionsPerAddressMax: 512,
+      clientsMax: 4096,
+      connectionsPerAddressMax: 2048,
+      httpConnectionsMax: 12_288,
       clientBufferedBytesMax: 1,
       appLagBlocksMax: 1,
       appCallMsMax: 1,
@@ -179,8 +180,15 @@ t.test('NET-5: connection slots follow the limit of open files', async (t) => {
     const { transport, http } = socketLimits(config, 4, { warn: () => warnings++ }, filesMax);
     return transport.clientsMax + transport.unauthenticatedMax + http.connectionsMax + http.probeConnectionsMax;
   };
-  t.same([socketsAt(Number.POSITIVE_INFINITY), socketsAt(4096), warnings], [1856, 1856, 0]);
-  t.same([socketsAt(256), warnings], [83, 1]);
+  const limitsAt = (filesMax: number) => socketLimits(config, 4, { warn: () => {} }, filesMax);
+  const { filesWanted } = limitsAt(256);
+  t.same([socketsAt(Number.POSITIVE_INFINITY), socketsAt(filesWanted), warnings], [16_704, 16_704, 0]);
+  t.same([socketsAt(256), warnings], [52, 1]);
+  t.same([socketsAt(8192), warnings], [7063, 2], 'all that the log and the members leave');
+  t.match(limitsAt(8192), {
+    transport: { unauthenticatedMax: 256, clientsMax: 2101, connectionsPerAddressMax: 1051 },
+    http: { probeConnectionsMax: 64, connectionsMax: 4642, requestsMax: 4642 },
+  });
 });
 
 t.test('NET-3: a knock counts once, at the member that it is for', async (t) => {

@@ -153,7 +153,7 @@ t.test('[LINK-33] HTTP: a request that would wait too long is refused at once, w
 });
 
 t.test('[LINK-34] a control transaction passes the backlog, and a full share', async (t) => {
-  const here = await world(t, { http: { queuedBytesMax: 10_000 } });
+  const here = await world(t, { http: { queuedBytesMax: 12_000 } });
   const { replica } = here;
   const { epoch } = new EpochWorld();
   replica.document = epoch;

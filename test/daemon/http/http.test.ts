@@ -2,15 +2,17 @@
 // Suite: no build.
 
 import { once } from 'node:events';
-import { request } from 'node:http';
-import { connect, type Socket } from 'node:net';
+import { request, ServerResponse } from 'node:http';
+import { connect, Server, Socket } from 'node:net';
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { Account } from '../../../daemon/access/budget.ts';
+import { ACCEPTORS } from '../../../daemon/http/acceptors.ts';
 import { receiptsFit } from '../../../daemon/http/forms.ts';
 import { IdempotencyKeys } from '../../../daemon/http/idempotency.ts';
 import { problems } from '../../../daemon/http/problem.ts';
 import { openapiText } from '../../../daemon/http/routes.ts';
+import { type Job, Submitter } from '../../../daemon/http/submitter.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { encodeControl, verifyTransactionReceipt } from '../../../protocol/verify/verify.ts';
@@ -23,6 +25,7 @@ import {
   Gate,
   genesisDocument,
   turn,
+  Waits,
   world,
 } from '../../support/sockets/gateway-world.ts';
 import { chainId, text } from '../../support/wire/fixtures.ts';
@@ -812,14 +815,80 @@ t.test(
 
 t.test('[AUTH-4] HTTP: a flood of idempotency keys displaces only those of its own token', async (t) => {
   const keys = new IdempotencyKeys();
-  const pending = new Promise<never>(() => {});
-  const job = { transactions: [], accepted: pending, committed: pending, placed: null };
+  const jobOf = (end: Job['committed']): Job => ({ transactions: [], accepted: end, committed: end, placed: null });
+  const waiting = jobOf(new Promise(() => {}));
+  const job = jobOf(Promise.resolve({ digest: bundleOf().digest, firstInBundle: 0, delivered: null }));
   const digest = () => '';
   keys.keep('shop', '0', digest, job);
+  keys.keep('flood', 'waits', digest, waiting);
   for (let i = 0; i < 2000; i++) keys.keep('flood', String(i), digest, job);
+  await turn();
   t.equal(keys.find('shop', '0', digest), job);
   t.equal(keys.find('flood', '976', digest), null);
   t.equal(keys.find('flood', '977', digest), job);
+  t.equal(keys.find('flood', 'waits', digest), waiting, 'the key of a waiting request stays');
+});
+
+t.test('HTTP-4: pipelined requests are bounded for all connections together', async (t) => {
+  const { http, metrics } = await world(t, { http: { pipelinedTotalMax: 3 } });
+  const last = 'GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n';
+  const answersTo = async (count: number) =>
+    (await rawHttp(http.port, getting('/healthz').repeat(count - 1) + last)).split('HTTP/1.1 ').length - 1;
+  t.same([await answersTo(5), await answersTo(5)], [5, 5], 'the room comes back');
+  // The first answer never ends, so all five stay open.
+  const socket = connect(http.port, '127.0.0.1').resume();
+  socket.write(getting('/v1/events', '/v1/status', '/v1/status', '/v1/status', '/v1/genesis'));
+  while (!(await metrics.scrape()).includes('route="/v1/genesis"')) await turn();
+  t.same([await answersTo(2), await answersTo(3)], [2, 0]);
+  socket.destroy();
+});
+
+t.test('HTTP: 600 users behind one address wait at the same time, and none is refused', async (t) => {
+  const { http, replica } = await world(t);
+  const heard = t.capture(Submitter.prototype, 'submit', Submitter.prototype.submit).calls;
+  const users = Array.from({ length: 600 }, () => postFrom(flooder, http.port, hex('x'), 'receipts=none'));
+  await replica.waits.until('all are queued', () => heard.length === users.length || undefined);
+  let decided = 0;
+  const timer = setInterval(() => {
+    if (replica.submitted.length > decided) void replica.decide([replica.submitted.slice(decided)]);
+    decided = replica.submitted.length;
+  }, 1);
+  t.same(new Set(await Promise.all(users)), new Set([200]));
+  clearInterval(timer);
+});
+
+t.test('[HTTP-6] HTTP: a burst of connections is accepted in few turns, and the port closes', async (t) => {
+  const { http, url, errors } = await world(t);
+  const { port } = http;
+  const listens = t.capture(Server.prototype, 'listen', Server.prototype.listen).calls;
+  const sockets: Socket[] = [];
+  const open = (count: number) => {
+    for (let i = 0; i < count; i++) sockets.push(connect(port, '127.0.0.1').on('error', () => {}));
+  };
+  open(ACCEPTORS + 1);
+  await new Waits().until('the copies', () => listens.length === ACCEPTORS || undefined);
+  t.equal((await ask(`${url}/healthz`)).status, 200);
+  const accepted = t.capture(Socket.prototype, 'setTimeout', Socket.prototype.setTimeout).calls;
+  open(100);
+  let turns = 0;
+  for (; accepted.length < 100; turns++) await turn();
+  t.ok(turns < 50, `${turns} turns`);
+  for (const socket of sockets) socket.destroy();
+  await http.close();
+  await t.rejects(once(connect(port, '127.0.0.1'), 'connect'), { code: 'ECONNREFUSED' });
+  t.same(errors, []);
+});
+
+t.test('[HTTP-7] HTTP: the answers of one block are written over several turns', async (t) => {
+  const { http, replica } = await world(t, { http: { answersPerTurnMax: 3 } });
+  const users = Array.from({ length: 7 }, () => postFrom(flooder, http.port, hex('x'), 'receipts=none'));
+  await replica.waits.until('all', () => textsOf(replica.submitted).length === 7 || undefined);
+  const written = t.capture(ServerResponse.prototype, 'writeHead', ServerResponse.prototype.writeHead).calls;
+  void replica.decide([replica.submitted]);
+  const counts = new Set([0]);
+  for (; written.length < 7; counts.add(written.length)) await turn();
+  t.same([...counts], [0, 3, 6, 7]);
+  await Promise.all(users);
 });
 
 t.test('HTTP: an internal error returns a code and hides its cause', async (t) => {

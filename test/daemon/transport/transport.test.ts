@@ -643,6 +643,25 @@ function tests(): void {
     await node.close();
   });
 
+  t.test('[NET-7] clients that do not read do not fill the memory together', async (t) => {
+    const patient = { ...defaultOptions.client, silenceMsMax: 600_000 };
+    const node = await Node.open(zero, [], { options: { clientWaitingBytesMax: 8 << 20, client: patient } });
+    const strangers = [await client(node, 'less'), await client(node, 'more')];
+    await node.until('both', () => node.clients.length === 2);
+    for (const [i, { ws }] of strangers.entries()) {
+      ws.pause();
+      const { socket } = node.clients[i]!;
+      while (socket.bufferedBytes < (1 + 23 * i) << 20) socket.send(new Uint8Array(1 << 18));
+    }
+    await node.until('ended', () => node.clients.some(({ closed }) => closed));
+    t.same(
+      node.clients.map(({ closed }) => closed),
+      [false, true],
+    );
+    for (const stranger of strangers) stranger.ws.terminate();
+    await node.close();
+  });
+
   const skip = spawnSync('openssl', ['version']).status === 0 ? false : 'needs openssl to make a certificate';
   t.test('optional TLS: the certificate is checked, the handshake is the same', { skip }, async (t) => {
     const folder = testdir(t);

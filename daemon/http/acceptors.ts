@@ -1,0 +1,42 @@
+// Accepts a burst of connections at a busy node. Since libuv 1.45, a listening handle accepts one connection in each turn of the event loop.
+// With turns of 20 ms, 3,000 users would need a minute. So further handles listen on copies of the same socket.
+
+import { spawn } from 'node:child_process';
+import { createServer, type Server } from 'node:net';
+
+export const ACCEPTORS = 32;
+/** Node has no dup(2), but a handle that comes back from another process is a copy. */
+const ECHO = `process.on('message', (count, handle) => { while (count-- > 0) process.send(count, handle); });`;
+
+export class Acceptors {
+  readonly #copies: Server[] = [];
+  #stop: (() => void) | null = null;
+
+  /** [HTTP-6] Adds the handles in the background, once. After an error, the server accepts as before. */
+  start(server: Server, backlog: number, onError: (error: unknown) => void): void {
+    if (this.#stop !== null) return;
+    this.#stop = () => {};
+    try {
+      const child = spawn(process.execPath, ['-e', ECHO], { env: {}, stdio: ['ignore', 'ignore', 'ignore', 'ipc'] });
+      this.#stop = () => child.kill();
+      child.on('error', onError).on('message', (left, handle) => {
+        const copy = createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
+          server.emit('connection', socket),
+        );
+        this.#copies.push(copy.on('error', onError).listen(handle, backlog));
+        if (!server.listening) copy.close();
+        if (left === 0) child.kill();
+      });
+      // Given the server itself, the child would accept connections too. Node's cluster module also sends the bare handle.
+      child.send(ACCEPTORS, (server as Server & { _handle: Server })._handle);
+    } catch (error) {
+      onError(error);
+    }
+  }
+
+  /** Stops accepting, and resolves when the connections of these handles have ended. */
+  async close(): Promise<void> {
+    this.#stop?.();
+    await Promise.all(this.#copies.map((copy) => new Promise((resolve) => copy.close(resolve))));
+  }
+}
