@@ -71,15 +71,15 @@ export class FetchServer {
   }
 
   /** The answer; null if this replica does not have what is asked for. Rejects only if the log does. [LOG-20] The log holds a checkpoint for `asker`. */
-  answer(request: FetchRequest, asker?: Asker): Eventually<FetchAnswer | null> {
-    return run(this.reading(request, asker));
+  answer(request: FetchRequest, asker?: Asker, bytesMax?: number): Eventually<FetchAnswer | null> {
+    return run(this.reading(request, asker, bytesMax));
   }
 
-  /** The same, for a caller that runs the steps itself. */
-  *reading(request: FetchRequest, asker?: Asker): Reading<FetchAnswer | null> {
+  /** The same, for a caller that runs the steps itself. `bytesMax` shortens a range of blocks. */
+  *reading(request: FetchRequest, asker?: Asker, bytesMax = PAYLOAD_BYTES_MAX): Reading<FetchAnswer | null> {
     switch (request.kind) {
       case 'fetch-blocks':
-        return yield* this.#blocks(request);
+        return yield* this.#blocks(request, Math.min(bytesMax, PAYLOAD_BYTES_MAX));
       case 'fetch-block': {
         const bytes = yield* now(this.#log.readBlock(request.height, request.hash));
         return bytes === undefined ? null : { kind: 'block-data', block: this.#decode(bytes) };
@@ -92,11 +92,9 @@ export class FetchServer {
     }
   }
 
-  *#blocks({ from, to }: FetchBlocks): Reading<Blocks> {
+  *#blocks({ from, to }: FetchBlocks, bytesMax: number): Reading<Blocks> {
     const last = asHeight(Math.min(to, from + BLOCKS_PER_ANSWER_MAX - 1));
-    const range = yield* now(
-      this.#log.readDecidedRange({ from, to: last, bytesMax: PAYLOAD_BYTES_MAX, toCertificate: true }),
-    );
+    const range = yield* now(this.#log.readDecidedRange({ from, to: last, bytesMax, toCertificate: true }));
     const blocks: CertifiedBlock[] = [];
     let bytes = 16; // the list's own header
     for (const stored of range.blocks) {

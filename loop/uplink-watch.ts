@@ -9,8 +9,10 @@ export const UPLINK_LIMITS = {
   breakMs: 1_000,
   /** The report and the pacing last for this long after the uplink was last full. */
   calmMs: 5_000,
-  /** One peer's answers get this many times the rate of the replica's own payload. All peers together then outrun the chain. */
-  answerFactor: 2,
+  /** One peer's answers get this many times the bytes that ordering can send to one peer. All peers together then outrun the chain. */
+  answerFactor: 1.25,
+  /** A paced answer holds the blocks for this long, and at least one. */
+  answerMs: 200,
 } as const;
 
 export class UplinkWatch {
@@ -48,12 +50,24 @@ export class UplinkWatch {
     return full !== undefined && full.at - full.since >= UPLINK_LIMITS.reportMs && now - full.at < UPLINK_LIMITS.calmMs;
   }
 
-  /** [LINK-23] Returns how long an answer to this peer must wait, in whole ms. `bytes` returns its size, and is called only if needed. */
-  answerDelayMs(peer: ReplicaId, now: number, bytes: () => number): number {
+  /** [LINK-23] Returns the rate for one peer's answers, in bytes per ms. Infinity if ordering does not need the uplink. */
+  #answerRate(now: number): number {
     const full = this.#full.get(this.#self);
-    if (full === undefined || now - full.at >= UPLINK_LIMITS.calmMs) return 0;
+    if (full === undefined || now - full.at >= UPLINK_LIMITS.calmMs) return Number.POSITIVE_INFINITY;
+    return (UPLINK_LIMITS.answerFactor * this.#core.uplink().bytesPerSecond) / 1_000;
+  }
+
+  /** Returns the size at which an answer with several blocks should end. May be Infinity. */
+  answerBytesMax(now: number): number {
+    return UPLINK_LIMITS.answerMs * this.#answerRate(now);
+  }
+
+  /** Returns how long an answer to this peer must wait, in whole ms. `bytes` returns its size, and is called only if needed. */
+  answerDelayMs(peer: ReplicaId, now: number, bytes: () => number): number {
+    const rate = this.#answerRate(now);
+    if (rate === Number.POSITIVE_INFINITY) return 0;
     const at = Math.max(now, this.#paidAt.get(peer) ?? now);
-    this.#paidAt.set(peer, at + (1_000 * bytes()) / (UPLINK_LIMITS.answerFactor * this.#core.uplink().bytesPerSecond));
+    this.#paidAt.set(peer, at + bytes() / rate);
     return Math.floor(at - now);
   }
 }

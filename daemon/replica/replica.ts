@@ -354,7 +354,8 @@ export class Replica implements PeerEvents {
     const isLarge = request.kind === 'fetch-blocks' || request.kind === 'fetch-block';
     const advanceMs = isLarge ? 4 * SHARE_PRICES.byteOut * FRAME_BYTES_MAX : 0;
     charge(advanceMs);
-    const reading = timed(this.#server.reading(request, from), stopwatch, charge);
+    const bytesMax = this.#uplinks.answerBytesMax(this.#parts.clock.now());
+    const reading = timed(this.#server.reading(request, from, bytesMax), stopwatch, charge);
     Promise.resolve(run(reading))
       .then(async (answer) => {
         const waitMs =

@@ -525,14 +525,14 @@ export class CatchUp {
   }
 
   #askForWants(host: CatchUpHost): void {
+    // [LINK-22] Ranges will bring these blocks, or the lower ones that they need.
+    const isFetching = this.#ranges.size > 0 && honestClaim(host, 'height') > host.chainState.height;
     for (const [key, want] of this.#wants) {
       if (want.height <= host.chainState.height || want.holders.length === 0) {
         this.#wants.delete(key);
         continue;
       }
-      const isComing =
-        host.now - Math.max(want.since, host.decidedAt) < transitMs(host) || this.#rangeAt(want.height) !== undefined;
-      if (want.inTransit && isComing) continue;
+      if (isFetching || (want.inTransit && host.now - Math.max(want.since, host.decidedAt) < transitMs(host))) continue;
       if (want.asked !== null) {
         const { peer, at } = want.asked;
         // [LINK-21] The block is probably as large as the last one, and waits behind the others that this peer owes.

@@ -91,6 +91,8 @@ function suspectPrimary(s: PbftState): void {
   };
   const since = (at: Millis) => s.now - Math.max(at, s.view.since);
   if (!isPrimary(s) && since(s.primaryHeardAt) > timeout) return give('no heartbeat of the primary');
+  // [PBFT-CU-9] The others order. A view change of this replica alone would keep it from voting after its return.
+  if (s.catchUp.active && s.catchUp.believed(s) > s.chainState.height) return;
   // [BODY-8] If the others decide blocks whose bodies are missing here, the primary is not to blame.
   const orderedAt = Math.max(s.decidedAt, s.certifiedAt) as Millis; // the later of two Millis
   const undecided = isWaiting(s) || s.view.base !== null;

@@ -472,7 +472,7 @@ export class SimReplica {
 
   /** Answers a catch-up request from the disk. Null if the data is missing. */
   answer(request: FetchRequest, from?: ReplicaId): FetchAnswer | null {
-    const answer = this.#server.answer(request, from);
+    const answer = this.#server.answer(request, from, this.#uplinks?.answerBytesMax(this.world.timeline.now));
     assert(!(answer instanceof Promise), 'a simulated disk answers at once');
     return answer;
   }

@@ -16,7 +16,7 @@ function watching() {
     isFull: false,
     fullPrimary: null,
     waitingBytes: 0,
-    bytesPerSecond: 100_000,
+    bytesPerSecond: 160_000,
     bundleBytes: 1,
   };
   let [load, now] = [idle, 0];
@@ -27,7 +27,11 @@ function watching() {
     for (const end = now + ms; now < end; now += 100) watch.note(now);
     return watch.full(now);
   };
-  return { pass, delay: (to = peer) => watch.answerDelayMs(to, now, () => 100_000) };
+  return {
+    pass,
+    delay: (to = peer) => watch.answerDelayMs(to, now, () => 100_000),
+    size: () => watch.answerBytesMax(now),
+  };
 }
 
 t.test('[WHY-12] a burst is not reported, and a pause does not end a report', async (t) => {
@@ -40,15 +44,16 @@ t.test('[WHY-12] a burst is not reported, and a pause does not end a report', as
 });
 
 t.test('[LINK-23] answers are paced for each peer, and only while ordering needs the uplink', async (t) => {
-  const { pass, delay } = watching();
+  const { pass, delay, size } = watching();
   pass(100, { fullPrimary: primary });
   t.same([delay(), delay()], [0, 0]);
   pass(100, { isFull: true });
   t.same([delay(), delay(), delay(), delay(primary)], [0, 500, 1_000, 0]);
+  t.equal(size(), 40_000);
   pass(1_000);
   t.equal(delay(), 500, 'the pacing itself makes room for a moment');
   pass(5_000);
-  t.same([delay(), delay()], [0, 0]);
+  t.same([delay(), delay(), size()], [0, 0, Infinity]);
 });
 
 t.test('[WHY-12] `synod why` names every full uplink last, and every replica stays ready', async (t) => {

@@ -1,12 +1,14 @@
 // Catch-up over long and thin links, in virtual time.
+// Suite: long, background, 10 s.
 
 import t from 'tap';
-import { asHeight } from '../../../protocol/base/types.ts';
+import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
 import type { FetchBlocks } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster, calm } from '../../../sim/world/cluster.ts';
 import { standInKey } from '../../../sim/world/signatures.ts';
-import { fetches, replica, votes } from '../../support/core/pbft-kit.ts';
+import { overload } from '../../support/core/overload.ts';
+import { fetches, proposals, replica, votes } from '../../support/core/pbft-kit.ts';
 import { heard, history, type Out, type Solo, sentKinds, T } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
@@ -109,4 +111,51 @@ t.test('[PBFT-CU-8] ranges are requested from several peers at once, and are dec
   t.match(rest, { from: lowest!.from + 1, to: lowest!.to }, 'a short answer leaves a hole');
   solo.all(answer(rest!));
   t.equal(solo.core.explain().height, Math.min(200, higher.at(-1)!.to));
+});
+
+t.test('[LINK-22] no block is requested by hash while ranges are open', async (t) => {
+  const solo = replica();
+  const blocks = history(solo, 3);
+  t.equal(rangesOf(solo.wait(300, { ahead: { height: asHeight(2) } })).length, 1);
+  t.same(fetches(solo.all(...votes('commit', blocks[2]!))), []);
+});
+
+t.test(
+  '[PBFT-CU-9] a replica that catches up does not leave the view for a block that it cannot decide yet',
+  async (t) => {
+    for (const [height, view] of [
+      [0, '1?'],
+      [100, '0'],
+    ] as const) {
+      const solo = replica();
+      solo.all(...proposals([solo.block()]));
+      solo.wait(4 * T, { ahead: { height: asHeight(height) } });
+      t.equal(solo.view, view);
+    }
+  },
+);
+
+t.test('[LINK-23] a member that fetches all the time costs full uplinks little of their rate', async (t) => {
+  const prepare = (cluster: Cluster) => {
+    const request = { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(256) } as const;
+    const far = asReplicaId(FAR);
+    const ask = () => {
+      for (const id of [0, 1, 2]) cluster.nodes[id]!.arrive(far, cluster.sign(far, request));
+      cluster.after(100, ask);
+    };
+    cluster.after(1_500, ask);
+  };
+  const load = {
+    protocol: 'pbft',
+    n: 4,
+    mbit: [5],
+    users: 400,
+    transactionBytes: 1024,
+    delayMs: 5,
+    ms: 2_000,
+  } as const;
+  const { ofBest, viewChanges, byKind } = overload({ ...load, prepare });
+  t.ok(byKind.get('blocks')!.count > 10);
+  t.ok(ofBest > 0.5, `${ofBest}`);
+  t.equal(viewChanges, 0);
 });
