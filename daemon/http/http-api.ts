@@ -18,8 +18,8 @@ import { PoolShares } from '../gateway/pool-shares.ts';
 import { RecentRefusals } from '../gateway/refused.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
+import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/admission.ts';
-import { ACCEPTORS, Acceptors } from './acceptors.ts';
 import { Events, type Feed } from './events.ts';
 import {
   type Exchange,

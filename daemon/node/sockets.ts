@@ -2,8 +2,8 @@
 
 import { engineFilesMax, openFilesMax } from '../../storage/open-files.ts';
 import type { NodeConfig } from '../config.ts';
-import { ACCEPTORS } from '../http/acceptors.ts';
 import { defaultHttpLimits } from '../http/limits.ts';
+import { ACCEPTORS } from '../transport/acceptors.ts';
 import { HANDSHAKES_PER_MEMBER_MAX } from '../transport/admission.ts';
 import type { Log } from '../transport/log.ts';
 import { defaultOptions } from '../transport/options.ts';
