@@ -2,7 +2,8 @@
 
 /** [LINK-43] How much longer than a lone bundle the bundles in flight may wait, in ms. */
 const QUEUE_MS = 1_000;
-const WINDOW_BYTES_FIRST = 512 << 10;
+/** Small, because many clients may start at once, before any member can say that its uplink is full. */
+const WINDOW_BYTES_FIRST = 64 << 10;
 const WINDOW_BYTES_MIN = 32 << 10;
 /** [LINK-44] On full links the window holds this many bundles, so that every member carries several at a time. */
 const WINDOW_BUNDLES = 64;

@@ -111,7 +111,7 @@ t.test('LINK-43: a client sends no more than its window', async (t) => {
   const client = await connect({ bundleTransactionsMax: 20 });
   const all = Promise.all(range(1, 4).map(() => submitAll(client)));
   await until(() => replicas[0]!.submitted.length > 0);
-  t.same(client.pending, { bundles: 26, transactions: 280 }, '512 KiB');
+  t.same(client.pending, { bundles: 4, transactions: 720 }, '64 KiB');
   log.automatic = true;
   log.order();
   await all;
