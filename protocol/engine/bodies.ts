@@ -48,8 +48,13 @@ export interface BodyExchange {
   /** The references that the peer says it holds, and those that it waits for. */
   readonly held: Set<Hex>;
   readonly asked: Set<Hex>;
-  /** The offers with bodies that the peer has not acknowledged, oldest first, and their bytes. */
-  unacknowledged: { readonly number: number; readonly bytes: number; readonly isAnswer: boolean }[];
+  /** The offers with bodies that the peer has not acknowledged, oldest first, and their bytes. The thinnest uplink delivers each by `dueAt`. */
+  unacknowledged: {
+    readonly number: number;
+    readonly bytes: number;
+    readonly isAnswer: boolean;
+    readonly dueAt: number;
+  }[];
   bytes: number;
   /** The number of the peer's last offer. */
   seen: number;
@@ -364,7 +369,10 @@ export function offer(
   s.out.say(getBodies, { ...common, references: [], bundles: batch });
   for (const peer of getBodies) {
     const exchange = exchangeWith(s, peer);
-    exchange.unacknowledged.push({ number, bytes, isAnswer });
+    const aheadMs = Math.max(0, (exchange.unacknowledged.at(-1)?.dueAt ?? 0) - s.now);
+    const copies = getBodies.length;
+    const dueAt = s.now + Math.min(aheadMs, transferMs(exchange.bytes * copies)) + transferMs(bytes * copies);
+    exchange.unacknowledged.push({ number, bytes, isAnswer, dueAt });
     exchange.bytes += bytes;
     for (const { givenIn } of kept) givenIn.set(peer, number);
   }

@@ -9,6 +9,7 @@ import type { UplinkLoad } from '../explanation.ts';
 import { FORWARD_BUNDLES_MAX } from '../wire/limits.ts';
 import {
   answerRequests,
+  type BodyExchange,
   batchOf,
   bytesOf,
   connectedPeers,
@@ -293,13 +294,23 @@ export function countHeld(s: SharedState, references: Iterable<Hex>, timeoutMs: 
     const late = peers.filter(({ held }) => !held.has(reference));
     if (peers.length - late.length + 1 < s.quorums.quorum) continue;
     sent.heldAt ??= s.now;
-    const bytes = Math.min(AWAITED_BYTES_MAX, Math.max(sent.bundle.payload.length, ...late.map(({ bytes }) => bytes)));
-    if (late.length > 0 && s.now - sent.heldAt < timeoutMs / 2 + transferMs(bytes)) continue;
+    const arrivedAt = arrivalOf(sent.bundle, sent.heldAt, late);
+    // [PACE-1] A primary gains no time by not acknowledging.
+    if (s.now >= arrivedAt) s.pool.markOwed(sent.bundle, arrivedAt);
+    if (late.length > 0 && s.now < arrivedAt + timeoutMs / 2) continue;
     sent.heldAt = 'counted';
     // The others must start their timers before this replica's ends. Otherwise it would leave the view alone.
     sent.dueAt = asMillis(Math.min(sent.dueAt, s.now + Math.ceil(timeoutMs / 2)));
     s.pool.markHeld(sent.bundle, s.now);
   }
+}
+
+/** Returns when the thinnest link would have brought the bundle to these peers too. A quorum has held it since `heldAt`. */
+function arrivalOf({ payload }: SignedBundle, heldAt: Millis, late: readonly BodyExchange[]): Millis {
+  const waits = late.map(({ bytes, unacknowledged }) =>
+    Math.min(transferMs(Math.min(AWAITED_BYTES_MAX, bytes)), (unacknowledged.at(-1)?.dueAt ?? 0) - heldAt),
+  );
+  return plus.millis(heldAt, late.length === 0 ? 0 : Math.floor(Math.max(transferMs(payload.length), ...waits)));
 }
 
 /** [LINK-9] */

@@ -87,6 +87,22 @@ t.test('[REQ-6] a timer starts when all peers hold the bundle, or half a timeout
   t.strictSame([[0, 1, 2], [1, 2], [1]].map(leavesAt), ['600: leaves', '900: leaves', undefined]);
 });
 
+t.test('[PACE-1] [REQ-6] a primary gains no time by leaving bodies unacknowledged', async (t) => {
+  const solo = unanswered();
+  solo.holders = [1, 2];
+  for (let i = 0; i < 3; i++) {
+    const large = sized(solo, 100_000);
+    solo.all(saysFull(0), ...submitted(large));
+    solo.decide(solo.block({ bundles: [large] }));
+    solo.wait(T);
+  }
+  solo.all(saysFull(0), ...submitted(sized(solo)));
+  const offeredAt = solo.now;
+  solo.wait(100);
+  t.ok((solo.core.explain().pace?.owedSince ?? Number.NaN) <= offeredAt + 1);
+  t.equal(timeline(solo, 4 * T).at(-1), '800: leaves');
+});
+
 t.test('[REQ-6] the others are told of an overdue bundle before this replica leaves the view', async (t) => {
   const solo = unanswered();
   solo.holders = null;

@@ -18,6 +18,7 @@ import {
   kindNumbers,
 } from '../../../protocol/wire/codec.ts';
 import { isKindOf } from '../../../protocol/wire/kinds.ts';
+import { outlineOf } from '../../../protocol/wire/replica-messages.ts';
 import { calm } from '../../../sim/world/cluster.ts';
 import { begin, culprits, everywhere, orders, retained, text } from '../../support/core/cluster-world.ts';
 import { wipe } from '../../support/readmission.ts';
@@ -92,10 +93,11 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
   /** The first and last payloads sent of each kind. */
   const said = new Map<Kind, Uint8Array[]>();
   cluster.tamper = (_, __, message) => {
-    const payloads = said.get(message.kind) ?? [];
-    payloads.push(encodePayload(message));
+    const sent = outlineOf(message) ?? message;
+    const payloads = said.get(sent.kind) ?? [];
+    payloads.push(encodePayload(sent));
     if (payloads.length > 4) payloads.splice(2, 1);
-    said.set(message.kind, payloads);
+    said.set(sent.kind, payloads);
     return message;
   };
   // Cover all kinds: checkpoints, blocks and state for a replica that was away, and a view change.
