@@ -25,6 +25,7 @@ const LANES: Partial<Record<ReplicaMessage['kind'], Lane>> = {
   'pre-prepare': 'bulk',
   accept: 'bulk',
   'fast-accept': 'bulk',
+  'accept-again': 'bulk', // it must not overtake its value (LINK-11)
   'append-entries': 'bulk',
   forward: 'bulk',
   offer: 'bulk',

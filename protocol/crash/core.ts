@@ -8,6 +8,7 @@ import { asReplicaId, hexOf, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Core, Stall } from '../core.ts';
+import { connectedPeers } from '../engine/bodies.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { adoptState, type CheckpointState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
@@ -16,11 +17,12 @@ import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverChainState } from
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { SharedPeer } from '../engine/state.ts';
 import { blockClock } from '../engine/wall-clock.ts';
-import type { BundleExplanation, Explanation, HeightExplanation, Wait } from '../explanation.ts';
+import type { BundleExplanation, Explanation, HeightExplanation, UplinkLoad, Wait } from '../explanation.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { explainBundle, explainHeight, explainOf } from './explain.ts';
+import { flightMs, forgetSent, loadOf, noteChosen } from './feed.ts';
 import { beginHandOver, handOver, type Lead } from './leadership-transfer.ts';
 import type { ReadContext } from './reads.ts';
 import { type CrashState, heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
@@ -62,7 +64,7 @@ export abstract class CrashCore extends Shell implements Core {
   protected abstract flush(): void;
   /** Forgets the slots up to this height, which are decided. */
   protected abstract forget(height: Height): void;
-  /** Retransmits messages that may have been lost. */
+  /** Retransmits messages that may have been lost. [LINK-11] One peer gets whole values. `all` get only what names them. */
   protected abstract sayAgain(to: ReplicaId | 'all'): void;
   /** True if there is unfinished work that a retransmission may help. */
   protected abstract get stuck(): boolean;
@@ -187,6 +189,7 @@ export abstract class CrashCore extends Shell implements Core {
   protected decideValue(value: Block): void {
     const { s } = this;
     assert(value.header.height === s.chainState.height + 1, 'slots are decided in order');
+    noteChosen(s, value);
     const guess = s.chainOf[0];
     if (guess === undefined || !equalBytes(guess, value.hash)) this.dropChain();
     s.chainOf.shift();
@@ -236,12 +239,14 @@ export abstract class CrashCore extends Shell implements Core {
     s.decidedAt = s.now;
     s.mayPropose = true;
     for (const [key, { block }] of s.known) if (block.header.height <= height) s.known.delete(key);
+    forgetSent(s, height);
     this.forget(height);
   }
 
   protected dropChain(): void {
     this.s.chain = [];
     this.s.chainOf = [];
+    forgetSent(this.s, Number.POSITIVE_INFINITY);
     this.s.mayPropose = true;
   }
 
@@ -293,11 +298,15 @@ export abstract class CrashCore extends Shell implements Core {
       s.idleAt = s.now;
       return;
     }
-    const pause = Math.max(s.parameters.viewTimeoutMs / 2, s.parameters.heartbeatMs);
-    if (s.now - Math.max(s.resentAt, s.decidedAt, s.idleAt) < pause) return;
+    const { viewTimeoutMs: timeout, heartbeatMs } = s.parameters;
+    if (s.now - Math.max(s.resentAt, s.decidedAt, s.idleAt) < Math.max(timeout / 2, heartbeatMs)) return;
     s.resentAt = s.now;
     for (const signed of votes) s.out.resend.push({ to: 'all', signed });
     this.sayAgain('all');
+    // [LINK-11] An older build may not answer a message that only names a value.
+    if (s.now - Math.max(s.feed.wholeAt, s.decidedAt, s.idleAt) < timeout / 2 + flightMs(s)) return;
+    s.feed.wholeAt = s.now;
+    for (const id of connectedPeers(s, 'old')) this.sayAgain(id);
   }
 
   // ---- who is there -------------------------------------------------------------------------------------------------
@@ -325,6 +334,10 @@ export abstract class CrashCore extends Shell implements Core {
   explain(): Explanation {
     const { ballot, active, elections } = this;
     return explainOf(this.s, { ballot, primary: this.ownerOf(ballot), active, elections, waits: this.waits() });
+  }
+
+  override uplink(): UplinkLoad {
+    return this.active && this.forwardTo === null ? loadOf(this.s) : super.uplink();
   }
 
   explainHeight(height: Height): HeightExplanation {

@@ -12,6 +12,8 @@ export class Election {
   /** When the leader's last message arrived, or when this replica last led. */
   #heardAt: Millis;
   #leads = false;
+  /** True while a candidate that has this replica's vote may still win. */
+  #hasVoted = false;
   /** When this replica last began to wait for a leader, or to be one. */
   #since: Millis;
   /** This replica's consecutive failed elections. */
@@ -45,6 +47,11 @@ export class Election {
     return this.#begun;
   }
 
+  /** True if this candidate has waited too long for its votes. */
+  isOverdue(s: CrashState): boolean {
+    return s.now - this.#since > patienceMs(s, this.#failed);
+  }
+
   hears({ now, parameters }: CrashState): boolean {
     return this.#leader !== 0 && now - this.#heardAt <= parameters.viewTimeoutMs;
   }
@@ -56,18 +63,21 @@ export class Election {
     if (view > this.#followed) this.#followed = view;
     this.#heardAt = s.now;
     this.#leads = false;
+    this.#hasVoted = false;
     this.#failed = 0;
   }
 
   lost(s: CrashState): void {
     if (this.#leads) this.#heardAt = s.now;
     this.#leads = false;
+    this.#hasVoted = false;
     this.#leader = asView(0);
     this.#since = s.now;
   }
 
   /** Postpones this replica's election, because another candidate may win soon. */
   wait(s: CrashState): void {
+    this.#hasVoted = true;
     this.#since = s.now;
   }
 
@@ -77,6 +87,7 @@ export class Election {
   }
 
   won(s: CrashState, view: View): void {
+    s.feed.window.baseMs = s.now - this.#since; // an election takes a round trip
     this.#leads = true;
     this.#since = s.now;
     this.#failed = 0;
@@ -103,7 +114,11 @@ export class Election {
     const backoff = 2 ** Math.min(this.#failed, 4);
     const { first, round } = last;
     const rank = this.#failed === 0 ? last.rank : (self + round) % members.length;
-    const since = Math.max(this.#since, this.#leader === 0 ? 0 : this.#heardAt + timeout);
+    // [LINK-13] The candidate's victory is known only after a round trip.
+    const since = Math.max(
+      this.#since + (this.#hasVoted ? timeout : 0),
+      this.#leader === 0 ? 0 : this.#heardAt + timeout,
+    );
     return asMillis(Math.ceil(since + (first ? 0 : timeout / 4) + (rank * backoff * timeout) / 2));
   }
 
@@ -119,22 +134,28 @@ export class Election {
       followed: this.#followed,
       heardAt: this.#heardAt,
       leads: this.#leads,
+      hasVoted: this.#hasVoted,
       since: this.#since,
       failed: this.#failed,
       begun: this.#begun,
     };
   }
 
-  load({ leader, followed, heardAt, leads, since, failed, begun }: ReturnType<Election['dump']>): void {
+  load({ leader, followed, heardAt, leads, hasVoted, since, failed, begun }: ReturnType<Election['dump']>): void {
     this.#leader = leader;
     this.#followed = followed;
     this.#heardAt = heardAt;
     this.#leads = leads;
+    this.#hasVoted = hasVoted;
     this.#since = since;
     this.#failed = failed;
     this.#begun = begun;
   }
 }
+
+/** [LINK-13] Returns how long a ballot or a term may wait for answers: T after the known round trip, and 2 T after a failure. */
+export const patienceMs = ({ parameters, feed }: CrashState, failed: number): number =>
+  (failed > 0 ? 2 : 1) * parameters.viewTimeoutMs + Math.floor(feed.window.baseMs ?? 0);
 
 /** Returns this replica and the peers that recently reported having no leader. */
 export function leaderless({ now, self, peers, parameters, epoch }: CrashState): ReplicaId[] {

@@ -4,6 +4,7 @@ import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asHeight, type Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
+import { blockBytes, payloadBytes } from './feed.ts';
 import type { CrashState } from './state.ts';
 import { chained } from './value.ts';
 
@@ -18,14 +19,19 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
   if (s.handOver !== null) return null; // CFT-H-1
   if (s.chainState.endsEpoch(s.chain)) return null; // EPO-9
   if (slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return null; // PBFT-PP-7
-  const bundles = s.pool.pick(s.chain, s.chainState, s.parameters);
+  if (s.chain.length > 0 && s.feed.window.room <= 0) return null; // LINK-10
+  const bundles = pickBundles(s);
   if (bundles.length === 0) {
     s.mayPropose = false;
     return null;
   }
-  const bytes = bundles.reduce((sum, bundle) => sum + bundle.payload.length, 0);
-  return s.chain.length >= EAGER_DEPTH && bytes < WORTHWHILE_BYTES ? null : bundles;
+  const isSmall = payloadBytes(bundles) < Math.min(WORTHWHILE_BYTES, blockBytes(s) / 2);
+  return s.chain.length >= EAGER_DEPTH && isSmall ? null : bundles;
 }
+
+/** [LINK-10] Returns the bundles for a block on top of `s.chain`, as many as suit the uplink. */
+export const pickBundles = (s: CrashState): SignedBundle[] =>
+  s.pool.pick(s.chain, s.chainState, { ...s.parameters, blockBytesMax: blockBytes(s) });
 
 /** Extends `s.chain` with the blocks that the proposed values would become. [EPO-9] Stops at a block that ends the epoch. */
 export function extendChain(s: CrashState, valueAt: (slot: Height) => Block | undefined): void {

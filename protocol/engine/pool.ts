@@ -284,7 +284,7 @@ export class Pool {
         if (entry === undefined) continue;
         if (
           picked.length >= parameters.blockBundlesMax ||
-          bytes + entry.bundle.payload.length > parameters.blockBytesMax ||
+          (picked.length > 0 && bytes + entry.bundle.payload.length > parameters.blockBytesMax) ||
           transactions + entry.bundle.transactions.length > transactionsMax
         ) {
           // The client that was left out comes first next time.

@@ -7,9 +7,12 @@ import { assert } from '../base/assert.ts';
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { LayoutWriter } from '../base/layout.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
-import { asHeight, asView, plus } from '../base/types.ts';
+import { asHeight, asMillis, asView, plus } from '../base/types.ts';
 import { CrashCore } from '../crash/core.ts';
+import { patienceMs } from '../crash/election.ts';
 import { waitOf } from '../crash/explain.ts';
+import { flightMs } from '../crash/feed.ts';
+import { pickBundles } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
@@ -20,6 +23,7 @@ import { waitForAcceptance } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { Learner } from './learner.ts';
 import { Proposer } from './proposer.ts';
+import { proposalIn, proposeAgain, sayProposal, supply } from './retransmit.ts';
 
 export class BasicPaxos extends CrashCore {
   readonly #acceptor = new Acceptor();
@@ -28,6 +32,8 @@ export class BasicPaxos extends CrashCore {
   /** The highest ballot seen in any message. */
   #seen: View;
   #begunAt: Millis;
+  /** When this replica last sent its prepare. */
+  #preparedAt: Millis;
   /** [PXS-B-3] No ballot starts before this time. */
   #restsUntil: Millis;
   /** This replica's superseded or unanswered ballots since the last decision. */
@@ -42,6 +48,7 @@ export class BasicPaxos extends CrashCore {
     this.#acceptor.restore(this.s, hard, recovery.guard.view, accepted);
     this.#seen = this.#acceptor.promised;
     this.#begunAt = now;
+    this.#preparedAt = now;
     this.#restsUntil = now;
   }
 
@@ -113,7 +120,7 @@ export class BasicPaxos extends CrashCore {
     if (bounds.decided >= this.#slot) return this.#rest();
     const slot = this.#slot;
     const bound = bounds.slots.get(slot);
-    const bundles = bound === undefined ? s.pool.pick([], s.chainState, s.parameters) : [];
+    const bundles = bound === undefined ? pickBundles(s) : [];
     // The bundles were ordered in the meantime.
     if (bound === undefined && bundles.length === 0) return this.#rest();
     const value = bound === undefined ? this.makeValue(slot, bundles) : this.valueOf(bound.hash);
@@ -121,7 +128,9 @@ export class BasicPaxos extends CrashCore {
     this.#proposer.bounds = null;
     this.#proposer.proposals.set(slot, value);
     this.hold(value);
-    s.out.say('all', { kind: 'accept', epoch: s.epoch, ballot: this.#proposer.ballot, value });
+    sayProposal(s, { kind: 'accept', epoch: s.epoch, ballot: this.#proposer.ballot, value });
+    // [LINK-15] The next prepare would wait in the queue that the value fills.
+    if (flightMs(s) > 0) this.#sayPrepare();
     if (this.#acceptor.accept(s, this.#proposer.ballot, value) === 'passed') this.#rest();
   }
 
@@ -151,6 +160,10 @@ export class BasicPaxos extends CrashCore {
         return this.ownerOf(message.ballot) === sender;
       case 'accept':
         return this.ownerOf(message.ballot) === sender && message.value.header.height === height + 1;
+      case 'accept-again':
+        return this.ownerOf(message.ballot) === sender && message.slot === height + 1;
+      case 'value-missing':
+        return true;
       case 'promise':
         return this.#proposer.phase === 'preparing' && message.ballot === this.#proposer.ballot;
       case 'accepted':
@@ -166,17 +179,25 @@ export class BasicPaxos extends CrashCore {
     const { kind, message, sender } = signed;
     switch (kind) {
       case 'paxos-prepare': {
+        const isRepeated = message.ballot === this.#acceptor.promised;
         this.#saw(message.ballot);
         if (!this.#acceptor.prepare(this.s, message.ballot, sender)) return this.#reject(sender);
         // [PXS-B-2] Give the other proposer time to finish.
-        const pause = plus.millis(this.s.now, this.s.parameters.heartbeatMs);
+        const pause = plus.millis(this.s.now, (isRepeated ? 2 : 1) * this.s.parameters.heartbeatMs);
         if (this.#restsUntil < pause) this.#restsUntil = pause;
         return;
       }
       case 'promise':
         return this.#onPromise(message, sender);
       case 'accept':
-        return this.#onAccept(signed);
+        return this.#onAccept(message, sender);
+      case 'accept-again': {
+        const proposal = proposalIn(this.s, message, sender);
+        if (proposal?.kind === 'accept') this.#onAccept(proposal, sender);
+        return;
+      }
+      case 'value-missing':
+        return supply(this.s, message, sender, this.#proposer.accepts(this.s.epoch));
       case 'accepted':
         this.#saw(message.ballot);
         for (const { slot, hash } of message.places) this.#learn(slot, message.ballot, hash, sender);
@@ -193,7 +214,7 @@ export class BasicPaxos extends CrashCore {
     switch (kind) {
       case 'promise':
         if (this.#proposer.phase !== 'preparing' || message.ballot !== this.#proposer.ballot) return;
-        this.s.out.say('all', { kind: 'paxos-prepare', epoch: this.s.epoch, ballot: message.ballot }); // PXS-P-3
+        this.#sayPrepare(); // PXS-P-3
         return this.#onPromise(message, sender);
       case 'accepted':
         this.#acceptor.said(signed, this.s.chainState.height);
@@ -209,8 +230,7 @@ export class BasicPaxos extends CrashCore {
     if (bounds !== null) this.#proposer.bounds = bounds;
   }
 
-  #onAccept({ message, sender }: Verified<Accept>): void {
-    const { ballot, value } = message;
+  #onAccept({ ballot, value }: Accept, sender: ReplicaId): void {
     if (value.header.height !== this.#slot) return;
     if (!isValue(value)) return this.s.out.refuse(sender, 'accept', 'not-a-value');
     this.#saw(ballot);
@@ -219,6 +239,11 @@ export class BasicPaxos extends CrashCore {
     if (verdict === 'passed') return this.#reject(sender);
     this.hold(value);
     if (verdict === 'again') this.#acceptor.repeat(this.s, sender);
+  }
+
+  #sayPrepare(): void {
+    this.#preparedAt = this.s.now;
+    this.s.out.say('all', { kind: 'paxos-prepare', epoch: this.s.epoch, ballot: this.#proposer.ballot });
   }
 
   #reject(to: ReplicaId): void {
@@ -259,14 +284,27 @@ export class BasicPaxos extends CrashCore {
   // ---- time ---------------------------------------------------------------------------------------------------------
 
   protected onTime(): void {
-    const unanswered = this.s.now - this.#begunAt > this.s.parameters.viewTimeoutMs;
-    if (this.#proposer.phase !== 'idle' && unanswered) this.#rest();
+    if (this.#proposer.phase === 'idle') return;
+    if (this.s.now >= this.#givesUpAt) this.#rest();
+    else if (this.s.now >= this.#remindsAt) this.#sayPrepare();
+  }
+
+  /** [LINK-13] Each of the two phases takes a round trip. */
+  get #givesUpAt(): number {
+    const { s } = this;
+    return this.#begunAt + patienceMs(s, this.#failed) + flightMs(s) + 1;
+  }
+
+  /** [LINK-15] When the prepare is repeated, so that the other proposers keep waiting. */
+  get #remindsAt(): number {
+    const isAnnounced = this.#proposer.promisers.includes(this.s.self); // PXS-P-3
+    return isAnnounced ? this.#preparedAt + Math.ceil(this.s.parameters.heartbeatMs / 2) : Number.POSITIVE_INFINITY;
   }
 
   protected deadline(): Millis {
     const { s } = this;
     const at =
-      this.#proposer.phase === 'idle' ? this.#restsUntil : plus.millis(this.#begunAt, s.parameters.viewTimeoutMs + 1);
+      this.#proposer.phase === 'idle' ? this.#restsUntil : asMillis(Math.min(this.#givesUpAt, this.#remindsAt));
     return at > s.now ? at : plus.millis(s.now, s.parameters.heartbeatMs);
   }
 
@@ -279,10 +317,7 @@ export class BasicPaxos extends CrashCore {
   }
 
   protected sayAgain(to: ReplicaId | 'all'): void {
-    const { out, epoch, self } = this.s;
-    const { ballot, phase, promisers, proposals } = this.#proposer;
-    if (phase === 'preparing' && promisers.includes(self)) out.say(to, { kind: 'paxos-prepare', epoch, ballot });
-    for (const value of proposals.values()) out.say(to, { kind: 'accept', epoch, ballot, value });
+    proposeAgain(this.s, to, this.#proposer.accepts(this.s.epoch));
     this.#acceptor.repeat(this.s, to);
   }
 
@@ -312,6 +347,7 @@ export class BasicPaxos extends CrashCore {
       learner: this.#learner.dump(),
       seen: this.#seen,
       begunAt: this.#begunAt,
+      preparedAt: this.#preparedAt,
       restsUntil: this.#restsUntil,
       failed: this.#failed,
       begun: this.#begun,
@@ -324,6 +360,7 @@ export class BasicPaxos extends CrashCore {
     this.#learner.load(fields.learner);
     this.#seen = fields.seen;
     this.#begunAt = fields.begunAt;
+    this.#preparedAt = fields.preparedAt;
     this.#restsUntil = fields.restsUntil;
     this.#failed = fields.failed;
     this.#begun = fields.begun;

@@ -8,6 +8,7 @@ import { mainsOf } from '../base/modes.ts';
 import { asHeight, type Hash, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Audience, Input, Ready } from '../core.ts';
 import { nextOf, waitOf } from '../crash/explain.ts';
+import { flightMs } from '../crash/feed.ts';
 import { isWell } from '../crash/leadership-transfer.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
@@ -29,6 +30,7 @@ const FOR_ALL: ReadonlySet<string> = new Set([
   'reject',
   // [CHP-2] An auxiliary may be the only one that holds a value which a new leader must propose.
   'fetch-block',
+  'value-missing',
 ]);
 /** A dropped main is used again after a pause: T, doubled with each drop, at most this many times. */
 const DOUBLINGS_MAX = 4;
@@ -206,12 +208,12 @@ export class CheapPaxos extends MultiPaxos {
     if (this.#asked === null) return this.#ask();
     const { members, noted } = this.#asked;
     if (this.proposer.proposals.size === 0) this.#openSince = s.now;
-    const isLate = s.now - Math.max(this.#openSince, s.decidedAt) > timeout;
+    const isLate = s.now - Math.max(this.#openSince, s.decidedAt) > timeout + flightMs(s);
     const isSilent = (main: ReplicaId) => {
       const { heardAt } = this.peer(main);
       return this.#isGone(main) || heardAt === null || s.now - heardAt > timeout;
     };
-    const isUnanswered = s.now - this.#askedAt > timeout;
+    const isUnanswered = s.now - this.#askedAt > timeout + flightMs(s);
     const accepted = () => this.acceptedBy(plus.height(s.chainState.height, 1)).flatMap(({ by }) => by);
     const missing = !this.#inForce
       ? members.filter((member) => !noted.has(member) && (isUnanswered || this.#isGone(member)))
@@ -324,7 +326,8 @@ export class CheapPaxos extends MultiPaxos {
   #audience(message: ReplicaMessage, to: Audience): Audience {
     const last = this.#lastAsked;
     const isInForce = (ballot: View) => last?.ballot === ballot && last.inForce;
-    if (FOR_ALL.has(message.kind) || (message.kind === 'accept' && !isInForce(message.ballot))) return to;
+    const isProposal = message.kind === 'accept' || message.kind === 'accept-again';
+    if (FOR_ALL.has(message.kind) || (isProposal && !isInForce(message.ballot))) return to;
     const mains = this.#mains.filter((main) => main !== this.s.self);
     if (to === 'all') return mains;
     return (typeof to === 'number' ? [to] : to).filter((one) => mains.includes(one));

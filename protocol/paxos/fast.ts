@@ -7,26 +7,21 @@ import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { fastQuorum } from '../base/quorum.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
-import { asHeight, asView, plus } from '../base/types.ts';
+import { asHeight, asMillis, asView, plus } from '../base/types.ts';
 import { openSince } from '../crash/explain.ts';
+import { flightMs } from '../crash/feed.ts';
 import { bundlesFor } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
 import { chained, isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
-import type {
-  FastAccept,
-  FastAccepted,
-  OpenRound,
-  ReplicaMessage,
-  ReplicaPledge,
-  Verified,
-} from '../wire/replica-messages.ts';
+import type { FastAccepted, OpenRound, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance } from './explain.ts';
 import type { Cast } from './learner.ts';
 import { MultiPaxos } from './multi.ts';
 import { type Bound, highest, type PromisedValue } from './proposer.ts';
+import { type PaxosProposal, sayProposal } from './retransmit.ts';
 
 /** A ballot has two rounds: an even number for the fast one, and the next one for the classic. */
 const roundOf = (ballot: View, fast: boolean): View => asView(2 * ballot + (fast ? 0 : 1));
@@ -130,7 +125,7 @@ export class FastPaxos extends MultiPaxos {
       if (bundles === null) return;
       const value = this.makeValue(slot, bundles);
       const { promised: ballot } = this.acceptor;
-      s.out.say('all', { kind: 'fast-accept', epoch: s.epoch, ballot, value });
+      sayProposal(s, { kind: 'fast-accept', epoch: s.epoch, ballot, value });
       this.hold(value);
       const verdict = this.acceptor.accept(s, ballot, value, { fast: true });
       assert(verdict === 'accepted', 'nothing was accepted in this slot');
@@ -161,7 +156,8 @@ export class FastPaxos extends MultiPaxos {
   }
 
   /** [FST-A-1] Accepts the first value that comes for a slot of an open ballot. */
-  #onFastAccept({ message, sender }: Verified<FastAccept>): void {
+  protected override onProposal(message: PaxosProposal, sender: ReplicaId): void {
+    if (message.kind === 'accept') return super.onProposal(message, sender);
     const { ballot, value } = message;
     const slot = value.header.height;
     if (!this.takes(slot)) return;
@@ -220,13 +216,15 @@ export class FastPaxos extends MultiPaxos {
     const { viewTimeoutMs: timeout, heartbeatMs } = s.parameters;
     const enough = this.heardWithin(timeout) >= this.#quorum;
     if (this.#openFrom === null) {
+      // [LINK-14] Under such a load, values would collide at once.
+      if (this.uplink().isFull) this.#closedUntil = asMillis(Math.max(this.#closedUntil, s.now + 2 * timeout));
       if (enough && this.isFree && s.now >= this.#closedUntil) this.#openRound();
       return;
     }
     if (s.now - this.#openedAt > 16 * timeout) this.#closings = 0;
     // [FST-C-2]
     if (this.acceptor.open === 0) this.#busySince = s.now;
-    const stuck = s.now - Math.max(s.decidedAt, this.#busySince) > timeout;
+    const stuck = s.now - Math.max(s.decidedAt, this.#busySince) > timeout + flightMs(s);
     const why = !enough
       ? 'too few answer for a fast quorum'
       : stuck
@@ -297,7 +295,7 @@ export class FastPaxos extends MultiPaxos {
   protected override onOwnKind(signed: Verified<ReplicaMessage>): void {
     const { kind, message, sender } = signed;
     if (kind === 'open-round') return this.#onOpenRound(message, sender);
-    if (kind === 'fast-accept') return this.#onFastAccept(signed);
+    if (kind === 'fast-accept') return this.onProposal(message, sender);
     if (kind === 'fast-accepted') return this.#onFastAccepted(message, sender);
     super.onOwnKind(signed);
   }
@@ -324,14 +322,19 @@ export class FastPaxos extends MultiPaxos {
 
   protected override sayAgain(to: ReplicaId | 'all'): void {
     super.sayAgain(to);
-    const { s, acceptor } = this;
     if (this.leads) this.#sayOpen(to);
+  }
+
+  protected override get proposals(): PaxosProposal[] {
+    const { s, acceptor } = this;
+    const proposals = super.proposals;
     const { promised: ballot } = acceptor;
     for (let at = s.chainState.height + 1; at <= s.chainState.height + s.parameters.window; at++) {
       const held = acceptor.acceptedIn(asHeight(at));
       if (held?.value.header.proposer === s.self && held.ballot === roundOf(ballot, true))
-        s.out.say(to, { kind: 'fast-accept', epoch: s.epoch, ballot, value: held.value });
+        proposals.push({ kind: 'fast-accept', epoch: s.epoch, ballot, value: held.value });
     }
+    return proposals;
   }
 
   override dump() {

@@ -9,6 +9,7 @@ import { asHeight, asView, plus } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isLeaderless } from '../crash/election.ts';
+import { flightMs } from '../crash/feed.ts';
 import type { Lead } from '../crash/leadership-transfer.ts';
 import { Lease } from '../crash/lease.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
@@ -16,19 +17,13 @@ import type { ReadContext } from '../crash/reads.ts';
 import { isValue } from '../crash/value.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { Wait } from '../explanation.ts';
-import type {
-  Accept,
-  PaxosPrepare,
-  PaxosPromise,
-  ReplicaMessage,
-  ReplicaPledge,
-  Verified,
-} from '../wire/replica-messages.ts';
+import type { PaxosPrepare, PaxosPromise, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
 import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance, waitsOf } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { type Cast, type IsQuorum, Learner } from './learner.ts';
 import { type Bound, highest, type PromisedValue, type Promises, Proposer } from './proposer.ts';
+import { type PaxosProposal, proposalIn, proposeAgain, sayProposal, supply } from './retransmit.ts';
 
 export class MultiPaxos extends CrashCore {
   protected readonly acceptor = this.makeAcceptor();
@@ -215,6 +210,10 @@ export class MultiPaxos extends CrashCore {
       case 'accept': {
         return this.ownerOf(message.ballot) === sender && this.takes(message.value.header.height);
       }
+      case 'accept-again':
+        return (message.fast || this.ownerOf(message.ballot) === sender) && this.takes(message.slot);
+      case 'value-missing':
+        return true;
       case 'accepted':
         return message.places.some(({ slot }) => slot > height && this.learner.chosen(slot) === undefined);
       case 'reject':
@@ -243,7 +242,14 @@ export class MultiPaxos extends CrashCore {
       case 'promise':
         return this.#onPromise(message, sender);
       case 'accept':
-        return this.#onAccept(signed);
+        return this.onProposal(message, sender);
+      case 'accept-again': {
+        const proposal = proposalIn(this.s, message, sender);
+        if (proposal !== null) this.onProposal(proposal, sender);
+        return;
+      }
+      case 'value-missing':
+        return supply(this.s, message, sender, this.proposals);
       case 'accepted':
         this.sawBallot(message.ballot);
         for (const { slot, hash } of message.places) this.learn(slot, message.ballot, hash, sender);
@@ -295,10 +301,9 @@ export class MultiPaxos extends CrashCore {
     this.sayStatusSoon();
   }
 
-  #onAccept({ message, sender }: Verified<Accept>): void {
-    const { ballot, value } = message;
+  protected onProposal({ kind, ballot, value }: PaxosProposal, sender: ReplicaId): void {
     const slot = value.header.height;
-    if (!this.takes(slot)) return;
+    if (kind !== 'accept' || !this.takes(slot)) return;
     if (!isValue(value)) return this.s.out.refuse(sender, 'accept', 'not-a-value');
     this.sawBallot(ballot);
     if (this.acceptor.contradicts(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
@@ -371,7 +376,7 @@ export class MultiPaxos extends CrashCore {
     const { ballot } = this.proposer;
     this.proposer.proposals.set(value.header.height, value);
     this.hold(value);
-    this.s.out.say('all', { kind: 'accept', epoch: this.s.epoch, ballot, value });
+    sayProposal(this.s, { kind: 'accept', epoch: this.s.epoch, ballot, value });
     if (this.acceptor.accept(this.s, ballot, value) === 'passed') this.#resign();
   }
 
@@ -408,9 +413,10 @@ export class MultiPaxos extends CrashCore {
     if (this.proposer.phase === 'idle') return this.#runForLeader();
     // [PXS-M-4] Step down if no majority is reachable, or if the promises do not arrive.
     const cutOff = this.heardWithin(timeout) < s.quorums.quorum && s.now - this.election.since > timeout;
-    const unanswered = this.proposer.phase === 'preparing' && s.now - this.election.since > timeout;
+    const unanswered = this.proposer.phase === 'preparing' && this.election.isOverdue(s);
     // [PXS-M-7] A required value or a decided block cannot be fetched. The next ballot's acceptors may have it.
-    const bound = this.proposer.bounds !== null && !this.isFree && s.now - this.election.since > 4 * timeout;
+    const bound =
+      this.proposer.bounds !== null && !this.isFree && s.now - this.election.since > 4 * timeout + flightMs(s);
     if (cutOff || unanswered || bound) this.giveUp();
   }
 
@@ -429,12 +435,16 @@ export class MultiPaxos extends CrashCore {
     return this.proposer.phase === 'preparing' || this.proposer.proposals.size > 0 || this.acceptor.open > 0;
   }
 
+  /** This replica's proposals for undecided slots. */
+  protected get proposals(): PaxosProposal[] {
+    return this.proposer.accepts(this.s.epoch);
+  }
+
   protected sayAgain(to: ReplicaId | 'all'): void {
     const { out, epoch } = this.s;
-    const { ballot, phase, promisers, proposals } = this.proposer;
+    const { ballot, phase, promisers } = this.proposer;
     if (phase === 'preparing' && promisers.includes(this.s.self)) out.say(to, { kind: 'paxos-prepare', epoch, ballot });
-    if (phase === 'proposing')
-      for (const value of proposals.values()) out.say(to, { kind: 'accept', epoch, ballot, value });
+    proposeAgain(this.s, to, this.proposals);
     this.acceptor.repeat(this.s, to);
   }
 

@@ -1,9 +1,9 @@
 // The proposer: Lamport, Paxos Made Simple (2001), section 2.2. It collects promises from a majority and proposes the values that they
 // require. Then it may propose any value. It stores nothing on disk, and takes a new number after a restart (section 2.5).
 
-import { asHeight, asView, type Hash, type Height, type ReplicaId, type View } from '../base/types.ts';
+import { asHeight, asView, type Epoch, type Hash, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import type { AcceptedValue, PaxosPromise } from '../wire/replica-messages.ts';
+import type { Accept, AcceptedValue, PaxosPromise } from '../wire/replica-messages.ts';
 
 /** The value required for a slot (the highest-numbered proposal in the promises), and its holders. */
 export interface Bound {
@@ -44,6 +44,11 @@ export class Proposer {
   /** The proposals of this ballot, by slot. A slot's value never changes within a ballot. */
   get proposals(): Map<Height, Block> {
     return this.#attempt.proposals;
+  }
+
+  /** Returns the proposals as messages. */
+  accepts(epoch: Epoch): Accept[] {
+    return [...this.proposals.values()].map((value) => ({ kind: 'accept', epoch, ballot: this.ballot, value }));
   }
 
   get ballot(): View {

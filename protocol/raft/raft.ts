@@ -10,6 +10,7 @@ import type { Block, BlockHeader } from '../chain/block.ts';
 import type { Audience } from '../core.ts';
 import { CrashCore } from '../crash/core.ts';
 import { Election, isLeaderless } from '../crash/election.ts';
+import { flightMs, noteSent, recipients } from '../crash/feed.ts';
 import type { Lead } from '../crash/leadership-transfer.ts';
 import { bundlesFor, extendChain } from '../crash/propose.ts';
 import type { ReadContext } from '../crash/reads.ts';
@@ -199,6 +200,9 @@ export class Raft extends CrashCore {
           this.#election.heard(this.s, message.view);
         // The leader reports that it has stepped down.
         else if (!message.active && this.#election.leader === message.view) this.#election.lost(this.s);
+        // [LINK-16] The commit index may wait behind large entries, and catch-up would fetch what this log holds.
+        if (message.active && message.view === this.#viewOf(this.#term.number, sender))
+          this.#commit(asHeight(Math.min(message.height, this.#term.matched)));
         return;
       }
       case 'request-vote':
@@ -261,15 +265,17 @@ export class Raft extends CrashCore {
       return s.out.refuse(sender, message.kind, 'not-an-entry');
     if (prev > this.#log.last || !this.#log.matches(prev, prevTerm)) return this.#backUp(prev, sender);
     // Beyond the horizon, rely on catch-up. [RAFT-L-3] But take a no-op: older entries may reach that far, and cannot commit without it.
-    if (prev + 1 > this.horizon && entry?.value.bundles.length !== 0) return;
+    if (prev + 1 > this.horizon && entry !== null && entry.value.bundles.length > 0) return;
     if (entry !== null && this.#log.put(entry, s.out.records)) {
       this.hold(entry.value);
       this.#r.unsure = asHeight(0);
       this.#r.dirty = true;
     }
     const match = entry === null ? prev : next.height(prev);
-    if (match > this.#term.matched) this.#term.matched = match;
-    if (entry !== null || this.#term.ack === null) this.#term.toAck = asHeight(Math.max(this.#term.toAck ?? 0, match));
+    const isNews = match > this.#term.matched;
+    if (isNews) this.#term.matched = match;
+    if (entry !== null || isNews || this.#term.ack === null)
+      this.#term.toAck = asHeight(Math.max(this.#term.toAck ?? 0, match));
     this.#commit(asHeight(Math.min(message.decided, this.#term.matched)));
   }
 
@@ -291,7 +297,8 @@ export class Raft extends CrashCore {
     // Decided entries have left this log. The follower fetches them as blocks from any peer.
     if (message.last < this.#log.decided) return;
     const { now, parameters } = this.s;
-    if (!this.#progress.backUp(sender, message.last, { now, pauseMs: parameters.heartbeatMs })) return;
+    if (!this.#progress.backUp(sender, message.last, { now, pauseMs: parameters.heartbeatMs + flightMs(this.s) }))
+      return;
     replicate(this.#replicating, sender);
   }
 
@@ -303,6 +310,7 @@ export class Raft extends CrashCore {
     this.#log.put({ term: this.#term.number, value }, s.out.records);
     this.#r.dirty = true;
     this.#term.toAck = this.#log.last;
+    noteSent(s, value);
     replicateLast(this.#replicating);
   }
 
@@ -366,6 +374,8 @@ export class Raft extends CrashCore {
    */
   protected override installing(header: BlockHeader): void {
     const entry = this.#log.at(header.height);
+    // [LINK-16] A leader's status must not count a checkpoint that may have replaced its entries.
+    if (this.leads) this.#follow();
     if (this.#log.last <= header.height) return;
     const isSame = entry !== undefined && equalBytes(entry.value.header.bodyHash, header.bodyHash);
     if (!isSame || entry.value.header.proposer !== header.proposer) this.#r.unsure = this.#log.last;
@@ -416,7 +426,7 @@ export class Raft extends CrashCore {
     const { s } = this;
     const { viewTimeoutMs: timeout } = s.parameters;
     if (this.#term.role === 'follower') return this.#runForLeader();
-    const waited = s.now - this.#election.since > timeout;
+    const waited = this.#election.isOverdue(s);
     // [RAFT-E-5] Check-quorum: step down if no majority answers.
     if (!waited || (this.leads && this.heardWithin(timeout) >= s.quorums.quorum)) return;
     this.#follow();
@@ -444,10 +454,12 @@ export class Raft extends CrashCore {
     const { s } = this;
     if (this.#term.role === 'candidate' && this.#term.votes.has(s.self)) this.#requestVotes(to);
     else if (this.leads) {
-      for (const replica of to === 'all' ? this.#progress.followers : [to]) {
-        this.#progress.send(replica, plus.height(this.#progress.matchOf(replica) ?? this.#log.decided, 1));
-        replicate(this.#replicating, replica);
+      if (to !== 'all') {
+        this.#progress.send(to, plus.height(this.#progress.matchOf(to) ?? this.#log.decided, 1));
+        replicate(this.#replicating, to);
       }
+      // [LINK-11] A follower that lacks an entry rejects this message.
+      else if (this.#log.last > this.#log.decided) sayAppend(this.#replicating, to, this.#log.last, null);
       sayAppend(this.#replicating, to, this.#log.decided, null);
     } else if (this.#term.ack !== null && this.forwardTo !== null)
       s.out.resend.push({ to: this.forwardTo, signed: this.#term.ack });
@@ -518,12 +530,13 @@ export interface Replicating {
   readonly progress: Progress;
 }
 
-/** Sends the entry that was just appended, in one message for all followers. Each of them has been sent all earlier entries. */
+/** Sends the entry that was just appended, in one message. A follower that was left out earlier rejects it. */
 function replicateLast(leader: Replicating): void {
-  const { r, log, progress } = leader;
+  const { s, r, log, progress } = leader;
   const { last } = log;
   const { followers } = progress;
-  if (followers.length > 0) sayAppend(leader, followers, asHeight(last - 1), log.at(last) ?? null);
+  const to = recipients(s);
+  sayAppend(leader, to === 'all' ? followers : to, asHeight(last - 1), log.at(last) ?? null);
   for (const replica of followers) progress.send(replica, plus.height(last, 1));
   // The message also tells them what is decided.
   r.term.told = r.committed;

@@ -37,6 +37,8 @@ export const kindNumbers = {
   'fast-accept': 40,
   'fast-accepted': 41,
   'take-over': 42,
+  'accept-again': 43,
+  'value-missing': 44,
   'request-vote': 48,
   vote: 49,
   'append-entries': 50,

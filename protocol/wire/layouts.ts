@@ -194,6 +194,8 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   accepted,
   reject: ballot,
   'take-over': ballot,
+  'accept-again': { ...ballot, slot: height(1), hash, fast: flag },
+  'value-missing': { epoch: epoch(), slot: height(1), hash },
   configure: { epoch: epoch(), ...working },
   configured: ballot,
   'open-round': { ...ballot, from: height(1) },

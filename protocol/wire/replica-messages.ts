@@ -371,6 +371,24 @@ export interface TakeOver {
   readonly ballot: View;
 }
 
+/** An `accept` or `fast-accept` whose value was sent before (LINK-11). */
+export interface AcceptAgain {
+  readonly kind: 'accept-again';
+  readonly epoch: Epoch;
+  readonly ballot: View;
+  readonly slot: Height;
+  readonly hash: Hash;
+  readonly fast: boolean;
+}
+
+/** The answer to an `accept-again` whose value has not arrived. */
+export interface ValueMissing {
+  readonly kind: 'value-missing';
+  readonly epoch: Epoch;
+  readonly slot: Height;
+  readonly hash: Hash;
+}
+
 export type PaxosMessage =
   | SharedMessage
   | PaxosPrepare
@@ -379,6 +397,8 @@ export type PaxosMessage =
   | AcceptedMessage
   | Reject
   | TakeOver
+  | AcceptAgain
+  | ValueMissing
   | Configure
   | Configured
   | OpenRound

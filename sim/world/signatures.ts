@@ -105,6 +105,8 @@ export const PLAIN_KINDS: ReadonlySet<string> = new Set([
   'fast-accepted',
   'reject',
   'take-over',
+  'accept-again',
+  'value-missing',
   'request-vote',
   'vote',
   'appended',

@@ -294,7 +294,7 @@ function figure8(t: Test): void {
     cluster.until(() => cluster.primary === s1, 6 * electionMs(cluster)),
     'S1 leads again',
   );
-  cluster.run(T / 2);
+  cluster.run(T);
   cluster.crash(s1);
   // (d) S5 is elected by S2, S3 and S4: its last entry is of a later term. The entry that a majority held is gone.
   cluster.boot(s5);

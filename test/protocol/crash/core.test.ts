@@ -71,7 +71,7 @@ t.test('PBFT-PP-2: a leader proposes within its window, and above two open entri
     const overhead = bundleOf(solo, 1, Buffer.alloc(bytes, 'x')).payload.length - bytes;
     return solo.take(submit(solo, 1, Buffer.alloc(bytes - overhead, 'x'))).length > 0;
   };
-  const large = 48 << 10;
+  const large = 75_000 / 3 / 2 / 2; // half a block, of three in the first window, for two followers
   t.notOk(proposes(leader(1), large - 1));
   t.ok(proposes(leader(1), large));
   t.notOk(proposes(leader(1, narrow), large));

@@ -195,7 +195,7 @@ t.test('PXS-M-5: a leader proposes as many slots as the window allows, and no mo
     return message.kind === 'accepted' ? null : message;
   };
   const clients = Array.from({ length: 12 }, (_, i) => new SimClient(cluster.genesis, `client-${i}`));
-  for (const client of clients) cluster.submit(leader, client.bundle([text('x'.repeat(100_000))]));
+  for (const client of clients) cluster.submit(leader, client.bundle([text('x'.repeat(6_500))]));
   cluster.run(T / 2);
   t.equal(highest, 4, 'that many are under way at once');
   cluster.tamper = null;
@@ -226,6 +226,6 @@ t.test('CFT-E-1: after a promise a replica waits again, by its place after that 
     r.alive();
     r.wait(HEARTBEAT);
     r.hear(proposer, `prepare ${3 + proposer}`);
-    t.equal(r.until(/prepare 5/), T / 4 + (place * T) / 2);
+    t.equal(r.until(/prepare 5/), T + T / 4 + (place * T) / 2);
   }
 });

@@ -347,7 +347,7 @@ t.test('CFT-E-1: a replica waits half of T for each place after the last leader'
   t.equal(after(status(0)), T, 'node 2 has two places before it');
   t.equal(after(append(1, 1)), 30 + T + T / 4);
   t.equal(after(append(0, 1)), 30 + T + T / 4 + T / 2);
-  t.equal(after(requestVote(0, 1)), 30 + T / 4 + T, 'a vote begins the wait anew');
+  t.equal(after(requestVote(0, 1)), 30 + T + T / 4 + T, 'a vote gives the candidate T, and begins the wait anew');
 });
 
 t.test('CFT-E-1: a candidate gives up after T, whoever it hears, and then waits twice as long', async (t) => {

@@ -470,7 +470,7 @@ t.test(
 t.test('PBFT-HB-2: if nothing is decided for half of T, each role retransmits, and then pauses again', async (t) => {
   const cases = [
     [candidate(), ['all: request-vote in term 2']],
-    [leader(), ['0: entry 1', '1: entry 1', 'all: decided 0']],
+    [leader(), ['all: decided 0', 'all: decided 0']],
     [follower(1), ['0: holds 1 in term 1']],
     [follower(), []],
   ] as const;

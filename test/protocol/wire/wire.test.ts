@@ -417,6 +417,8 @@ t.test('WIRE-7: every kind has one number, for ever', async (t) => {
     'fast-accept': 40,
     'fast-accepted': 41,
     'take-over': 42,
+    'accept-again': 43,
+    'value-missing': 44,
     'request-vote': 48,
     vote: 49,
     'append-entries': 50,

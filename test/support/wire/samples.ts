@@ -135,6 +135,8 @@ export const samples: readonly Message[] = [
   },
   { kind: 'reject', epoch: fx.epoch, ballot: asView(1) },
   { kind: 'take-over', epoch: fx.epoch, ballot: asView(2 ** 33) },
+  { kind: 'accept-again', epoch: fx.epoch, ballot: asView(9), slot: asHeight(5), hash: fx.chainId, fast: true },
+  { kind: 'value-missing', epoch: fx.epoch, slot: asHeight(5), hash: fx.chainId },
   { kind: 'promise', epoch: fx.epoch, ballot: asView(9), decided: asHeight(4), accepted: [], working: null },
   {
     kind: 'promise',

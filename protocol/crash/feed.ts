@@ -1,0 +1,113 @@
+// Fits a proposer's values to its uplink, in every crash-fault protocol: how many bytes are in flight, how large a block is, who gets it,
+// and how long its transfer may take. A value is in flight until its slot is decided.
+
+import { hasLeader, mainsOf } from '../base/modes.ts';
+import { QUEUE_MS, SendWindow, transferMs } from '../base/send-window.ts';
+import { asHeight, asMillis, type Height, type Hex, type Millis, type ReplicaId } from '../base/types.ts';
+import type { Block } from '../chain/block.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
+import type { EpochDocument } from '../epoch/document.ts';
+import type { UplinkLoad } from '../explanation.ts';
+import type { CrashState } from './state.ts';
+
+export interface Feed {
+  /** The keys are slots. */
+  readonly window: SendWindow;
+  /** The replicas that keep the log, without this one. */
+  readonly followers: readonly ReplicaId[];
+  /** When the last value arrived. */
+  deliveredAt: Millis;
+  /** Recent bytes, and the time for which they kept the uplink busy. Older ones count less. */
+  busy: { readonly bytes: number; readonly ms: number };
+  /** The decided heights at the last two marks, which are 2 T apart. */
+  marks: { readonly at: Millis; readonly last: Height; readonly before: Height };
+  /** Paxos, by slot: the last value that was sent, and the peers that have been sent its hash since. */
+  readonly sent: Map<Height, { readonly hash: Hex; readonly probed: Set<ReplicaId> }>;
+  /** When values were last retransmitted to older builds. */
+  wholeAt: Millis;
+}
+
+/** The weight of the earlier values in the measured rate. */
+const MEMORY = 7 / 8;
+/** A transfer is in time if the uplink keeps this share of its measured rate. */
+const RATE_SHARE = 1 / 4;
+
+export function newFeed(document: EpochDocument, self: ReplicaId, now: Millis): Feed {
+  return {
+    window: new SendWindow(),
+    followers: mainsOf(document).filter((id) => id !== self),
+    deliveredAt: now,
+    busy: { bytes: 0, ms: 0 },
+    marks: { at: now, last: asHeight(0), before: asHeight(0) },
+    sent: new Map(),
+    wholeAt: now,
+  };
+}
+
+export const payloadBytes = (bundles: readonly SignedBundle[]): number =>
+  bundles.reduce((sum, { payload }) => sum + payload.length, 0);
+
+/** [LINK-10] Returns the payload bytes at which a block is full. The window holds three blocks, and more if the round trip is long. */
+export function blockBytes({ feed: { window, followers }, parameters, chainState }: CrashState): number {
+  const blocks = Math.min(hasLeader(chainState.document) ? parameters.window : 1, 3 + (window.baseMs ?? 0) / QUEUE_MS);
+  return Math.min(parameters.blockBytesMax, Math.floor(window.bytesMax / blocks / followers.length));
+}
+
+/** Notes a value that leaves now. */
+export function noteSent({ feed, now }: CrashState, { header, bundles }: Block): void {
+  const bytes = payloadBytes(bundles) + bundles.length * 64 + 512; // with the signatures and the header
+  feed.window.forget(header.height);
+  feed.window.sent(header.height, bytes * feed.followers.length, now);
+}
+
+/** [LINK-10] Adapts the window to the time for which the chosen value has waited behind earlier ones. */
+export function noteChosen({ feed, now, parameters }: CrashState, { header, bundles }: Block): void {
+  const { window, busy, deliveredAt } = feed;
+  const flight = window.flights.get(header.height);
+  if (flight === undefined) return;
+  const ms = now - Math.max(deliveredAt, flight.sentAt);
+  feed.busy = { bytes: MEMORY * busy.bytes + flight.bytes, ms: MEMORY * busy.ms + ms };
+  feed.deliveredAt = now;
+  // A value's own transfer is no queue. It counts only if it is long, and a smaller block would shorten it.
+  const ownFrom = bundles.length > 1 ? now - parameters.viewTimeoutMs / 2 : 0;
+  const firstByteAt = Math.max(flight.sentAt + (window.baseMs ?? ms), deliveredAt, ownFrom);
+  window.delivered(header.height, asMillis(Math.min(now, firstByteAt)));
+}
+
+/** Takes the values up to a height out of the window, without a measurement. */
+export function forgetSent({ feed, chainState }: CrashState, upTo: number): void {
+  for (const slot of feed.window.flights.keys()) if (slot <= upTo) feed.window.forget(slot);
+  for (const slot of feed.sent.keys()) if (slot <= chainState.height) feed.sent.delete(slot);
+}
+
+/** [LINK-13] Returns how long the values in flight may need to be chosen if nothing fails, in ms, rounded down to whole heartbeats. */
+export function flightMs({ feed: { window, busy }, parameters }: CrashState): number {
+  const measured = busy.bytes === 0 ? Number.POSITIVE_INFINITY : (window.bytes * busy.ms) / busy.bytes / RATE_SHARE;
+  const ms = (window.baseMs ?? 0) + Math.min(transferMs(window.bytes), measured);
+  return parameters.heartbeatMs * Math.floor(ms / parameters.heartbeatMs);
+}
+
+/** [LINK-12] Returns the peers that get a new value. A follower that lacks a block from 2 T to 4 T ago is left to its catch-up. */
+export function recipients(s: CrashState): 'all' | ReplicaId[] {
+  const { feed, now, peers } = s;
+  const sinceMs = now - feed.marks.at;
+  const periodMs = 2 * s.parameters.viewTimeoutMs;
+  if (sinceMs >= periodMs) feed.marks = { at: now, last: s.chainState.height, before: feed.marks.last };
+  const lags = (id: ReplicaId) =>
+    (peers.get(id)?.status?.height ?? feed.marks.before) < feed.marks.before && feed.followers.includes(id);
+  return feed.followers.some(lags) ? [...peers.keys()].filter((id) => !lags(id)) : 'all';
+}
+
+/** [LINK-9] Returns the load on the uplink of a replica that proposes. */
+export function loadOf(s: CrashState): UplinkLoad {
+  const { window, busy, followers } = s.feed;
+  const waitingBytes = Math.max(0, s.pool.bytes - Math.floor(window.bytes / followers.length));
+  const bytesPerMs = busy.ms === 0 ? window.bytesPerMs : busy.bytes / busy.ms;
+  return {
+    isFull: window.bytes > 0 && waitingBytes * followers.length > Math.max(0, window.room),
+    fullPrimary: null,
+    waitingBytes,
+    bytesPerSecond: Math.ceil((1000 * bytesPerMs) / followers.length),
+    bundleBytes: Math.min(s.parameters.bundleBytesMax, blockBytes(s)),
+  };
+}

@@ -1,0 +1,48 @@
+// [LINK-11] Sends a value once, and from then on its hash. The hash follows the value on the same connection, so a receiver that lacks the
+// value has lost it, and asks for it.
+
+import { equalBytes } from '../../crypto/bytes.ts';
+import { hexOf, type ReplicaId } from '../base/types.ts';
+import { noteSent, recipients } from '../crash/feed.ts';
+import type { CrashState } from '../crash/state.ts';
+import { connectedPeers } from '../engine/bodies.ts';
+import type { Accept, AcceptAgain, FastAccept, ValueMissing } from '../wire/replica-messages.ts';
+
+export type PaxosProposal = Accept | FastAccept;
+
+/** Sends a new proposal. Its value may have been sent in an earlier round. */
+export function sayProposal(s: CrashState, proposal: PaxosProposal): void {
+  const { header, hash } = proposal.value;
+  noteSent(s, proposal.value);
+  if (s.feed.sent.get(header.height)?.hash === hexOf(hash) && connectedPeers(s, 'old').length === 0)
+    return proposeAgain(s, 'all', [proposal]);
+  s.feed.sent.set(header.height, { hash: hexOf(hash), probed: new Set() });
+  s.out.say(recipients(s), proposal);
+}
+
+/** Retransmits proposals: whole to one peer, and by their hashes to all. */
+export function proposeAgain(s: CrashState, to: ReplicaId | 'all', proposals: readonly PaxosProposal[]): void {
+  for (const proposal of proposals) {
+    const { kind, epoch, ballot, value } = proposal;
+    const slot = value.header.height;
+    if (to === 'all') {
+      s.out.say(to, { kind: 'accept-again', epoch, ballot, slot, hash: value.hash, fast: kind === 'fast-accept' });
+      s.feed.sent.set(slot, { hash: hexOf(value.hash), probed: new Set(s.peers.keys()) });
+    } else s.out.say(to, proposal);
+  }
+}
+
+/** Returns the proposal that a hash stands for. If the value is missing, asks the sender and returns null. */
+export function proposalIn(s: CrashState, again: AcceptAgain, sender: ReplicaId): PaxosProposal | null {
+  const { epoch, ballot, slot, hash, fast } = again;
+  const value = s.known.get(hexOf(hash))?.block;
+  if (value !== undefined) return { kind: fast ? 'fast-accept' : 'accept', epoch, ballot, value };
+  s.out.say(sender, { kind: 'value-missing', epoch, slot, hash });
+  return null;
+}
+
+/** Sends the value that a peer lacks. Several requests that arrive together get one answer. */
+export function supply(s: CrashState, missing: ValueMissing, to: ReplicaId, proposals: readonly PaxosProposal[]): void {
+  const proposal = proposals.find(({ value }) => equalBytes(value.hash, missing.hash));
+  if (proposal !== undefined && s.feed.sent.get(missing.slot)?.probed.delete(to)) s.out.say(to, proposal);
+}
