@@ -537,14 +537,16 @@ t.test('PXS-R-2: a lease holds in its own ballot only, and only a leader with le
 });
 
 t.test('PXS-R-2, PXS-R-3: during a lease an acceptor answers no other proposer and starts no election', async (t) => {
-  const r = multi({ parameters: { leaseMs: 2 * T } });
+  const r = multi({ parameters: { leaseMs: T } });
   t.equal(r.hear(1, 'read-query 4', 'prepare 4'), '', 'it has just started');
-  r.wait(2 * T);
+  r.wait(T);
   t.equal(r.hear(1, 'read-query 4'), 'read-reply 4 height=0 to 1');
   t.equal(r.hear(2, 'read-query 5', 'prepare 5'), '');
   t.equal(r.hear(1, 'prepare 4'), 'promise 4 to 1');
+  r.wait(T);
+  r.hear(1, 'read-query 4');
   r.alive();
-  t.equal(r.until(/prepare 6/), 2 * T);
+  t.equal(r.until(/prepare 6/), T);
 });
 
 /** Reads from an isolated leader while the other two continue. The third replica waits to lead, and the acceptor that granted the lease may restart. */
