@@ -294,7 +294,9 @@ function figure8(t: Test): void {
     cluster.until(() => cluster.primary === s1, 6 * electionMs(cluster)),
     'S1 leads again',
   );
-  cluster.run(T);
+  // A new connection gets the entries whole, so S2 confirms the one that it has.
+  for (const follower of [s2, s3]) cluster.connect(s1, follower);
+  cluster.run(T / 2);
   cluster.crash(s1);
   // (d) S5 is elected by S2, S3 and S4: its last entry is of a later term. The entry that a majority held is gone.
   cluster.boot(s5);
