@@ -5,6 +5,7 @@ import { unreachable } from '../../protocol/base/assert.ts';
 import type { Dice } from '../random.ts';
 import type { CrashPoint, InterruptedWrites } from '../world/replica.ts';
 import type { Dawdling } from './dawdler.ts';
+import { SMUGGLINGS, type Smuggling } from './smuggler.ts';
 
 interface Timed {
   /** Milliseconds from the start. */
@@ -37,6 +38,8 @@ export type Fault = Timed &
     | ({ readonly kind: 'power-cut' } & InterruptedWrites)
     | { readonly kind: 'slow-disk'; readonly node: number; readonly meanMs: number }
     | { readonly kind: 'slow-link'; readonly node: number; readonly meanMs: number }
+    /** Of overlapping limits, the lowest holds. */
+    | { readonly kind: 'thin-uplinks'; readonly side: readonly number[]; readonly bytesPerMs: number }
     | { readonly kind: 'clock-drift'; readonly node: number /** 1 is right. */; readonly rate: number }
     | { readonly kind: 'clock-jump'; readonly node: number; readonly ms: number }
     /** These hosts' wall clocks are wrong by the same amount until the fault ends. */
@@ -55,6 +58,8 @@ export type Fault = Timed &
     | { readonly kind: 'shirker'; readonly node: number }
     /** A liar that changes single fields of its messages (falsifier.ts). */
     | { readonly kind: 'falsifier'; readonly node: number; readonly seed: number }
+    /** A liar that misuses separate bodies (smuggler.ts). */
+    | { readonly kind: 'smuggler'; readonly node: number; readonly how: Smuggling }
     /** The connections of a restarted replica come up one by one. */
     | { readonly kind: 'slow-dialling'; readonly meanMs: number }
     | { readonly kind: 'low-disks'; readonly side: readonly number[] }
@@ -103,6 +108,8 @@ type Special =
   | 'liar'
   | 'shirker'
   | 'falsifier'
+  | 'smuggler'
+  | 'thin-uplinks'
   | 'slow-dialling'
   | 'low-disks'
   | 'small-table'
@@ -142,6 +149,9 @@ const LATE_SWARM: Readonly<Record<LateKind, readonly [number, number]>> = {
   'narrow-path': [1, 8],
 };
 type LateKind = 'disk-stall' | 'slow-primary' | 'narrow-path';
+
+/** In bytes per ms. The lowest rates are below what synod is made for, so that the few bundles of a run fill them too. */
+const UPLINK_RATES = [40, 150, 625, 2_500, 12_500];
 
 const HAND_OVERS_PER_MINUTE = [1, 30] as const;
 
@@ -303,6 +313,15 @@ export function drawAroundCore(
     faults.push({ kind: 'low-disks', ...timed, side: dice.shuffled(all).slice(0, dice.between(1, n)) });
   for (const timed of granted > 0 ? spells() : [])
     faults.push({ kind: 'revocation', ...timed, client: dice.between(0, granted - 1) });
+  for (const timed of dice.chance(0.3) ? [{ at: 0, lasts: ms }, ...spells()] : []) {
+    const side = dice.shuffled(all).slice(0, dice.between(1, n));
+    faults.push({ kind: 'thin-uplinks', ...timed, side, bytesPerMs: dice.pick(UPLINK_RATES) });
+  }
+  const faulty = brokenForEver([...others, ...faults], n);
+  if (dice.chance(0.15) && liars !== false && f > 0) {
+    const how = dice.pick(Object.keys(SMUGGLINGS) as Smuggling[]); // the keys of a literal
+    faults.push({ kind: 'smuggler', ...always, node: dice.pick(faulty.size < f ? all : [...faulty]), how });
+  }
   return faults;
 }
 
@@ -486,6 +505,10 @@ function what(fault: Fault): string {
       return `node-${fault.node} lies`;
     case 'falsifier':
       return `node-${fault.node} falsifies fields of its messages (${fault.seed})`;
+    case 'smuggler':
+      return `node-${fault.node} ${SMUGGLINGS[fault.how]}`;
+    case 'thin-uplinks':
+      return `uplinks of ${names(fault.side)} carry ${fault.bytesPerMs / 125} Mbit/s`;
     case 'slow-dialling':
       return `connections come up ${fault.meanMs} ms after a start, on average,`;
     case 'low-disks':

@@ -12,6 +12,7 @@ import { Dawdler, shirk } from './dawdler.ts';
 import { falsifyIn } from './falsifier.ts';
 import { describeFault, type Fault, type ForgettingFault } from './faults.ts';
 import { Memories } from './memories.ts';
+import { smuggle } from './smuggler.ts';
 
 type Crash = Fault & { readonly kind: 'crash' };
 
@@ -81,6 +82,8 @@ export class Injector {
         return; // from the start, and for ever
       case 'falsifier':
         return falsifyIn(cluster, fault.node, fault.seed);
+      case 'smuggler':
+        return smuggle(cluster, fault.node, fault.how);
       case 'hostile-operator':
         return this.#changes?.turnHostile(fault.operator);
       case 'slow-dialling':
@@ -230,6 +233,7 @@ export class Injector {
   #apply(fault: Fault): void {
     const { kind } = fault;
     if (kind === 'revocation') return this.#issuers?.set(`client-${fault.client}`, this.#active.has(fault) ? 0 : 1);
+    if (kind === 'thin-uplinks') return this.#setUplinks();
     if (kind === 'low-disks') return this.#setDisks();
     if (kind === 'slow-disk' || kind === 'disk-stall') return; // asked for at each write
     if (kind === 'clock-drift' || kind === 'clock-jump' || kind === 'wrong-clocks') return this.#setClocks();
@@ -239,6 +243,14 @@ export class Injector {
   #setDisks(): void {
     for (const node of this.#cluster.nodes)
       node.isDiskLow = [...this.#active].some((fault) => fault.kind === 'low-disks' && fault.side.includes(node.id));
+  }
+
+  #setUplinks(): void {
+    const limits = [...this.#active].filter((fault) => fault.kind === 'thin-uplinks');
+    for (const [id, uplink] of this.#cluster.network.uplinks.entries())
+      uplink.bytesPerMs = Math.min(
+        ...limits.filter(({ side }) => side.includes(id)).map(({ bytesPerMs }) => bytesPerMs),
+      );
   }
 
   #setClocks(): void {

@@ -146,7 +146,9 @@ t.test('the swarm draws all kinds, and never breaks more than f replicas for eve
     'slow-link',
     'slow-primary',
     'small-table',
+    'smuggler',
     'stall',
+    'thin-uplinks',
     'twin',
     'wrong-clocks',
   ]);

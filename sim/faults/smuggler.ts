@@ -1,0 +1,77 @@
+// Faulty members and clients that misuse the separate bodies of PBFT (ADR 29). All their messages are well formed and correctly signed.
+
+import { native } from '../../crypto/native.ts';
+import { bundleSigningBytes } from '../../protocol/chain/bundle.ts';
+import { referenceOf } from '../../protocol/engine/bodies.ts';
+import { outlineOf, type ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
+import { SimClient, validForIn } from '../users/clients.ts';
+import type { Cluster } from '../world/cluster.ts';
+import { standInKey } from '../world/signatures.ts';
+
+/** Each lie, with the words for a trace. */
+export const SMUGGLINGS = {
+  'primary-only': 'gives bodies to the primary alone',
+  'backups-only': 'gives bodies to everybody but the primary',
+  late: 'gives bodies late',
+  twice: 'has a client that signs each bundle twice',
+  'no-vote': 'says that it holds bodies, and does not vote',
+  withholds: 'proposes outlines, and withholds the bodies',
+  trickles: 'proposes outlines, and trickles the bodies',
+} as const;
+export type Smuggling = keyof typeof SMUGGLINGS;
+
+/** A late body is held back for this many T, which is just short of a timeout. */
+const LATE_TIMEOUTS = 0.9;
+const TWICE_SIGNED = { bundles: 30, everyMs: 200 } as const;
+
+/** Makes this replica lie about bodies from now on. It also warns the primary at each heartbeat, so that bodies travel apart (LINK-6). */
+export function smuggle(cluster: Cluster, liar: number, how: Smuggling): void {
+  const { tamper } = cluster;
+  const node = cluster.nodes[liar]!;
+  const later = (to: number, message: ReplicaMessage) => {
+    cluster.after(Math.round(LATE_TIMEOUTS * node.epoch.parameters.viewTimeoutMs), () =>
+      cluster.inject(liar, to, message),
+    );
+    return null;
+  };
+  const lie = (to: number, message: ReplicaMessage): ReplicaMessage | null => {
+    if (message.kind === 'status' && to === cluster.primary && node.member !== null) {
+      const nothing = { seen: 0, held: [], lacked: [] };
+      cluster.inject(liar, to, {
+        kind: 'holding',
+        epoch: message.epoch,
+        offeredBy: node.member,
+        ...nothing,
+        isFull: true,
+      });
+    }
+    if (message.kind === 'prepare' || message.kind === 'commit') return how === 'no-vote' ? null : message;
+    if (message.kind === 'pre-prepare' && (how === 'withholds' || how === 'trickles')) {
+      const references = message.block.bundles.map((bundle) => referenceOf(native.sha256, bundle));
+      return outlineOf({ ...message, references });
+    }
+    if ((message.kind !== 'offer' && message.kind !== 'forward') || message.bundles.length === 0) return message;
+    if (how === 'late' || how === 'trickles') return later(to, message);
+    const isLeftOut = how === 'withholds' || how === (to === cluster.primary ? 'backups-only' : 'primary-only');
+    return isLeftOut ? null : message;
+  };
+  cluster.byzantine.add(liar);
+  cluster.tamper = (from, to, message) => {
+    const told = tamper === null ? message : tamper(from, to, message);
+    return from === liar && told !== null ? lie(to, told) : told;
+  };
+  if (how === 'twice') signTwice(cluster, liar);
+}
+
+/** Gives the liar and the primary a bundle with one signature, and the others a second one. A cluster with stand-ins accepts both. */
+function signTwice(cluster: Cluster, liar: number): void {
+  const { genesis } = cluster;
+  const client = new SimClient(genesis, 'smuggler');
+  for (let i = 0; i < TWICE_SIGNED.bundles; i++)
+    cluster.after(i * TWICE_SIGNED.everyMs, () => {
+      const bundle = client.bundle([Uint8Array.of(0x61)], { validUntil: cluster.chain.size + validForIn(genesis) });
+      const signature = standInKey('smuggler').sign(bundleSigningBytes(genesis.chainId, bundle.digest));
+      for (const id of cluster.live())
+        cluster.submit(id, id === liar || id === cluster.primary ? { ...bundle, signature } : bundle);
+    });
+}

@@ -1,0 +1,31 @@
+// Members and clients that lie about separate bodies: they get no honest primary replaced, and a primary that withholds bodies is replaced.
+// Suite: long, 10 s.
+
+import t from 'tap';
+import { type Smuggling, smuggle } from '../../sim/faults/smuggler.ts';
+import { overload } from '../support/core/overload.ts';
+
+const network = { protocol: 'pbft', n: 4, mbit: [10], users: 24, transactionBytes: 8_192, delayMs: 5 } as const;
+const withLiar = (liar: number, how: Smuggling, ms: number) =>
+  overload({ ...network, warmMs: 1_000, ms, prepare: (cluster) => smuggle(cluster, liar, how) });
+
+for (const how of ['primary-only', 'backups-only', 'late', 'twice', 'no-vote'] as const)
+  t.test(
+    `BODY-6 BODY-10: the primary stays, and the rate is that of whole blocks at least, with the lie ${how}`,
+    async (t) => {
+      const { cluster, byKind, ofLeader } = withLiar(2, how, 3_000);
+      t.ok(byKind.has('outline'));
+      t.same(
+        [0, 1, 3].map((id) => cluster.nodes[id]!.core!.explain().view),
+        [0, 0, 0],
+      );
+      t.ok(ofLeader >= 0.8, `${ofLeader}`);
+    },
+  );
+
+for (const how of ['withholds', 'trickles'] as const)
+  t.test(`BODY-8: a primary that sends outlines and ${how} the bodies is replaced`, async (t) => {
+    const { cluster, rate } = withLiar(0, how, 4_000);
+    t.not(cluster.primary, 0);
+    t.ok(rate > 0);
+  });
