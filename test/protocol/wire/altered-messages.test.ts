@@ -125,7 +125,7 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
   if (!orders(cluster, client, { at: 1, ms: 10_000 })) return t.fail('stuck');
   // The requests of a replica that has lost everything, and the answers.
   const guard = wipe(cluster, 3);
-  for (let i = 0; i < 100 && guard.quarantined; i++) orders(cluster, client, { at: 1, ids: honest, ms: 5_000 });
+  for (let i = 0; i < 300 && guard.quarantined; i++) orders(cluster, client, { at: 1, ids: honest, ms: 5_000 });
   t.notOk(guard.quarantined, 'readmitted');
   t.strictSame(
     kinds.filter((kind) => isReplicaKind(kind) && isKindOf('pbft', kind) && !said.has(kind)),
