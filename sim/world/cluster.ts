@@ -480,7 +480,7 @@ export class Cluster {
       if (message !== signed.message) sent = this.sign(from, message);
     }
     const outline = sent === signed ? outlineOf(signed.message) : null;
-    this.network.send(from, to, outline === null ? sent : this.sign(from, outline));
+    this.network.send(from, to, outline === null ? sent : this.#seals.sign(from, outline));
   }
 
   /** Sends a message in a replica's name, as an adversary with its key would. */
