@@ -11,7 +11,7 @@ import type { UplinkLoad } from '../explanation.ts';
 import type { CrashState } from './state.ts';
 
 export interface Feed {
-  /** The keys are slots. */
+  /** The keys are slots. They are negative for values whose delay says nothing about the link. */
   readonly window: SendWindow;
   /** The replicas that keep the log, without this one. */
   readonly followers: readonly ReplicaId[];
@@ -53,18 +53,19 @@ export function blockBytes({ feed: { window, followers }, parameters, chainState
   return Math.min(parameters.blockBytesMax, Math.floor(window.bytesMax / blocks / followers.length));
 }
 
-/** Notes a value that leaves now. */
-export function noteSent({ feed, now }: CrashState, { header, bundles }: Block): void {
+/** Notes a value that leaves now. A value from an earlier round may be chosen at any moment, so it is not timed. */
+export function noteSent({ feed, now }: CrashState, { header, bundles }: Block, isNew = true): void {
   const bytes = payloadBytes(bundles) + bundles.length * 64 + 512; // with the signatures and the header
   feed.window.forget(header.height);
-  feed.window.sent(header.height, bytes * feed.followers.length, now);
+  feed.window.forget(-header.height);
+  feed.window.sent(isNew ? header.height : -header.height, bytes * feed.followers.length, now);
 }
 
 /** [LINK-10] Adapts the window to the time for which the chosen value has waited behind earlier ones. */
-export function noteChosen({ feed, now, parameters }: CrashState, { header, bundles }: Block): void {
+export function noteChosen({ feed, now, parameters, self }: CrashState, { header, bundles }: Block): void {
   const { window, busy, deliveredAt } = feed;
   const flight = window.flights.get(header.height);
-  if (flight === undefined) return;
+  if (flight === undefined || header.proposer !== self) return;
   const ms = now - Math.max(deliveredAt, flight.sentAt);
   feed.busy = { bytes: MEMORY * busy.bytes + flight.bytes, ms: MEMORY * busy.ms + ms };
   feed.deliveredAt = now;
@@ -76,7 +77,7 @@ export function noteChosen({ feed, now, parameters }: CrashState, { header, bund
 
 /** Takes the values up to a height out of the window, without a measurement. */
 export function forgetSent({ feed, chainState }: CrashState, upTo: number): void {
-  for (const slot of feed.window.flights.keys()) if (slot <= upTo) feed.window.forget(slot);
+  for (const key of feed.window.flights.keys()) if (Math.abs(key) <= upTo) feed.window.forget(key);
   for (const slot of feed.sent.keys()) if (slot <= chainState.height) feed.sent.delete(slot);
 }
 

@@ -13,8 +13,9 @@ export type PaxosProposal = Accept | FastAccept;
 /** Sends a new proposal. Its value may have been sent in an earlier round. */
 export function sayProposal(s: CrashState, proposal: PaxosProposal): void {
   const { header, hash } = proposal.value;
-  noteSent(s, proposal.value);
-  if (s.feed.sent.get(header.height)?.hash === hexOf(hash) && connectedPeers(s, 'old').length === 0)
+  const wasSent = s.feed.sent.get(header.height)?.hash === hexOf(hash);
+  noteSent(s, proposal.value, !wasSent);
+  if (wasSent && connectedPeers(s, 'old').length === 0)
     return proposeAgain(s, 'all', [proposal]);
   s.feed.sent.set(header.height, { hash: hexOf(hash), probed: new Set() });
   s.out.say(recipients(s), proposal);

@@ -268,8 +268,9 @@ function figure8(t: Test): void {
   let sender = s1;
   cluster.tamper = (from, to, message) => {
     if (message.kind === 'request-vote') return from === candidate ? message : null;
-    if (message.kind !== 'append-entries') return message;
     // When S1 leads for the second time, no replica learns of its decisions.
+    if (message.kind === 'status' && from === s1 && candidate === s1 && message.height >= height) return null;
+    if (message.kind !== 'append-entries') return message;
     if (message.entry === null) return from === s1 && candidate === s1 && message.decided >= height ? null : message;
     return from === sender && reaches(to, message.entry.value.header.height) ? message : null;
   };

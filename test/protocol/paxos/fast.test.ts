@@ -215,7 +215,7 @@ t.test('FST-C-1: values that meet in one slot are settled, and all of them order
     const { cluster } = begin({ n });
     let recovered = 0;
     cluster.tamper = (_from, _to, message) => {
-      if (message.kind === 'accept') recovered += 1;
+      if (message.kind === 'accept' || (message.kind === 'accept-again' && !message.fast)) recovered += 1;
       return message;
     };
     const clients = cluster.nodes.map(({ id }) => new SimClient(cluster.genesis, `client-${id}`));
