@@ -119,8 +119,8 @@ t.test('FLR-1: also across the end of an epoch that is decided but not yet durab
   }
 });
 
-t.test('FLR-1, PBFT-CU-6: also while the only peer with old blocks sends one at a time', async (t) => {
-  const Replica = twinned(tally, { seed: 1, every: 1 });
+t.test('FLR-1, PBFT-CU-6: also while the only peer with old blocks sends one at a time, slowly', async (t) => {
+  const Replica = twinned(tally, { seed: 1, every: 20 });
   const cluster = new Cluster({ parameters: { checkpointInterval: 16, window: 4 }, Replica });
   const client = new SimClient(cluster.genesis, 'alice');
   cluster.run(20);
@@ -136,6 +136,9 @@ t.test('FLR-1, PBFT-CU-6: also while the only peer with old blocks sends one at 
     if (to === 3 && from !== 0 && cluster.height(3) === 0) return null;
     return message.kind === 'blocks' ? { ...message, blocks: message.blocks.slice(0, 1) } : message;
   };
+  const send = cluster.network.send.bind(cluster.network);
+  cluster.network.send = (from, to, signed) =>
+    cluster.after(signed.message.kind === 'blocks' ? 400 : 0, () => send(from, to, signed));
   cluster.boot(3);
   t.ok(cluster.until(() => cluster.height(3) === 36, 20_000));
   t.ok(cluster.events.some(({ at, type }) => at === 3 && type === 'checkpoint-installed'));
