@@ -11,7 +11,7 @@ import { Dice } from '../../../sim/random.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { fair } from '../../../sim/world/network.ts';
-import { T, viewChange } from '../../support/core/solo.ts';
+import { heard, T, viewChange } from '../../support/core/solo.ts';
 
 // Takes much longer when the whole suite runs in parallel.
 t.setTimeout(0);
@@ -173,8 +173,9 @@ t.test('A5, PACE-1: only one session of a client is always delayed: the result i
   const released = new Set<string>();
   node.hold = (inputs) =>
     inputs.flatMap((input) => {
-      if (input.type !== 'message' || input.signed.kind !== 'forward') return [input];
-      const { message } = input.signed;
+      if (input.type !== 'message') return [input];
+      const { sender, message } = input.signed;
+      if (message.kind !== 'forward' && message.kind !== 'offer') return [input];
       const late = message.bundles.filter(({ session, digest }) => session === 2 && !released.has(toHex(digest)));
       for (const bundle of late) {
         const name = toHex(bundle.digest);
@@ -187,7 +188,7 @@ t.test('A5, PACE-1: only one session of a client is always delayed: the result i
       }
       if (late.length === 0) return [input];
       const bundles = message.bundles.filter((bundle) => !late.includes(bundle));
-      return [{ ...input, signed: { ...input.signed, message: { ...message, bundles } } }];
+      return [heard(sender, { ...message, bundles })];
     });
   const open: (string | null)[] = [null, null];
   const more = () => {
