@@ -177,6 +177,7 @@ export abstract class Shell {
     }
     switch (kind) {
       case 'status':
+        if (peer.status !== null) s.stalls.heard(sender, message.time - peer.status.time, s);
         peer.status = message;
         return this.onMessage(signed);
       case 'forward':

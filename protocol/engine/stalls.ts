@@ -1,7 +1,8 @@
 // Tracks the time that this replica lost in its event loop (including garbage collection) and on its disk. A replica blames itself before
 // others (docs/explain/adversary.md, A32). A primary that stalls too often transfers leadership before the others must replace it.
 
-import type { Millis } from '../base/types.ts';
+import type { Millis, ReplicaId } from '../base/types.ts';
+import type { Parameters } from '../chain/genesis.ts';
 import type { Input, Stall } from '../core.ts';
 import type { StallsView } from '../explanation.ts';
 import { doubled, factorOf, outlasted, type Patience, usualPatience } from './back-off.ts';
@@ -10,6 +11,10 @@ import { doubled, factorOf, outlasted, type Patience, usualPatience } from './ba
 const FORGOTTEN_SHARE = 1 / 8;
 /** A primary transfers leadership if its stalls add up to more than this many view timeouts. */
 const STALLED_TIMEOUTS_MAX = 2;
+
+/** A peer has stalled if this many heartbeats lie between two of its statuses. That is remembered for this many view timeouts. */
+const LATE_HEARTBEATS = 1.5;
+const REMEMBERED_TIMEOUTS = 4;
 
 export interface LastStall {
   readonly at: Millis;
@@ -28,6 +33,8 @@ export class Stalls {
   /** Doubles with each leadership transfer, because a transfer does not help if all replicas stall. */
   patience: Patience;
   keptTo: Millis;
+  /** [STALL-7] Until when each peer counts as stalling too. */
+  peers = new Map<ReplicaId, number>();
 
   constructor(now: Millis) {
     this.patience = usualPatience(now);
@@ -42,6 +49,12 @@ export class Stalls {
     this[what] = { at: now, ms: goesOn && what === 'disk' ? last.ms + ms : ms };
     if (what === 'loop') this.loopMs += ms;
     else this.diskMs += ms;
+  }
+
+  /** [STALL-7] Notes the time between a peer's last two statuses, by that peer's clock. */
+  heard(peer: ReplicaId, ms: number, { now, parameters }: { now: Millis; parameters: Parameters }): void {
+    if (ms > LATE_HEARTBEATS * parameters.heartbeatMs)
+      this.peers.set(peer, now + REMEMBERED_TIMEOUTS * parameters.viewTimeoutMs);
   }
 
   keep(now: Millis, viewTimeoutMs: number): void {

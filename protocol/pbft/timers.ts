@@ -144,8 +144,11 @@ export function blameSelf(s: PbftState, what: Stall['what'], ms: number): void {
 /** [STALL-2] [STALL-4] If this primary finds itself unfit, asks for the next view and returns true. The others follow at once (STALL-3). */
 function handsOver(s: PbftState): boolean {
   const { viewTimeoutMs } = s.parameters;
+  const what = s.stalls.disk !== null && s.stalls.diskMs >= s.stalls.loopMs ? 'disk' : 'event loop';
+  // [STALL-7] Under overload every event loop is late, and a view change would only add load.
+  const isNoBetter = what === 'event loop' && s.now < (s.stalls.peers.get(primaryOf(s, next.view(s.view.number))) ?? 0);
+  if (isNoBetter) s.stalls.ms = Math.min(s.stalls.ms, viewTimeoutMs);
   if (s.stalls.ms > s.stalls.msMax(viewTimeoutMs)) {
-    const what = s.stalls.disk !== null && s.stalls.diskMs >= s.stalls.loopMs ? 'disk' : 'event loop';
     s.stalls.handedOver(s.now);
     startViewChange(s, next.view(s.view.number), `this primary stalls too often to lead: its own ${what}`);
     return true;

@@ -5,7 +5,7 @@ import t from 'tap';
 import { Clock } from '../../../daemon/replica/clock.ts';
 import { LoopLag } from '../../../daemon/replica/loop-lag.ts';
 import { WriteLag } from '../../../loop/persister.ts';
-import { asMillis, asReplicaId } from '../../../protocol/base/types.ts';
+import { asMillis, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import { Stalls } from '../../../protocol/engine/stalls.ts';
 import {
   asking,
@@ -140,6 +140,20 @@ t.test('STALL-2: stalls decay by an eighth; a leadership transfer doubles the to
   t.equal(backup.view, '0');
   t.equal(backup.core.explain().stalls.diskMs, 20 * T);
 });
+
+t.test(
+  'STALL-7: a primary keeps its view only if the next primary stalls too, and only for its event loop',
+  async (t) => {
+    const after = (peer: number, gapMs: number, what: 'loop' | 'disk') => {
+      const solo = replica({ self: 0 });
+      for (const ms of [0, gapMs]) solo.all(heard(peer, solo.status({ time: asWallTime(solo.now + ms) })));
+      solo.all(stalled(what, 3 * T));
+      return solo.view;
+    };
+    t.equal(after(1, 151, 'loop'), '0');
+    t.strictSame([after(1, 150, 'loop'), after(2, 151, 'loop'), after(1, 151, 'disk')], ['1?', '1?', '1?']);
+  },
+);
 
 t.test('STALL-3: only the primary of an active view can give it up', async (t) => {
   const solo = replica();
