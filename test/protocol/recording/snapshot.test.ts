@@ -10,6 +10,7 @@ import { projectPath } from '../../../daemon/own-files.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { encodeMsgpack } from '../../../protocol/base/msgpack.ts';
 import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { CatchUp } from '../../../protocol/engine/catch-up.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
 import { Checkpoints } from '../../../protocol/engine/checkpoints.ts';
@@ -26,7 +27,8 @@ import { simulate } from '../../../sim/run.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Operators } from '../../../sim/users/operators.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
-import { epoch, heard, Solo, said, text } from '../../support/core/solo.ts';
+import { sized } from '../../support/core/offers.ts';
+import { epoch, heard, holding, Solo, said, text } from '../../support/core/solo.ts';
 import { newTally, twinned } from '../../support/core/twin.ts';
 
 // Takes much longer when the whole suite runs in parallel.
@@ -145,6 +147,25 @@ t.test('FLR-1, PBFT-CU-6: also while the only peer with old blocks sends one at 
   t.ok(tally.moved.has('catchUp.shortfall'));
 });
 
+t.test('FLR-1: also while bodies travel apart, and an outline waits for them', async (t) => {
+  const cluster = new Cluster({ seed: 1, Replica: twinned(tally, { seed: 1, every: 1 }) });
+  cluster.run(20);
+  // Replica 3 gets bodies only by asking the primary.
+  cluster.tamper = (from, to, message) => (message.kind === 'offer' && from !== 0 && to === 3 ? null : message);
+  const submit = (id: number, bytes: number) => {
+    const bundle = sized(cluster, bytes);
+    cluster.submit(id, bundle);
+    return bundle;
+  };
+  const isOrdered = (bundles: SignedBundle[]) => cluster.until(() => bundles.every((b) => cluster.has(3, b)), 5_000);
+  t.ok(isOrdered([submit(0, 13_000), submit(0, 13_000)]), 'more than the window holds');
+  cluster.inject(2, 0, holding(2, { isFull: true }));
+  cluster.run(20);
+  const offered = [submit(1, 15_000), submit(1, 15_000), submit(1, 15_000)];
+  cluster.run(50);
+  t.ok(isOrdered([...offered, submit(3, 1)]));
+});
+
 t.test('FLR-1: also while disk space is low', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   for (const node of cluster.nodes) node.input({ type: 'disk', isLow: true });
@@ -196,7 +217,7 @@ t.test('FLR-1: the coverage of the runs above', async (t) => {
     ['chainState.grants', 'pool.fresh', 'view.contradicted'],
     'every other field of the state was more than one thing in snapshots',
   );
-  const messages = 'status forward blocks block-data checkpoint checkpoint-proof state-chunk';
+  const messages = 'status forward offer holding outline blocks block-data checkpoint checkpoint-proof state-chunk';
   const heardKinds = `${messages} pre-prepare prepare commit view-change new-view`.split(' ');
   const own = 'prepare commit checkpoint view-change new-view'.split(' ');
   const types = ['bundle', 'connected', 'disconnected', 'retained', 'leading', 'stalled', 'wall'];
@@ -245,7 +266,7 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   Checkpoints: ['quorums', 'interval', 'start'],
   CatchUp: ['actions'],
   ChainState: ['sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
-  Pool: ['bytes', 'cost', 'limits'],
+  Pool: ['bytes', 'cost', 'sources', 'limits'],
   SessionTable: ['all', 'chunks', 'expiring'], // derived from its buckets
 };
 /** Classes that hold no state of a core between steps. `Pbft` is not listed, because snapshots consist of its state. */
