@@ -118,6 +118,8 @@ export type Input =
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height }
   /** A client asks for a read point (crash/reads.ts), and gets one answer in `Ready.reads`. `id` must be unique among pending reads. */
   | { readonly type: 'read'; readonly id: number }
+  /** [LINK-7] The longest delay of this replica's event loop in a usual heartbeat, in ms; initially 0. Report larger changes. */
+  | { readonly type: 'lag'; readonly ms: number }
   /** This replica has stalled. Report a stall while it lasts, and count each millisecond only once. */
   | Stall
   /**

@@ -21,7 +21,7 @@ import type { Holding, ReplicaMessage, ReplicaPledge, Verified } from './wire/re
 /** The inputs that each protocol handles in its own way. */
 export type ProtocolInput = Exclude<
   Input,
-  { type: 'message' | 'own' | 'bundle' | 'disk' | 'retained' | 'stalled' | 'wall' }
+  { type: 'message' | 'own' | 'bundle' | 'disk' | 'retained' | 'lag' | 'stalled' | 'wall' }
 >;
 
 export abstract class Shell {
@@ -152,6 +152,8 @@ export abstract class Shell {
       case 'retained':
         s.lowest = input.lowest;
         return;
+      case 'lag':
+        return s.uplink.lagged(input.ms);
       case 'stalled': // handled at the start of the step
         return;
       case 'wall': // STALL-5

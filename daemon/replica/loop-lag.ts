@@ -26,6 +26,8 @@ export class LoopLag {
   #toldAt: number;
   /** Until this time, the histogram shows a stall that the core already knows. */
   #ownedUntil = 0;
+  #usualMs = 0;
+  #reportedMs = 0;
 
   /** `delays`: false in tests that have a clock of their own. */
   constructor(heartbeatMs: number, { now = () => performance.now(), delays = true } = {}) {
@@ -53,12 +55,21 @@ export class LoopLag {
     return Math.floor(Math.max(behind ? since : 0, this.#delayMs(now)));
   }
 
+  /** [LINK-7] Returns the longest delay of a usual heartbeat, if that has changed much since it was last returned. Otherwise null. */
+  takeUsualMs(): number | null {
+    if (Math.abs(this.#usualMs - this.#reportedMs) < resolutionMs / 2 + this.#reportedMs / 4) return null;
+    this.#reportedMs = Math.round(this.#usualMs);
+    return this.#reportedMs;
+  }
+
   /** Returns the longest delay since the last check if it was a stall, else 0. Checks once per heartbeat. */
   #delayMs(now: number): number {
     if (this.#histogram === null || now - this.#readAt < this.#quietMs) return 0;
     const ms = this.#histogram.max / 1e6 - resolutionMs;
     this.#readAt = now;
     this.#histogram.reset();
+    // Load arrives at once, and a single quiet heartbeat does not end it.
+    this.#usualMs += (Math.max(0, ms) - this.#usualMs) / (ms > this.#usualMs ? 2 : 8);
     return ms > this.#quietMs && now > this.#ownedUntil ? ms : 0;
   }
 }

@@ -292,6 +292,8 @@ export class Replica implements PeerEvents {
       for (const subscriber of this.#subscribers) subscriber.event?.(event);
     }
     if (ready.ended !== null) return this.#end(ready.ended);
+    const lagMs = this.#loopLag.takeUsualMs();
+    if (lagMs !== null) this.#input({ type: 'lag', ms: lagMs });
     this.#reportLoad();
     this.#setAlarm();
   }

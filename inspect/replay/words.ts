@@ -48,6 +48,8 @@ export function inputTold(input: Input, nameOf: NameOf): Told {
       return { what, view: input.view, words: `durable: it leads view ${input.view}` };
     case 'hand-over':
       return { what, words: 'it shuts down soon: if it leads, it must transfer leadership' };
+    case 'lag':
+      return { what, ms: input.ms, words: `its event loop is usually ${input.ms} ms late` };
     case 'stalled':
       return { what, by: input.what, ms: input.ms, words: `held up by its own ${input.what} for ${input.ms} ms` };
     case 'wall':

@@ -16,6 +16,9 @@ const BYTES_MAX = 64 << 20;
 /** The queue is the least of this many samples, because a busy host delays single acknowledgements. */
 const SAMPLES = 3;
 
+const SLACK_TURNS = 4;
+const SLACK_MS_MAX = 400;
+
 interface InFlight {
   readonly bytes: number;
   readonly sentAt: Millis;
@@ -33,7 +36,9 @@ export class SendWindow {
   flights = new Map<number, InFlight>();
   /** The round trip without a queue, in ms. Null until the first acknowledgement. */
   baseMs: number | null = null;
-  /** The last round trips less the base, in ms. */
+  /** [LINK-7] The delay that busy processors explain, in ms. */
+  slackMs = 0;
+  /** The last round trips less the base and the slack, in ms. */
   delays: readonly number[] = [];
 
   /** The bytes that may be sent now. Negative after a message that was larger than the window. */
@@ -51,6 +56,11 @@ export class SendWindow {
     return this.bytesMax / ((this.baseMs ?? 0) + QUEUE_MS);
   }
 
+  /** [LINK-7] Notes how late this replica's event loop usually is. A message and its acknowledgement wait for several such turns. */
+  lagged(ms: number): void {
+    this.slackMs = Math.min(SLACK_MS_MAX, SLACK_TURNS * ms);
+  }
+
   /** Notes a message. `key` must differ from the keys in flight. */
   sent(key: number, bytes: number, now: Millis): void {
     this.bytes += bytes;
@@ -65,10 +75,11 @@ export class SendWindow {
     this.baseMs = Math.min(ms, this.baseMs ?? ms);
     // A delay that the smallest window does not remove is not this replica's queue: the path has become longer.
     if (this.bytesMax === BYTES_MIN && this.queueMs > QUEUE_MS / 2) this.baseMs += (ms - this.baseMs) / 4;
-    this.delays = [...this.delays, ms - this.baseMs].slice(-SAMPLES);
+    const delayMs = Math.max(0, ms - this.baseMs - this.slackMs);
+    this.delays = [...this.delays, delayMs].slice(-SAMPLES);
     // On a long path the messages leave in bursts, which make a queue although the link is often idle.
     const targetMs = QUEUE_MS + this.baseMs / 4;
-    const gain = Math.max(-1 / 2, 1 - (ms - this.baseMs) / targetMs);
+    const gain = Math.max(-1 / 2, 1 - delayMs / targetMs);
     // An unused window shows nothing about the link, and a single late acknowledgement shows no queue.
     if (gain > 0 ? 2 * flight.load < this.bytesMax : this.queueMs <= targetMs) return;
     const bytes = Math.round(this.bytesMax + gain * (gain > 0 ? flight.bytes : Math.min(flight.bytes, this.bytesMax)));

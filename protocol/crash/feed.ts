@@ -62,7 +62,7 @@ export function noteSent({ feed, now }: CrashState, { header, bundles }: Block, 
 }
 
 /** [LINK-10] Adapts the window to the time for which the chosen value has waited behind earlier ones. */
-export function noteChosen({ feed, now, parameters, self }: CrashState, { header, bundles }: Block): void {
+export function noteChosen({ feed, now, parameters, self, uplink }: CrashState, { header, bundles }: Block): void {
   const { window, busy, deliveredAt } = feed;
   const flight = window.flights.get(header.height);
   if (flight === undefined || header.proposer !== self) return;
@@ -72,6 +72,7 @@ export function noteChosen({ feed, now, parameters, self }: CrashState, { header
   // A value's own transfer is no queue. It counts only if it is long, and a smaller block would shorten it.
   const ownFrom = bundles.length > 1 ? now - parameters.viewTimeoutMs / 2 : 0;
   const firstByteAt = Math.max(flight.sentAt + (window.baseMs ?? ms), deliveredAt, ownFrom);
+  window.slackMs = uplink.slackMs; // LINK-7
   window.delivered(header.height, asMillis(Math.min(now, firstByteAt)));
 }
 

@@ -49,7 +49,7 @@ export function chooseBundles(s: PbftState): { bundles: SignedBundle[]; isOutlin
   s.view.blockedSince = fitting.length === picked.length ? null : (s.view.blockedSince ?? s.now);
   if (s.view.blockedSince === null) return { bundles: picked, isOutline };
   const isTooLarge = fitting.length === 0 && uplink.flights.size === 0;
-  if (canOffer && (isTooLarge || s.now - s.view.blockedSince > parameters.viewTimeoutMs / 4)) {
+  if (canOffer && (isTooLarge || s.now - s.view.blockedSince > parameters.viewTimeoutMs / 4 + uplink.slackMs)) {
     becomeFull(s);
     return chooseBundles(s);
   }
