@@ -247,7 +247,7 @@ export class PeerInbox<Frame> {
     const { message, sender } = signed;
     const isNeeded = core.needs?.(message, sender) === true;
     if (message.kind === 'forward') return shares.forwarded(sender, message.bundles, ms, isNeeded);
-    if (isNeeded && message.kind === 'offer') return shares.offeredBodies(sender, message.bundles, ms);
+    if (isNeeded && message.kind === 'offer') return shares.offeredBodies(sender, message.bundles);
     if (isNeeded && message.kind === 'pre-prepare') shares.offered(sender, message.block.bundles);
     return isNeeded ? 0 : ms;
   }

@@ -176,8 +176,8 @@ export class PeerShares {
   }
 
   /** [SHARE-7] Returns the cost of an offer of new bodies. The primary decides whose bundles are ordered, so only the primary charges for them. */
-  offeredBodies(from: ReplicaId, bundles: readonly SignedBundle[], ms: number): number {
-    if (this.#parts.core.primary === this.#parts.self) return this.forwarded(from, bundles, ms, true);
+  offeredBodies(from: ReplicaId, bundles: readonly SignedBundle[]): number {
+    if (this.#parts.core.primary === this.#parts.self) return this.forwarded(from, bundles, 0, true);
     return 0;
   }
 

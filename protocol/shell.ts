@@ -153,7 +153,8 @@ export abstract class Shell {
         s.lowest = input.lowest;
         return;
       case 'lag':
-        return s.uplink.lagged(input.ms);
+        s.forwarder.lagMs = input.ms;
+        return;
       case 'stalled': // handled at the start of the step
         return;
       case 'wall': // STALL-5

@@ -16,9 +16,6 @@ const BYTES_MAX = 64 << 20;
 /** The queue is the least of this many samples, because a busy host delays single acknowledgements. */
 const SAMPLES = 3;
 
-const SLACK_TURNS = 4;
-const SLACK_MS_MAX = 400;
-
 interface InFlight {
   readonly bytes: number;
   readonly sentAt: Millis;
@@ -32,6 +29,8 @@ export class SendWindow {
   bytesMax = 2 * BYTES_MIN;
   /** The bytes in flight. */
   bytes = 0;
+  /** Copies that are still on their way to slower peers, although their message has been acknowledged. Set by the caller. */
+  lateBytes = 0;
   /** By the caller's key, in the order of sending. */
   flights = new Map<number, InFlight>();
   /** The round trip without a queue, in ms. Null until the first acknowledgement. */
@@ -43,7 +42,7 @@ export class SendWindow {
 
   /** The bytes that may be sent now. Negative after a message that was larger than the window. */
   get room(): number {
-    return this.bytesMax - this.bytes;
+    return this.bytesMax - this.bytes - this.lateBytes;
   }
 
   /** The time that a message now waits in queues, in ms. */
@@ -56,15 +55,10 @@ export class SendWindow {
     return this.bytesMax / ((this.baseMs ?? 0) + QUEUE_MS);
   }
 
-  /** [LINK-7] Notes how late this replica's event loop usually is. A message and its acknowledgement wait for several such turns. */
-  lagged(ms: number): void {
-    this.slackMs = Math.min(SLACK_MS_MAX, SLACK_TURNS * ms);
-  }
-
   /** Notes a message. `key` must differ from the keys in flight. */
   sent(key: number, bytes: number, now: Millis): void {
     this.bytes += bytes;
-    this.flights.set(key, { bytes, sentAt: now, load: this.bytes });
+    this.flights.set(key, { bytes, sentAt: now, load: this.bytes + this.lateBytes });
   }
 
   /** [LINK-1] Notes the acknowledgement of a message, and adapts the window. Ignores a key that is not in flight. */

@@ -339,6 +339,15 @@ export function batchOf(bundles: Iterable<SignedBundle>, parameters: Parameters,
 /** [LINK-2] True if another offer may leave. Two may always be in flight, so that the uplink works while an acknowledgement travels. */
 export const mayOffer = ({ uplink, bodies }: SharedState): boolean => uplink.room > 0 || bodies.awaited.size < 2;
 
+/** [LINK-1] Returns the recent copies that slower peers have not acknowledged. A connection that has lost packets needs the queue to drain. */
+export function lateBytes({ bodies, now, parameters }: SharedState): number {
+  let sum = 0;
+  for (const { unacknowledged } of bodies.exchanges.values())
+    for (const { number, bytes, dueAt } of unacknowledged)
+      if (!bodies.awaited.has(number) && now - dueAt < 2 * parameters.viewTimeoutMs) sum += bytes;
+  return sum;
+}
+
 function isClogged(s: SharedState, { bytes }: BodyExchange): boolean {
   return bytes >= Math.max(UNACKNOWLEDGED_BYTES_MIN, (2 * s.uplink.bytesMax) / (s.members.length - 1));
 }

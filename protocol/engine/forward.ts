@@ -15,6 +15,7 @@ import {
   connectedPeers,
   exchangeWith,
   keep,
+  lateBytes,
   mayOffer,
   offer,
   referenceOf,
@@ -31,6 +32,10 @@ const WORTHWHILE_BYTES = 8 << 10;
 const DOUBLINGS_MAX = 3;
 /** The wait for a slow holder grows with the bytes that it has not acknowledged, up to this many. */
 const AWAITED_BYTES_MAX = 2 << 20;
+
+/** A message and its acknowledgement wait for several turns of busy event loops. */
+const SLACK_TURNS = 4;
+const SLACK_MS_MAX = 400;
 
 /** A bundle that has left this replica, and that is not yet proposed. */
 interface SentBundle {
@@ -62,6 +67,8 @@ export class Forwarder {
   blockedAt: Millis | null = null;
   offeredAt = asMillis(0);
   checkedAt = asMillis(0);
+  /** [LINK-7] How late this replica's event loop usually is. */
+  lagMs = 0;
 }
 
 /**
@@ -73,10 +80,15 @@ export function handOn(s: SharedState, primary: ReplicaId | null, timeoutMs: num
   const fresh = s.pool.takeFresh();
   for (const { bundle } of fresh) keep(s, bundle);
   sweepBodies(s);
+  // [LINK-7] If the link is known to be the limit, a longer queue would only lose packets.
+  s.uplink.slackMs = Math.min(SLACK_MS_MAX, forwarder.lagMs * (s.now < forwarder.fullUntil ? 1 : SLACK_TURNS));
+  s.uplink.lateBytes = lateBytes(s);
   answerRequests(s);
   const isNewView = primary !== null && (primary !== forwarder.to || s.pool.view !== forwarder.view);
   if (isNewView) {
     for (const reference of forwarder.sent.keys()) forget(s, reference);
+    // A new primary may hold a body, but has not pooled it.
+    if (primary !== s.self) exchangeWith(s, primary).held.clear();
     Object.assign(forwarder, { to: primary, view: s.pool.view });
   }
   const isResumed = isNewView || !forwarder.isActive;

@@ -232,6 +232,12 @@ function isLate(s: PbftState, height: Height): boolean {
 export const awaitsBodies = (s: PbftState, height: Height, hash: Block['hash']): boolean =>
   !isLate(s, height) && equalBytes(s.view.outlines.get(height)!.signed.message.hash, hash); // a missing outline is late
 
+/** [LINK-8] Returns how much longer the timers of the order run. A full uplink loses packets, and TCP needs 200 ms or more to repeat one. */
+export function lossMs(s: PbftState): number {
+  const most = 2 * s.parameters.viewTimeoutMs;
+  return s.forwarder.fullUntil > 0 && s.now < s.forwarder.fullUntil + most ? Math.min(most, s.pace.loadMs) : 0;
+}
+
 /** [BODY-8] Returns the time that the primary gets to bring the next block's bodies to f backups. 0 if that block did not come as an outline. */
 export function bodiesMs(s: PbftState): number {
   const height = plus.height(s.chainState.height, 1);

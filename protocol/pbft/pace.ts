@@ -50,7 +50,7 @@ export class Pace {
   timeoutMs = 0;
   /** [LINK-6] True while the primary says that its uplink is full. */
   isFull = false;
-  /** The transfer time of the blocks of about the last T, for all backups. No queue on the primary's uplink can be longer. */
+  /** The transfer time of the blocks of about the last 2 T, for all backups. No queue on the primary's uplink can be longer. */
   loadMs = 0;
   /** The time of the last update. */
   keptTo: Millis;
@@ -75,7 +75,7 @@ export class Pace {
   /** [PACE-2] Returns how long the primary may take to propose a forwarded bundle: at most half the timeout, and up to T/2 more if its uplink is full. */
   allowedMs({ viewTimeoutMs, heartbeatMs }: Pacing): number {
     const most = Math.max(viewTimeoutMs, this.timeoutMs) / 2;
-    const queuesMs = this.isFull ? Math.min(viewTimeoutMs / 2, this.loadMs) : 0; // LINK-6
+    const queuesMs = this.isFull ? Math.min(viewTimeoutMs, this.loadMs) / 2 : 0; // LINK-6
     if (this.roundMs === null) return most + queuesMs;
     const usual = ALLOWED_ROUNDS * this.roundMs + ALLOWED_HEARTBEATS * heartbeatMs;
     return Math.min(most, usual * factorOf(this.patience)) + queuesMs;
@@ -100,7 +100,7 @@ export class Pace {
       this.busyMs += elapsed;
       this.busyLateMs += late;
     }
-    this.loadMs *= Math.max(0, 1 - elapsed / pacing.viewTimeoutMs);
+    this.loadMs *= Math.max(0, 1 - elapsed / (2 * pacing.viewTimeoutMs));
     this.keptTo = now;
     this.patience = outlasted(this.patience, now, pacing.viewTimeoutMs);
   }

@@ -43,7 +43,7 @@ import {
   prepareAccepted,
   propose,
 } from './normal-case.ts';
-import { heedHolding, rebuildOutlines } from './outline.ts';
+import { heedHolding, isFull, rebuildOutlines } from './outline.ts';
 import { Pace } from './pace.ts';
 import { onFetchStanding, onReadmitted, onStanding } from './quarantine.ts';
 import { recover } from './recover.ts';
@@ -110,6 +110,12 @@ export class Pbft extends Shell implements Core {
 
   protected override get primaryForOffers(): ReplicaId {
     return this.primary;
+  }
+
+  protected override receive(signed: Verified<ReplicaMessage>): void {
+    // [LINK-8] Offers use the other connection, so they arrive while a lost heartbeat is repeated.
+    if (signed.kind === 'offer' && signed.sender === this.primary && isFull(this.s)) this.s.primaryHeardAt = this.s.now;
+    super.receive(signed);
   }
 
   protected override afterHolding(message: Holding, sender: ReplicaId): void {

@@ -9,7 +9,7 @@ import { handOn, knowsOffers } from '../engine/forward.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import { baseOf } from './new-view.ts';
 import { fetchWithheld } from './normal-case.ts';
-import { announceFull, bodiesMs, isFull, sayProposalAgain, warnPrimary } from './outline.ts';
+import { announceFull, bodiesMs, isFull, lossMs, sayProposalAgain, warnPrimary } from './outline.ts';
 import { onQuarantineTime } from './quarantine.ts';
 import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum, tip } from './state.ts';
 import { noteFailedView, noteHeartbeat, timeoutOf } from './timeouts.ts';
@@ -103,14 +103,14 @@ function suspectPrimary(s: PbftState): void {
   }
   // A primary that is alive and busy gets twice the time. Measured at full load on two cores, large blocks sometimes take longer than T,
   // and a view change would only add load.
-  if (undecided && since(Math.max(orderedAt, s.waitingSince) as Millis) > 2 * timeout + bodiesMs(s))
+  if (undecided && since(Math.max(orderedAt, s.waitingSince) as Millis) > 2 * timeout + bodiesMs(s) + lossMs(s))
     return give('accepted blocks are not decided');
   if (isPrimary(s) || s.now < s.requestsCheckedAt) return;
   s.requestsCheckedAt = plus.millis(s.now, s.parameters.heartbeatMs);
   // [REQ-2] [REQ-5] A bundle could have been ordered, but the primary orders nothing or skips it.
   for (const waiting of s.pool.overdue(s.chainState, plus.millis(s.now, -timeout), 16, true)) {
-    if (since(waiting.since) <= timeout) continue;
-    if (since(orderedAt) > timeout + bodiesMs(s)) return give('a bundle waits and nothing is ordered');
+    if (since(waiting.since) <= timeout + lossMs(s)) continue;
+    if (since(orderedAt) > timeout + bodiesMs(s) + lossMs(s)) return give('a bundle waits and nothing is ordered');
     const rightly = 4 * Math.ceil(waiting.waitingBefore / s.parameters.blockBundlesMax);
     if (waiting.passedOver.roomy > PASSED_ROOMY_MAX || waiting.passedOver.all > PASSED_FULL_MAX + rightly)
       return give('the primary keeps skipping a bundle');
@@ -156,7 +156,7 @@ function handsOver(s: PbftState): boolean {
   if (
     s.chain.length === 0 ||
     s.view.base !== null ||
-    s.now - Math.max(s.decidedAt, s.waitingSince, s.view.since) <= timeoutOf(s) + bodiesMs(s)
+    s.now - Math.max(s.decidedAt, s.waitingSince, s.view.since) <= timeoutOf(s) + bodiesMs(s) + lossMs(s)
   )
     return false;
   // A view may begin above undecided blocks. A vote for its base, or for a higher block, covers them too.
