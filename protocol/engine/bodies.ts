@@ -337,7 +337,12 @@ export function batchOf(bundles: Iterable<SignedBundle>, parameters: Parameters,
 }
 
 /** [LINK-2] True if another offer may leave. Two may always be in flight, so that the uplink works while an acknowledgement travels. */
-export const mayOffer = ({ uplink, bodies }: SharedState): boolean => uplink.room > 0 || bodies.awaited.size < 2;
+export function mayOffer({ uplink, bodies, now }: SharedState): boolean {
+  if (uplink.room > 0) return true;
+  // An offer that the thinnest link would have delivered does not count, because a faulty peer could withhold the acknowledgement.
+  const isOnItsWay = ({ sentAt = 0, load = 0 }) => now - sentAt <= (uplink.baseMs ?? 0) + transferMs(load);
+  return [...bodies.awaited.keys()].filter((number) => isOnItsWay(uplink.flights.get(number) ?? {})).length < 2;
+}
 
 /** [LINK-1] Returns the recent copies that slower peers have not acknowledged. A connection that has lost packets needs the queue to drain. */
 export function lateBytes({ bodies, now, parameters }: SharedState): number {

@@ -37,6 +37,9 @@ const AWAITED_BYTES_MAX = 2 << 20;
 const SLACK_TURNS = 4;
 const SLACK_MS_MAX = 400;
 
+/** Copies that fill no more than this part of the window leave together, even if it is nearly full. */
+const COPIES_SHARE = 3 / 4;
+
 /** A bundle that has left this replica, and that is not yet proposed. */
 interface SentBundle {
   readonly bundle: SignedBundle;
@@ -61,6 +64,8 @@ export class Forwarder {
   /** By reference, and their memory use. */
   sent = new Map<Hex, SentBundle>();
   sentCost = 0;
+  /** [LINK-2] A batch whose copies do not all fit into the window, and the peers that are still to get it. */
+  spreading: { readonly batch: SignedBundle[]; to: ReplicaId[]; readonly isOverdue: boolean } | null = null;
   /** [LINK-5] Until then, the primary's uplink counts as full. */
   fullUntil = asMillis(0);
   /** When a bundle last had to wait for room, and when the last offer left. */
@@ -93,7 +98,7 @@ export function handOn(s: SharedState, primary: ReplicaId | null, timeoutMs: num
   }
   const isResumed = isNewView || !forwarder.isActive;
   if (forwarder.isActive && (isNewView || primary === null))
-    Object.assign(forwarder, { waiting: new Map(), waitingBytes: 0 });
+    Object.assign(forwarder, { waiting: new Map(), waitingBytes: 0, spreading: null });
   forwarder.isActive = primary !== null;
   if (primary !== null) for (const each of isResumed ? s.pool.unproposed() : fresh) enqueue(s, each, timeoutMs);
   if (s.now >= forwarder.checkedAt) checkSent(s, primary, timeoutMs);
@@ -133,6 +138,7 @@ const audienceOf = (s: SharedState, primary: ReplicaId): readonly ReplicaId[] =>
 /** [LINK-2] */
 function sendWaiting(s: SharedState, primary: ReplicaId, timeoutMs: number): void {
   const { forwarder, uplink, pool } = s;
+  if (!spreadCopies(s, timeoutMs)) return;
   // A source that has been served moves to the end of the map, and so comes again in this loop.
   for (const [source, queue] of forwarder.waiting) {
     // Early bundles may never be ordered, so they must leave room for the others.
@@ -161,8 +167,11 @@ function sendWaiting(s: SharedState, primary: ReplicaId, timeoutMs: number): voi
       (bundle) => pool.isUnproposed(bundle.digest) && !forwarder.sent.has(referenceOf(s.sha256, bundle)),
     );
     if (batch.length === 0) continue;
+    // The primary comes last, so that it proposes nothing that a backup has not been sent.
+    const peers = [...to.filter((peer) => peer !== primary), ...to.filter((peer) => peer === primary)];
     if (isForward) forward(s, batch, primary, timeoutMs / 2);
-    else offerToAll(s, batch, to, timeoutMs, spread === 'forwarded' && !isFull);
+    else forwarder.spreading = { batch, to: peers, isOverdue: spread === 'forwarded' && !isFull };
+    if (!spreadCopies(s, timeoutMs)) return;
   }
 }
 
@@ -195,19 +204,28 @@ function forward(s: SharedState, bundles: readonly SignedBundle[], primary: Repl
   }
 }
 
-function offerToAll(
-  s: SharedState,
-  batch: SignedBundle[],
-  to: readonly ReplicaId[],
-  pauseMs: number,
-  isOverdue: boolean,
-) {
-  offer(s, batch, to, { how: 'bodies', isOverdue });
-  s.forwarder.offeredAt = s.now;
+/** [LINK-2] Sends the copies of an offer, and returns false while some must wait. Many large copies at once would overflow the link's queue. */
+function spreadCopies(s: SharedState, timeoutMs: number): boolean {
+  const { forwarder, uplink } = s;
+  if (forwarder.spreading === null) return true;
+  const { batch, to, isOverdue } = forwarder.spreading;
+  const bytes = bytesOf(batch);
+  while (to.length > 0 && mayOffer(s)) {
+    const copies = Math.max(1, Math.floor(Math.max(uplink.room, uplink.bytesMax * COPIES_SHARE) / bytes));
+    const peers = to.splice(0, copies).filter((peer) => s.peers.get(peer)?.connected === true);
+    offer(s, batch, peers, { how: 'bodies', isOverdue });
+    forwarder.offeredAt = s.now;
+  }
+  if (to.length > 0) {
+    forwarder.blockedAt = s.now;
+    return false;
+  }
+  forwarder.spreading = null;
   for (const bundle of batch) {
-    noteSent(s, bundle, null, pauseMs + transferMs(s.uplink.bytes));
+    noteSent(s, bundle, null, timeoutMs + transferMs(uplink.bytes));
     s.pool.markOffered(bundle, s.now);
   }
+  return true;
 }
 
 function noteSent(s: SharedState, bundle: SignedBundle, flight: number | null, pauseMs: number): void {

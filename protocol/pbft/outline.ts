@@ -32,7 +32,8 @@ function heldByQuorum(s: PbftState): (bundle: SignedBundle) => boolean {
   const need = trusted.length === peers.length ? s.quorums.quorum - 1 : Math.min(s.quorums.quorum - 1, trusted.length);
   return (bundle) => {
     const reference = referenceOf(s.sha256, bundle);
-    return trusted.filter(({ held }) => held.has(reference)).length >= need;
+    const isSpreading = s.forwarder.spreading?.batch.includes(bundle) === true;
+    return !isSpreading && trusted.filter(({ held }) => held.has(reference)).length >= need;
   };
 }
 
