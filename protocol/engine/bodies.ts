@@ -53,6 +53,7 @@ export interface BodyExchange {
     readonly number: number;
     readonly bytes: number;
     readonly isAnswer: boolean;
+    readonly sentAt: Millis;
     readonly dueAt: number;
   }[];
   bytes: number;
@@ -348,8 +349,8 @@ export function mayOffer({ uplink, bodies, now }: SharedState): boolean {
 export function lateBytes({ bodies, now, parameters }: SharedState): number {
   let sum = 0;
   for (const { unacknowledged } of bodies.exchanges.values())
-    for (const { number, bytes, dueAt } of unacknowledged)
-      if (!bodies.awaited.has(number) && now - dueAt < 2 * parameters.viewTimeoutMs) sum += bytes;
+    for (const { number, bytes, sentAt } of unacknowledged)
+      if (!bodies.awaited.has(number) && now - sentAt < 2 * parameters.viewTimeoutMs) sum += bytes;
   return sum;
 }
 
@@ -386,7 +387,7 @@ export function offer(
     const aheadMs = Math.max(0, (exchange.unacknowledged.at(-1)?.dueAt ?? 0) - s.now);
     const copies = getBodies.length;
     const dueAt = s.now + Math.min(aheadMs, transferMs(exchange.bytes * copies)) + transferMs(bytes * copies);
-    exchange.unacknowledged.push({ number, bytes, isAnswer, dueAt });
+    exchange.unacknowledged.push({ number, bytes, isAnswer, sentAt: s.now, dueAt });
     exchange.bytes += bytes;
     for (const { givenIn } of kept) givenIn.set(peer, number);
   }

@@ -298,7 +298,9 @@ export class BasicPaxos extends CrashCore {
   /** [LINK-15] When the prepare is repeated, so that the other proposers keep waiting. */
   get #remindsAt(): number {
     const isAnnounced = this.#proposer.promisers.includes(this.s.self); // PXS-P-3
-    return isAnnounced ? this.#preparedAt + Math.ceil(this.s.parameters.heartbeatMs / 2) : Number.POSITIVE_INFINITY;
+    return isAnnounced
+      ? this.#preparedAt + Math.ceil((3 * this.s.parameters.heartbeatMs) / 4)
+      : Number.POSITIVE_INFINITY;
   }
 
   protected deadline(): Millis {

@@ -15,8 +15,7 @@ export function sayProposal(s: CrashState, proposal: PaxosProposal): void {
   const { header, hash } = proposal.value;
   const wasSent = s.feed.sent.get(header.height)?.hash === hexOf(hash);
   noteSent(s, proposal.value, !wasSent);
-  if (wasSent && connectedPeers(s, 'old').length === 0)
-    return proposeAgain(s, 'all', [proposal]);
+  if (wasSent && connectedPeers(s, 'old').length === 0) return proposeAgain(s, 'all', [proposal]);
   s.feed.sent.set(header.height, { hash: hexOf(hash), probed: new Set() });
   s.out.say(recipients(s), proposal);
 }

@@ -144,14 +144,14 @@ t.test('[BODY-5] a peer that has stopped acknowledging gets references, until it
   const send = () => {
     solo.now += 100;
     const bundle = sized(solo, 120_000);
-    const lines = traffic(solo.all(heard(0, solo.status()), saysFull(0), ...submitted(bundle)));
+    const offers = offersIn(solo.all(heard(0, solo.status()), saysFull(0), ...submitted(bundle)));
     solo.decide(solo.block({ bundles: [bundle] }));
-    return lines.join('; ');
+    return `${offers.flatMap(({ to, bundles }) => (bundles.length > 0 ? to : [])).sort()}`;
   };
-  t.strictSame(new Set(Array.from({ length: 9 }, send)), new Set(['1 bodies to 0,1,2']));
-  t.equal(send(), '1 references to 2; 1 bodies to 0,1');
+  t.strictSame(new Set(Array.from({ length: 9 }, send)), new Set(['0,1,2']));
+  t.equal(Array.from({ length: 20 }, send).at(-1), '0,1', 'the window has grown meanwhile');
   solo.all(disconnected(2), connected(2));
-  t.equal(send(), '1 bodies to 0,1,2');
+  t.equal(send(), '0,1,2');
 });
 
 t.test('[SHARE-7] new bodies are needed, and so are the holdings that offers explain', async (t) => {

@@ -4,7 +4,7 @@ import t from 'tap';
 import { SendWindow } from '../../../protocol/base/send-window.ts';
 import { asMillis } from '../../../protocol/base/types.ts';
 import { heldBy, offersIn, sized, submitted, timeline, traffic, unanswered } from '../../support/core/offers.ts';
-import { saysFull } from '../../support/core/pbft-kit.ts';
+import { proposed, saysFull, votes } from '../../support/core/pbft-kit.ts';
 import { heard, holding, proposal, referencesOf, T } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
@@ -29,8 +29,8 @@ t.test('[LINK-1] the window grows while it is used and quick, and shrinks after 
 
 t.test('[LINK-2] a bundle is forwarded if it fits, and otherwise offered or kept', async (t) => {
   const solo = unanswered();
-  const submit = () => solo.all(...submitted(sized(solo, 50_000)));
-  t.strictSame(traffic(submit()), ['1 forwarded to 0']);
+  const submit = (bytes = 18_000) => solo.all(...submitted(sized(solo, bytes)));
+  t.strictSame(traffic(submit(60_000)), ['1 forwarded to 0']);
   const first = submit();
   t.strictSame([first, submit(), submit()].map(traffic), [['1 bodies to 0,1,2'], ['1 bodies to 0,1,2'], []]);
   const acknowledge = (peer: number) => traffic(solo.hear(peer, holding(3, { seen: offersIn(first)[0]!.number })));
@@ -40,9 +40,56 @@ t.test('[LINK-2] a bundle is forwarded if it fits, and otherwise offered or kept
   t.strictSame(traffic(told.all(saysFull(1), ...submitted(sized(told)))), ['1 forwarded to 0'], 'a backup says so');
 });
 
+t.test('[LINK-2] large copies leave two at a time, and the copy for the primary last', async (t) => {
+  const solo = unanswered();
+  const first = solo.all(saysFull(0), ...submitted(sized(solo, 50_000)));
+  t.strictSame(traffic(first), ['1 bodies to 1', '1 bodies to 2']);
+  t.strictSame(traffic(solo.hear(1, holding(3, { seen: offersIn(first)[0]!.number }))), ['1 bodies to 0']);
+
+  const unacknowledged = unanswered();
+  unacknowledged.all(saysFull(0), ...submitted(sized(unacknowledged, 50_000)));
+  t.equal(timeline(unacknowledged, T)[0], '100: 1 bodies to 0', 'silent peers hold it up for the transfer time');
+});
+
+t.test('[LINK-7] the delay that a busy event loop explains is no queue', async (t) => {
+  const changes = (slackMs: number) => {
+    const window = Object.assign(new SendWindow(), { slackMs });
+    return [10, 200, 200, 200].map((ms) => round(window, ms)).at(-1);
+  };
+  t.strictSame([changes(0), changes(200)], [-1, 1]);
+
+  const fills = (lagMs: number) => {
+    const solo = unanswered(0);
+    solo.all({ type: 'lag', ms: lagMs });
+    for (const ms of [1, 90, 90, 90]) {
+      const [block] = proposed(solo.all(...submitted(sized(solo, 15_000))));
+      solo.now += ms;
+      solo.all(...votes('prepare', block!, 0, [1, 2]));
+      solo.all(...votes('commit', block!, 0, [1, 2]));
+    }
+    return solo.core.uplink().fullPrimary !== null;
+  };
+  t.strictSame([fills(0), fills(25)], [true, false]);
+});
+
+t.test('[LINK-8] on a full uplink the load lengthens the timers of the order, by at most 2 T', async (t) => {
+  const leavesAt = (bytes: number, isFull: boolean) => {
+    const solo = unanswered();
+    const says = () => (isFull ? [saysFull(0)] : []);
+    solo.all(
+      ...says(),
+      heard(0, proposal(solo.block({ bundles: Array.from({ length: 4 }, () => sized(solo, bytes)) }))),
+    );
+    return Number.parseInt(timeline(solo, 6 * T, says).at(-1) ?? '', 10);
+  };
+  t.strictSame([leavesAt(120_000, false), leavesAt(1, true)], [2 * T + 50, 2 * T + 50]);
+  const longer = leavesAt(120_000, true);
+  t.ok(longer > 2 * T + 50 && longer <= 4 * T + 50, `${longer} ms`);
+});
+
 t.test('[LINK-2] the sources of waiting bundles take turns', async (t) => {
   const solo = unanswered();
-  const large = () => Array.from({ length: 3 }, () => sized(solo, 50_000));
+  const large = () => Array.from({ length: 3 }, () => sized(solo, 18_000));
   const [own, relayed] = [large(), large()];
   const out = solo.all(saysFull(0), ...submitted(...own), heard(1, { kind: 'forward', bundles: relayed }));
   t.strictSame(referencesOf(offersIn(out).flatMap(({ bundles }) => bundles)), referencesOf([own[0]!, relayed[0]!]));
@@ -50,7 +97,7 @@ t.test('[LINK-2] the sources of waiting bundles take turns', async (t) => {
 
 t.test('[LINK-2] lost offers leave the window', async (t) => {
   const solo = unanswered();
-  const bundles = Array.from({ length: 3 }, () => sized(solo, 30_000));
+  const bundles = Array.from({ length: 3 }, () => sized(solo, 18_000));
   t.equal(offersIn(solo.all(saysFull(0), ...submitted(...bundles))).length, 2);
   solo.wait(3 * T);
   t.equal(solo.core.uplink().waitingBytes, 0);
@@ -69,11 +116,11 @@ t.test('[LINK-3] an unproposed bundle is offered, and then named with growing pa
   told.all(...submitted(sized(told)));
   t.strictSame(traffic(told.all(saysFull(0))), ['1 references to 0', '1 bodies to 1,2']);
 
-  const proposed = unanswered();
-  const block = proposed.block();
-  proposed.all(...submitted(...block.bundles));
-  proposed.hear(0, proposal(block));
-  t.strictSame(timeline(proposed, T), []);
+  const served = unanswered();
+  const block = served.block();
+  served.all(...submitted(...block.bundles));
+  served.hear(0, proposal(block));
+  t.strictSame(timeline(served, T), []);
 });
 
 t.test('[REQ-6] a timer starts when all peers hold the bundle, or half a timeout after a quorum does', async (t) => {
@@ -100,7 +147,7 @@ t.test('[PACE-1] [REQ-6] a primary gains no time by leaving bodies unacknowledge
   const offeredAt = solo.now;
   solo.wait(100);
   t.ok((solo.core.explain().pace?.owedSince ?? Number.NaN) <= offeredAt + 1);
-  t.equal(timeline(solo, 4 * T).at(-1), '800: leaves');
+  t.equal(timeline(solo, 4 * T).at(-1), '1000: leaves', 'LINK-8 adds the time of the large blocks');
 });
 
 t.test('[REQ-6] the others are told of an overdue bundle before this replica leaves the view', async (t) => {
@@ -118,14 +165,15 @@ t.test('[LINK-9] a core reports its own full uplink, and that of the primary', a
     return [isFull, fullPrimary, waitingBytes];
   };
   t.strictSame(load(), [false, null, 0]);
-  const bundles = Array.from({ length: 4 }, () => sized(solo, 50_000));
+  const bundles = Array.from({ length: 3 }, () => sized(solo, 100_000));
   solo.all(saysFull(0), ...submitted(...bundles));
-  const bytes = bundles[3]!.payload.length;
+  const bytes = bundles[2]!.payload.length;
   t.strictSame(load(), [true, 0, 2 * bytes]);
-  solo.decide(solo.block({ bundles: bundles.slice(3) }));
-  solo.wait(100);
+  solo.decide(solo.block({ bundles: bundles.slice(2) }));
+  solo.now += 100;
+  solo.all();
   t.strictSame(load(), [true, 0, bytes], 'a decided bundle leaves a blocked queue');
-  solo.decide(solo.block({ bundles: bundles.slice(0, 3) }));
-  solo.wait(T + 100);
+  solo.decide(solo.block({ bundles: bundles.slice(0, 2) }));
+  solo.wait(2 * T);
   t.strictSame(load(), [false, null, 0]);
 });

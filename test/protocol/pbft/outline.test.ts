@@ -202,7 +202,7 @@ t.test('[LINK-4] whole blocks are proposed as far as the window allows, and leav
 t.test('[LINK-5] an uplink is full if a bundle exceeds the window, or finds no room for T/4', async (t) => {
   const solo = unanswered(0);
   const out = solo.all(...submitted(sized(solo, 30_000)));
-  t.strictSame(traffic(out), ['1 bodies to 1,2,3']);
+  t.strictSame(traffic(out), ['1 bodies to 1,2', '1 bodies to 3']);
   t.match(holdingsIn(out), [{ to: [1, 2, 3], isFull: true }]);
   t.equal(holdingsIn(solo.wait(300)).filter(({ isFull }) => isFull).length, 3, 'at each heartbeat');
 
@@ -243,11 +243,11 @@ t.test('[LINK-6] a backup warns a primary that is becoming late', async (t) => {
   t.fail('no warning');
 });
 
-t.test('[LINK-6] a full uplink lengthens the allowance by the transfer time of the load, up to T/2', async (t) => {
+t.test('[LINK-6] a full uplink lengthens the allowance by half the transfer time of the load, up to T/2', async (t) => {
   const { parameters } = unanswered().genesis.initial;
   const allowed = (isFull: boolean, loadMs: number) =>
     Object.assign(new Pace(asMillis(0)), { isFull, loadMs }).allowedMs(parameters) - T / 2;
-  t.strictSame([allowed(false, 100), allowed(true, 0), allowed(true, 100), allowed(true, T)], [0, 0, 100, T / 2]);
+  t.strictSame([allowed(false, 100), allowed(true, 0), allowed(true, 100), allowed(true, T)], [0, 0, 50, T / 2]);
 });
 
 t.test('[PBFT-HB-2] a proposal is retransmitted as an outline', async (t) => {

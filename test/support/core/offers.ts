@@ -62,7 +62,7 @@ export function traffic({ send }: Out): string[] {
     if (message.kind !== 'offer') return [];
     const { bundles, references, isOverdue } = message;
     const what = bundles.length > 0 ? `${bundles.length} bodies` : `${references.length} references`;
-    return `${what} to ${to}${isOverdue ? ', overdue' : ''}`;
+    return `${what} to ${[to].flat().sort()}${isOverdue ? ', overdue' : ''}`;
   });
 }
 
