@@ -59,7 +59,8 @@ export function noteFailedView({ timing }: PbftState): void {
 
 /** [PBFT-VC-4] A block is decided: half of the failed views are forgotten, and its round is measured if this replica accepted the block in its view. */
 export function noteDecided(s: PbftState, height: Height): void {
-  forgetFailedViews(s);
+  // A block that is fetched between views does not show that this replica's timeout is long enough.
+  if (s.view.mode === 'active') forgetFailedViews(s);
   const { timing } = s;
   const acceptedAt = s.view.phases.get(height)?.acceptedAt;
   // After trouble many blocks are decided at once: together they are one slow round.
