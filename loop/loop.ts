@@ -8,7 +8,7 @@
 import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { contiguousFrom, type Extent } from '../protocol/chain/gaps.ts';
-import type { Core, Input, Ready, Stall } from '../protocol/core.ts';
+import type { Core, Input, Ready } from '../protocol/core.ts';
 import { type BlockSigner, type Proven, withProofs } from '../protocol/engine/crash-proof.ts';
 import type { Arrived, PeerInbox } from './inbox.ts';
 import { LOOP_LIMITS } from './limits.ts';
@@ -23,8 +23,8 @@ export interface LoopParts<Frame> {
   readonly wallAheadMs: () => number;
   /** [DISK-2] Default: never. */
   readonly isDiskLow?: (() => boolean) | undefined;
-  /** [STALL-1] Returns this replica's stalls since the last call. `lateMs` is how late this step is. */
-  readonly stalls: (lateMs: number) => readonly Stall[];
+  /** [STALL-1] Returns this replica's stalls since the last call, and its `lag` if that has changed. `lateMs` is how late this step is. */
+  readonly stalls: (lateMs: number) => readonly Input[];
   readonly step: Core['step'];
   readonly deliver: (blocks: readonly Proven[]) => void;
   /** Duties 1 to 3 (persister.ts). */

@@ -251,15 +251,16 @@ export class Replica implements PeerEvents {
     }
   }
 
-  /** [STALL-1] */
-  #stalls(lateMs: number): Stall[] {
+  /** [STALL-1] [LINK-7] */
+  #stalls(lateMs: number): Input[] {
     const stalls: Stall[] = [
       { type: 'stalled', what: 'loop', ms: this.#loopLag.take(lateMs, this.#inbox.oldestAt) },
       { type: 'stalled', what: 'disk', ms: this.#speaker.takeStallMs() },
     ];
     const told = stalls.filter(({ ms }) => ms > 0);
     for (const { what, ms } of told) this.#parts.meter.count('synod_stalled_seconds_total', { what }, ms / 1_000);
-    return told;
+    const lagMs = this.#loopLag.takeUsualMs();
+    return lagMs === null ? told : [...told, { type: 'lag', ms: lagMs }];
   }
 
   #refused(from: ReplicaId, code: string, kind: string, what: 'frame' | 'message'): void {
@@ -292,8 +293,6 @@ export class Replica implements PeerEvents {
       for (const subscriber of this.#subscribers) subscriber.event?.(event);
     }
     if (ready.ended !== null) return this.#end(ready.ended);
-    const lagMs = this.#loopLag.takeUsualMs();
-    if (lagMs !== null) this.#input({ type: 'lag', ms: lagMs });
     this.#reportLoad();
     this.#setAlarm();
   }

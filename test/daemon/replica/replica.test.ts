@@ -270,11 +270,11 @@ class TestCore implements Core {
     throw new Error('not asked for');
   }
 
-  /** Senders of the received messages, per step. Omits the loop's own reports (STALL-1, STALL-5). */
+  /** Senders of the received messages, per step. Omits the loop's own reports (STALL-1, STALL-5, LINK-7). */
   get heard(): (number | string)[][] {
     return this.steps.map(({ inputs }) =>
       inputs
-        .filter(({ type }) => type !== 'stalled' && type !== 'wall')
+        .filter(({ type }) => type !== 'stalled' && type !== 'lag' && type !== 'wall')
         .map((input) => (input.type === 'message' ? Number(input.signed.sender) : input.type)),
     );
   }
