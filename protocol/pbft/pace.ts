@@ -111,8 +111,8 @@ export class Pace {
     this.busyLateMs = Math.max(0, this.busyLateMs - ms);
   }
 
-  isTooSlow(pacing: Pacing): boolean {
-    return this.lateMs > this.lateMsMax(pacing);
+  isTooSlow(pacing: Pacing, extraMs = 0): boolean {
+    return this.lateMs > this.lateMsMax(pacing) + extraMs;
   }
 
   /** [PACE-5] Gives the next primary more time, because the replaced one may not have been at fault. */

@@ -97,7 +97,7 @@ function suspectPrimary(s: PbftState): void {
   const orderedAt = Math.max(s.decidedAt, s.certifiedAt) as Millis; // the later of two Millis
   const undecided = isWaiting(s) || s.view.base !== null;
   // [PACE-3] This is not a failed view, so the timeout does not grow.
-  if (!isPrimary(s) && s.pace.isTooSlow(s.parameters)) {
+  if (!isPrimary(s) && s.pace.isTooSlow(s.parameters, lossMs(s))) {
     s.pace.gaveUp(s.now);
     return startViewChange(s, next.view(s.view.number), `the primary orders ${s.pace.percent} % of what it could`);
   }
