@@ -10,7 +10,7 @@ import type { EpochDocument } from '../epoch/document.ts';
 import type { UplinkLoad } from '../explanation.ts';
 import type { CrashState } from './state.ts';
 
-export interface Feed {
+export interface ProposerFeed {
   /** The keys are slots. They are negative for values whose delay says nothing about the link. */
   readonly window: SendWindow;
   /** The replicas that keep the log, without this one. */
@@ -32,7 +32,7 @@ const MEMORY = 7 / 8;
 /** A transfer is in time if the uplink keeps this share of its measured rate. */
 const RATE_SHARE = 1 / 4;
 
-export function newFeed(document: EpochDocument, self: ReplicaId, now: Millis): Feed {
+export function newFeed(document: EpochDocument, self: ReplicaId, now: Millis): ProposerFeed {
   return {
     window: new SendWindow(),
     followers: mainsOf(document).filter((id) => id !== self),

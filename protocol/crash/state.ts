@@ -17,7 +17,7 @@ import { type CoreOptions, startOf } from '../engine/start.ts';
 import type { SharedPeer, SharedState } from '../engine/state.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import type { Status } from '../wire/replica-messages.ts';
-import { type Feed, newFeed } from './feed.ts';
+import { newFeed, type ProposerFeed } from './feed.ts';
 import type { HandOver } from './leadership-transfer.ts';
 import { Reads } from './reads.ts';
 
@@ -36,7 +36,7 @@ export interface CrashState extends SharedState {
   chainOf: Hash[];
   /** Set during a leadership transfer. Nothing new is proposed meanwhile. */
   handOver: HandOver | null;
-  readonly feed: Feed;
+  readonly feed: ProposerFeed;
 
   // ---- pool and timers
   readonly peers: Map<ReplicaId, SharedPeer>;

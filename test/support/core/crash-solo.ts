@@ -217,9 +217,11 @@ export class CrashSolo {
     this.take(connected(1), status(1, { height: asHeight(100), lowest: asHeight(100) }));
     this.take(
       heard(1, { kind: 'checkpoint-proof', checkpoint: { ...placeOf(this.#chainState), signatures }, headerBytes }),
-      ...chunks.map((bytes, chunk) =>
-        heard(1, { kind: 'state-chunk', height: header.height, chunk, bytes, proof: tree.inclusionProof(chunk) }),
-      ),
+      ...chunks
+        .map((bytes, chunk) =>
+          heard(1, { kind: 'state-chunk', height: header.height, chunk, bytes, proof: tree.inclusionProof(chunk) }),
+        )
+        .reverse(), // the order of the requests
       status(1),
     );
     assert(this.height === header.height, 'the state is installed');
