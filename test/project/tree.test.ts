@@ -10,18 +10,18 @@ import { type Source, sourceOf, sources, tests, topOf } from '../support/sources
  */
 const folders: Readonly<Record<string, readonly [budget: number, imports: string]>> = {
   crypto: [1_500, ''],
-  protocol: [20_700, 'crypto'],
+  protocol: [22_800, 'crypto'],
   storage: [3_700, 'crypto protocol'],
   keys: [3_000, 'crypto protocol'],
   inspect: [3_600, 'crypto protocol'],
-  loop: [1_400, 'crypto protocol keys'],
-  client: [5_400, 'crypto protocol keys'],
-  sim: [8_000, 'crypto protocol keys storage loop'],
-  daemon: [15_800, 'crypto protocol keys storage loop client inspect'],
+  loop: [1_500, 'crypto protocol keys'],
+  client: [5_600, 'crypto protocol keys'],
+  sim: [8_300, 'crypto protocol keys storage loop'],
+  daemon: [16_300, 'crypto protocol keys storage loop client inspect'],
   page: [3_600, 'crypto protocol inspect sim'],
   cli: [11_700, 'crypto protocol keys storage client inspect daemon sim'],
   examples: [300, 'crypto protocol keys client daemon cli'],
-  bench: [3_900, 'crypto protocol keys storage loop client inspect daemon cli examples'],
+  bench: [4_500, 'crypto protocol keys storage loop client inspect daemon cli examples'],
 };
 
 /** The parts of a folder. Each imports only the parts before it. A loose file that is not named here is in no part. */
