@@ -231,8 +231,9 @@ export function onOffer(s: SharedState, offer: Offer, sender: ReplicaId, primary
     isNews ||= body.toldIn !== s.pool.view;
     body.toldIn = s.pool.view;
     if (takes-- > 0) admitFrom(s, body.bundle, sender);
-    const isRefused = primary === s.self && s.pool.get(body.bundle.digest) !== body.bundle;
-    if (isRefused) s.bodies.rivals.add(reference);
+    const pooled = s.pool.get(body.bundle.digest);
+    if (primary === s.self && (pooled === undefined || referenceOf(s.sha256, pooled) !== reference))
+      s.bodies.rivals.add(reference);
   }
   if (leads) noteHeld(exchange, held);
   s.mayPropose = true;

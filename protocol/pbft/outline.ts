@@ -30,10 +30,10 @@ function heldByQuorum(s: PbftState): (bundle: SignedBundle) => boolean {
   const peers = connectedPeers(s, 'new').map((peer) => exchangeWith(s, peer));
   const trusted = peers.filter(({ doubtedUntil }) => s.now >= doubtedUntil);
   const need = trusted.length === peers.length ? s.quorums.quorum - 1 : Math.min(s.quorums.quorum - 1, trusted.length);
+  const spreading = new Set(s.forwarder.spreading?.batch.map((bundle) => referenceOf(s.sha256, bundle)));
   return (bundle) => {
     const reference = referenceOf(s.sha256, bundle);
-    const isSpreading = s.forwarder.spreading?.batch.includes(bundle) === true;
-    return !isSpreading && trusted.filter(({ held }) => held.has(reference)).length >= need;
+    return !spreading.has(reference) && trusted.filter(({ held }) => held.has(reference)).length >= need;
   };
 }
 

@@ -160,10 +160,12 @@ t.test('FLR-1: also while bodies travel apart, and an outline waits for them', a
   const isOrdered = (bundles: SignedBundle[]) => cluster.until(() => bundles.every((b) => cluster.has(3, b)), 5_000);
   t.ok(isOrdered([submit(0, 13_000), submit(0, 13_000)]), 'more than the window holds');
   cluster.inject(2, 0, holding(2, { isFull: true }));
+  cluster.nodes[2]!.input({ type: 'lag', ms: 5 });
   cluster.run(20);
   const offered = [submit(1, 15_000), submit(1, 15_000), submit(1, 15_000)];
   cluster.run(50);
   t.ok(isOrdered([...offered, submit(3, 1)]));
+  t.ok(isOrdered([submit(2, 120_000), submit(2, 120_000)]), 'copies that leave one after another');
 });
 
 t.test('FLR-1: also while disk space is low', async (t) => {
