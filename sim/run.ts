@@ -313,9 +313,10 @@ class Simulation {
     if (!explained().every(({ leader, phase }) => leader === slow && phase !== 'view-change')) return;
     // [PACE-5] After long trouble, replicas allow so much of the delay that lateness adds up slowly, or not at all.
     // [PACE-1] The same holds if the released bundles need several rounds, because each full block restarts the time that is owed.
+    // [LINK-6] The primary may say that its uplink is full, and so gain about one more round.
     const { window, blockBundlesMax } = cluster.nodes[slow]!.epoch.parameters;
     const moreRounds = Math.ceil((BUSY.clients * BUSY.ahead) / (window * blockBundlesMax)) - 1;
-    const excused = explained().map(({ pace }) => (pace?.allowedMs ?? 0) + moreRounds * (pace?.roundMs ?? 0));
+    const excused = explained().map(({ pace }) => (pace?.allowedMs ?? 0) + (moreRounds + 1) * (pace?.roundMs ?? 0));
     if (dawdling.how === 'constant' && Math.max(...excused) > dawdling.ms / 2) return;
     const patience = explained().map(({ pace, timeoutMs }) => PACE_PATIENCES * (pace?.lateMsMax ?? 0) + 2 * timeoutMs);
     cluster.remark(`node-${slow} holds bundles back, ${dawdling.how}, for ever`);

@@ -30,6 +30,9 @@ const REFERENCES_PER_HOLDING = 64;
 /** A backup takes this many overdue bundles from a peer in each heartbeat. One is enough to start a timer. */
 const OVERDUE_TAKEN_MAX = 4;
 
+/** Each acknowledgement leaves this part of the longest delay. */
+const DELAY_MEMORY = 7 / 8;
+
 export interface KeptBody {
   readonly bundle: SignedBundle;
   /** The peer whose share holds the body. Null if the body is here only because the bundle is pooled. */
@@ -57,6 +60,8 @@ export interface BodyExchange {
     readonly dueAt: number;
   }[];
   bytes: number;
+  /** [LINK-6] The longest recent time from an offer to the peer's acknowledgement, in ms. */
+  delayMs: number;
   /** The number of the peer's last offer. */
   seen: number;
   /** The peer's part of the store. */
@@ -103,6 +108,7 @@ export function exchangeWith({ bodies }: SharedState, peer: ReplicaId): BodyExch
     asked: new Set(),
     unacknowledged: [],
     bytes: 0,
+    delayMs: 0,
     seen: 0,
     share: { bundles: 0, cost: 0 },
     holdingsDue: HOLDINGS_DUE_MAX,
@@ -304,7 +310,8 @@ function noteHeld({ held, asked }: BodyExchange, references: readonly Hex[]): vo
 
 function acknowledge(s: SharedState, exchange: BodyExchange, seen: number): void {
   const { awaited } = s.bodies;
-  for (const { number, bytes, isAnswer } of exchange.unacknowledged.filter(({ number }) => number <= seen)) {
+  for (const { number, bytes, isAnswer, sentAt } of exchange.unacknowledged.filter(({ number }) => number <= seen)) {
+    if (number === seen) exchange.delayMs = Math.max(s.now - sentAt, Math.floor(DELAY_MEMORY * exchange.delayMs));
     exchange.bytes -= bytes;
     const missing = awaited.get(number) ?? 0;
     if (missing > 1) {

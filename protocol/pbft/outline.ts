@@ -19,6 +19,8 @@ import { startViewChange } from './view-change.ts';
 const FULL_TIMEOUTS = { min: 4, max: 64 } as const;
 /** Less than this in T is no load. */
 const LOAD_BYTES_MIN = 16 << 10;
+/** Links lose packets only if they have a queue, which shows in the rounds. */
+const LOSS_ROUNDS = 8;
 const DOUBTED_TIMEOUTS = 64;
 
 // ---- the primary --------------------------------------------------------------------------------------------------
@@ -233,10 +235,14 @@ function isLate(s: PbftState, height: Height): boolean {
 export const awaitsBodies = (s: PbftState, height: Height, hash: Block['hash']): boolean =>
   !isLate(s, height) && equalBytes(s.view.outlines.get(height)!.signed.message.hash, hash); // a missing outline is late
 
+export const primaryDelayMs = (s: PbftState): number =>
+  s.bodies.exchanges.get(primaryOf(s, s.view.number))?.delayMs ?? 0;
+
 /** [LINK-8] Returns how much longer the timers of the order run. A full uplink loses packets, and TCP needs 200 ms or more to repeat one. */
 export function lossMs(s: PbftState): number {
   const most = 2 * s.parameters.viewTimeoutMs;
-  return s.forwarder.fullUntil > 0 && s.now < s.forwarder.fullUntil + most ? Math.min(most, s.pace.loadMs) : 0;
+  if (s.forwarder.fullUntil === 0 || s.now >= s.forwarder.fullUntil + most) return 0;
+  return Math.min(most, s.pace.loadMs, LOSS_ROUNDS * Math.max(primaryDelayMs(s), s.pace.roundMs ?? most));
 }
 
 /** [BODY-8] Returns the time that the primary gets to bring the next block's bodies to f backups. 0 if that block did not come as an outline. */

@@ -48,8 +48,8 @@ export class Pace {
   excusedMs = 0;
   /** The timeout in force (PBFT-VC-4), if it is longer than T. */
   timeoutMs = 0;
-  /** [LINK-6] True while the primary says that its uplink is full. */
-  isFull = false;
+  /** [LINK-6] While the primary says that its uplink is full: how long it takes to acknowledge an offer. Otherwise 0. */
+  queueMs = 0;
   /** The transfer time of the blocks of about the last 2 T, for all backups. No queue on the primary's uplink can be longer. */
   loadMs = 0;
   /** The time of the last update. */
@@ -75,7 +75,7 @@ export class Pace {
   /** [PACE-2] Returns how long the primary may take to propose a forwarded bundle: at most half the timeout, and up to T/2 more if its uplink is full. */
   allowedMs({ viewTimeoutMs, heartbeatMs }: Pacing): number {
     const most = Math.max(viewTimeoutMs, this.timeoutMs) / 2;
-    const queuesMs = this.isFull ? Math.min(viewTimeoutMs, this.loadMs) / 2 : 0; // LINK-6
+    const queuesMs = Math.min(viewTimeoutMs / 2, this.loadMs / 2, 2 * this.queueMs); // LINK-6
     if (this.roundMs === null) return most + queuesMs;
     const usual = ALLOWED_ROUNDS * this.roundMs + ALLOWED_HEARTBEATS * heartbeatMs;
     return Math.min(most, usual * factorOf(this.patience)) + queuesMs;

@@ -9,7 +9,7 @@ import { handOn, knowsOffers } from '../engine/forward.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import { baseOf } from './new-view.ts';
 import { fetchWithheld } from './normal-case.ts';
-import { announceFull, bodiesMs, isFull, lossMs, sayProposalAgain, warnPrimary } from './outline.ts';
+import { announceFull, bodiesMs, isFull, lossMs, primaryDelayMs, sayProposalAgain, warnPrimary } from './outline.ts';
 import { onQuarantineTime } from './quarantine.ts';
 import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum, tip } from './state.ts';
 import { noteFailedView, noteHeartbeat, timeoutOf } from './timeouts.ts';
@@ -122,7 +122,7 @@ export function keepAccounts(s: PbftState): void {
   s.stalls.keep(s.now, s.parameters.viewTimeoutMs);
   const mayJudge = s.view.mode === 'active' && s.quarantine === null && !isPrimary(s) && couldPropose(s);
   const owedSince = mayJudge ? s.pool.owedSince(s.chainState, s.chain) : null;
-  Object.assign(s.pace, { timeoutMs: timeoutOf(s), isFull: isFull(s) });
+  Object.assign(s.pace, { timeoutMs: timeoutOf(s), queueMs: isFull(s) ? primaryDelayMs(s) : 0 });
   s.pace.keep(s.now, owedSince, s.chain.length > 0, s.parameters, bodiesMs(s) > 0);
 }
 

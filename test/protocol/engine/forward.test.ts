@@ -147,7 +147,7 @@ t.test('[PACE-1] [REQ-6] a primary gains no time by leaving bodies unacknowledge
   const offeredAt = solo.now;
   solo.wait(100);
   t.ok((solo.core.explain().pace?.owedSince ?? Number.NaN) <= offeredAt + 1);
-  t.equal(timeline(solo, 4 * T).at(-1), '1000: leaves', 'LINK-8 adds the time of the large blocks');
+  t.equal(timeline(solo, 4 * T).at(-1), '800: leaves');
 });
 
 t.test('[REQ-6] the others are told of an overdue bundle before this replica leaves the view', async (t) => {

@@ -245,9 +245,12 @@ t.test('[LINK-6] a backup warns a primary that is becoming late', async (t) => {
 
 t.test('[LINK-6] a full uplink lengthens the allowance by half the transfer time of the load, up to T/2', async (t) => {
   const { parameters } = unanswered().genesis.initial;
-  const allowed = (isFull: boolean, loadMs: number) =>
-    Object.assign(new Pace(asMillis(0)), { isFull, loadMs }).allowedMs(parameters) - T / 2;
-  t.strictSame([allowed(false, 100), allowed(true, 0), allowed(true, 100), allowed(true, T)], [0, 0, 50, T / 2]);
+  const allowed = (queueMs: number, loadMs: number) =>
+    Object.assign(new Pace(asMillis(0)), { queueMs, loadMs }).allowedMs(parameters) - T / 2;
+  t.strictSame(
+    [allowed(0, 100), allowed(T, 0), allowed(T, 100), allowed(10, T), allowed(T, 9 * T)],
+    [0, 0, 50, 20, T / 2],
+  );
 });
 
 t.test('[PBFT-HB-2] a proposal is retransmitted as an outline', async (t) => {
