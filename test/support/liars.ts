@@ -168,7 +168,7 @@ const censors: Lie = () => {
   return {
     hears(input) {
       if (input.type === 'bundle') return isLeftOut(input.bundle) ? null : input;
-      if (input.type !== 'message' || input.signed.message.kind !== 'forward') return input;
+      if (input.type !== 'message' || !('bundles' in input.signed.message)) return input;
       const { message } = input.signed;
       const bundles = message.bundles.filter((bundle) => !isLeftOut(bundle));
       // Only the liar's own core receives this.

@@ -347,7 +347,7 @@ t.test('REQ-5, A5: a primary that leaves out one client is replaced at a low rat
   const victim = new SimClient(cluster.genesis, 'victim').bundle([text('v')], { validUntil: 4_000 });
   // The primary never receives the bundle, which looks as if it dropped it.
   cluster.tamper = (_from, to, message) =>
-    to === 0 && message.kind === 'forward'
+    to === 0 && (message.kind === 'forward' || message.kind === 'offer')
       ? { ...message, bundles: message.bundles.filter(({ digest }) => toHex(digest) !== toHex(victim.digest)) }
       : message;
   submitTo(cluster, [1, 2, 3], victim);
