@@ -318,7 +318,11 @@ class Simulation {
     const moreRounds = Math.ceil((BUSY.clients * BUSY.ahead) / (window * blockBundlesMax)) - 1;
     const excused = explained().map(({ pace }) => (pace?.allowedMs ?? 0) + (moreRounds + 1) * (pace?.roundMs ?? 0));
     if (dawdling.how === 'constant' && Math.max(...excused) > dawdling.ms / 2) return;
-    const patience = explained().map(({ pace, timeoutMs }) => PACE_PATIENCES * (pace?.lateMsMax ?? 0) + 2 * timeoutMs);
+    // [LINK-8] A primary that says so may also be late for up to 2 T longer.
+    const lossMs = 2 * cluster.nodes[slow]!.epoch.parameters.viewTimeoutMs;
+    const patience = explained().map(
+      ({ pace, timeoutMs }) => PACE_PATIENCES * (pace?.lateMsMax ?? 0) + 2 * timeoutMs + lossMs,
+    );
     cluster.remark(`node-${slow} holds bundles back, ${dawdling.how}, for ever`);
     const dawdler = new Dawdler(cluster, slow, dawdling);
     // [PBFT-VC-6] A liar may keep one replica alone in a view change, for 64 T. It is enough that the others order blocks.
