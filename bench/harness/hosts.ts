@@ -5,6 +5,7 @@ import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { freePortRange } from '../../cli/shared/ports.ts';
 import type { Address } from '../../daemon/config.ts';
+import { NO_DEBUGGER } from '../../daemon/signals.ts';
 import { relayTo, SHAPE, Uplink } from './relay.ts';
 
 export interface Host {
@@ -51,8 +52,14 @@ export async function isolate(): Promise<number | null> {
   const probe = `${prepare} && ip netns add h && ip link add wan type bridge && ip link add type veth && ${tokenBucket('wan', 1)}`;
   if (spawnSync('unshare', ['-nm', 'sh', '-c', probe]).status !== 0) return null;
   const env = { ...process.env, SYNOD_BENCH_ISOLATED: '1' };
-  const args = ['-nm', 'sh', '-c', `${prepare} && exec "$@"`, 'sh', ...process.argv];
-  const child = spawn('unshare', args, { stdio: 'inherit', env });
+  const child = spawn(
+    'unshare',
+    ['-nm', 'sh', '-c', `${prepare} && exec "$@"`, 'sh', process.execPath, NO_DEBUGGER, ...process.argv.slice(1)],
+    {
+      stdio: 'inherit',
+      env,
+    },
+  );
   process.on('exit', () => child.kill());
   const [code] = await once(child, 'exit');
   return code ?? 1;

@@ -3,6 +3,7 @@
 
 import { spawn } from 'node:child_process';
 import { createServer, type Server } from 'node:net';
+import { NO_DEBUGGER } from '../signals.ts';
 
 export const ACCEPTORS = 32;
 /** Node has no dup(2), but a handle that comes back from another process is a copy. */
@@ -17,7 +18,10 @@ export class Acceptors {
     if (this.#stop !== null) return;
     this.#stop = () => {};
     try {
-      const child = spawn(process.execPath, ['-e', ECHO], { env: {}, stdio: ['ignore', 'ignore', 'ignore', 'ipc'] });
+      const child = spawn(process.execPath, [NO_DEBUGGER, '-e', ECHO], {
+        env: {},
+        stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
+      });
       this.#stop = () => child.kill();
       child.on('error', onError).on('message', (left, handle) => {
         const copy = createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>

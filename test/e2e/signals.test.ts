@@ -136,8 +136,11 @@ t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) =>
   );
   t.strictSame([...new Set(calls.map(({ path }) => path))], sources, 'each import has a call that this test finds');
   t.strictSame(
-    calls.filter(({ call }) => !call.includes('NO_DEBUGGER')).map(({ command }) => command),
-    ["'getconf'", 'lockCommand', "'/bin/sh'"],
+    calls
+      .filter(({ call }) => !call.includes('NO_DEBUGGER'))
+      .map(({ command }) => command)
+      .sort(),
+    ["'git'", "'unshare'", "'sh'", "'getconf'", 'name', "'env'", "'cometbft'", 'lockCommand', "'/bin/sh'"].sort(),
     'the other programs are not Node',
   );
   const { scripts } = JSON.parse(textOf('package.json'));
