@@ -20,23 +20,37 @@ export interface ReadChain {
   readonly gaps: string[];
 }
 
-/** Reads from the oldest stored block. Names no height: the next write may prune that block, and the stream would wait forever. */
+/** A stream that has begun and then brings no block for this long has lost its next block to pruning. */
+const stuckMs = 10_000;
+
+function isStuck(error: unknown): null {
+  if (error instanceof Error && error.message.startsWith('not in ')) return null;
+  throw error;
+}
+
+/** Reads from the oldest stored block. Begins again if the node prunes meanwhile, as it does when a hold has ended (LOG-20). */
 export async function readChain(network: Network, name: string, to: number): Promise<ReadChain> {
   const client = await connectTo(network, name);
-  const chain: ReadChain = { from: 0, digests: [], places: new Map(), twice: [], gaps: [] };
-  const sequences = new Map<string, number>();
-  const read = async () => {
-    for await (const block of client.follow({ from: 'oldest', to })) {
-      if (chain.from === 0) chain.from = block.header.height;
-      addBlock(chain, block, sequences);
+  const read = async (): Promise<ReadChain> => {
+    const chain: ReadChain = { from: 0, digests: [], places: new Map(), twice: [], gaps: [] };
+    const sequences = new Map<string, number>();
+    const stream = client.follow({ from: 'oldest', to });
+    for (;;) {
+      const next = stream.next();
+      const step = await (chain.from === 0 ? next : within(stuckMs, next, 'a block').catch(isStuck));
+      if (step === null) break;
+      if (step.done) return chain;
+      if (chain.from === 0) chain.from = step.value.header.height;
+      addBlock(chain, step.value, sequences);
     }
+    await stream.return?.();
+    return read();
   };
   try {
-    await within(settleMsMax, read(), `all blocks of ${name} up to ${to}`);
+    return await within(settleMsMax, read(), `all blocks of ${name} up to ${to}`);
   } finally {
     await client.close();
   }
-  return chain;
 }
 
 function addBlock(chain: ReadChain, { header, headerBytes, bundles }: FollowedBlock, sequences: Map<string, number>) {
