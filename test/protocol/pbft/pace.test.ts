@@ -92,8 +92,8 @@ t.test('PACE-3, PACE-5: a late primary is left, and the next one starts with a c
   solo.all(stalled('disk', 90));
   t.match(
     solo.core.explain().pace,
-    { lateMs: 197, percent: 50 },
-    '290 ms late, less the stall, the transfer time of the load, and a quarter of the 10 ms allowed',
+    { lateMs: 198, percent: 50 },
+    '290 ms late, less the stall and a quarter of the 10 ms allowed',
   );
   for (let i = 0; i < 2; i++) {
     catchUp(solo, [solo.chain.at(-1)!.block]);
