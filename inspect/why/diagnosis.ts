@@ -15,6 +15,15 @@ export interface AppTrouble {
   readonly height: number;
 }
 
+/** [APP-9] How far a node's application has come, and how far a quorum has signed the same state. */
+export interface AppProgress {
+  readonly executed: number;
+  /** The last height for which this node has verified equal statements of a quorum. Null if there was none since its start. */
+  readonly certified: number | null;
+  /** How long the oldest executed block above that height has waited; 0 if there is none. */
+  readonly waitingMs: number;
+}
+
 /** A replica's explain(), and whether it is shutting down. */
 export interface Report {
   readonly explanation: Explanation;
@@ -22,6 +31,8 @@ export interface Report {
   /** The age of the synced write in progress, in ms; 0 if there is none. */
   readonly writingMs: number;
   readonly app?: AppTrouble | null | undefined;
+  /** Absent if the node runs no application, or is of release 0.1.0. */
+  readonly state?: AppProgress | undefined;
   readonly duplicates?: readonly Duplicate[] | undefined;
   readonly heldBack?: readonly number[] | undefined;
   readonly fullUplinks?: readonly number[] | undefined;

@@ -102,6 +102,12 @@ export const reportSchema = z.object({
   draining: z.boolean(),
   writingMs: count.describe('How long the current synced write has taken, or 0 if there is none.'),
   app: z.object({ stage: z.enum(appStages), height: count }).optional(),
+  state: z
+    .object({ executed: count, certified: count.nullable(), waitingMs: count })
+    .optional()
+    .describe(
+      "The application's height, the last height with a certified state, and how long the next one has waited.",
+    ),
   duplicates: z
     .array(z.object({ replica: id, addresses: z.array(word).max(8) }))
     .max(127)
