@@ -217,7 +217,7 @@ for (const protocol of ['basic-paxos', 'multi-paxos'] as const) {
 
   t.test(`PBFT-HB-2: a proposer of ${protocol} retransmits the phase that it is in`, async (t) => {
     const r = candidate();
-    t.equal(r.until(/prepare 3/), protocol === 'basic-paxos' ? HEARTBEAT / 2 : RETRANSMIT);
+    t.equal(r.until(/prepare 3/), protocol === 'basic-paxos' ? (3 * HEARTBEAT) / 4 : RETRANSMIT);
     t.equal(r.hear(1, 'promise 3'), 'accept 3 a1; accepted 3 a1');
     t.equal(r.hear(2, 'promise 3', 'reject 3'), '');
     t.equal(r.connect(2), 'accept 3 a1 to 2; again accepted 3 a1 to 2');
