@@ -113,8 +113,10 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
     if (!orders(cluster, client, { at: 1, ids: [0, 1, 3], ms: 5_000 })) return t.fail('stuck');
   cluster.boot(2);
   // One replica has prepare votes for a block that it never received.
-  cluster.tamper = hiding(cluster.tamper);
+  const recording = cluster.tamper;
+  cluster.tamper = hiding(recording);
   for (let i = 0; i < 3; i++) orders(cluster, client, { at: 1, ms: 2_000 });
+  cluster.tamper = recording;
   // A bundle that exceeds the send window is offered, and proposed in an outline.
   const large = client.bundle([new Uint8Array(40_000), new Uint8Array(40_000)]);
   cluster.submit(1, large);
