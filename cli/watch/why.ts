@@ -54,7 +54,7 @@ type Options = OptionsOf<typeof define>;
 
 export const whyCommand = () => define().action(why);
 
-const whySchema = reportSchema.extend({
+const whySchema = reportSchema.omit({ state: true }).extend({
   mismatches: z
     .array(z.object({ name: word, theirs: z.string().max(256), ours: z.string().max(256) }))
     .max(127)

@@ -31,8 +31,8 @@ export interface Report {
   /** The age of the synced write in progress, in ms; 0 if there is none. */
   readonly writingMs: number;
   readonly app?: AppTrouble | null | undefined;
-  /** Absent if the node runs no application, or is of release 0.1.0. */
-  readonly state?: AppProgress | undefined;
+  /** Null if the node runs no application. Release 0.1.0 does not say. */
+  readonly state?: AppProgress | null | undefined;
   readonly duplicates?: readonly Duplicate[] | undefined;
   readonly heldBack?: readonly number[] | undefined;
   readonly fullUplinks?: readonly number[] | undefined;

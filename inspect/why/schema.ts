@@ -104,7 +104,7 @@ export const reportSchema = z.object({
   app: z.object({ stage: z.enum(appStages), height: count }).optional(),
   state: z
     .object({ executed: count, certified: count.nullable(), waitingMs: count })
-    .optional()
+    .nullish()
     .describe(
       "The application's height, the last height with a certified state, and how long the next one has waited.",
     ),
