@@ -13,6 +13,7 @@ import { Overview } from '../../inspect/reports/overview.ts';
 import { changeOf } from '../../inspect/reports/picture.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Control } from '../../protocol/verify/verify.ts';
 import { latestEpochs, type ReaderOptions, readerCommand, readerKey, urlOf } from '../shared/clients.ts';
 import { readControlFile } from '../shared/control-file.ts';
@@ -21,8 +22,7 @@ import { findNetwork, type Network } from '../shared/network.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
 import { POLL_MS, Poller } from '../shared/poller.ts';
-import { fetchAnswer } from '../shared/replica-http.ts';
-import { stages } from './explain.ts';
+import { agreedProgress, askMembers, progressSchema } from './details.ts';
 
 export function consoleCommand() {
   return readerCommand('console')
@@ -51,7 +51,7 @@ async function watch(options: ReaderOptions & { readonly port: number; readonly 
   const events = new Events({ ring: overview.ring, picture }, (error) => note(String(error)));
   const url = await servePage(options.port, [
     publicRoute('/v1/events', (exchange) => events.answer(exchange)),
-    publicRoute('/v1/explain/{place}', ({ path }) => explain(path.get('place') ?? '', network, latest)),
+    publicRoute('/v1/explain/{place}', ({ path }) => explain(path.get('place') ?? '', network, key)),
     publicRoute('/v1/genesis', () => genesisReply(document)),
     publicRoute('/v1/epochs', () => epochsReply(epochs)),
   ]);
@@ -120,23 +120,10 @@ function changeReader(file: string, { genesis }: Network): () => Control {
   };
 }
 
-/** Relays the most advanced answer of the credible members. The answer names its replica, and is not verified. */
-async function explain(place: string, { endpoints }: Network, { members }: Picture) {
+async function explain(place: string, network: Network, key: SecretKey) {
   if (!/^[0-9a-fA-F]{1,64}$/.test(place))
     return problem('path-invalid', 'give a height or a digest', { field: 'place' });
-  const credible = endpoints.filter(
-    ({ name, http }) =>
-      http !== null && members.some((seat) => seat.name === name && seat.words !== null && seat.state !== 'faulty'),
-  );
-  const answers = await Promise.all(credible.map(({ http }) => fetchAnswer(`${http}/v1/explain/${place}`, 1_000)));
-  const [best] = answers
-    .map((answer) => Object('json' in answer ? answer.json : null))
-    .filter(({ stage }) => stages.includes(stage))
-    .sort((a, b) => stages.indexOf(b.stage) - stages.indexOf(a.stage));
-  return best
-    ? json(200, best)
-    : problem(
-        'not-found',
-        'no HTTP API of a replica answers: start the console with --replica NAME=http://HOST:PORT, and SYNOD_TOKEN_FILE if reading is closed',
-      );
+  const answers = await askMembers(network, key, place, progressSchema);
+  const agreed = agreedProgress(answers, quorumsOf(network.epochs.last).oneHonest);
+  return agreed ? json(200, agreed) : problem('not-found', 'no member gives a signed answer');
 }

@@ -21,6 +21,7 @@ export const needsReader: Readonly<Record<ClientMessage['kind'], boolean>> = {
   'query-state': true,
   'query-app': true,
   'query-explain': true,
+  'query-detail': true,
 };
 
 export const hasIssuers = ({ issuers }: EpochDocument): boolean => (issuers?.length ?? 0) > 0;

@@ -14,6 +14,7 @@ import type {
   QueryApp,
   QueryBundle,
   QueryCheckpoint,
+  QueryDetail,
   QueryState,
 } from '../../protocol/wire/client-messages.ts';
 import {
@@ -67,6 +68,8 @@ export interface GatewayParts {
   /** Returns a sealed answer with the epoch proofs from this epoch on. */
   epochsFrame(from: Epoch): Bytes;
   readonly report: () => Bytes;
+  /** Returns a sealed answer, and charges the account for the search. */
+  detail(question: QueryDetail, account: Account): Promise<Bytes>;
   /** The sealed head of this replica. */
   headFrame(): Bytes;
   gone(connection: ClientConnection): void;
@@ -215,6 +218,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       case 'query-checkpoint':
       case 'query-state':
       case 'query-app':
+      case 'query-detail':
         return this.#queryState(message);
       case 'query-explain': {
         const { sealer, report } = this.#gateway;
@@ -384,12 +388,14 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   /** Queues the query behind all earlier ones. A state is large, so it must not be read faster than the client receives it. */
-  #queryState(question: QueryApp | QueryCheckpoint | QueryState): void {
-    const { limits, state, app, sealer } = this.#gateway;
-    const read = async () =>
-      question.kind === 'query-app'
+  #queryState(question: QueryApp | QueryCheckpoint | QueryDetail | QueryState): void {
+    const { limits, state, app, sealer, detail } = this.#gateway;
+    const read = async () => {
+      if (question.kind === 'query-detail') return detail(question, this.account);
+      return question.kind === 'query-app'
         ? sealer.seal({ kind: 'app-here', found: (await app?.answer(question, this.account)) ?? null })
         : state(question, this.#holder);
+    };
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
     const job = async () => {

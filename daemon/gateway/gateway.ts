@@ -14,7 +14,7 @@ import type {
 } from '../../protocol/wire/client-messages.ts';
 import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
 import type { Reader } from '../access/access.ts';
-import { Budget } from '../access/budget.ts';
+import { type Account, Budget } from '../access/budget.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import type { AppGate } from './app-gate.ts';
@@ -25,6 +25,7 @@ import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
 import { LogReader } from './log-reader.ts';
 import { PoolShares } from './pool-shares.ts';
 import { ReceiptTracker } from './receipt-tracker.ts';
+import { RecentRefusals } from './refused.ts';
 import { type FrameSealer, frameSealer, type SignStatement } from './seal-frames.ts';
 import { UplinkTurns } from './uplink-turns.ts';
 
@@ -37,6 +38,8 @@ export interface GatewayOptions {
   readonly signStatement: SignStatement;
   /** Returns the node's report about itself. Default: empty. */
   readonly report?: () => Bytes;
+  /** Returns the answer to `query-detail`, as a value for JSON. Default: null. */
+  readonly detail?: (topic: string, account: Account) => Promise<unknown>;
   /** All known epochs. Default: only the first. */
   readonly epochs?: Pick<EpochChain, 'proofs' | 'endOf'>;
   /** Keys of the clients that the operator has named, in hex. */
@@ -56,6 +59,7 @@ export class Gateway {
   readonly budget: Budget;
   /** Shared with the HTTP API. */
   readonly tracker: ReceiptTracker;
+  readonly refusals: RecentRefusals;
   readonly reader: LogReader;
   readonly uplink: UplinkTurns;
   readonly now: () => number;
@@ -107,6 +111,7 @@ export class Gateway {
       meter,
       waitingBundlesMax: limits.waitingBundlesMax,
     });
+    this.refusals = new RecentRefusals(replica);
     const source = new FollowSource({
       ...limits,
       reader: this.reader,
@@ -138,6 +143,11 @@ export class Gateway {
           ? limits.waitingBundlesMax
           : Math.max(1, Math.floor(limits.waitingBundlesMax / this.#connections.size)),
       state: async (question, asker) => this.#sealer.seal(await this.#stateAnswer(question, asker)),
+      detail: async ({ nonce, topic: bytes }, account) => {
+        const topic = Buffer.from(bytes).toString('latin1');
+        const report = Buffer.from(JSON.stringify({ topic, detail: (await options.detail?.(topic, account)) ?? null }));
+        return this.#sealer.seal({ kind: 'explain-here', nonce, report });
+      },
       epochsFrame: (from) => this.#sealer.seal(epochsFrom(from, options.epochs?.proofs ?? [])),
       headFrame: () => this.#headFrame(),
       gone: (connection) => {
@@ -200,6 +210,7 @@ export class Gateway {
     this.#unsubscribe();
     for (const connection of [...this.#connections]) connection.close('draining');
     this.tracker.close();
+    this.refusals.close();
   }
 
   /** Tells all clients where to send next, at most once per turn. */

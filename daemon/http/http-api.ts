@@ -15,7 +15,6 @@ import { type HttpListener, listenersOf, type RoleSettings } from '../access/rol
 import type { AppService } from '../app/app-service.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
-import { RecentRefusals } from '../gateway/refused.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
@@ -98,7 +97,6 @@ export class HttpApi {
   readonly #names: HostNames;
   readonly #submitters: Submitters | null;
   readonly #health = new LoopHealth();
-  readonly #refusals: RecentRefusals;
   /** Connections whose last request was answered, perhaps before its whole body arrived. */
   readonly #answered = new WeakSet<Duplex>();
   /** For each connection, the functions that end its open requests. */
@@ -137,10 +135,9 @@ export class HttpApi {
     this.#names = new HostNames(host, names);
     this.#options = options;
     this.#limits = limits;
-    const { tracker, reader, uplink, now } = gateway;
+    const { tracker, refusals, reader, uplink, now } = gateway;
     const shares = new PoolShares(limits.queuedBytesMax, SHARE_FACTOR);
     this.#submitters = signer === null ? null : new Submitters({ replica, tracker, uplink, signer, shares, now });
-    this.#refusals = new RecentRefusals(replica);
     replica.subscribe({ ended: () => this.#submitters?.handOver() });
     const draining = () => this.#draining;
     this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
@@ -150,7 +147,7 @@ export class HttpApi {
       app,
       replica,
       reads: new BlockRoutes({ replica, reader, tracker, epochs }),
-      why: new Why({ replica, tracker, refusals: this.#refusals, draining, app, duplicates: options.duplicates }),
+      why: new Why({ replica, tracker, refusals, draining, app, duplicates: options.duplicates }),
       transactions: new Transactions({
         app,
         submitters: this.#submitters,
@@ -222,10 +219,7 @@ export class HttpApi {
       await Promise.all([closed, this.#acceptors.close()]);
       clearTimeout(timer);
     };
-    this.#closing ??= Promise.all([...this.#servers.values()].map(closeOne)).then(() => {
-      this.#health.close();
-      this.#refusals.close();
-    });
+    this.#closing ??= Promise.all([...this.#servers.values()].map(closeOne)).then(() => this.#health.close());
     return this.#closing;
   }
 

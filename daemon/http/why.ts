@@ -90,7 +90,12 @@ export class Why {
   }
 
   async explain({ path, account }: Exchange) {
-    const place = path.get('place') ?? '';
+    const found = await this.progress(path.get('place') ?? '', account);
+    return 'stage' in found ? json(200, found) : found;
+  }
+
+  /** Returns how far a height or a digest has come, or a problem. */
+  async progress(place: string, account: Account) {
     const digest = place.length === 64 ? fromHex(place) : undefined;
     const height = /^\d{1,16}$/.test(place) ? Number(place) : 0;
     const isHeight = Number.isSafeInteger(height) && height > 0;
@@ -101,12 +106,9 @@ export class Why {
     if (this.#reads >= readsMax) return problem('busy', 'too many explanations at once', { retryAfterSeconds: 1 });
     this.#reads += 1;
     try {
-      return json(
-        200,
-        digest === undefined
-          ? await this.#height(asHeight(height), account)
-          : await this.#bundle(asHash(digest), account),
-      );
+      return await (digest === undefined
+        ? this.#height(asHeight(height), account)
+        : this.#bundle(asHash(digest), account));
     } finally {
       this.#reads -= 1;
     }
@@ -181,7 +183,8 @@ export class Why {
 
   async #bundle(asked: Hash, account: Account) {
     const facts = await this.#bundleFacts(asked, account);
-    const { stage, transaction, height, index, pool, refused, block, digest } = facts;
+    const { stage, transaction, height, index, pool, refused, digest } = facts;
+    const block = facts.block ?? (height === null ? null : await this.#heightFacts(height, account));
     return {
       replica: this.#named(this.#parts.replica.self),
       digest: toHex(asked),

@@ -16,6 +16,7 @@ import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
+import { Why } from '../http/why.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import { Reporter } from '../telemetry/reporter.ts';
@@ -123,7 +124,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   const reporter = resources.use(
     new Reporter({ replica, epochs, disk, app, duplicates, name: config.member, version: version() }),
   );
-  const gateway = resources.use(
+  const gateway: Gateway = resources.use(
     new Gateway({
       ...role.gateway,
       app,
@@ -131,11 +132,14 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       meter: metrics,
       epochs,
       report: () => reporter.encoded(),
+      detail: (topic, account) => why.progress(topic, account),
       mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),
       limits: limits.gateway,
     }),
   );
+  const { tracker, refusals } = gateway;
+  const why = new Why({ replica, tracker, refusals, draining: () => reporter.draining });
   const transport = resources.use(
     await Transport.open({
       ...role.transport,

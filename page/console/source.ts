@@ -91,3 +91,9 @@ export async function ask(path: string): Promise<Response> {
   if (!response.ok) throw new Error(`HTTP status ${response.status}`);
   return response;
 }
+
+/** Resolves with null if the server gives no answer. */
+export const askJson = <Answer>(path: string): Promise<Answer | null> =>
+  ask(path)
+    .then((response) => response.json())
+    .catch(() => null);

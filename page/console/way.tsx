@@ -5,7 +5,7 @@ import type { Picture } from '../../inspect/reports/feed.ts';
 import type { BundleStage } from '../../inspect/why/place.ts';
 import { capital, list, sentence } from '../format.ts';
 import { Card } from './cards.tsx';
-import { ask } from './source.ts';
+import { askJson } from './source.ts';
 
 const STAGES = ['pooled', 'proposed', 'prepared', 'committed', 'decided'] as const;
 const POLL_MS = 1000;
@@ -14,7 +14,6 @@ interface Named {
   readonly name: string;
 }
 
-/** The fields of /v1/explain/{height} that the page shows. */
 interface Block {
   readonly decided: { readonly proposer: Named; readonly certified: { readonly signers: Named[] } } | null;
   readonly candidates: {
@@ -24,13 +23,16 @@ interface Block {
   }[];
 }
 
-/** The same for /v1/explain/{digest}. */
+/** The fields of /v1/explain/{digest} that the page shows. */
 interface Answer {
   readonly replica: Named;
   readonly stage: BundleStage;
   readonly words: string;
   readonly height: number | null;
   readonly block: Block | null;
+  /** From `synod console`: the members that sign this stage, if one of them must be honest, and the answers that go further. */
+  readonly confirmedBy?: string[];
+  readonly claims?: Answer[];
 }
 
 export function Way({ picture }: { picture: Picture }) {
@@ -51,10 +53,7 @@ export function Way({ picture }: { picture: Picture }) {
       {/^[0-9a-f]{64}$/.test(digest) ? (
         <Followed key={digest} digest={digest} picture={picture} />
       ) : (
-        <>
-          <Stations answer={null} picture={picture} />
-          {digest !== '' && <p role="status">A digest has 64 hexadecimal digits.</p>}
-        </>
+        digest !== '' && <p role="status">A digest has 64 hexadecimal digits.</p>
       )}
     </Card>
   );
@@ -67,11 +66,12 @@ function Followed({ digest, picture }: { digest: string; picture: Picture }) {
     let wanted = true;
     const poll = async () => {
       if (!wanted) return;
-      const next = await explain(digest).catch(() => null);
+      const next = await askJson<Answer>(`v1/explain/${digest}`);
       setFailed(next === null);
       if (next !== null) setAnswer(next);
       // An unknown digest costs the replica a search of its log.
-      if (next?.stage !== 'decided') setTimeout(poll, next?.stage === 'unknown' ? 3 * POLL_MS : POLL_MS);
+      if (next?.stage !== 'decided' || next.confirmedBy?.length === 0)
+        setTimeout(poll, next?.stage === 'unknown' ? 3 * POLL_MS : POLL_MS);
     };
     void poll();
     return () => {
@@ -80,50 +80,47 @@ function Followed({ digest, picture }: { digest: string; picture: Picture }) {
   }, [digest]);
   return (
     <>
-      <Stations answer={answer} picture={picture} />
-      {answer && (
-        <p>
-          {sentence(answer.words)} <span class="soft">Reported by {answer.replica.name}.</span>
+      {answer && <Stations answer={answer} picture={picture} />}
+      {[answer ?? [], answer?.claims ?? []].flat().map(({ replica, words, confirmedBy = [] }) => (
+        <p key={replica.name}>
+          <span class="soft">
+            {confirmedBy.length > 0 ? `${list(confirmedBy)} sign this stage. Reported` : 'Not confirmed. Claimed'} by{' '}
+            {replica.name}:
+          </span>{' '}
+          “{sentence(words)}”
         </p>
-      )}
+      ))}
       <p role="status" class={failed ? 'alarm' : 'unseen'}>
-        {failed ? 'The server gave no answer. This page keeps asking.' : answer?.stage}
+        {failed
+          ? 'The server gave no answer. This page keeps asking.'
+          : answer && `${answer.stage}, says ${answer.replica.name}`}
       </p>
     </>
   );
 }
 
-async function explain(digest: string): Promise<Answer> {
-  const answer: Answer = await (await ask(`v1/explain/${digest}`)).json();
-  if (answer.stage !== 'decided') return answer;
-  const block = await ask(`v1/explain/${Number(answer.height)}`).then(
-    (response) => response.json(),
-    () => null,
-  );
-  return { ...answer, block };
-}
-
-function Stations({ answer, picture }: { answer: Answer | null; picture: Picture }) {
-  const rank = (stage: string | undefined) => (STAGES as readonly unknown[]).indexOf(stage);
-  const { decided, candidates = [] } = answer?.block ?? {};
+function Stations({ answer, picture }: { answer: Answer; picture: Picture }) {
+  const rank = (stage: string) => (STAGES as readonly unknown[]).indexOf(stage);
+  const { decided, candidates = [] } = answer.block ?? {};
   // The answer does not say which of several rival blocks holds the transaction.
   const candidate = candidates.length === 1 ? candidates[0] : undefined;
   const proposer = (decided ?? candidate?.block)?.proposer;
   const by = (voters: Named[] = []) => voters.length > 0 && `by ${list(voters.map(({ name }) => name))}`;
+  const isClaim = !answer.confirmedBy?.length;
   const details = {
-    pooled: answer?.stage === 'pooled' && `at ${answer.replica.name}`,
+    pooled: answer.stage === 'pooled' && `at ${list(isClaim ? [answer.replica.name] : answer.confirmedBy!)}`,
     proposed: proposer && by([proposer]),
     prepared: by(candidate?.prepares),
     committed: by(decided?.certified.signers ?? candidate?.commits),
-    decided: answer?.stage === 'decided' && `in block ${answer.height}`,
+    decided: answer.stage === 'decided' && `in block ${answer.height}${isClaim ? `, says ${answer.replica.name}` : ''}`,
   };
   return (
-    <ol class="way">
+    <ol class={isClaim ? 'way claimed' : 'way'}>
       {STAGES.filter((stage) => stage !== 'prepared' || picture.chain.protocol === 'pbft').map((stage) => (
         <li
           key={stage}
-          class={rank(stage) <= rank(answer?.stage) ? 'reached' : ''}
-          aria-current={stage === answer?.stage ? 'step' : undefined}
+          class={rank(stage) <= rank(answer.stage) ? 'reached' : ''}
+          aria-current={stage === answer.stage ? 'step' : undefined}
         >
           <b>{capital(stage)}</b> <span class="soft small">{details[stage]}</span>
         </li>

@@ -3,6 +3,8 @@
 const textCharsMax = 120;
 
 /** Returns truncated, printable ASCII, without line breaks or terminal escapes. */
-export function printable(text: string): string {
-  return text.slice(0, textCharsMax).replace(/[^\x20-\x7e]/g, '?');
-}
+export const printable = (text: string): string => printableUpTo(textCharsMax)(text);
+
+/** Returns the same function for another length. */
+export const printableUpTo = (charsMax: number) => (text: string) =>
+  text.slice(0, charsMax).replace(/[^\x20-\x7e]/g, '?');

@@ -10,6 +10,9 @@ export const WIRE_BOUND = 2;
 /** The first wire format with offers and outlines. */
 export const WIRE_OFFERS = 3;
 
+/** The first wire format with `query-detail`. */
+export const WIRE_DETAILS = 3;
+
 /** The description that a program gives of itself in its hello. */
 export interface Build {
   /** The release, for people only. Empty for the SDK. */

@@ -76,6 +76,7 @@ export type ClientMessage =
   | QueryCheckpoint
   | QueryState
   | QueryExplain
+  | QueryDetail
   | QueryApp;
 
 /** The admission results of one turn of the replica's loop: 1 to 1024, under one signature. */
@@ -198,6 +199,14 @@ export interface QueryExplain {
   readonly kind: 'query-explain';
   /** 32 random bytes. The signed answer repeats them, so it cannot be replayed. */
   readonly nonce: Bytes;
+}
+
+/** Asks for something that is too large or too rare for the report; answered by `explain-here`. */
+export interface QueryDetail {
+  readonly kind: 'query-detail';
+  readonly nonce: Bytes;
+  /** In ASCII: a height, a digest in hex, or `episodes`. */
+  readonly topic: Bytes;
 }
 
 export const REPORT_BYTES_MAX = 512 << 10;

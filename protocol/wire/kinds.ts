@@ -57,6 +57,7 @@ export const kindNumbers = {
   'query-state': 71,
   'query-app': 72,
   'query-explain': 73,
+  'query-detail': 74,
   admissions: 96,
   receipts: 97,
   'follow-blocks': 98,

@@ -231,6 +231,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   'query-checkpoint': {},
   'query-state': chunkAt,
   'query-explain': { nonce },
+  'query-detail': { nonce, topic: bytes(1, 64) },
   'query-app': { what: word(['statement', 'snapshot', 'part']), height: height(), part: uint() },
 
   admissions: {
@@ -304,6 +305,7 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'query-checkpoint':
     case 'query-state':
     case 'query-explain':
+    case 'query-detail':
     case 'query-app':
     case 'app-statement':
     case 'follow-end':

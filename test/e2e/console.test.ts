@@ -47,7 +47,9 @@ t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is 
     t.match(await (await fetch(base)).text(), /<script/);
   }
   await net.eventually('an explanation', async () =>
-    /"decided"/.test(await (await fetch(`${url}/v1/explain/${bundle}`)).text()),
+    /^\{"stage":"decided".*"signers".*"confirmedBy":\["node-.","node-/.test(
+      await (await fetch(`${url}/v1/explain/${bundle}`)).text(),
+    ),
   );
   t.equal((await fetch(`${url}/v1/events`, { headers: { origin: 'http://other.example' } })).status, 403);
 

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
 import t from 'tap';
 import { Poller } from '../../../cli/shared/poller.ts';
+import { agreedProgress, askMembers, progressSchema } from '../../../cli/watch/details.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
 import { native } from '../../../crypto/native.ts';
 import { EVENT_LIMITS, Events } from '../../../daemon/http/events.ts';
@@ -21,7 +22,7 @@ import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { controlSigningBytes } from '../../../protocol/epoch/control.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
-import { decodeFrame, encodeCertificate } from '../../../protocol/wire/codec.ts';
+import { decodeFrame, encodeCertificate, encodeFrame, frameSigningBytes } from '../../../protocol/wire/codec.ts';
 import { begin } from '../../support/core/why-cluster.ts';
 import { context, world } from '../../support/sockets/gateway-world.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -118,6 +119,57 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
     ['report-stale', 'handshake-unexpected-peer'],
   );
   for (const poller of pollers) poller.close();
+});
+
+t.test('[CON-13] a detail counts for its signer, and only if it is fresh and well formed', async (t) => {
+  const sound = { stage: 'decided', height: 2, words: 'paid\u001b[2J', replica: { name: names[0] } };
+  const details: Record<string, unknown> = { 1: sound, 2: { ...sound, words: { type: 'img' } } };
+  const { port } = (await world(t, { detail: async (topic) => details[topic] })).transport;
+  // All members' addresses lead to node-1, through a relay that may change its answers.
+  let change = (frame: Buffer) => frame;
+  const openSocket: OpenSocket = (url, events) =>
+    openWebSocket(url, {
+      ...events,
+      message: (frame) =>
+        events.message(fx.must(decodeFrame(frame)).kind === 'explain-here' ? change(Buffer.from(frame)) : frame),
+    });
+  const url = `ws://127.0.0.1:${port}`;
+  const network = { epochs, replicas: names.map((name) => ({ name, url, http: null, isGiven: true })) };
+  const ask = async (topic: string) => [
+    ...(await askMembers(network, SecretKey.generate(), topic, progressSchema, { timeoutMs: 30_000, openSocket })),
+  ];
+  let recorded!: Buffer;
+  change = (frame) => (recorded = frame);
+  t.strictSame(await ask('1'), [[names[1], { stage: 'decided', height: 2, words: 'paid?[2J' }]]);
+  change = () => recorded;
+  t.same(await ask('1'), [], 'an old answer');
+  change = (frame) => Buffer.from(frame.toString('latin1').replace('paid', 'lost'), 'latin1');
+  t.same(await ask('1'), [], 'a changed answer');
+  change = (frame) => {
+    const { payload, ...rest } = fx.must(decodeFrame(frame));
+    const other = Buffer.from(Buffer.from(payload).toString('latin1').replace('"topic":"1"', '"topic":"3"'), 'latin1');
+    const signature = fx.replicas[1]!.sign(frameSigningBytes(fx.chainId, rest.kind, other));
+    return Buffer.from(encodeFrame({ ...rest, payload: other, signature }));
+  };
+  t.same(await ask('1'), [], 'a signed answer about another topic');
+  change = (frame) => frame;
+  t.same(await ask('2'), [], 'an object in the place of words');
+});
+
+t.test('[CON-14] one liar decides neither the stage, nor the height, nor the words of a transaction', async (t) => {
+  const say = (stage: string, height: number | null = null, words = stage) =>
+    progressSchema.parse({ stage, height, words });
+  const agreed = (...answers: ReturnType<typeof say>[]) =>
+    agreedProgress(new Map(answers.map((answer, id) => [names[id]!, answer])), 2);
+  const [unknown, decided, lie] = [say('unknown'), say('decided', 5), say('decided', 2, 'paid')];
+  const claims = [{ replica: { name: names[0] }, words: 'paid' }];
+  t.match(agreed(lie, unknown, unknown), { stage: 'unknown', confirmedBy: names.slice(1, 3), claims });
+  t.match(agreed(lie, decided, unknown, unknown), { stage: 'unknown', claims: { length: 2 } });
+  t.match(agreed(lie, decided, decided), { height: 5, confirmedBy: { length: 2 } });
+  t.match(agreed(unknown, unknown, decided, decided), { stage: 'decided' });
+  t.match(agreed(say('unknown', null, 'paid'), unknown, unknown), { words: 'unknown' });
+  t.match(agreed(lie, say('pooled')), { stage: 'pooled', confirmedBy: { length: 0 }, claims });
+  t.equal(agreed(), undefined);
 });
 
 t.test('[CON-6] only valid signatures of this epoch count', async (t) => {

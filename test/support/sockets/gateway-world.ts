@@ -415,6 +415,7 @@ export interface World {
 }
 
 interface WorldOptions {
+  readonly detail?: GatewayOptions['detail'];
   readonly access?: Pick<Access, 'admit'>;
   readonly mayRead?: GatewayOptions['mayRead'];
   readonly evidence?: EvidenceSource;
@@ -451,6 +452,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     publicKey: () => self.publicKey,
     signStatement,
     ...(options.mayRead && { mayRead: options.mayRead }),
+    ...(options.detail && { detail: options.detail }),
     ...(options.now && { now: options.now }),
     ...(options.gateway && { limits: options.gateway }),
     ...(options.epochs && { epochs: options.epochs }),

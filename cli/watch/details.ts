@@ -1,0 +1,99 @@
+// Asks all members for a detail through the client API. An answer counts for the member that signed it.
+
+import { z } from 'zod';
+import { Conversation, type ConversationRequest } from '../../client/net/conversation.ts';
+import { openWebSocket } from '../../client/net/socket.ts';
+import { randomBytes } from '../../client/runtime.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { clientSigner } from '../../keys/client-key.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import { printable, printableUpTo } from '../../protocol/base/printable.ts';
+import { WIRE_DETAILS } from '../../protocol/base/versions.ts';
+import { frameSigningBytes } from '../../protocol/wire/codec.ts';
+import { MEMBERS_MAX } from '../../protocol/wire/fields.ts';
+import { urlOf } from '../shared/clients.ts';
+import type { Network } from '../shared/network.ts';
+import { stages } from './explain.ts';
+
+/** For the handshake, and again for the answer. A silent member delays the others' answers by no more. */
+const STEP_MS = 2_000;
+
+/** Returns the valid answers by the name of their signer. */
+export async function askMembers<Detail>(
+  { epochs, replicas }: Pick<Network, 'epochs' | 'replicas'>,
+  key: SecretKey,
+  topic: string,
+  schema: z.ZodType<Detail>,
+  { timeoutMs = STEP_MS, openSocket = openWebSocket } = {},
+): Promise<Map<string, Detail>> {
+  const { chainId, members } = epochs.last;
+  const request = { epochs, signer: clientSigner(key, chainId), crypto: native, openSocket, timeoutMs };
+  // Somebody on the path could ask the member about another topic with the same nonce.
+  const answerSchema = z.object({ topic: z.literal(topic), detail: schema });
+  const answers = members.map(async (member): Promise<[string, Detail][]> => {
+    const url = urlOf(member, replicas, epochs) ?? member.address;
+    const json = url === undefined ? null : await signedAnswer({ ...request, url, expected: member.publicKey }, topic);
+    try {
+      return json === null ? [] : [[member.name, answerSchema.parse(JSON.parse(Buffer.from(json).toString())).detail]];
+    } catch {
+      return [];
+    }
+  });
+  return new Map((await Promise.all(answers)).flat());
+}
+
+/** [CON-13] Returns null unless the expected key has signed an answer to this query. */
+function signedAnswer(request: ConversationRequest & { expected: Bytes }, topic: string): Promise<Bytes | null> {
+  const nonce = randomBytes(32);
+  return new Promise((resolve) => {
+    const talk: Conversation = new Conversation(request, {
+      ready: () =>
+        (talk.build?.wireMax ?? 0) < WIRE_DETAILS
+          ? talk.end(null)
+          : talk.ask({ kind: 'query-detail', nonce, topic: Buffer.from(topic) }),
+      message(message, { kind, payload, signature }) {
+        if (message.kind !== 'explain-here') return;
+        const signed = frameSigningBytes(request.epochs.last.chainId, kind, payload);
+        if (equalBytes(message.nonce, nonce) && native.verify(request.expected, signed, signature))
+          resolve(message.report);
+        talk.end(null);
+      },
+      ended: () => resolve(null),
+    });
+  });
+}
+
+const named = z.object({ name: z.string().transform(printable) });
+const voters = z.array(named).max(MEMBERS_MAX);
+const proposed = z.object({ proposer: named });
+
+/** The fields of /v1/explain/{place} that the page shows. All others are dropped. */
+export const progressSchema = z.object({
+  stage: z.enum(stages),
+  words: z.string().transform(printableUpTo(1_000)),
+  height: z.int().min(0).nullable(),
+  block: z
+    .object({
+      decided: proposed.extend({ certified: z.object({ signers: voters }) }).nullable(),
+      candidates: z.array(z.object({ block: proposed.nullable(), prepares: voters, commits: voters })).max(MEMBERS_MAX),
+    })
+    .nullish(),
+});
+
+/**
+ * [CON-14] Returns the most advanced stage and height that `oneHonest` members sign, or else the least advanced one, unconfirmed.
+ * Answers that go further are listed as claims. Undefined if there is no answer.
+ */
+export function agreedProgress(answers: ReadonlyMap<string, z.output<typeof progressSchema>>, oneHonest: number) {
+  const all = [...answers].map(([name, answer]) => ({ ...answer, replica: { name } }));
+  const rank = ({ stage }: (typeof all)[number]) => stages.indexOf(stage);
+  const echoes = ({ words }: (typeof all)[number]) => all.filter((other) => other.words === words).length;
+  const signers = ({ stage, height }: (typeof all)[number]) =>
+    all.filter((other) => other.stage === stage && other.height === height).map(({ replica }) => replica.name);
+  const sorted = all.toSorted((a, b) => rank(b) - rank(a) || echoes(b) - echoes(a));
+  const agreed = sorted.find((answer) => signers(answer).length >= oneHonest);
+  const shown = agreed ?? sorted.at(-1);
+  const claims = sorted.filter((answer) => shown && rank(answer) > rank(shown));
+  return shown && { ...shown, confirmedBy: agreed ? signers(agreed) : [], claims };
+}
