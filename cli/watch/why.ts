@@ -4,7 +4,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
-import type { Mismatch } from '../../daemon/transport/builds.ts';
 import { type Cause, type Diagnosis, diagnose, isFault, type Report } from '../../inspect/why/diagnosis.ts';
 import { marginForm } from '../../inspect/why/margin.ts';
 import { type Asked, diagnoseNetwork, type NetworkDiagnosis, networkSpeech } from '../../inspect/why/network.ts';
@@ -55,10 +54,6 @@ type Options = OptionsOf<typeof define>;
 export const whyCommand = () => define().action(why);
 
 const whySchema = reportSchema.omit({ state: true }).extend({
-  mismatches: z
-    .array(z.object({ name: word, theirs: z.string().max(256), ours: z.string().max(256) }))
-    .max(127)
-    .default([]),
   replica: z.object({ replica: id, name: word }),
   chain: z.object({ name: word, chainId: z.string().regex(/^[0-9a-f]{64}$/), members: z.array(word).min(3).max(128) }),
 });
@@ -69,7 +64,6 @@ interface Reached {
   readonly chain: { readonly chainId: string; readonly members: readonly string[] } | null;
   readonly self: ReplicaId | null;
   readonly report: Report | null;
-  readonly mismatches?: readonly Mismatch[];
   /** Why there is no report. */
   readonly problem: string | null;
 }
@@ -115,6 +109,7 @@ async function ask(endpoint: Endpoint, chainId: string | null, timeout: number):
     writingMs,
     app,
     duplicates,
+    failures: parsed.data.failures,
     heldBack,
     fullUplinks,
   };
@@ -124,7 +119,6 @@ async function ask(endpoint: Endpoint, chainId: string | null, timeout: number):
     self: asReplicaId(replica.replica),
     report,
     problem: null,
-    mismatches: parsed.data.mismatches,
   };
 }
 
@@ -187,7 +181,6 @@ function oneForm(each: Reached, diagnosis: Diagnosis | null) {
     replica: speech.nameOf(explanation.self),
     http: each.endpoint.http,
     reached: true,
-    mismatches: each.mismatches,
     problem,
     healthy: !diagnosis.causes.some(isFault),
     ready: diagnosis.ready,
@@ -239,24 +232,8 @@ function oneLines(each: Reached, diagnosis: Diagnosis | null): string[] {
     `  stands ${standingWords(explanation, speech)}, ${counted(pool.bundles, 'bundle')} in the pool, ${counted(inFlight, 'block')} in flight`,
     ...explanation.waits.map((wait) => `  waits: ${waitWords(wait, speech)}`),
     ...explanation.peers.map((peer) => dim(`  heard: ${peerWords(peer, speech)}`)),
-    ...mismatchLines([each]),
     ...(diagnosis.action === null ? [] : [`  do: ${actionWords(diagnosis.action, speech)}`]),
   ];
-}
-
-/** [VER-3] Returns a line for each refused build, and the remedy. */
-function mismatchLines(reached: readonly Reached[]): string[] {
-  const lines = reached.flatMap(({ chain, self, mismatches = [] }) =>
-    chain === null || self === null
-      ? []
-      : mismatches.map(
-          ({ name, theirs, ours }) =>
-            `  refused: ${printable(name)} runs ${printable(theirs)}, ${nameIn(chain.members)(self)} runs ${printable(ours)} [handshake-version]`,
-        ),
-  );
-  return lines.length === 0
-    ? []
-    : [...lines, '  do first: install versions that share a wire format (docs/how-to/upgrade.md)'];
 }
 
 const startIt = (each: Reached): string[] =>
@@ -331,7 +308,6 @@ function networkLines(whole: Whole, reached: readonly Reached[], members: readon
   return [
     paint(first === undefined ? words : `${words} ${codeOf(first)}`),
     ...more.map((said) => paint(`  also: ${causeWords(said.cause, speech)} ${codeOf(said)}`)),
-    ...mismatchLines(reached),
     ...(network.action === null ? [] : [`  do: ${actionWords(network.action, speech)}`]),
     ...reached.flatMap((each) => {
       if (each.report === null) return [`  ${unreachedWords(each)}`];

@@ -74,8 +74,8 @@ export const openWebSocket: OpenSocket = (url, events, knock) => {
     if (isBinary && data instanceof Uint8Array) events.message(data);
     else socket.terminate();
   });
-  socket.on('error', (error) => {
-    reason = error.message;
+  socket.on('error', ({ message, code = '' }: NodeJS.ErrnoException) => {
+    reason = message || code;
   });
   // [AUTH-7] Take no other reason from the node, or it could pass one off as a finding of this client.
   socket.on('close', (_, said) => end(String(said) === 'read-refused' ? 'read-refused' : reason));

@@ -6,6 +6,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Report } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -67,6 +68,7 @@ export interface HttpApiOptions {
   /** The HTTP API shares the gateway's tracker and log reader. */
   readonly gateway: Gateway;
   readonly duplicates?: (() => Duplicate[]) | undefined;
+  readonly failures?: (() => Report['failures']) | undefined;
   readonly app?: AppService | undefined;
   readonly meter: Meter;
   readonly metrics: MetricsSource;
@@ -147,7 +149,7 @@ export class HttpApi {
       app,
       replica,
       reads: new BlockRoutes({ replica, reader, tracker, epochs }),
-      why: new Why({ replica, tracker, refusals, draining, app, duplicates: options.duplicates }),
+      why: new Why({ ...options, replica, tracker, refusals, draining, app }),
       transactions: new Transactions({
         app,
         submitters: this.#submitters,

@@ -211,7 +211,7 @@ const replica = [
   route('getWhy', 'read', '/v1/why', {
     summary: 'The diagnosis that `synod why` prints, with the facts behind it.',
     answer: schemas.why,
-    handle: ({ why, node }) => json(200, { ...why.why(), mismatches: node.mismatches?.() ?? [] }),
+    handle: ({ why }) => json(200, why.why()),
   }),
   route('getExplanation', 'read', '/v1/explain/{place}', {
     summary: 'The progress of a block, a bundle or a transaction at this replica, and what delays it.',

@@ -232,6 +232,7 @@ const causeCodes = [
   'uplink-full',
   'not-voting',
   'member-away',
+  'link-down',
 ] as const;
 
 export const cause = z
@@ -242,15 +243,12 @@ export const action = z.object({
   code: z.enum(actionCodes),
   who: z.array(named),
   count: int.describe('This many of them are enough.'),
+  reason: text.optional().describe('The reason of a failed connection that this action removes.'),
   words: text,
 });
 
 export const why = reportSchema.extend({
   replica: named,
-  mismatches: z
-    .array(z.object({ name: text, theirs: text, ours: text }))
-    .optional()
-    .describe('The members that share no wire format with this replica, with both versions.'),
   chain: z.object({ name: text, chainId, members: z.array(text) }),
   healthy: z.boolean(),
   ready: z.boolean().describe('The same as /readyz reports.'),

@@ -9,7 +9,6 @@ import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import type { ReplicaPort } from '../ports.ts';
-import type { Mismatch } from '../transport/builds.ts';
 import { formats } from '../version.ts';
 import type { rules } from './schemas.ts';
 
@@ -33,7 +32,6 @@ export interface NodeInfo {
   /** The node's name, if it is an observer. */
   readonly observer?: string;
   readonly rules?: (epoch: Epoch) => RulesStatus;
-  readonly mismatches?: () => readonly Mismatch[];
 }
 
 export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boolean) {

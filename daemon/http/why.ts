@@ -32,6 +32,7 @@ export interface WhyParts {
   readonly tracker: Pick<ReceiptTracker, 'chain' | 'find'>;
   readonly refusals: Pick<RecentRefusals, 'of'>;
   readonly duplicates?: (() => Duplicate[]) | undefined;
+  readonly failures?: (() => Report['failures']) | undefined;
   readonly app?: AppService | undefined;
   draining(): boolean;
 }
@@ -54,6 +55,7 @@ export class Why {
     const report = {
       ...reportOf(replica, draining()),
       duplicates,
+      failures: this.#parts.failures?.() ?? [],
       heldBack,
       fullUplinks,
       app: this.#parts.app?.trouble,
@@ -83,6 +85,7 @@ export class Why {
       writingMs: report.writingMs,
       ...(report.app ? { app: report.app } : {}),
       ...(duplicates.length > 0 ? { duplicates } : {}),
+      ...(report.failures.length > 0 ? { failures: report.failures } : {}),
       ...(heldBack.length > 0 ? { heldBack } : {}),
       ...(fullUplinks.length > 0 ? { fullUplinks } : {}),
       explanation: { ...explanation, hash: toHex(explanation.hash) },

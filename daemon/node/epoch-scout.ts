@@ -42,6 +42,8 @@ export interface ScoutParts {
   readonly forked: (height: Height) => void;
   /** [VER-8] Called once if a later epoch is proved, and this build does not know its rules. */
   readonly outgrown: (epoch: EpochDocument) => void;
+  /** [REC-23] Called if operators have signed a recovery that this replica has not accepted. */
+  readonly recovered: () => void;
   readonly logger: Logger;
 }
 
@@ -131,6 +133,7 @@ export class EpochScout {
     const answer = await askAt(url, epochs);
     if (answer.fork !== null) logger.error({ url, code: answer.code }, 'this node reports a different end of an epoch');
     sayUnknownRecovery(url, answer, logger);
+    if (answer.code === 'recovery-unknown') this.#parts.recovered();
     if (answer.epochs === 0) return logger.debug({ url, code: answer.code }, 'asked for later epochs');
     logger.info({ url, latest: epochs.last.epoch }, 'later epochs are known');
     await learnt();

@@ -242,6 +242,9 @@ export class MemberNode {
       learnt: () => writeEpochs(config.epochsFile, epochs, genesis),
       outgrown: (epoch) => this.#fail(unknownRules(epoch)),
       behind: () => this.#end('behind'),
+      recovered: () => {
+        this.#services.transport.lacksRecovery = true;
+      },
       logger,
     });
     submitFillers(replica, guards.current, this.#stopping.signal);

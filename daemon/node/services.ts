@@ -4,6 +4,7 @@
 import { mkdir } from 'node:fs/promises';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { Report } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
@@ -121,8 +122,9 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
         );
   const access = new Access(config, replica, epochs);
   const duplicates = (): Duplicate[] => transport.duplicates();
+  const failures = (): Report['failures'] => transport.failures();
   const reporter = resources.use(
-    new Reporter({ replica, epochs, disk, app, duplicates, name: config.member, version: version() }),
+    new Reporter({ replica, epochs, disk, app, duplicates, failures, name: config.member, version: version() }),
   );
   const gateway: Gateway = resources.use(
     new Gateway({
@@ -162,6 +164,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
         listen: config.http,
         feed: reporter,
         duplicates,
+        failures,
         limits: limits.http,
         replica,
         gateway,
@@ -174,7 +177,6 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
           startedAt: Date.now(),
           ...observer,
           rules: rulesStatus(role),
-          mismatches: () => transport.mismatches(),
         },
         onError: (error, route) => logger.error({ route, error: String(error) }, 'the HTTP API failed to answer'),
       }),

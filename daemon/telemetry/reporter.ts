@@ -5,7 +5,7 @@ import type { Picture } from '../../inspect/reports/feed.ts';
 import { blockEntry, factsOf, findingOf } from '../../inspect/reports/picture.ts';
 import { Ring } from '../../inspect/reports/ring.ts';
 import { COMMITS_MAX, encodeReport, type SelfReport } from '../../inspect/reports/self-report.ts';
-import type { AppTrouble } from '../../inspect/why/diagnosis.ts';
+import type { AppTrouble, Report } from '../../inspect/why/diagnosis.ts';
 import { diagnose, isDiskStop } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import { actionWords, headline, speechOf } from '../../inspect/why/words.ts';
@@ -27,6 +27,7 @@ export interface ReporterParts {
   readonly version: string;
   readonly disk?: { readonly outlook: SelfReport['disk'] };
   readonly duplicates?: (() => Duplicate[]) | undefined;
+  readonly failures?: (() => Report['failures']) | undefined;
   readonly app?: { readonly trouble: AppTrouble | null } | undefined;
 }
 
@@ -125,6 +126,7 @@ export class Reporter {
       explanation: replica.explain(),
       draining: this.draining,
       duplicates: this.#parts.duplicates?.(),
+      failures: this.#parts.failures?.(),
       heldBack: replica.heldBack?.(),
       fullUplinks: replica.fullUplinks?.(),
       wallClock: Date.now(),

@@ -63,8 +63,8 @@ export class Context {
   handshakeRefused(code: string, address: string, direction: 'in' | 'out', peer?: string): void {
     this.tally.count('synod_transport_handshakes_refused_total', { direction, code: label(code) });
     const fields = { code: printable(code), address, direction, peer };
-    // Back-off keeps our own dials rare. Always log them, so that strangers cannot hide them.
-    if (direction === 'out') this.log.warn(fields, 'handshake refused');
+    // [WHY-20] The reason of our own dials has its own line, which strangers cannot hide.
+    if (direction === 'out') this.log.debug(fields, 'handshake refused');
     else this.#refusals.warn(fields, 'handshake refused', this.now());
   }
 }

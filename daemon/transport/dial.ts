@@ -5,6 +5,7 @@ import { WebSocket } from 'ws';
 import { lookupUntil } from '../../client/net/lookup.ts';
 import { directTls, isProxied, tlsUrl } from '../../client/net/tls.ts';
 import { printable } from '../../protocol/base/printable.ts';
+import { closeCode } from './connection.ts';
 import type { TransportOptions } from './options.ts';
 
 /** How peers are reached over wss://. */
@@ -75,7 +76,8 @@ export function dial({ url, knock, tls, options, opened, failed }: DialOptions):
     ws.off('close', onClose);
     opened({ ws, socket });
   });
-  const onError = (error: Error): void => fail(printable(error.message));
+  // If all addresses of a name fail, the error has no message.
+  const onError = ({ message, code = '' }: NodeJS.ErrnoException): void => fail(printable(message || code));
   const onClose = (): void => fail('closed');
   ws.on('error', onError);
   ws.on('close', onClose);
@@ -86,4 +88,40 @@ export function dial({ url, knock, tls, options, opened, failed }: DialOptions):
       ws.terminate();
     },
   };
+}
+
+/** With their pongs, these fill whole packets in both directions. Each has the largest payload of a control frame. */
+const TEST_PINGS = 32;
+const TEST_PAYLOAD = Buffer.alloc(125);
+
+/**
+ * [WHY-22] True if a new connection opens, and then loses a burst of 4 KiB. No backlog waits in front of this burst, and a slow opening
+ * extends its time. So a full or thin uplink passes the test.
+ */
+export function losesLargePackets(target: Omit<DialOptions, 'opened' | 'failed'>): Promise<boolean> {
+  const began = performance.now();
+  return new Promise((resolve) => {
+    const opened = ({ ws, socket }: Dialled): void => {
+      const end = (isLost: boolean): void => {
+        clearTimeout(deadline);
+        ws.close(closeCode.goingAway, 'packet-test');
+        resolve(isLost);
+      };
+      // The peer ends a connection without a handshake after `handshakeMsMax`, and that proves nothing.
+      const waitMs = Math.max(target.options.handshakeMsMax / 2, 4 * (performance.now() - began));
+      clearTimeout(deadline);
+      deadline = setTimeout(end, waitMs, true).unref();
+      let pongs = 0;
+      ws.on('pong', () => ++pongs === TEST_PINGS && end(false));
+      for (const event of ['message', 'error', 'close']) ws.on(event, () => end(false));
+      socket.cork();
+      for (let i = 0; i < TEST_PINGS; i++) ws.ping(TEST_PAYLOAD);
+      socket.uncork();
+    };
+    const dialling = dial({ ...target, opened, failed: () => resolve(false) });
+    let deadline = setTimeout(() => {
+      dialling.abort();
+      resolve(false);
+    }, target.options.handshakeMsMax).unref();
+  });
 }

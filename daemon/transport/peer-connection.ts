@@ -18,7 +18,7 @@ import type { Lane } from '../ports.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { Context } from './context.ts';
-import { type Dialled, type DialTls, dial } from './dial.ts';
+import { type Dialled, type DialTls, dial, losesLargePackets } from './dial.ts';
 
 /** The dialled side sends this first, to accept the connection. It is MessagePack's nil, which is never a valid frame. */
 const WELCOME: Bytes = Uint8Array.of(0xc0);
@@ -52,6 +52,8 @@ export interface PeerConnectionParts {
   readonly saw: (connection: Connection) => void;
   readonly up: () => void;
   readonly down: (code: string) => void;
+  /** Called with the error or close code of each dial that leaves the lane without a connection. */
+  readonly failed: (problem: string) => void;
 }
 
 /** The keys that the other end has proved (EPO-23). `present`: the current one. `ahead`: also the next one. `nobody`: neither. */
@@ -71,6 +73,8 @@ interface Live {
 
 /** A peer that is ahead by more key changes than this must repeat the handshake. */
 const REKEYS_MAX = 8;
+
+const isDuplicate = (code: string): boolean => /^(peer: )?duplicate$/.test(code);
 
 interface Attempt {
   deadline: NodeJS.Timeout | undefined;
@@ -108,6 +112,18 @@ export class PeerConnection {
 
   get isUp(): boolean {
     return this.#live !== undefined && this.#live.standing !== 'nobody';
+  }
+
+  /** True without a connection, or if a ping has waited for a whole interval. */
+  isSilent(now: number): boolean {
+    return this.#live === undefined || now - this.#live.connection.provenAt > 2 * this.#context.options.pingIntervalMs;
+  }
+
+  /** [WHY-22] Tests the path on a separate connection. False if only the peer dials. */
+  async losesLargePackets(): Promise<boolean> {
+    const { url, tls, credentials } = this.#parts;
+    const { options } = this.#context;
+    return url !== undefined && losesLargePackets({ url, tls, options, knock: knockFor(this.#key, credentials()) });
   }
 
   /** Undefined without a connection. */
@@ -277,10 +293,11 @@ export class PeerConnection {
       if (this.#attempt !== attempt) return;
       this.#attempt = undefined;
       if (refusal === undefined || this.#live !== undefined) return;
+      if (!isDuplicate(refusal)) this.#parts.failed(refusal);
       this.#schedule(this.#backoff.next());
     };
     const refused = (code: string): void => {
-      if (this.#attempt === attempt && !/^(peer: )?duplicate$/.test(code))
+      if (this.#attempt === attempt && !isDuplicate(code))
         context.handshakeRefused(code, attempt.connection?.address ?? '', 'out', peer);
       over(code);
     };

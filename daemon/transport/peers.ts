@@ -4,17 +4,18 @@
 import { randomBytes } from 'node:crypto';
 import { isProxied } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import type { Report } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { Budget } from '../access/budget.ts';
 import type { Lane, Meter, PeerEvents, PeerTransport } from '../ports.ts';
 import type { Credentials } from './authenticate.ts';
-import { type Mismatch, RefusedBuilds } from './builds.ts';
 import type { ClientSocket, ClientSocketEvents } from './client.ts';
 import { type Connection, closeCode } from './connection.ts';
 import { Context } from './context.ts';
 import type { DialTls } from './dial.ts';
+import { PeerFailure } from './failure.ts';
 import type { Log } from './log.ts';
 import { defaultOptions, lanes, type TransportOptions } from './options.ts';
 import { type ConnectionEnds, PeerConnection } from './peer-connection.ts';
@@ -94,6 +95,7 @@ interface Peer {
   readonly name: string;
   readonly url: string | undefined;
   readonly connections: Readonly<Record<Lane, PeerConnection>>;
+  readonly failure: PeerFailure;
   /** Belongs to the key: a new key starts without a penalty. */
   penalty: Penalty;
   processes: Processes;
@@ -102,6 +104,8 @@ interface Peer {
 }
 
 export class Transport implements PeerTransport {
+  /** [REC-23] True once a recovery is known that this node has not accepted. That explains every missing peer. */
+  lacksRecovery = false;
   readonly #config: TransportConfig;
   readonly #context: Context;
   readonly #nonce = markedNonces();
@@ -109,7 +113,6 @@ export class Transport implements PeerTransport {
   /** [EPO-24] Peers that joined or left at the last switch, until `meet` handles them. */
   #comers: readonly Peer[] = [];
   #leavers: readonly Peer[] = [];
-  readonly #builds: RefusedBuilds;
   #credentials: Credentials;
   #server: SocketServer | undefined;
   #meeting: NodeJS.Timeout | undefined;
@@ -127,8 +130,7 @@ export class Transport implements PeerTransport {
     this.#config = config;
     const { meter, log, now = () => performance.now(), random = systemRandom } = config;
     this.#context = new Context({ options: { ...defaultOptions, ...config.options }, meter, log, now, random });
-    this.#builds = new RefusedBuilds(this.#context);
-    this.#credentials = credentialsOf(config, this.#builds, this.#nonce);
+    this.#credentials = this.#credentialsOf(config);
     this.#setPeers(config, [], true);
   }
 
@@ -168,8 +170,8 @@ export class Transport implements PeerTransport {
       .map(({ id, duplicates }) => ({ replica: id, addresses: [...duplicates] }));
   }
 
-  mismatches(): readonly Mismatch[] {
-    return this.#builds.among(this.#credentials.members());
+  failures(): NonNullable<Report['failures']> {
+    return [...this.#peers.values()].flatMap(({ id, failure: { found } }) => (found ? { replica: id, ...found } : []));
   }
 
   wireOf(peer: ReplicaId): number | undefined {
@@ -189,7 +191,7 @@ export class Transport implements PeerTransport {
     const late = this.#comers;
     this.#cutLeavers();
     const isSameKey = equalBytes(this.#credentials.key, epoch.credentials.key);
-    this.#credentials = credentialsOf(epoch, this.#builds, this.#nonce);
+    this.#credentials = this.#credentialsOf(epoch);
     const before = [...this.#peers.values()];
     this.#peers.clear();
     const kept = this.#setPeers(epoch, before, isSameKey);
@@ -291,7 +293,9 @@ export class Transport implements PeerTransport {
       lane: 'vote',
       url: url === undefined ? undefined : laneUrl(url, 'vote'),
       holds: () => false,
+      failed: (problem) => failure.dialled(problem),
       up: () => {
+        failure.dialled(null);
         this.#context.log.info({ peer: name }, 'peer connected');
         events.connected(peer.id);
       },
@@ -311,11 +315,27 @@ export class Transport implements PeerTransport {
       url: url === undefined ? undefined : laneUrl(url, 'bulk'),
       // The peer is connected, so this lane should follow soon.
       holds: () => vote.isUp,
-      up: () => {},
+      failed: (problem) => vote.isUp && failure.dialled(problem),
+      up: () => vote.isUp && failure.dialled(null),
       down: () => vote.probe(),
     });
-    const peer: Peer = { id: ends.peer, key, name, url, connections: { vote, bulk }, ...this.#cleanRecord() };
+    const failure: PeerFailure = new PeerFailure(this.#context, name, () => bulk.losesLargePackets());
+    const peer: Peer = { id: ends.peer, key, name, url, connections: { vote, bulk }, failure, ...this.#cleanRecord() };
     return peer;
+  }
+
+  #credentialsOf({ credentials }: TransportEpoch): Credentials {
+    const met: Credentials['met'] = (end) => end.role === 'replica' && this.#peerWith(end.key)?.failure.met(end);
+    return { ...credentials, nonce: this.#nonce, met };
+  }
+
+  #peerWith(key: Bytes): Peer | undefined {
+    return [...this.#peers.values()].find((peer) => equalBytes(peer.key, key));
+  }
+
+  #findFailure({ url, failure, connections: { vote, bulk } }: Peer, now: number): void {
+    const known = this.lacksRecovery ? 'recovery-unknown' : url === undefined && !vote.isUp ? 'no-address' : null;
+    failure.sweep(now, known, vote.isUp && (vote.isSilent(now) || bulk.isSilent(now)));
   }
 
   #cleanRecord(): Pick<Peer, 'penalty' | 'processes' | 'duplicates'> {
@@ -331,7 +351,7 @@ export class Transport implements PeerTransport {
   }
 
   #arrived({ lane, connection, session }: Arrival): void {
-    const peer = [...this.#peers.values()].find(({ key }) => equalBytes(key, session.peer.key));
+    const peer = this.#peerWith(session.peer.key);
     if (peer === undefined) {
       connection.close(closeCode.handshake, 'not-a-peer');
       return;
@@ -345,6 +365,7 @@ export class Transport implements PeerTransport {
     this.#server?.sweep(time);
     for (const peer of this.#peers.values()) for (const lane of lanes) peer.connections[lane].sweep(time);
     for (const peer of this.#peers.values()) this.#findDuplicates(peer, time);
+    for (const peer of this.#peers.values()) this.#findFailure(peer, time);
     tally.gauge('synod_transport_peers_connected', this.connectedPeers().length);
     for (const { name, connections } of this.#peers.values()) {
       for (const lane of lanes) {
@@ -356,12 +377,6 @@ export class Transport implements PeerTransport {
     tally.flush();
   }
 }
-
-const credentialsOf = ({ credentials }: TransportEpoch, builds: RefusedBuilds, nonce: () => Bytes): Credentials => ({
-  ...credentials,
-  nonce,
-  met: (peer) => builds.met(peer, credentials.members()),
-});
 
 const systemRandom = (): number => randomBytes(6).readUIntBE(0, 6) / 2 ** 48;
 

@@ -3,9 +3,9 @@
 
 import { asMillis, type Height, type Millis, plus, type ReplicaId, type View } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../protocol/explanation.ts';
-import type { Duplicate } from './duplicates.ts';
-import { type DuplicateCause, duplicatesOf } from './duplicates.ts';
+import { type Duplicate, duplicatesOf } from './duplicates.ts';
 import { type Margin, marginOf, voteless } from './margin.ts';
+import { claimsOf, type Reason, type ReasonCode, reasonsOf } from './reasons.ts';
 
 export const appStages = ['failed', 'hung', 'behind', 'restoring', 'stranded', 'diverged'] as const;
 
@@ -34,6 +34,8 @@ export interface Report {
   /** Null if the node runs no application. Release 0.1.0 does not say. */
   readonly state?: AppProgress | null | undefined;
   readonly duplicates?: readonly Duplicate[] | undefined;
+  /** [WHY-20] Why connections to peers fail. A later build may know more codes than reasons.ts. */
+  readonly failures?: { replica: number; code: string; builds?: string[] | undefined }[] | undefined;
   readonly heldBack?: readonly number[] | undefined;
   readonly fullUplinks?: readonly number[] | undefined;
 }
@@ -46,7 +48,8 @@ export type Cause = ReplicaCause | NetworkCause;
 /** Causes that one replica can detect alone. */
 export type ReplicaCause =
   | About<'draining'>
-  | DuplicateCause
+  /** [OPS-1] */
+  | (About<'duplicate-process'> & { readonly addresses: readonly string[] })
   /** [SHARE-6] These peers ask for more than their share of this replica's time. */
   | About<'held-back'>
   /** [WHY-12] The uplinks of these members stay full. This limits the rate, and is no fault. */
@@ -113,6 +116,8 @@ export type ReplicaCause =
   | About<'proven-faulty'>
   /** [WHY-8] These members answer, but their votes do not arrive. */
   | About<'not-voting'>
+  /** Both replicas reach a quorum, but not each other, or only with small frames. */
+  | (About<'link-down'> & { readonly pairs: readonly (readonly [ReplicaId, ReplicaId])[] })
   /** A quorum answers without these. */
   | (About<'member-away'> & Counted);
 
@@ -127,8 +132,6 @@ export type NetworkCause =
   | (About<'cut-off'> & Counted)
   /** Enough replicas run, but no quorum of them is connected. */
   | (About<'split'> & Counted & { readonly groups: readonly (readonly ReplicaId[])[] })
-  /** Both replicas reach a quorum, but not each other. */
-  | (About<'link-down'> & { readonly pairs: readonly (readonly [ReplicaId, ReplicaId])[] })
   /** None of those that were asked answers. */
   | About<'unreachable'>;
 
@@ -138,6 +141,8 @@ interface About<Code extends string> {
   readonly code: Code;
   readonly who: readonly ReplicaId[];
   readonly since: Millis | null;
+  /** [WHY-21] Only for a cause about connections. */
+  readonly reasons?: readonly Reason[];
 }
 
 /** `have` out of `of` members are reachable, have voted or have asked; `need` are required. */
@@ -173,6 +178,7 @@ export interface Action {
   readonly code: (typeof actionCodes)[number];
   readonly who: readonly ReplicaId[];
   readonly count: number;
+  readonly reason?: ReasonCode;
 }
 
 export interface Diagnosis {
@@ -206,7 +212,9 @@ export const isFault = ({ code }: Cause): boolean => code !== 'uplink-full';
 
 export function diagnose(report: Report): Diagnosis {
   const { explanation, draining } = report;
-  const causes = draining ? [drainingOf(explanation)] : [...duplicatesOf(report), ...causesOf(report)];
+  const causes = draining
+    ? [drainingOf(explanation)]
+    : [...duplicatesOf(report), ...withFailures(report, causesOf(report))];
   const held = explanation.peers.flatMap(({ replica }) => (report.heldBack?.includes(replica) ? replica : []));
   if (held.length > 0) causes.push({ code: 'held-back', who: held, since: null });
   if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
@@ -304,6 +312,29 @@ function causesOf(report: Report): ReplicaCause[] {
   if (gone.length > 0)
     causes.push({ code: 'member-away', who: gone, since: lastHeard(explanation, gone), ...counted(explanation, away) });
   return withLowDisks(explanation, causes);
+}
+
+/** Adds the reasons of failed connections. [WHY-22] A peer that answers only in small frames is a cause of its own, and explains waits. */
+function withFailures(report: Report, causes: readonly ReplicaCause[]): ReplicaCause[] {
+  const { explanation } = report;
+  const claims = claimsOf(report);
+  const about = (ids: readonly ReplicaId[]) => claims.filter(({ who }) => ids.includes(who[0]!));
+  const who = about(explanation.peers.flatMap((peer) => (answers(explanation, peer) ? peer.replica : []))).flatMap(
+    (claim) => (claim.code === 'small-frames' ? claim.who : []),
+  );
+  const all = [...causes];
+  const pairs = who.map((id) => [explanation.self, id] as const);
+  const place = causes.findLastIndex(({ code }) => code === 'quarantine' || code === 'no-quorum') + 1;
+  if (who.length > 0) all.splice(place, 0, { code: 'link-down', who, since: null, pairs });
+  return all.map((cause) =>
+    awayCodes.includes(cause.code) ? withReasons(cause, about(cause.who), Number.POSITIVE_INFINITY) : cause,
+  );
+}
+
+const awayCodes: readonly CauseCode[] = ['no-quorum', 'member-away', 'link-down', 'primary-silent'];
+
+export function withReasons<C extends Cause>(cause: C, claims: readonly Reason[], liarsMax: number): C {
+  return claims.length === 0 ? cause : { ...cause, reasons: reasonsOf(claims, liarsMax) };
 }
 
 /** [WHY-11] True if so many disks are low that only control and grant transactions are ordered. */
@@ -485,7 +516,19 @@ export function actionOf(causes: readonly Cause[]): Action | null {
   return actionFor(isWaiting && away !== undefined ? away : first);
 }
 
+/** [WHY-21] If a connection fails for a known reason, the action removes that reason. It never concerns a member's place or key. */
 export function actionFor(cause: Cause): Action | null {
+  const plain = plainActionFor(cause);
+  const [first] = cause.reasons ?? [];
+  if (plain === null || first === undefined || first.code === 'no-answer') return plain;
+  // A member that refuses, or does not dial, is most likely not running.
+  if (plain.code !== 'connect' && (first.code === 'refused' || first.code === 'no-address'))
+    return { ...plain, reason: first.code };
+  const who = first.code === 'unknown-recovery' || first.code === 'key-refused' ? first.by : first.who;
+  return { code: 'connect', who, count: who.length, reason: first.code };
+}
+
+function plainActionFor(cause: Cause): Action | null {
   const { code, who } = cause;
   switch (code) {
     case 'draining':

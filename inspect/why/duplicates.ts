@@ -1,6 +1,6 @@
 // Turns the reports of two processes with one key into causes. No I/O.
 
-import type { Millis, ReplicaId } from '../../protocol/base/types.ts';
+import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Cause, Diagnosis, Report } from './diagnosis.ts';
 
 /** A member whose key is used by several processes at once, and their IP addresses. */
@@ -9,12 +9,7 @@ export interface Duplicate {
   readonly addresses: string[];
 }
 
-export interface DuplicateCause {
-  readonly code: 'duplicate-process';
-  readonly who: readonly ReplicaId[];
-  readonly since: Millis | null;
-  readonly addresses: readonly string[];
-}
+type DuplicateCause = Extract<Cause, { code: 'duplicate-process' }>;
 
 const causeOf = (id: ReplicaId, addresses: readonly string[]): DuplicateCause => ({
   code: 'duplicate-process',

@@ -14,9 +14,11 @@ import {
   isDiskStop,
   isFault,
   latestOf,
+  withReasons,
 } from './diagnosis.ts';
 import { confirmedDuplicates } from './duplicates.ts';
 import { countsVotes, type Margin, marginFor } from './margin.ts';
+import { claimsOf, type Reason } from './reasons.ts';
 import type { Speech } from './words.ts';
 
 /** A replica that was asked; null: it gave no answer. */
@@ -45,6 +47,7 @@ interface Respondent {
   readonly diagnosis: Diagnosis;
   /** The replicas that it receives from, including itself. */
   readonly hears: ReadonlySet<ReplicaId>;
+  readonly claims: readonly Reason[];
 }
 
 export function diagnoseNetwork({
@@ -122,7 +125,11 @@ function respondentsOf(asked: readonly Asked[]): Respondent[] {
     const explanation = moved(report.explanation, latest - report.explanation.at);
     const heard = explanation.peers.filter((peer) => answers(explanation, peer)).map((peer) => peer.replica);
     const diagnosis = diagnose({ ...report, explanation });
-    return { replica, explanation, diagnosis, hears: new Set([replica, ...heard]) };
+    // A claim counts for the replica that was asked, and only against a peer that it misses.
+    const claims = claimsOf(report)
+      .filter(({ code, who }) => code === 'small-frames' || !heard.includes(who[0]!))
+      .map((claim) => ({ ...claim, by: [replica] }));
+    return { replica, explanation, diagnosis, claims, hears: new Set([replica, ...heard]) };
   });
 }
 
@@ -197,7 +204,16 @@ function connectivityOf({
   const pairs = up < quorum || isSplit ? [] : brokenPairs(respondents.filter(({ replica }) => inQuorum.has(replica)));
   if (pairs.length > 0)
     causes.push({ code: 'link-down', who: [...new Set(pairs.flat())].sort(byId), since: null, pairs });
-  return { causes, stopped, out, inQuorum };
+  const claims = respondents.flatMap((respondent) => respondent.claims);
+  const explained = causes.map((cause) => {
+    const isOfDown = cause.code === 'no-quorum' || cause.code === 'member-away';
+    const concerns = ({ who: [to], by: [from] }: Reason) =>
+      down.includes(to!) ? isOfDown : !isOfDown && (cause.who.includes(to!) || cause.who.includes(from!));
+    return cause.code === 'door-silent'
+      ? cause
+      : withReasons(cause, claims.filter(concerns), Math.floor((all.length - 1) / 3));
+  });
+  return { causes: explained, stopped, out, inQuorum };
 }
 
 /** Returns when the `nth` last of these replicas became silent. Null if it was never heard. */
@@ -242,11 +258,14 @@ function groupsOf(respondents: readonly Respondent[]): ReplicaId[][] {
   return groups.sort((a, b) => b.length - a.length);
 }
 
+const losesLarge = (a: Respondent, b: Respondent): boolean =>
+  a.claims.some(({ code, who }) => code === 'small-frames' && who.includes(b.replica));
+
 function brokenPairs(respondents: readonly Respondent[]): [ReplicaId, ReplicaId][] {
   return respondents.flatMap((a, index) =>
     respondents
       .slice(index + 1)
-      .filter((b) => !hearEachOther(a, b))
+      .filter((b) => !hearEachOther(a, b) || losesLarge(a, b) || losesLarge(b, a))
       .map((b): [ReplicaId, ReplicaId] => [a.replica, b.replica]),
   );
 }
@@ -254,7 +273,7 @@ function brokenPairs(respondents: readonly Respondent[]): [ReplicaId, ReplicaId]
 // ---- what they say of themselves and of each other --------------------------------------------------------------------
 
 /** The analysis of connections reports these better than a single replica can. */
-const connectionCodes: readonly CauseCode[] = ['no-quorum', 'member-away'];
+const connectionCodes: readonly CauseCode[] = ['no-quorum', 'member-away', 'link-down'];
 /** Local causes, independent of other replicas. */
 const selfCodes: readonly CauseCode[] = ['draining', 'quarantine', 'disk-slow', 'stalled', 'clock-off'];
 /** A replica with one of these causes cannot vote or propose. */

@@ -13,6 +13,8 @@ const time = z
 export const id = z.int().min(0).max(127);
 const ids = z.array(id).max(128);
 export const word = z.string().max(64);
+/** A sentence quotes this, so it must hold no free text. */
+const build = z.string().regex(/^[\w.+-]{0,64} \(wire [\d-]{1,33}(, (log|rules) \d{1,16}){1,2}\)$/);
 const progress = z.object({ have: count, need: count }).nullable();
 
 /** The schemas mirror Explanation, with hashes in hex. The input is untrusted, so every list and string is bounded. */
@@ -113,6 +115,13 @@ export const reportSchema = z.object({
     .max(127)
     .optional()
     .describe('Members whose key is used by two processes at once.'),
+  failures: z
+    .array(z.object({ replica: id, code: word, builds: z.array(build).length(2).optional() }))
+    .max(127)
+    .optional()
+    .describe(
+      "Why connections to members fail (docs/reference/causes.md). `builds`: the member's, then this replica's.",
+    ),
   heldBack: z
     .array(id)
     .max(127)

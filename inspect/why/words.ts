@@ -7,6 +7,7 @@ import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import type { Action, AppTrouble, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
 import { isBetweenViews, isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
+import type { Reason, ReasonCode } from './reasons.ts';
 
 /** The context for building sentences. */
 export interface Speech {
@@ -99,7 +100,52 @@ export function standingWords(explanation: Explanation, speech: Speech): string 
     : `at height ${height}, asking for view ${between.view}`;
 }
 
+/** A sentence gives at most this many reasons. */
+const REASONS_MAX = 3;
+
 export function causeWords(cause: Cause, speech: Speech): string {
+  const reasons = (cause.reasons ?? []).slice(0, REASONS_MAX).map((reason) => reasonWords(reason, speech));
+  return [plainWords(cause, speech), ...reasons].join('; ');
+}
+
+/** [WHY-21] */
+function reasonWords({ code, who, by, isConfirmed, builds }: Reason, speech: Speech): string {
+  const [them, sayers] = [named(who, speech), named(by, speech)];
+  const versions = builds?.map((build, i) => `${speech.nameOf((i === 0 ? who : by)[0]!)} runs ${printable(build)}`);
+  const words = {
+    'unknown-recovery': `a recovery that the operators signed is not accepted at ${sayers}`,
+    'wire-format': `no wire format is shared with ${them}${versions ? `: ${versions.join(', ')}` : ''}`,
+    'other-chain': `another chain answers at the address of ${them}`,
+    'wrong-key': `another key answers at the address of ${them}`,
+    'key-refused': `the key of ${sayers} is not accepted by ${them}`,
+    'name-unknown': `the host name of ${them} is not found`,
+    'certificate-expired': `the TLS certificate of ${them} has expired`,
+    'certificate-invalid': `the TLS certificate of ${them} is not accepted`,
+    'small-frames': `the network to ${them} loses large packets, and only small frames pass`,
+    refused: `connections to ${them} are refused`,
+    'no-answer': `connections to ${them} time out`,
+    'no-address': `no address of ${them} is known`,
+  }[code];
+  return isConfirmed ? words : `${words} (according to ${sayers})`;
+}
+
+const remedyWords = (reason: ReasonCode, who: string): string =>
+  ({
+    'unknown-recovery': `compare the recovery with the published hash, and run \`synod recover accept\` at ${who}`,
+    'wire-format': `give ${who} and the others versions that share a wire format (docs/how-to/upgrade.md)`,
+    'other-chain': `check the address of ${who}, and compare the genesis documents`,
+    'wrong-key': `check the address of ${who}, and that both ends are in the same epoch`,
+    'key-refused': `check that ${who} and the others are in the same epoch`,
+    'name-unknown': `correct the host name of ${who}, or its DNS record`,
+    'certificate-expired': `renew the TLS certificate of ${who}`,
+    'certificate-invalid': `check the name and the issuer of the TLS certificate of ${who}`,
+    'small-frames': `check the MTU on the paths to ${who}, and let ICMP pass`,
+    refused: `check the address, the port and the firewall of ${who}`,
+    'no-answer': `repair the network between ${who} and the others`,
+    'no-address': `add the address of ${who} to \`peers\``,
+  })[reason];
+
+function plainWords(cause: Cause, speech: Speech): string {
   const who = () => named(cause.who, speech);
   const lasting = cause.since === null ? '' : ` for ${age(speech.at - cause.since)}`;
   switch (cause.code) {
@@ -262,14 +308,14 @@ function own({ what, height, view }: Extract<Cause, { code: 'disk-slow' }>): str
 const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>): string =>
   chunks === null ? '' : ` (${chunks.have} of ${chunks.need} chunks of a checkpoint)`;
 
-export function actionWords({ code, who, count }: Action, speech: Speech): string {
+export function actionWords({ code, who, count, reason }: Action, speech: Speech): string {
   const all = named(who, speech);
   const anyOf = count >= who.length ? all : count === 1 ? named(who, speech, 'or') : `any ${count} of ${all}`;
   switch (code) {
     case 'start':
-      return `start ${anyOf}; if one is already running, it hangs or its network is broken`;
+      return `start ${anyOf}; if one is already running, ${reason ? 'check its address and port' : 'it hangs or its network is broken'}`;
     case 'connect':
-      return `repair the network between ${anyOf} and the others`;
+      return remedyWords(reason ?? 'no-answer', anyOf);
     case 'look':
       return `look at the log of ${anyOf}`;
     case 'disk':

@@ -406,7 +406,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     const [cause] = sentences.find(([each]) => each.code === code)!;
     t.equal(actionFor(cause)?.code ?? null, every[code as CauseCode], code);
   }
-  const ofSeveral: readonly CauseCode[] = ['door-silent', 'cut-off', 'split', 'link-down', 'unreachable'];
+  const ofSeveral: readonly CauseCode[] = ['door-silent', 'cut-off', 'split', 'unreachable'];
   const ofOne = [...told].filter((code) => !ofSeveral.includes(code));
   t.strictSame(
     [...JSON.parse(openapiText()).components.schemas.Cause.properties.code.enum].sort(),

@@ -3,31 +3,37 @@
 import { connect, createServer, type Socket } from 'node:net';
 import t from 'tap';
 import { defaultOptions } from '../../../daemon/transport/options.ts';
-import { frame, Node, one, zero } from '../../support/sockets/transport-world.ts';
+import { asHash } from '../../../protocol/base/types.ts';
+import { frame, keyOf, Node, one, two, zero } from '../../support/sockets/transport-world.ts';
 
 t.setTimeout(0);
 
-/** Forwards bytes. After `forget`, existing connections drop everything, even a close; new ones work. */
-async function firewall(to: number) {
+/** Forwards bytes. After `forget`, existing connections drop everything, even a close; new ones work. A direction ends for good at a chunk above its limit. */
+async function firewall(to: number, bytesMax = { out: Infinity, back: Infinity }) {
   const sockets = new Set<Socket>();
   let known = new Set<Socket>();
-  const pass = (from: Socket, into: Socket) => {
+  const pass = (from: Socket, into: Socket, way: 'out' | 'back') => {
+    let isStuck = false;
     sockets.add(from);
     known.add(from);
-    from.on('data', (bytes) => known.has(from) && into.write(bytes));
+    from.on('data', (bytes) => {
+      isStuck ||= bytes.length > bytesMax[way];
+      if (known.has(from) && !isStuck) into.write(bytes);
+    });
     from.on('close', () => known.has(from) && into.destroy());
     from.on('error', () => {});
   };
   const server = createServer((near) => {
     const far = connect(to, '127.0.0.1');
-    pass(near, far);
-    pass(far, near);
+    pass(near, far, 'out');
+    pass(far, near, 'back');
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const address = server.address();
   if (address === null || typeof address === 'string') throw new Error('a port');
   return {
     port: address.port,
+    connections: () => sockets.size / 2,
     forget: () => {
       known = new Set();
     },
@@ -70,3 +76,67 @@ t.test(
     wall.close();
   },
 );
+
+const lines = (node: Node) => node.logs.filter((line) => !line.startsWith('debug') && !line.includes('peer connected'));
+const codeAt = (node: Node, peer: number) => node.transport.failures().find(({ replica }) => replica === peer)?.code;
+const quick = { sweepMs: 20, backoffMsMin: 5, backoffMsMax: 20 };
+
+t.test('[WHY-20] the reason of failed dials is reported, and logged once for each change', async (t) => {
+  const first = await Node.open(one);
+  const { port } = first;
+  await first.close();
+  const a = await Node.open(zero, [[one, port]], { options: quick });
+  t.teardown(() => a.close());
+  const said = (code: string) => lines(a).filter((line) => line.includes(`"peer":"r1","code":"${code}"`)).length;
+  const fails = async (code: string) => {
+    await a.until(code, () => said(code) > 0);
+    const before = a.logs.length;
+    await a.until('more dials', () => a.logs.length > before + 10);
+    t.strictSame([codeAt(a, one), said(code)], [code, 1]);
+  };
+  await fails('refused');
+  t.equal(codeAt(a, two), 'no-address', 'only that peer can dial');
+  for (const [code, more] of [
+    ['other-chain', { chain: asHash(new Uint8Array(32)) }],
+    ['wrong-key', { key: keyOf('somebody') }],
+  ] as const) {
+    const b = await Node.open(one, [], { port, ...more });
+    await fails(code);
+    await b.close();
+  }
+  const b = await Node.open(one, [], { port });
+  t.teardown(() => b.close());
+  await a.until('no reason', () => a.seen('connected 1') > 0 && codeAt(a, one) === undefined);
+
+  for (const [code, more] of [
+    ['certificate-invalid', { ca: '' }],
+    ['key-refused', { key: keyOf('somebody') }],
+  ] as const) {
+    const c = await Node.open(two, [[one, port]], { options: quick, ...more });
+    await c.until(code, () => codeAt(c, one) === code).finally(() => c.close());
+  }
+});
+
+for (const way of ['out', 'back'] as const)
+  t.test(`[WHY-22] a path that loses large packets is found, and its repair too: ${way}`, async (t) => {
+    const limits = { out: Infinity, back: Infinity, [way]: 2500 };
+    const b = await Node.open(one);
+    const wall = await firewall(b.port, limits);
+    const options = { ...quick, pingIntervalMs: 100, handshakeMsMax: 2000 };
+    const a = await Node.open(zero, [[one, wall.port]], { options });
+    t.teardown(() => Promise.all([a.close(), b.close()]).then(wall.close));
+    await a.until('1', () => a.seen('connected 1') > 0);
+    a.transport.send(one, frame(0), 'bulk');
+    await b.until('a small frame passes', () => b.frames.length > 0);
+    if (way === 'out') a.transport.send(one, frame(1, 20_000), 'bulk');
+    else b.transport.send(zero, frame(1, 20_000), 'bulk');
+    await a.until('the reason', () => codeAt(a, one) === 'small-frames');
+    t.match(lines(a).join(), /warn connection fails {"peer":"r1","code":"small-frames"/);
+
+    // The old bulk connection stays silent, as behind a full uplink, so the tests go on.
+    limits[way] = Infinity;
+    await a.until('no reason', () => codeAt(a, one) === undefined);
+    const [logged, tests] = [lines(a).length, wall.connections()];
+    await a.until('three more tests', () => wall.connections() >= tests + 3);
+    t.notMatch(lines(a).slice(logged).join(), 'small-frames', 'a silent lane alone is no such reason');
+  });

@@ -47,14 +47,15 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
       (await net.status('node-3')) !== null,
   );
   const why = await net.synod('why', ...network);
-  t.match(why.stdout, /node-3 runs 99\.0\.0 \(wire 99, .*node-0 runs .*\[handshake-version\]/);
-  t.match(why.stdout, `node-0 runs ${ours}, node-3 runs 99.0.0`);
+  t.match(why.stdout, /node-3 runs 99\.0\.0 \(wire 99, .*node-0 runs /);
+  t.match(why.stdout, `node-0 runs ${ours}`);
+  t.match(why.stdout, 'do: give node-3 and the others versions that share a wire format');
   const client = await net.client();
   t.teardown(() => client.close());
   const { height } = await client.submit(Buffer.from('ordered by two builds'));
   await net.run('node-3', next);
   await net.together(height);
-  t.strictSame(JSON.parse(await get('node-0', '/v1/why')).mismatches, []);
+  await net.eventually('the reason is gone', async () => !(await get('node-0', '/v1/why')).includes('failures'));
   const metrics = await get('node-0', '/metrics');
   for (const code of ['frame-version', 'frame-kind-unknown']) t.match(metrics, `code="${code}"`);
   t.match(metrics, `synod_build_info{version="${ownBuild().version}"`);

@@ -161,6 +161,7 @@ t.test(
           learnt: async () => {
             if (verdict === 'none') resolve('none');
           },
+          recovered: () => {},
           behind: () => resolve('behind'),
           forked: (at) => resolve(`forked at ${at}`),
           logger,
