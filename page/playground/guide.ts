@@ -72,7 +72,8 @@ export const GUIDE = {
       'With four replicas you can wait for three votes, even if one replica is silent.',
       'Two blocks would now need six votes. The three honest replicas vote once, and the liar votes twice. That makes only five.',
     ],
-    watch: 'The same trick fails. The block for node-1 is stuck at two prepares, and only the other block is decided.',
+    watch:
+      'The same trick fails. The block for node-1 is stuck at two prepares, and only the other block is decided. The two signatures of node-0 prove its lie.',
     script: sceneOf('stories', 'pbft').script,
     from: 680,
     to: 920,

@@ -7,7 +7,7 @@ const RULES_MAX = 2;
 /** The first wire format in which a client can bind its connection. */
 export const WIRE_BOUND = 2;
 
-/** The first wire format with offers and outlines. */
+/** The first wire format with offers, outlines and shown votes. */
 export const WIRE_OFFERS = 3;
 
 /** The first wire format with `query-detail`. */

@@ -1,10 +1,11 @@
 // Finds evidence: two conflicting statements signed with one key (verify/conflict.ts). Both go to the outbox as they were signed.
-// Each new message is compared with those that the replica holds anyway.
+// Each new message is compared with those that the replica holds anyway. A replica that sees only one proposal of two gets the other from a peer.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import type { Certificate, VotePhase } from '../base/certificate.ts';
-import type { Height, ReplicaId } from '../base/types.ts';
+import type { Certificate, VotePhase, VotePosition } from '../base/certificate.ts';
+import type { Height, ReplicaId, View } from '../base/types.ts';
+import { connectedPeers } from '../engine/bodies.ts';
 import { denies } from '../verify/conflict.ts';
 import { encodePayload } from '../wire/codec.ts';
 import type {
@@ -12,12 +13,15 @@ import type {
   Outline,
   PbftMessage,
   PrePrepare,
+  ShownVotes,
   Verified,
   ViewChange,
   Vote,
 } from '../wire/replica-messages.ts';
 import { asVerified } from '../wire/replica-messages.ts';
-import type { PbftState } from './state.ts';
+import { type PbftState, peerOf, primaryOf } from './state.ts';
+
+const PROPOSED_BEFORE_MAX = 128;
 
 /** [ACC-1] Reports two conflicting messages of one replica. */
 export function accuse(s: PbftState, first: Verified<PbftMessage>, second: Verified<PbftMessage>): void {
@@ -26,6 +30,82 @@ export function accuse(s: PbftState, first: Verified<PbftMessage>, second: Verif
   s.accused.add(culprit);
   // If this replica's own key is used elsewhere, the operator must act.
   if (culprit !== s.self) s.out.refuse(culprit, second.message.kind, 'equivocation');
+  const [one, other] = [first, second].map((each) => (each.kind === 'pre-prepare' ? voteOfProposal(each) : each));
+  if ((one?.kind !== 'prepare' && one?.kind !== 'commit') || other?.kind !== one.kind) return;
+  const { kind: phase, epoch, view, height } = one.message;
+  if (!lacksProof(s, culprit, view)) return;
+  const votes = [one, other].map(({ message, signature }) => ({ hash: message.hash, signature }));
+  const proof = { kind: 'shown-votes', epoch, signer: culprit, phase, view, height, votes } as const;
+  s.proofs.set(culprit, proof);
+  show(s, [...s.peers.keys()], proof); // ACC-6
+}
+
+/** [ACC-6] True if there is no proof against this member yet. A proof of the current view is also needed, to end that view. */
+function lacksProof(s: PbftState, member: ReplicaId, view: View): boolean {
+  const proof = s.proofs.get(member);
+  return proof === undefined || (view === s.view.number && view !== proof.view);
+}
+
+/** [VER-9] Sends votes to those of the peers that know this kind of message. The signer has them already. */
+export function show(s: PbftState, peers: readonly ReplicaId[], shown: ShownVotes): void {
+  const able = connectedPeers(s, 'new').filter((peer) => peers.includes(peer) && peer !== shown.signer);
+  if (able.length > 0) s.out.say(able, shown);
+}
+
+/** Returns the primary's prepare at this place, if this replica still has it. */
+function proposalAt(s: PbftState, view: View, height: Height): ShownVotes | undefined {
+  const signer = primaryOf(s, view);
+  const cast = view === s.view.number ? s.view.votes.of('prepare', height, signer) : undefined;
+  if (cast === undefined) return s.proposedBefore.findLast((each) => each.view === view && each.height === height);
+  return { kind: 'shown-votes', epoch: s.epoch, signer, phase: 'prepare', view, height, votes: [cast] };
+}
+
+/** [ACC-5] Keeps the primary's prepares up to this height, before the votes are forgotten. A deceived peer may be heard late. */
+export function keepProposals(s: PbftState, upTo: number): void {
+  const heights = s.view.votes.heights().filter((height) => height <= upTo);
+  const kept = heights.slice(0, PROPOSED_BEFORE_MAX).flatMap((height) => proposalAt(s, s.view.number, height) ?? []);
+  if (kept.length > 0) s.proposedBefore = [...s.proposedBefore, ...kept].slice(-PROPOSED_BEFORE_MAX);
+}
+
+/** [ACC-5] Returns the primary's prepare if this vote is for another block, and if a proof or an answer is due. */
+export function proposalAgainst(
+  s: PbftState,
+  { phase, view, height, hash }: VotePosition,
+  voter: ReplicaId,
+): ShownVotes | undefined {
+  const proposal = proposalAt(s, view, height);
+  if (proposal === undefined || equalBytes(proposal.votes[0]!.hash, hash)) return undefined; // it has one vote
+  if (voter === s.self || proposal.signer === s.self) return undefined;
+  const shownAt = s.peers.get(voter)?.proposalShownAt ?? Number.NEGATIVE_INFINITY;
+  const isDue = voter === proposal.signer ? phase === 'prepare' : s.now - shownAt >= s.parameters.heartbeatMs;
+  return isDue && lacksProof(s, proposal.signer, view) ? proposal : undefined;
+}
+
+/**
+ * [ACC-5] Compares a vote with the primary's prepare. Another block from the primary is evidence. Any other voter is shown that prepare:
+ * an honest voter holds the other signature and completes the proof, and a lying voter achieves nothing.
+ */
+export function compareWithProposal(s: PbftState, vote: VotePosition, voter: ReplicaId, signature: Bytes): void {
+  const proposal = proposalAgainst(s, vote, voter);
+  if (proposal === undefined) return;
+  if (voter === proposal.signer) return onShownVotes(s, { ...proposal, votes: [{ hash: vote.hash, signature }] });
+  peerOf(s, voter).proposalShownAt = s.now;
+  show(s, [voter], proposal);
+}
+
+/** [ACC-6] Returns two conflicting votes, if the shown ones and this replica's own knowledge make a proof that it lacks. */
+export function proofIn(s: PbftState, { signer, phase, view, height, votes }: ShownVotes): ShownVotes['votes'] | null {
+  const known = phase === 'prepare' && signer === primaryOf(s, view) ? proposalAt(s, view, height)?.votes : undefined;
+  const [one, other] = [...votes, ...(known ?? [])];
+  return one && other && !equalBytes(one.hash, other.hash) && lacksProof(s, signer, view) ? [one, other] : null;
+}
+
+export function onShownVotes(s: PbftState, shown: ShownVotes): void {
+  const { phase: kind, epoch, view, height, signer } = shown;
+  const [one, other] = (proofIn(s, shown) ?? []).map(({ hash, signature }) =>
+    voteAsSigned({ kind, epoch, view, height, hash }, signer, signature),
+  );
+  if (one && other) accuse(s, other, one);
 }
 
 /** Returns a replica's counted vote in this view, as it was signed. The payload can be rebuilt from the place. */
@@ -57,29 +137,19 @@ export function voteOfProposal({ message, sender, signature }: Verified<PrePrepa
   return voteAsSigned(vote, sender, signature);
 }
 
-/** [ACC-1] Compares a certificate's votes with the counted votes, or with the proposals of the previous view. */
+/** [ACC-1] Compares a certificate's votes with the counted votes, and with the primary's prepare. */
 export function compareVotes(s: PbftState, certificate: Certificate | null): void {
   if (certificate === null) return;
-  if (certificate.view !== s.view.number) return compareWithProposed(s, certificate);
   const { phase, epoch, view, height, hash, signatures } = certificate;
   assert(phase !== 'decided', 'a certificate of this protocol is one of votes');
   for (const { replica, signature } of signatures) {
-    const cast = s.view.votes.of(phase, height, replica);
-    if (cast === undefined || equalBytes(cast.hash, hash)) continue;
-    const counted = countedVote(s, phase, height, replica);
-    if (counted !== undefined)
-      accuse(s, counted, voteAsSigned({ kind: phase, epoch, view, height, hash }, replica, signature));
+    const cast = view === s.view.number ? s.view.votes.of(phase, height, replica) : undefined;
+    if (cast !== undefined && !equalBytes(cast.hash, hash)) {
+      const other = voteAsSigned({ kind: phase, epoch, view, height, hash }, replica, signature);
+      accuse(s, countedVote(s, phase, height, replica)!, other); // one was counted
+    }
+    compareWithProposal(s, { phase, epoch, view, height, hash }, replica, signature);
   }
-}
-
-/** Detects a primary that proposed two blocks: a replica that received one sees the other in the certificate that ends the view. */
-function compareWithProposed(s: PbftState, { phase, epoch, view, height, hash, signatures }: Certificate): void {
-  if (phase !== 'prepare') return;
-  const before = s.proposedBefore.find(({ message }) => message.view === view && message.height === height);
-  if (before === undefined || equalBytes(before.message.hash, hash) || s.accused.has(before.sender)) return;
-  const other = signatures.find(({ replica }) => replica === before.sender);
-  if (other !== undefined)
-    accuse(s, before, voteAsSigned({ kind: phase, epoch, view, height, hash }, before.sender, other.signature));
 }
 
 /** [ACC-1] Compares a view-change with its sender's earlier view-change and commits. Also compares the certificates in it. */

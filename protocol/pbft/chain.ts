@@ -10,7 +10,7 @@ import type { Extension } from '../engine/chain-state.ts';
 import { deliver, endEpoch, hadRoom } from '../engine/deliver.ts';
 import { noteArrived } from '../engine/forward.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
-import { compareVotes } from './accuse.ts';
+import { compareVotes, keepProposals } from './accuse.ts';
 import { noticeOwnVote } from './own-signatures.ts';
 import { hexOf, type PbftState } from './state.ts';
 import { noteDecided } from './timeouts.ts';
@@ -100,6 +100,7 @@ const endsQuarantine = ({ quarantine, quorums }: PbftState, end: Height): boolea
   end > Math.max(quarantine.proven, quarantine.signedHeight);
 
 export function forgetUndecided(s: PbftState, height: Height): void {
+  keepProposals(s, height);
   s.view.votes.forgetUpTo(height);
   s.uplink.forget(-height);
   for (const map of [s.view.proposals, s.view.proposed]) for (const at of map.keys()) if (at <= height) map.delete(at);

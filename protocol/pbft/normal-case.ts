@@ -12,7 +12,7 @@ import { bytesOf } from '../engine/bodies.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
 import { blockClock, timeProblem } from '../engine/wall-clock.ts';
 import type { Outline, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
-import { accuse, countedVote, voteOfProposal } from './accuse.ts';
+import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accuse.ts';
 import { accept, decide, noteCommitCertificate } from './chain.ts';
 import { awaitsBodies, chooseBundles, notePrepared, sayNewProposal } from './outline.ts';
 import { acceptedAt, hexOf, horizonOf, isWaiting, type PbftState, parentOf, primaryOf, tip } from './state.ts';
@@ -58,7 +58,7 @@ function isWorthwhile(s: PbftState, { bundles, isOutline }: { bundles: SignedBun
 // ---- the backups --------------------------------------------------------------------------------------------------
 
 export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
-  const { message, sender, signature } = signed;
+  const { message, sender } = signed;
   const { header, hash } = message.block;
   if (message.view < s.view.number || header.height <= s.chainState.height) return;
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(sender, message.kind, 'not-primary'); // PBFT-PP-1
@@ -79,9 +79,7 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
   s.view.outlines.delete(header.height);
   s.view.proposed.set(header.height, signed);
   s.view.proposals.set(header.height, signed);
-  // [PBFT-PP-5] The signature of a proposal is its primary's prepare.
-  const counted = s.view.votes.add('prepare', header.height, hash, sender, signature);
-  if (counted === 'conflicting') accuse(s, countedVote(s, 'prepare', header.height, sender)!, signed); // one was counted
+  count(s, voteOfProposal(signed)); // PBFT-PP-5
 }
 
 /** [BODY-7] Keeps an outline until its bodies are here. Its signature counts as the primary's prepare at once. */
@@ -102,11 +100,26 @@ export function onOutline(s: PbftState, signed: Verified<Outline>): void {
 export function onVote(s: PbftState, signed: Verified<Vote>): void {
   const { message, sender, signature } = signed;
   if (message.view === s.view.number) s.turnout.heard(message, sender, s.now); // WHY-8: also a late one
-  if (message.view < s.view.number || message.height <= s.chainState.height) return;
+  if (message.view < s.view.number || message.height <= s.chainState.height)
+    return compareWithProposal(s, { ...message, phase: message.kind }, sender, signature);
   if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
   if (message.height > horizonOf(s)) return; // far ahead: catch-up will bring it
-  const counted = s.view.votes.add(message.kind, message.height, message.hash, sender, signature);
-  if (counted === 'conflicting') accuse(s, countedVote(s, message.kind, message.height, sender)!, signed); // one was counted
+  count(s, signed);
+}
+
+/** Counts a vote of this view, and compares it with the others at its place. */
+function count(s: PbftState, signed: Verified<Vote>): void {
+  const { message, sender, signature } = signed;
+  const { kind: phase, height, hash } = message;
+  const { votes, number } = s.view;
+  if (votes.add(phase, height, hash, sender, signature) === 'conflicting')
+    accuse(s, countedVote(s, phase, height, sender)!, signed); // one was counted
+  // [ACC-5] The votes for another block may have come before the proposal.
+  const isProposal = phase === 'prepare' && sender === primaryOf(s, number);
+  for (const voter of isProposal ? votes.votersAgainst(height, hash) : [sender]) {
+    const cast = votes.of(phase, height, voter);
+    if (cast) compareWithProposal(s, { ...message, phase, hash: cast.hash }, voter, cast.signature);
+  }
 }
 
 // ---- moving on ----------------------------------------------------------------------------------------------------

@@ -27,7 +27,7 @@ import type { BundleExplanation, Explanation, HeightExplanation } from '../expla
 import type { SnapshotRefusal } from '../recording/snapshot.ts';
 import { type ProtocolInput, Shell } from '../shell.ts';
 import type { Holding, ReplicaMessage, ReplicaPledge, Verified } from '../wire/replica-messages.ts';
-import { isOtherNewView, isOtherViewChange } from './accuse.ts';
+import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from './accuse.ts';
 import { decideFetched, forgetUndecided, giveUpChain, noteCommitCertificate } from './chain.ts';
 import { explain } from './explain.ts';
 import { explainBundle, explainHeight } from './explain-place.ts';
@@ -154,6 +154,7 @@ export class Pbft extends Shell implements Core {
     if (replica === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
     s.out.say(replica, statusOf(s));
     sayAgainTo(s, replica);
+    for (const proof of s.proofs.values()) show(s, [replica], proof); // ACC-6
   }
 
   protected onMessage(signed: Verified<ReplicaMessage>): void {
@@ -188,6 +189,8 @@ export class Pbft extends Shell implements Core {
         return onFetchStanding(s, signed);
       case 'standing':
         return onStanding(s, signed);
+      case 'shown-votes':
+        return onShownVotes(s, message);
       default:
         throw new InvariantViolation('a message of another protocol passed verification (CFT-W-1)');
     }
@@ -252,6 +255,8 @@ export class Pbft extends Shell implements Core {
         return s.view.mode === 'changing' || (!s.accused.has(sender) && isOtherNewView(s, message, sender));
       case 'standing':
         return s.quarantine !== null && !s.quarantine.answered.has(sender);
+      case 'shown-votes':
+        return proofIn(s, message) !== null;
       default:
         return true;
     }
@@ -364,6 +369,7 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     timing: newTiming(now),
     viewChangeCount: 0,
     accused: new Set(),
+    proofs: new Map(),
     early: new Map(),
     pool: new Pool(),
     bodies: new Bodies(),

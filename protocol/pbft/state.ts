@@ -9,7 +9,7 @@ import type { Extension } from '../engine/chain-state.ts';
 import type { SharedPeer, SharedState } from '../engine/state.ts';
 import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
-import type { PbftMessage, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+import type { PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
 import type { OwnWords } from './own-signatures.ts';
 import type { Pace } from './pace.ts';
 import type { Quarantine } from './quarantine.ts';
@@ -21,6 +21,8 @@ export interface PbftPeer extends SharedPeer {
   shownNewViewAt: Millis | null;
   /** When the peer was last sent a `standing` message. */
   standingShownAt: Millis | null;
+  /** When the peer was last shown a primary's prepare (ACC-5). */
+  proposalShownAt: Millis | null;
 }
 
 export interface PbftState extends SharedState {
@@ -35,8 +37,8 @@ export interface PbftState extends SharedState {
   // ---- undecided
   /** Accepted in this view, by rising height from the decided head + 1, each extending the one before. The pool reads it here, in every protocol. */
   chain: Extension[];
-  /** The previous primary's proposals as prepares, for comparison with certificates of that view. */
-  proposedBefore: readonly Verified<Vote>[];
+  /** [ACC-5] The primaries' prepares at the latest places that were decided or left, oldest first. */
+  proposedBefore: readonly ShownVotes[];
   /** The highest prepared certificate ever held, by view, then height. The guard's file holds it. Never goes back. */
   prepared: Certificate | null;
 
@@ -55,6 +57,8 @@ export interface PbftState extends SharedState {
   viewChangeCount: number;
   /** Members accused since the start. More evidence against them is not worth verifying a large message. */
   readonly accused: Set<ReplicaId>;
+  /** [ACC-6] Two votes of each member that has cast both at one place. */
+  readonly proofs: Map<ReplicaId, ShownVotes>;
   /** Messages of views this replica has not entered yet, by sender. */
   readonly early: Map<ReplicaId, Verified<PbftMessage>[]>;
 
@@ -89,6 +93,7 @@ export function peerOf(s: PbftState, replica: ReplicaId): PbftPeer {
       wallAheadMs: null,
       shownNewViewAt: null,
       standingShownAt: null,
+      proposalShownAt: null,
     };
     s.peers.set(replica, peer);
   }

@@ -2,8 +2,9 @@
 
 import { assert } from '../base/assert.ts';
 import { asMillis, asView, next, type ReplicaId, type View } from '../base/types.ts';
+import type { Evidence } from '../core.ts';
 import type { NewView, ReplicaPledge, Status, Verified, ViewChange } from '../wire/replica-messages.ts';
-import { compareViewChange, voteOfProposal } from './accuse.ts';
+import { compareViewChange, keepProposals } from './accuse.ts';
 import { giveUpChain } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
 import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
@@ -28,7 +29,7 @@ export function viewChangeOf(s: PbftState): ViewChange {
 /** Forgets all that belongs to the current view. The prepared certificate and the blocks are durable, and stay. */
 export function replaceView(s: PbftState, view: ViewState): void {
   giveUpChain(s);
-  if (s.view.proposed.size > 0) s.proposedBefore = [...s.view.proposed.values()].map(voteOfProposal);
+  keepProposals(s, Number.POSITIVE_INFINITY);
   s.view = view;
   s.forwarder.fullUntil = asMillis(0);
   s.turnout.beginView(s.now, s.parameters.viewTimeoutMs);
@@ -38,7 +39,10 @@ export function replaceView(s: PbftState, view: ViewState): void {
 export function leaveGuiltyPrimary(s: PbftState): void {
   if (s.view.mode !== 'active' || s.quarantine !== null) return; // REC-1
   const primary = primaryOf(s, s.view.number);
-  if (s.out.evidence.some(({ culprit }) => culprit === primary))
+  // [ACC-6] The others have acted on votes of an earlier view long ago, so this replica would leave alone.
+  const isOld = ({ kind, message }: Evidence['first']) =>
+    (kind === 'prepare' || kind === 'commit') && message.view < s.view.number;
+  if (s.out.evidence.some(({ culprit, second }) => culprit === primary && !isOld(second)))
     startViewChange(s, next.view(s.view.number), 'there is evidence against the primary');
 }
 

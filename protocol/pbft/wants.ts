@@ -5,15 +5,17 @@ import { plus, type ReplicaId } from '../base/types.ts';
 import { expectsHolding, hasShare, isNewBody, referenceOf } from '../engine/bodies.ts';
 import { POOL_LIMITS } from '../engine/pool-limits.ts';
 import type { Offer, Outline, PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
+import { proposalAgainst } from './accuse.ts';
 import { horizonOf, type PbftState, primaryOf, tip } from './state.ts';
 
-/** [LOOP-2] True if the vote is still needed for a quorum, or contradicts a counted vote (ACC-1). */
+/** [LOOP-2] True if the vote is still needed for a quorum, or contradicts a counted vote (ACC-1) or the proposal (ACC-5). */
 export function wantsVote(
   s: PbftState,
   { kind, view, height, hash }: Vote,
   sender: ReplicaId,
   others?: ReadonlySet<ReplicaId>,
 ): boolean {
+  if (proposalAgainst(s, { phase: kind, epoch: s.epoch, view, height, hash }, sender) !== undefined) return true;
   // Between views votes are kept for later, a few of each replica: nobody knows which of them will count.
   if (view !== s.view.number || s.view.mode !== 'active') return view >= s.view.number;
   const counted = s.view.votes.of(kind, height, sender);

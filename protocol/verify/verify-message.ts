@@ -25,6 +25,7 @@ import {
   type CheckpointProof,
   type NewView,
   type ReplicaMessage,
+  type ShownVotes,
   type SignedMessage,
   type StandingMessage,
   type Verified,
@@ -205,6 +206,8 @@ function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRe
       return verifyNewView(message, context);
     case 'standing':
       return verifyStanding(message, context);
+    case 'shown-votes':
+      return verifyShownVotes(message, context);
     default:
       return null;
   }
@@ -344,6 +347,17 @@ function verifyStanding(
   if (context.members[asked.sender] === undefined) return refuseVerify('sender-unknown', kind, 'asked.sender');
   const problem = verifySignedViewChange(asked, context);
   return problem && { ...problem, kind, field: `asked.${problem.field}` };
+}
+
+/** [WIRE-53] Requires the signature of the named member on each vote. */
+function verifyShownVotes({ kind, signer, votes, ...place }: ShownVotes, context: VerifyContext): VerifyRefusal | null {
+  const { crypto, seen, chainId, members } = context;
+  const key = members[signer]?.publicKey;
+  if (key === undefined) return refuseVerify('sender-unknown', kind, 'signer');
+  for (const { hash, signature } of votes)
+    if (!verifyOnce(crypto, seen, key, voteSigningBytes(chainId, { ...place, hash }), signature))
+      return refuseVerify('certificate-signature', kind, 'votes.signature');
+  return null;
 }
 
 /** The decoder needs only the hash function of `crypto`. */

@@ -26,6 +26,7 @@ export const kindNumbers = {
   'fetch-standing': 21,
   standing: 22,
   outline: 23,
+  'shown-votes': 24,
   'paxos-prepare': 32,
   promise: 33,
   accept: 34,

@@ -19,7 +19,7 @@ import { type ListBounds, MEMBERS_MAX } from './fields.ts';
 import { PAYLOAD_BYTES_MAX } from './frame.ts';
 import * as limit from './limits.ts';
 import type { WireRefusal } from './refusal.ts';
-import type { AcceptedMessage, AcceptedValue, ReplicaMessage, WorkingSet } from './replica-messages.ts';
+import type { AcceptedMessage, AcceptedValue, ReplicaMessage, ShownVotes, WorkingSet } from './replica-messages.ts';
 import {
   bytes,
   epoch,
@@ -179,6 +179,14 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   commit: vote,
   'view-change': { epoch: epoch(), view: view(1), commit: nullable(certificate), prepared: nullable(certificate) },
   'fetch-standing': { epoch: epoch(), nonce },
+  'shown-votes': {
+    epoch: epoch(),
+    signer: replica,
+    phase: word(['prepare', 'commit']),
+    view: view(),
+    height: height(1),
+    votes: list(new Tuple<ShownVotes['votes'][number]>({ hash, signature: bytes(64) }), { min: 1, max: 2 }),
+  },
 
   'paxos-prepare': ballot,
   promise: {
@@ -289,6 +297,8 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'read-query':
     case 'read-reply':
       return { bytesMax: 256, depthMax: 1, valuesMax: 11 };
+    case 'shown-votes':
+      return { bytesMax: 256, depthMax: 3, valuesMax: 13 };
     case 'holding':
       return { bytesMax: 64 + 2 * 34 * limit.REFERENCES_MAX, depthMax: 2, valuesMax: 7 + 2 * limit.REFERENCES_MAX };
     case 'checkpoint-proof':

@@ -2,7 +2,7 @@
 // protocols share the first group.
 
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { Certificate, SignatureOf } from '../base/certificate.ts';
+import type { Certificate, SignatureOf, VotePhase } from '../base/certificate.ts';
 import type { Epoch, Hash, Height, Hex, ReplicaId, View, WallTime } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
@@ -250,6 +250,18 @@ export interface StandingMessage {
   readonly asked: SignedMessage<ViewChange> | null;
 }
 
+/** [ACC-5] [ACC-6] Votes of `signer` at one place, as they were signed. Two different ones are evidence. Not binding. */
+export interface ShownVotes {
+  readonly kind: 'shown-votes';
+  readonly epoch: Epoch;
+  readonly signer: ReplicaId;
+  readonly phase: VotePhase;
+  readonly view: View;
+  readonly height: Height;
+  /** One or two. */
+  readonly votes: readonly { readonly hash: Hash; readonly signature: Bytes }[];
+}
+
 export type PbftMessage =
   | SharedMessage
   | PrePrepare
@@ -258,7 +270,8 @@ export type PbftMessage =
   | ViewChange
   | NewView
   | FetchStanding
-  | StandingMessage;
+  | StandingMessage
+  | ShownVotes;
 
 /** The messages that bind a PBFT replica. Each is sent only after its records are durable. */
 export type PbftPledge = Vote | CheckpointVote | ViewChange | NewView;

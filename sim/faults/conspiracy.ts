@@ -75,6 +75,9 @@ export class Conspiracy {
   readonly #pass: Tamper = (from, to, message) => {
     if (message.kind === 'pre-prepare') this.#rivals.know(message.block);
     if (message.kind === 'view-change') this.#note(from, message);
+    // Evidence ends a lie early (ACC-5). The network may lose it, and safety must not depend on it.
+    const isMany = this.#members.length > byzantineQuorums(this.#n).f;
+    if (message.kind === 'shown-votes' && (isMany || message.view % 3 !== 2)) return null;
     if (!this.#members.includes(from)) {
       if (message.kind === 'prepare' || message.kind === 'commit') this.#agree(from, message);
       return message;

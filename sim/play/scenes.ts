@@ -35,7 +35,7 @@ export function sceneOf(name: SceneName, protocol: Protocol): Scene {
       return scene(
         'The leader tells two stories',
         isByzantine(protocol)
-          ? 'node-0 shows node-1 another block than the rest. Only one of the two blocks can get three votes.'
+          ? 'node-0 shows node-1 another block than the rest. Only one of the two blocks can get three votes, and the two signatures convict node-0.'
           : protocol === 'cheap-paxos'
             ? UNNOTICED
             : 'This protocol trusts its members, so it needs only three. node-0 shows node-1 another block, and the chain forks.',
@@ -77,7 +77,7 @@ export function sceneOf(name: SceneName, protocol: Protocol): Scene {
         'Two of four lie',
         protocol === 'cheap-paxos'
           ? UNNOTICED
-          : 'Two liars vote for both blocks. Each block gets three votes, and the chain forks.',
+          : 'Two liars vote for both blocks, and delay the evidence against them. Each block gets three votes, and the chain forks.',
         [act(600, 'steal', 0), act(600, 'steal', 2), act(600, 'deceive', 1)],
       );
   }

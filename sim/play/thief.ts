@@ -47,7 +47,9 @@ export class Thief {
   readonly #pass: Tamper = (from, to, message) => {
     if (message.kind === 'pre-prepare') this.#rivals.know(message.block);
     if (message.kind === 'commit' && this.misses.get(to) === message.view) return null;
-    const { byzantine } = this.#cluster;
+    const { byzantine, checks } = this.#cluster;
+    // With enough keys for a fork, the thief also holds back the messages that would end its view first (ACC-5).
+    if (message.kind === 'shown-votes' && checks.mayFork) return null;
     let said: ReplicaMessage | null = message;
     if (this.#conspiracy !== null) said = this.#conspiracy(from, to, message);
     else if (byzantine.has(from) && !byzantine.has(to) && this.deceived.has(to)) said = this.#retold(from, message);

@@ -51,6 +51,7 @@ const claims: Record<SceneName, (t: Test, run: Run) => void> = {
   stories(t, run) {
     t.ok(run.invented.size > 0);
     (run.script.protocol === 'pbft' ? orders : breaks)(t, run);
+    if (run.script.protocol === 'pbft') for (const id of [1, 2, 3]) t.same(last(run, id)?.proven, [0], 'ACC-6');
   },
   gone(t, run) {
     orders(t, run);

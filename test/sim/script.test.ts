@@ -55,7 +55,8 @@ t.test('each step of the guide shows what it says', async (t) => {
   );
   t.equal(new Set(endOf(GUIDE.three).seconds).size, 2);
   const four = endOf(GUIDE.four);
-  t.same([four.prepares[1], four.heights.slice(1), four.run.fork], [2, [1, 2, 2], null]);
+  t.same([endOf({ ...GUIDE.four, to: 860 }).prepares[1], four.heights.slice(1), four.run.fork], [2, [1, 2, 2], null]);
+  t.same(frameAt(four.run, GUIDE.four.to).replicas[1]?.explanation.proven, [0]);
   const dies = endOf(GUIDE.dies);
   t.same([dies.heights, dies.prepares, dies.seconds.length], [[undefined, 1, 1, 1], [0, 4, 4, 4], 1]);
   const carried = endOf(GUIDE.change).flying.flatMap((each) =>

@@ -52,7 +52,18 @@ import {
   wants,
 } from '../../support/core/pbft-kit.ts';
 import { EverythingSaid } from '../../support/core/said.ts';
-import { codes, epoch, heard, said, signatureOf, T, text, viewChange } from '../../support/core/solo.ts';
+import {
+  codes,
+  epoch,
+  heard,
+  type Out,
+  type Solo,
+  said,
+  signatureOf,
+  T,
+  text,
+  viewChange,
+} from '../../support/core/solo.ts';
 import { load, torment } from '../../support/core/torment.ts';
 import { testdir } from '../../support/testdir.ts';
 import * as fx from '../../support/wire/fixtures.ts';
@@ -90,7 +101,9 @@ function provenBy(cluster: Cluster, { first, second }: Pick<Seen, 'first' | 'sec
 }
 
 const offencesIn = (cluster: Cluster, seen: readonly Seen[]) =>
-  seen.map((each) => `${each.at}: ${each.culprit} ${provenBy(cluster, each).conflict.offence}`);
+  seen.map((each) => `${each.at}: ${each.culprit} ${provenBy(cluster, each).conflict.offence}`).sort();
+/** [ACC-6] Two votes reach every member that runs. */
+const atAll = (cluster: Cluster, offence: string) => cluster.live().map((id) => `${id}: ${offence}`);
 
 /** Two valid blocks for height 1, from the primary of a view. */
 function rivalBlocks(cluster: Cluster, proposer: number): [Block, Block] {
@@ -222,6 +235,52 @@ t.test(
   },
 );
 
+/** Returns the shown votes of a step: their receivers and their number. */
+const shownIn = ({ send }: Out) =>
+  send.flatMap(({ to, message }) => (message.kind === 'shown-votes' ? `${message.votes.length} to ${to}` : []));
+
+t.test('ACC-5, VER-9: a vote for another block is answered with the proposal, whenever it comes', async (t) => {
+  const moments: Record<string, (solo: Solo, block: Block) => unknown> = {
+    undecided: () => {},
+    decided: (solo, block) => solo.all(...votes('commit', block, 0, [0, 1, 2])),
+    left: leave,
+  };
+  for (const [moment, reach] of Object.entries(moments)) {
+    const solo = replica();
+    const [block, rival] = [solo.block(), rivals(solo, 1)[0]!];
+    solo.all(...proposals([block]));
+    reach(solo, block);
+    const other = voteFor('prepare', 0, rival);
+    t.ok(wants(solo, other, 2), moment);
+    const out = solo.hear(2, other);
+    t.strictSame([shownIn(out), culprits(out), shownIn(solo.hear(2, other))], [['1 to 2'], [], []], moment);
+    solo.all({ type: 'connected', peer: asReplicaId(1), isOld: true });
+    t.strictSame(shownIn(solo.hear(1, other)), [], 'an older build');
+  }
+  const solo = replica();
+  const [block, rival] = [solo.block(), rivals(solo, 1)[0]!];
+  t.strictSame(shownIn(solo.all(...votes('prepare', rival, 0, [1]), ...proposals([block]))), ['1 to 1']);
+  t.strictSame(shownIn(catchUp(solo, [rival])), ['1 to 2'], 'a vote inside a certificate');
+});
+
+t.test('ACC-6: a proof is passed on once, and ends only the view in which the votes were cast', async (t) => {
+  const solo = replica();
+  const [block, rival] = [solo.block(), rivals(solo, 1)[0]!];
+  const proof = (view: number, ...of: Block[]) => ({ ...fx.shownVotes(of), view: asView(view) });
+  enter(solo, 4);
+  t.strictSame(
+    [proof(0, block), proof(0, block, block), proof(0, block, rival)].map((each) => wants(solo, each)),
+    [false, false, true],
+  );
+  const out = solo.hear(1, proof(0, block, rival));
+  t.strictSame([culprits(out), shownIn(out), solo.view], [[0], ['2 to 1,2'], '4']);
+  t.strictSame(
+    [0, 1, 4, 8].map((view) => wants(solo, proof(view, block, rival))),
+    [false, false, true, false],
+  );
+  t.strictSame([shownIn(solo.hear(1, proof(4, block, rival))), solo.view], [['2 to 1,2'], '5?']);
+});
+
 t.test('ACC-1: a view-change that denies a commit is evidence, also inside a new-view', async (t) => {
   const solo = replica();
   const block = solo.block();
@@ -283,7 +342,7 @@ t.test('ACC-1: two votes of one replica are evidence in any phase, even if they 
     t.strictSame(seen, [], 'the same again is a retransmission');
     says(cluster, 3, 1, voteFor(kind, 0, y));
     letsRead(cluster);
-    t.strictSame(offencesIn(cluster, seen), [`1: 3 two-${kind}s`]);
+    t.strictSame(offencesIn(cluster, seen), atAll(cluster, `3 two-${kind}s`));
   }
   // Once a block is prepared, further prepares are not counted. A conflicting prepare is still checked.
   const { cluster, seen } = watched();
@@ -296,7 +355,7 @@ t.test('ACC-1: two votes of one replica are evidence in any phase, even if they 
   says(cluster, 2, 1, voteFor('prepare', 0, x));
   says(cluster, 3, 1, voteFor('prepare', 0, y));
   letsRead(cluster);
-  t.strictSame(offencesIn(cluster, seen), ['1: 3 two-prepares']);
+  t.strictSame(offencesIn(cluster, seen), atAll(cluster, '3 two-prepares'));
 });
 
 t.test('ACC-1, PBFT-VC-1, PBFT-PP-4: a proposal that contradicts a prepare or a proposal ends the view', async (t) => {
@@ -307,7 +366,7 @@ t.test('ACC-1, PBFT-VC-1, PBFT-PP-4: a proposal that contradicts a prepare or a 
     const propose = (block: Block): PrePrepare => ({ kind: 'pre-prepare', epoch, view: asView(0), block });
     says(cluster, 0, 1, firstWord === 'proposal' ? propose(x) : voteFor('prepare', 0, x), propose(y));
     letsRead(cluster);
-    t.strictSame(offencesIn(cluster, seen), ['1: 0 two-prepares'], firstWord);
+    t.strictSame(offencesIn(cluster, seen), atAll(cluster, '0 two-prepares'), firstWord);
     t.equal(cluster.nodes[1]!.core!.explain().view, 1, 'the primary is given up');
   }
   const { cluster, seen } = watched();
@@ -315,7 +374,7 @@ t.test('ACC-1, PBFT-VC-1, PBFT-PP-4: a proposal that contradicts a prepare or a 
   const [x, y] = rivalBlocks(cluster, 0);
   says(cluster, 0, 1, voteFor('commit', 0, x), voteFor('commit', 0, y));
   letsRead(cluster);
-  t.strictSame(offencesIn(cluster, seen), ['1: 0 two-commits']);
+  t.strictSame(offencesIn(cluster, seen), atAll(cluster, '0 two-commits'));
   t.equal(cluster.nodes[1]!.core!.explain().view, 1, 'whatever it did');
 });
 
@@ -405,7 +464,7 @@ t.test('ACC-1: a commit that its signer hides, and a vote inside a certificate',
   says(cluster, 3, 2, voteFor('prepare', 0, x));
   // Another replica's certificate holds the other vote. The colluders 0 and 1 have sent nothing to this replica.
   says(cluster, 1, 2, viewChangeOf(1, certified(cluster, voteFor('prepare', 0, y), [0, 1, 3])));
-  t.strictSame(offencesIn(cluster, seen), ['2: 3 two-prepares']);
+  t.strictSame(offencesIn(cluster, seen), atAll(cluster, '3 two-prepares'));
 });
 
 t.test(
@@ -609,6 +668,8 @@ t.test('PBFT-PP-9: a replica whose chain contradicts a decision stops voting in 
   );
   t.equal(cluster.nodes[3]!.core!.explain().inFlight, 1);
   cluster.partition = null;
+  // Evidence would end the view as well (ACC-5).
+  cluster.tamper = (_from, _to, message) => (message.kind === 'shown-votes' ? null : message);
   // The next proposal of the view follows at once. Its parent is the decided block, not the block that this replica voted for.
   const bundles = [new SimClient(cluster.genesis, 'z').bundle([text('z')])];
   const chainState = new ChainState({ sha256: native.sha256, genesis: cluster.genesis });

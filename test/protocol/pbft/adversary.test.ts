@@ -5,10 +5,12 @@
 
 import t, { type Test } from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
-import { asWallTime } from '../../../protocol/base/types.ts';
+import { asView, asWallTime, hexOf } from '../../../protocol/base/types.ts';
+import type { Block } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { POOL_LIMITS } from '../../../protocol/engine/pool-limits.ts';
-import { spoilt } from '../../../sim/faults/rivals.ts';
+import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
+import { Rivals, spoilt } from '../../../sim/faults/rivals.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { type Cluster, calm } from '../../../sim/world/cluster.ts';
 import {
@@ -28,6 +30,7 @@ import {
   views,
 } from '../../support/core/cluster-world.ts';
 import { LIES, type LieName, lieIn, NEW_VIEW_FORGERIES } from '../../support/liars.ts';
+import { epoch, hashOf, outline } from '../../support/wire/fixtures.ts';
 
 // These tests take seconds on an idle machine, but much longer on a busy one.
 t.setTimeout(0);
@@ -72,35 +75,29 @@ function ordered(
 
 // ---- primaries ------------------------------------------------------------------------------------------------------------
 
-t.test(
-  'A1 two blocks to two halves: at most one is prepared, the primary is replaced; a replica that sees both has evidence',
-  async (t) => {
-    // PBFT-PP-4, ACC-1. Each half gets one block, so no replica sees both at first. Replicas wait 2 T for the decision of an accepted
-    // block.
-    for (const n of [4, 7]) {
-      const { cluster, client } = begin({ n, realSignatures: true });
-      const { T, VC } = boundsOf(cluster);
-      lieIn(cluster, 0, LIES.equivocates);
-      const ids = others(cluster, 0);
-      const bundle = ordered(t, cluster, { client, at: 0, ids, bound: 2 * T + VC(0), what: `n = ${n}` });
-      const hashes = new Set(
-        ids.flatMap(
-          (id) =>
-            cluster.checks.signedBy(cluster.nodes[id]!.id, `commit 0 ${cluster.placeOf(toHex(bundle.digest))}`) ?? [],
-        ),
-      );
-      t.ok(hashes.size <= 1, `n = ${n}: commits for ${hashes.size} blocks`);
-      t.ok(
-        views(cluster, ids).every((view) => view >= 1),
-        `n = ${n}: another primary`,
-      );
-      t.ok(orders(cluster, client, { at: 1, ids }), `n = ${n}: and it goes on`);
-      // If n = 4, the upper half and the liar prepare their block, and its certificate conflicts with the other proposal. If n = 7, neither
-      // half can prepare.
-      t.strictSame(culprits(cluster), n === 4 ? [0] : [], `n = ${n}: who is proved guilty`);
-    }
-  },
-);
+t.test('A1 two blocks to two halves: at most one is prepared, and the primary is convicted and replaced', async (t) => {
+  // PBFT-PP-4, ACC-5. Each half gets one block, so no replica sees both at first.
+  for (const n of [4, 7]) {
+    const { cluster, client } = begin({ n, realSignatures: true });
+    const { heartbeat, VC } = boundsOf(cluster);
+    lieIn(cluster, 0, LIES.equivocates);
+    const ids = others(cluster, 0);
+    const bundle = ordered(t, cluster, { client, at: 0, ids, bound: 2 * heartbeat + VC(0), what: `n = ${n}` });
+    const hashes = new Set(
+      ids.flatMap(
+        (id) =>
+          cluster.checks.signedBy(cluster.nodes[id]!.id, `commit 0 ${cluster.placeOf(toHex(bundle.digest))}`) ?? [],
+      ),
+    );
+    t.ok(hashes.size <= 1, `n = ${n}: commits for ${hashes.size} blocks`);
+    t.ok(
+      views(cluster, ids).every((view) => view >= 1),
+      `n = ${n}: another primary`,
+    );
+    t.ok(orders(cluster, client, { at: 1, ids }), `n = ${n}: and it goes on`);
+    t.strictSame(culprits(cluster), [0], `n = ${n}: who is proved guilty`);
+  }
+});
 
 t.test('A1 both blocks to everybody: the evidence ends the view at once', async (t) => {
   for (const n of [4, 7]) {
@@ -114,6 +111,64 @@ t.test('A1 both blocks to everybody: the evidence ends the view at once', async 
     t.strictSame(culprits(cluster), [0]);
     t.strictSame([...new Set(cluster.evidence.map(({ at }) => Number(at)))].sort(), ids, 'each of them has it');
   }
+});
+
+t.test('A1 another block to one replica: [ACC-5] [ACC-6] every honest member gets the proof', async (t) => {
+  const stories: Record<string, (block: Block, rival: Block) => ReplicaMessage> = {
+    'a valid block': (_, block) => ({ kind: 'pre-prepare', epoch, view: asView(0), block }),
+    // The victim casts no vote for these two, so only the victim can notice.
+    'an invalid block': (block) => ({ kind: 'pre-prepare', epoch, view: asView(0), block: spoilt(block) }),
+    'an outline': (block) => ({ ...outline(spoilt(block)), references: [hexOf(block.hash)] }),
+  };
+  for (const [story, tell] of Object.entries(stories))
+    for (const [n, lateMs] of [
+      [4, 0],
+      [7, 0],
+      [4, 100],
+    ] as const) {
+      const what = `${story}, n = ${n}, heard ${lateMs} ms late`;
+      const { cluster, client } = begin({ n });
+      const { VC, heartbeat } = boundsOf(cluster);
+      const rivals = new Rivals(cluster.genesis);
+      const [victim, absent] = [n - 1, n === 7 ? [2] : []];
+      for (const id of absent) cluster.crash(id);
+      // The liar helps nobody: the victim gets one message from it, and nobody gets its view-change.
+      cluster.tamper = (from, to, message) => {
+        if (from !== 0 || message.kind === 'status') return message;
+        if (message.kind === 'view-change' || message.kind === 'shown-votes') return null;
+        if (to !== victim) return message;
+        return message.kind === 'pre-prepare' ? tell(message.block, rivals.of(message.block, 0)!) : null;
+      };
+      // The others have decided the block before they hear the victim.
+      const send = cluster.network.send.bind(cluster.network);
+      cluster.network.send = (from, to, signed) =>
+        cluster.after(from === victim ? lateMs : 0, () => send(from, to, signed));
+      cluster.submit(0, client.bundle([text(story)]));
+      const ids = () => cluster.live().filter((id) => id !== 0);
+      const isProven = () => ids().every((id) => cluster.nodes[id]!.core!.explain().proven.join() === '0');
+      const bound = 2 * heartbeat + lateMs + VC(0);
+      within(t, msUntil(cluster, isProven, bound), bound, what);
+      t.ok(orders(cluster, client, { at: 1, ids: ids(), ms: bound + 4 * lateMs }), `${what}: the chain goes on`);
+      t.strictSame([...new Set(views(cluster, ids()))], [1], `${what}: the victim is not left alone`);
+      for (const id of absent) cluster.boot(id);
+      within(t, msUntil(cluster, isProven, bound), bound, `${what}: a member that was away`);
+      t.strictSame(culprits(cluster), [0]);
+    }
+});
+
+t.test('A1 a backup claims other blocks: [ACC-5] nobody is accused, and it gets few answers', async (t) => {
+  const { cluster, client } = begin({ n: 4 });
+  const shown: string[] = [];
+  cluster.tamper = (from, to, message) => {
+    if (message.kind === 'shown-votes') shown.push(`${from} to ${to}`);
+    return from === 3 && message.kind === 'prepare' ? { ...message, hash: hashOf(message.height) } : message;
+  };
+  const began = cluster.now;
+  for (let i = 0; i < 30; i++) t.ok(orders(cluster, client));
+  const most = 1 + (cluster.now - began) / boundsOf(cluster).heartbeat;
+  t.ok(most < 30 && shown.filter((each) => each === '1 to 3').length <= most);
+  t.strictSame([...new Set(shown)].sort(), ['1 to 3', '2 to 3']);
+  t.strictSame([culprits(cluster), started(cluster)], [[], []]);
 });
 
 t.test('A1 no liar and no loss: nobody is accused', async (t) => {

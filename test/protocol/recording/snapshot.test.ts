@@ -30,6 +30,7 @@ import { Cluster } from '../../../sim/world/cluster.ts';
 import { sized } from '../../support/core/offers.ts';
 import { epoch, heard, holding, Solo, said, text } from '../../support/core/solo.ts';
 import { newTally, twinned } from '../../support/core/twin.ts';
+import { LIES, lieIn } from '../../support/liars.ts';
 
 // Takes much longer when the whole suite runs in parallel.
 t.setTimeout(0);
@@ -168,6 +169,15 @@ t.test('FLR-1: also while bodies travel apart, and an outline waits for them', a
   t.ok(isOrdered([submit(2, 120_000), submit(2, 120_000)]), 'copies that leave one after another');
 });
 
+t.test('FLR-1: also while a primary is convicted', async (t) => {
+  const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
+  cluster.run(20);
+  lieIn(cluster, 0, LIES.equivocates);
+  cluster.submit(0, new SimClient(cluster.genesis, 'alice').bundle([text('two stories')]));
+  t.ok(cluster.until(() => cluster.evidence.length >= 3, 1_000));
+  cluster.run(100);
+});
+
 t.test('FLR-1: also while disk space is low', async (t) => {
   const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
   for (const node of cluster.nodes) node.input({ type: 'disk', isLow: true });
@@ -220,7 +230,7 @@ t.test('FLR-1: the coverage of the runs above', async (t) => {
     'every other field of the state was more than one thing in snapshots',
   );
   const messages = 'status forward offer holding outline blocks block-data checkpoint checkpoint-proof state-chunk';
-  const heardKinds = `${messages} pre-prepare prepare commit view-change new-view`.split(' ');
+  const heardKinds = `${messages} pre-prepare prepare commit view-change new-view shown-votes`.split(' ');
   const own = 'prepare commit checkpoint view-change new-view'.split(' ');
   const types = ['bundle', 'connected', 'disconnected', 'retained', 'leading', 'stalled', 'wall'];
   for (const name of [...heardKinds.map((k) => `message ${k}`), ...own.map((k) => `own ${k}`), ...types])

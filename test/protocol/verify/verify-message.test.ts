@@ -90,6 +90,7 @@ const messages: readonly ReplicaMessage[] = [
   { kind: 'new-view', epoch: fx.epoch, view: asView(5), viewChanges: three },
   { kind: 'fetch-standing', epoch: fx.epoch, nonce: fx.filled(9) },
   standing(),
+  fx.shownVotes([b1]),
 ];
 
 const raft = { ...context, protocol: 'raft' } as const;
@@ -97,6 +98,22 @@ const check = (message: ReplicaMessage) => codeOf(verifyMessage(fx.signed(messag
 const noMsgpack = Uint8Array.of(0xc1);
 const answer = (blocks: Blocks['blocks'], tail: Blocks['tail'] = null) => check({ kind: 'blocks', blocks, tail });
 const uncertified = { block: first, certificate: null };
+
+t.test('[WIRE-53] each shown vote has the signature of the named member, for that very place', async (t) => {
+  const shown = fx.shownVotes([b1, fx.block([])]);
+  const [one, other] = shown.votes;
+  const framed: Partial<typeof shown>[] = [
+    { signer: asReplicaId(1) },
+    { phase: 'commit' },
+    { view: asView(9) },
+    { height: asHeight(9) },
+    { votes: [one!, { ...other!, hash: fx.hashOf(1) }] },
+    { votes: [{ ...one!, hash: fx.hashOf(1) }, other!] },
+  ];
+  t.equal(check(shown), 'ok');
+  for (const change of framed) t.equal(check({ ...shown, ...change }), 'certificate-signature');
+  t.equal(check({ ...shown, signer: asReplicaId(9) }), 'sender-unknown');
+});
 
 t.test('[WIRE-5] a small payload is copied out of its frame, and a large one is not', async (t) => {
   const isCopied = (bytes: number) => {

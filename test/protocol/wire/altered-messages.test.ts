@@ -4,7 +4,7 @@
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { decodeMsgpack, type WireValue } from '../../../protocol/base/msgpack.ts';
-import { asReplicaId } from '../../../protocol/base/types.ts';
+import { asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { signingBytes, verifyFrame } from '../../../protocol/verify/verify.ts';
 import {
   decodeFrame,
@@ -102,6 +102,16 @@ t.test('GEN-1, A10: mutated and old messages, signed by one replica, break no ot
   };
   // Cover all kinds: checkpoints, blocks and state for a replica that was away, and a view change.
   for (const { disk } of cluster.nodes) disk.retain = 4;
+  // A vote for another block is answered with the primary's signature.
+  orders(cluster, client);
+  cluster.inject(liar, 1, {
+    kind: 'commit',
+    epoch: fx.epoch,
+    view: asView(0),
+    height: asHeight(1),
+    hash: fx.hashOf(1),
+  });
+  cluster.run(200);
   cluster.crash(3);
   for (let i = 0; i < 40; i++) if (!orders(cluster, client, { at: 1, ids: honest, ms: 5_000 })) return t.fail('stuck');
   cluster.boot(3);

@@ -406,6 +406,7 @@ t.test('WIRE-7: every kind has one number, for ever', async (t) => {
     'fetch-standing': 21,
     standing: 22,
     outline: 23,
+    'shown-votes': 24,
     'paxos-prepare': 32,
     promise: 33,
     accept: 34,

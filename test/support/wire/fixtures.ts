@@ -48,6 +48,7 @@ import type {
   CheckpointContent,
   Outline,
   ReplicaMessage,
+  ShownVotes,
   SignedMessage,
   ViewChange,
 } from '../../../protocol/wire/replica-messages.ts';
@@ -201,6 +202,16 @@ export function certificate(
 export function outline({ header, headerBytes, hash, bundles }: Block, view = 0): Outline {
   const references = bundles.map((each) => referenceOf(sha256, each));
   return { kind: 'outline', epoch: header.epoch, view: asView(view), header, headerBytes, hash, references };
+}
+
+/** Returns the prepares of this replica for these blocks of one height. */
+export function shownVotes(blocks: readonly Block[], signer = 0): ShownVotes {
+  const { epoch, height } = blocks[0]!.header;
+  const votes = blocks.map((of) => ({
+    hash: of.hash,
+    signature: certificate(of, 'prepare', 0, [signer]).signatures[0]!.signature,
+  }));
+  return { kind: 'shown-votes', epoch, signer: asReplicaId(signer), phase: 'prepare', view: asView(0), height, votes };
 }
 
 export function placeOf({ header, hash }: Block): CheckpointContent {

@@ -81,6 +81,7 @@ export const samples: readonly Message[] = [
   { kind: 'view-change', epoch: fx.epoch, view: asView(1), commit: null, prepared: null },
   { kind: 'new-view', epoch: fx.epoch, view: asView(5), viewChanges: three },
   { kind: 'fetch-standing', epoch: asEpoch(1), nonce: fx.filled(9) },
+  fx.shownVotes([first, fx.block([])], 2),
   {
     kind: 'standing',
     epoch: fx.epoch,
