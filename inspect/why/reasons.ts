@@ -54,11 +54,13 @@ export function reasonsOf(claims: readonly Reason[], liarsMax: number): Reason[]
   }));
   // A member without an address has tried nothing, so it contradicts nobody.
   const isTelling = ({ isConfirmed, code }: Reason) => isConfirmed && code !== 'no-address';
-  const settled = judged.filter(isTelling).flatMap(({ who }) => who);
-  // A replica that lags behind a recovery speaks of itself.
-  const kept = judged.filter(
-    (each) => isTelling(each) || each.code === 'unknown-recovery' || !settled.includes(each.who[0]!),
-  );
+  const settled = judged.filter(isTelling);
+  const isNeedless = ({ code, who: [to], by }: Reason) =>
+    settled.some(({ who: [about], code: found }) =>
+      // A replica that lacks a recovery speaks of itself. The second case is the same trouble, seen from the other end.
+      about === to ? code !== 'unknown-recovery' : found === code && by.every((id) => id === about),
+    );
+  const kept = judged.filter((each) => isTelling(each) || !isNeedless(each));
   const rankOf = (reason: Reason) => reasonCodes.indexOf(reason.code) + (isTelling(reason) ? 0 : reasonCodes.length);
   return united(kept, (reason) => `${keyOf(reason)} ${reason.isConfirmed}`).sort((a, b) => rankOf(a) - rankOf(b));
 }

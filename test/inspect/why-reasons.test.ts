@@ -114,7 +114,7 @@ t.test('[WHY-21] a liar is named as the source, is outvoted, and gets nobody rep
 
 t.test('[WHY-22] members that lose large packets are named, and still count as answering', async (t) => {
   const small = { 3: 'small-frames' };
-  t.match(network(small, small, {}, {}), {
+  t.match(network(small, small, {}, { 0: 'small-frames' }), {
     state: 'idle',
     words: /hear each other; the network to west loses large packets, and only small frames pass \| check the MTU/,
   });

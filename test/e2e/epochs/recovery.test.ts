@@ -83,6 +83,16 @@ t.test(
     await ok('recover', 'accept', 'recovery.json', '--genesis', 'net/genesis.json');
     await ok('submit', '--network', 'net', 'seven', '--receipt', 'seven.receipt');
 
+    // [WHY-20] A lost host turns up, and knows nothing of the recovery.
+    await stop('node-2');
+    renameSync(join(net.dir, 'burnt-node-2'), join(net.dir, 'net/burnt'));
+    start('burnt');
+    await eventually('it says why it is alone', async () => {
+      const { stdout } = await synod('why', '--http', net.api('burnt'));
+      return stdout.includes('`synod recover accept` at node-2');
+    });
+    await stop('burnt');
+
     await ok('export', '--network', 'net', '--out', 'net.chain');
     const stranger = ['--genesis', 'net/node-9.json'];
     writeFileSync(join(net.dir, 'net/node-9.json'), readFileSync(join(net.dir, 'net/genesis.json')));
