@@ -73,6 +73,8 @@ export interface ReplicaPort {
   uplink?(): UplinkLoad;
   /** [SHARE-6] Returns the peers that keep asking for more than their share. Absent at an observer. */
   heldBack?(): ReplicaId[];
+  /** [CON-10] Returns the evidence for this replica's report. Absent at an observer. */
+  evidence?(): Bytes[];
   /** [WHY-12] Returns this replica and the primary, if their uplinks stay full. Absent at an observer. */
   fullUplinks?(): ReplicaId[];
   /** Returns how long the current synced write has taken, or 0 if there is none. */

@@ -33,9 +33,9 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
     for (const each of this.#subscribers) each.admission?.(digest, code);
   });
 
-  readonly #evidence: Pick<EvidenceBook, 'guiltyAmong'>;
+  readonly #evidence: EvidenceBook | undefined;
 
-  constructor(first: Replica, evidence: Pick<EvidenceBook, 'guiltyAmong'> = { guiltyAmong: () => [] }) {
+  constructor(first: Replica, evidence?: EvidenceBook) {
     ({ genesis: this.genesis, crypto: this.crypto, log: this.log } = first.view);
     this.#now = first;
     this.#evidence = evidence;
@@ -117,9 +117,12 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   /** [WHY-9] Adds the culprits from the evidence on disk. A core knows only those that it has found itself. */
   explain(): Explanation {
     const explanation = this.#now.view.core.explain();
-    const kept = this.#evidence.guiltyAmong(this.document.members);
+    const kept = this.#evidence?.guiltyAmong(this.document.members) ?? [];
     if (kept.length === 0) return explanation;
     return { ...explanation, proven: [...new Set([...explanation.proven, ...kept])].sort((a, b) => a - b) };
+  }
+  evidence(): Uint8Array[] {
+    return this.#evidence?.against(this.document.members) ?? [];
   }
   grants(): Grants {
     return this.#now.view.core.grants();

@@ -15,6 +15,7 @@ import {
   readEvidenceFile,
 } from '../../inspect/proofs/evidence-file.ts';
 import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import { REPORTED_EVIDENCE_BYTES_MAX } from '../../inspect/reports/self-report.ts';
 import type { Epoch, ReplicaId, View } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
@@ -88,6 +89,8 @@ export class EvidenceBook implements EvidenceSource {
   readonly #pieces = new Map<string, KeptPiece>();
   /** The offences that are already proven. One piece is kept for each member, offence and place. */
   readonly #places = new Set<string>();
+  /** By key in hex: the smallest piece against it, if that fits into a report. */
+  readonly #smallest = new Map<string, Bytes>();
   /** By id. */
   readonly #newViews = new Map<string, KeptNewView>();
   #writes: Promise<void> = Promise.resolve();
@@ -119,6 +122,18 @@ export class EvidenceBook implements EvidenceSource {
     return keys.size === 0 ? [] : members.flatMap(({ id, publicKey }) => (keys.has(toHex(publicKey)) ? [id] : []));
   }
 
+  /** [CON-10] Returns one piece against each guilty member, the smallest first, as far as they fit into a report. */
+  against(members: EpochDocument['members']): Bytes[] {
+    const pieces = members.flatMap(({ publicKey }) => this.#smallest.get(toHex(publicKey)) ?? []);
+    let bytes = 0;
+    return pieces
+      .sort((a, b) => a.length - b.length)
+      .filter(({ length }) => {
+        bytes += length;
+        return bytes <= REPORTED_EVIDENCE_BYTES_MAX;
+      });
+  }
+
   get newViews(): readonly KeptNewView[] {
     return [...this.#newViews.values()].sort((a, b) => a.epoch - b.epoch || a.view - b.view);
   }
@@ -142,9 +157,12 @@ export class EvidenceBook implements EvidenceSource {
     const { publicKey } = proven.culprit;
     const bytes = content.length;
     const kept = { id, culprit, name: peer, publicKey, conflict: proven.conflict, bytes, keptAt: Date.now() };
-    if (!this.#hasRoom(kept)) return logger.warn(fields, 'more evidence against this replica than is kept');
+    // Pieces against a member's former keys, or large ones, must not keep out the piece that a report needs.
+    const isNeeded = !this.#smallest.has(toHex(publicKey)) && piece.length <= REPORTED_EVIDENCE_BYTES_MAX;
+    if (!isNeeded && !this.#hasRoom(kept))
+      return logger.warn(fields, 'more evidence against this replica than is kept');
     logger.error({ ...fields, id }, `a replica ${offenceInWords(proven.conflict)}`);
-    this.#add(kept);
+    this.#add(kept, piece);
     this.#write({ id, content, at: kept.keptAt, onFailure: () => this.#drop(kept) });
   }
 
@@ -197,7 +215,11 @@ export class EvidenceBook implements EvidenceSource {
     );
   }
 
-  #add(kept: KeptPiece): void {
+  #add(kept: KeptPiece, piece: Bytes): void {
+    const key = toHex(kept.publicKey);
+    // A copy, because the piece may be a view into a large file.
+    if (piece.length <= (this.#smallest.get(key)?.length ?? REPORTED_EVIDENCE_BYTES_MAX))
+      this.#smallest.set(key, Uint8Array.from(piece));
     this.#pieces.set(kept.id, kept);
     this.#places.add(nameOf(kept.culprit, kept.conflict));
     this.#report(kept.name);
@@ -251,10 +273,10 @@ export class EvidenceBook implements EvidenceSource {
         logger.warn({ id, code: problem?.refused, problem: problem?.problem }, 'this evidence file is invalid');
         continue;
       }
-      for (const { proven } of evidence.pieces) {
+      for (const { proven, bytes: piece } of evidence.pieces) {
         const { culprit, conflict } = proven;
         const { id: number, name, publicKey } = culprit;
-        this.#add({ id, culprit: number, name, publicKey, conflict, bytes: bytes.length, keptAt: at });
+        this.#add({ id, culprit: number, name, publicKey, conflict, bytes: bytes.length, keptAt: at }, piece);
       }
       for (const { signed } of evidence.statements) {
         if (signed.message.kind !== 'new-view') continue;

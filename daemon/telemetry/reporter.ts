@@ -139,6 +139,7 @@ export class Reporter {
       certificate: certificate && encodeCertificate(certificate),
       header: this.#header,
       commits: this.#commits,
+      evidence: replica.evidence?.(),
     };
   }
 

@@ -11,6 +11,7 @@ import type { EpochDocument } from '../../protocol/verify/verify.ts';
 import { canDecide, verifyVotes } from '../../protocol/verify/verify-certificate.ts';
 import { decodeCertificate } from '../../protocol/wire/certificate.ts';
 import { answers, isBetweenViews } from '../why/diagnosis.ts';
+import type { Convictions } from './convictions.ts';
 import type { Finding } from './feed.ts';
 import type { SelfReport } from './self-report.ts';
 
@@ -23,6 +24,7 @@ export class Examiner {
   readonly document: EpochDocument;
   /** The highest proven block. */
   head: EpochDocument['start'];
+  readonly #convictions: Convictions;
   readonly #hashes = new Map<number, Hash>();
   readonly #seen = new SeenSignatures(1_024);
   /** A proven lie stays on record. */
@@ -30,7 +32,8 @@ export class Examiner {
   #disputedSince = new Map<ReplicaId, number>();
   #fork: Finding | null = null;
 
-  constructor(document: EpochDocument) {
+  constructor(document: EpochDocument, convictions: Convictions) {
+    this.#convictions = convictions;
     this.document = document;
     this.head = document.start;
     this.#hashes.set(this.head.height, this.head.hash);
@@ -58,19 +61,24 @@ export class Examiner {
       if (isDisputed(id)) find('disputed-picture', id, `is contradicted by the others: it ${dispute}`);
     }
     const credible = sound.filter(([id]) => !isDisputed(id)).map(([, report]) => report);
-    const reports = credible.map((report) => this.#corroborated(report, credible));
-    for (const [index, { explanation }] of credible.entries()) {
-      const accused = members.filter(
-        ({ id }) => explanation.proven.includes(id) && !reports[index]!.explanation.proven.includes(id),
-      );
-      if (accused.length > 0)
-        find(
-          'accused',
-          explanation.self,
-          `reports evidence against ${accused.map(({ name }) => name).join(', ')}, which is not confirmed`,
-        );
+    const proven = this.#convictions.among(members, all, now);
+    const reports = credible.map((report) => this.#corroborated(report, credible, proven));
+    return { reports, findings: [...findings, ...this.#accusations(credible, proven)] };
+  }
+
+  /** [CON-12] Returns the accusations that no evidence proves: one finding for each group of accusers. */
+  #accusations(reports: readonly SelfReport[], proven: readonly ReplicaId[]): Finding[] {
+    const { members } = this.document;
+    const groups = new Map<string, { readonly who: string[]; readonly accused: string[] }>();
+    for (const { id, name } of members.filter((member) => !proven.includes(member.id))) {
+      const who = reports.flatMap(({ explanation: its }) => (its.proven.includes(id) ? members[its.self]!.name : []));
+      if (who.length > 0) groups.set(`${who}`, { who, accused: [...(groups.get(`${who}`)?.accused ?? []), name] });
     }
-    return { reports, findings };
+    return [...groups.values()].map(({ who, accused }) => {
+      const accusers = `${who.length} of ${members.length} members (${who.join(', ')})`;
+      const words = `${accusers} ${who.length === 1 ? 'accuses' : 'accuse'} ${accused.join(', ')} without evidence that could be verified`;
+      return { code: 'accused', who, words };
+    });
   }
 
   #learn(id: ReplicaId, report: SelfReport): void {
@@ -126,11 +134,11 @@ export class Examiner {
   }
 
   /** [CON-5] Removes the claims about other members that may come from liars alone. */
-  #corroborated(report: SelfReport, reports: readonly SelfReport[]): SelfReport {
+  #corroborated(report: SelfReport, reports: readonly SelfReport[], proven: readonly ReplicaId[]): SelfReport {
     const all = reports.map((each) => each.explanation);
     const { oneHonest, f } = quorumsOf(this.document);
     const many = (says: (other: Explanation) => boolean) => all.filter(says).length >= oneHonest;
-    const { self, proven, disks, peers } = report.explanation;
+    const { self, disks, peers } = report.explanation;
     const isAway = (id: ReplicaId) => {
       if (all.some((other) => other.self === id)) return false;
       const hears = (other: Explanation) => other.peers.some((peer) => peer.replica === id && answers(other, peer));
@@ -139,7 +147,7 @@ export class Examiner {
     const low = [...new Set(disks.low)].filter((id) => id === self || many((other) => other.disks.low.includes(id)));
     const explanation = {
       ...report.explanation,
-      proven: proven.filter((id) => many((other) => other.proven.includes(id))),
+      proven,
       disks: { low, lowMax: f },
       peers: peers.map((peer) => (isAway(peer.replica) ? { ...peer, connected: false } : peer)),
     };

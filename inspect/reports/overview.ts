@@ -12,6 +12,7 @@ import { actionOf } from '../why/diagnosis.ts';
 import { marginFor } from '../why/margin.ts';
 import { diagnoseNetwork, networkSpeech } from '../why/network.ts';
 import { actionWords, named, networkHeadline } from '../why/words.ts';
+import { Convictions } from './convictions.ts';
 import { Examiner } from './examiner.ts';
 import type { Finding, Picture } from './feed.ts';
 import { blockEntry, factsOf, findingOf, median } from './picture.ts';
@@ -27,20 +28,22 @@ export class Overview {
   readonly #epochs: EpochChain;
   /** For each member, the height of its last commit time in the ring. */
   readonly #timed = new Map<ReplicaId, number>();
+  readonly #convictions: Convictions;
   #examiner: Examiner;
   #last: Picture | null = null;
 
   constructor(genesis: Genesis, epochs: EpochChain) {
     this.#genesis = genesis;
     this.#epochs = epochs;
-    this.#examiner = new Examiner(epochs.last);
+    this.#convictions = new Convictions({ genesis, epochs, crypto: native });
+    this.#examiner = new Examiner(epochs.last, this.#convictions);
   }
 
   /** Returns the picture for the latest answers, by member name. Adds the changes to the ring. */
   update(answers: Answers, now: number): Picture {
     const document = this.#epochs.last;
     if (document.epoch !== this.#examiner.document.epoch) {
-      this.#examiner = new Examiner(document);
+      this.#examiner = new Examiner(document, this.#convictions);
       this.#timed.clear();
       this.ring.add({ type: 'epoch', at: Date.now(), epoch: document.epoch });
     }

@@ -3,11 +3,14 @@
 import { z } from 'zod';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { type Explanation, POOLED_CONTROLS_MAX } from '../../protocol/explanation.ts';
+import { MEMBERS_MAX } from '../../protocol/wire/fields.ts';
 import { diagnose } from '../why/diagnosis.ts';
 import { reportSchema } from '../why/schema.ts';
 import { causeWords, speechOf } from '../why/words.ts';
 
 export const COMMITS_MAX = 4;
+/** [CON-11] The bytes of all evidence in one report. Two votes take about 330, so f culprits of the largest network fit. */
+export const REPORTED_EVIDENCE_BYTES_MAX = 16 << 10;
 
 const count = z.int().min(0);
 const bytes = z
@@ -25,11 +28,17 @@ const schema = reportSchema.extend({
   certificate: bytes.nullable(),
   header: bytes.nullable(),
   commits: z.array(z.object({ height: count, ms: count })).max(COMMITS_MAX),
+  /** [CON-10] One piece against each member in `explanation.proven`, as far as they fit. */
+  evidence: z
+    .array(bytes)
+    .max(MEMBERS_MAX)
+    .refine((pieces) => pieces.reduce((sum, { length }) => sum + length, 0) <= REPORTED_EVIDENCE_BYTES_MAX)
+    .optional(),
 });
 
 export type SelfReport = Omit<z.output<typeof schema>, 'explanation'> & { readonly explanation: Explanation };
 
-export function encodeReport({ explanation, controls, certificate, header, ...rest }: SelfReport): Bytes {
+export function encodeReport({ explanation, controls, certificate, header, evidence, ...rest }: SelfReport): Bytes {
   return Buffer.from(
     JSON.stringify({
       ...rest,
@@ -37,6 +46,7 @@ export function encodeReport({ explanation, controls, certificate, header, ...re
       controls: controls.map((control) => toHex(control)),
       certificate: certificate && toHex(certificate),
       header: header && toHex(header),
+      evidence: evidence?.map((piece) => toHex(piece)),
     }),
   );
 }

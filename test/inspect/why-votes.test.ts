@@ -205,8 +205,6 @@ t.test(
             if (code !== 'catching-up' && code !== 'view-change') for (const id of who) named.add(id);
         }
         t.strictSame([...named], [0], `n = ${n}, seed ${seed}`);
-        // With seven replicas, three are on each side, so none ever holds both signatures (docs/explain/adversary.md, A1).
-        if (n === 7 && cluster.evidence.length === 0) continue;
         t.strictSame(network(cluster).codes, ['proven-faulty 0'], `n = ${n}, seed ${seed}: in the end`);
         t.match(network(cluster).action, { code: 'replace', who: [0], count: 1 });
         t.equal(network(cluster).margin.mayFail, n === 4 ? 0 : 1);

@@ -509,10 +509,19 @@ t.test(
     // The cast is safe: no other part of a replica is used here.
     const core = { explain: () => ({ proven: [asReplicaId(2)] }) };
     const restarted = { document: { members }, view: { core }, subscribe() {} };
-    const { proven } = new CurrentReplica(restarted as unknown as Replica, again).explain();
+    const current = new CurrentReplica(restarted as unknown as Replica, again);
+    const { proven } = current.explain();
+    const shown = current
+      .evidence()
+      .map((piece) => verifyEvidence(piece, { genesis: cluster.genesis, crypto: native }));
+    t.strictSame(
+      shown.map((each) => fx.must(each).culprit.id),
+      [0],
+      '[CON-10] its report has one piece',
+    );
     t.strictSame(proven, [0, 2], '[WHY-9] beside those that the core has caught since its start');
     const rekeyed = members.map((member) => ({ ...member, publicKey: new Uint8Array(32) }));
-    t.strictSame(again.guiltyAmong(rekeyed), [], '[WHY-9] and has this key');
+    t.strictSame([again.guiltyAmong(rekeyed), again.against(rekeyed)], [[], []], '[WHY-9] and has this key');
     for (const { id } of again.pieces) {
       const witness = fx.must(readEvidenceFile((await again.read(id))!, cluster.genesis, native));
       t.equal(witness.pieces[0]!.proven.culprit.name, 'node-0');

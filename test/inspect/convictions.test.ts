@@ -1,0 +1,76 @@
+// "Proven" means that the examiner has verified the evidence in a report.
+
+import t from 'tap';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { Convictions, EVIDENCE_PAUSE_MS } from '../../inspect/reports/convictions.ts';
+import { Examiner } from '../../inspect/reports/examiner.ts';
+import { decodeReport, encodeReport, REPORTED_EVIDENCE_BYTES_MAX } from '../../inspect/reports/self-report.ts';
+import { asHeight, asReplicaId, asView, type ReplicaId } from '../../protocol/base/types.ts';
+import { encodeEvidence, evidenceOf } from '../../protocol/verify/verify.ts';
+import * as fx from '../support/wire/fixtures.ts';
+
+const rest = { draining: false, writingMs: 0, version: '1', disk: null, oldestMs: null, header: null };
+const { hash, height } = fx.document.start;
+
+/** Returns two votes in the name of `culprit`, which `signer` has signed. */
+function piece(culprit: number, signer = culprit, at = 1): Bytes {
+  const [one, other] = [1, 2].map((block) => {
+    const place = { epoch: fx.epoch, view: asView(0), height: asHeight(at), hash: fx.hashOf(block) };
+    return { ...fx.signed({ kind: 'prepare', ...place }, signer), sender: asReplicaId(culprit) };
+  });
+  return encodeEvidence(evidenceOf(fx.document, one!, other!));
+}
+
+function report(id: ReplicaId, proven: number[] = [], evidence?: Bytes[]) {
+  const explanation = { ...fx.calm(id), hash, height, proven: proven.map(asReplicaId) };
+  return decodeReport(encodeReport({ ...rest, controls: [], commits: [], certificate: null, explanation, evidence }));
+}
+
+function examining() {
+  const checks = { count: 0 };
+  const verify: typeof native.verify = (...given) => {
+    checks.count += 1;
+    return native.verify(...given);
+  };
+  const convictions = new Convictions({ genesis: fx.genesisWith(), crypto: { ...native, verify } });
+  /** Returns what each report calls proven after the examination, and the findings. */
+  const examine = (claims: Record<number, [number[], Bytes[]?]>, now = 0, document = fx.document) => {
+    const all = new Map(fx.members.map(({ id }) => [id, report(id, claims[id]?.[0], claims[id]?.[1])!]));
+    const { reports, findings } = new Examiner(document, convictions).examine(all, now);
+    return [
+      ...new Set(reports.map(({ explanation }) => `${explanation.proven}`)),
+      ...findings.map(({ words }) => words),
+    ];
+  };
+  return { checks, examine };
+}
+
+t.test('[CON-10] one valid piece convicts a key, and stays on record without its reporter', async (t) => {
+  const { examine } = examining();
+  t.strictSame(examine({}), ['']);
+  t.strictSame(examine({ 3: [[0], [piece(0)]] }), ['0']);
+  t.strictSame(examine({}), ['0']);
+  const members = fx.members.map((each) => (each.id === 0 ? { ...each, publicKey: fx.filled(7) } : each));
+  t.strictSame(examine({ 3: [[], [piece(0)]] }, 0, { ...fx.document, members }), [''], 'the member has a new key');
+});
+
+t.test('[CON-12] accusations without valid evidence stay accusations, however many make them', async (t) => {
+  const [a, b, c, d] = fx.members.map(({ name }) => name);
+  t.strictSame(examining().examine({ 1: [[0]], 2: [[0], [piece(0, 2)]], 3: [[0, 1, 2], [fx.filled(1)]] }), [
+    '',
+    `3 of 4 members (${b}, ${c}, ${d}) accuse ${a} without evidence that could be verified`,
+    `1 of 4 members (${d}) accuses ${b}, ${c} without evidence that could be verified`,
+  ]);
+});
+
+t.test('[CON-11] new garbage and new copies in every report cost few checks', async (t) => {
+  const { examine, checks } = examining();
+  for (let at = 1; at <= 20; at++) examine({ 2: [[0], [piece(0, 0, at)]], 3: [[1], [piece(1, 3, at)]] }, at * 250);
+  t.equal(checks.count, 3, 'two valid signatures, and one forged');
+  t.strictSame(examine({ 3: [[1], [piece(1)]] }, 250 + EVIDENCE_PAUSE_MS), ['0,1']);
+  const half = new Uint8Array(REPORTED_EVIDENCE_BYTES_MAX / 2);
+  t.ok(report(asReplicaId(0), [], [half, half]));
+  t.equal(report(asReplicaId(0), [], [half, half, Uint8Array.of(1)]), null);
+  t.ok(42 * (piece(0).length + 32) <= REPORTED_EVIDENCE_BYTES_MAX, 'f of 128 members fit, at any height and view');
+});
