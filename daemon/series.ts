@@ -29,6 +29,17 @@ export const seriesTable = {
   synod_peers_connected: { type: 'gauge', help: 'Other replicas with an authenticated connection.' },
   // [OPS-7] The alerts and the board in deploy/ take the member's name from this series.
   synod_member_info: { type: 'gauge', help: 'Always 1. The label is the name of this node.', labels: ['member'] },
+  synod_service: {
+    type: 'gauge',
+    help: "1 for what users get, by this node's verdict; 0 for the other codes.",
+    labels: ['code'],
+  },
+  synod_submission_wait_seconds: { type: 'gauge', help: 'How long the oldest submission has waited.' },
+  synod_submissions_refused_total: {
+    type: 'counter',
+    help: 'Submissions that were refused without any fault of their sender.',
+    labels: ['code'],
+  },
   synod_quorum: { type: 'gauge', help: 'Members that are needed to order a block.' },
   synod_peer_up: { type: 'gauge', help: '1 if a peer is connected and was heard recently.', labels: ['peer'] },
   synod_peer_height: { type: 'gauge', help: 'Height that a peer claims.', labels: ['peer'] },

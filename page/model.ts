@@ -1,6 +1,8 @@
 // The data that the shared views draw. A live network, a simulation and a recording each fill these types.
 // Times are milliseconds on the source's clock. A replica's id is its index in `names`.
 
+import { type Judgement, verdictOf } from '../inspect/why/verdict.ts';
+
 /** `bad` means that somebody must act now. */
 export type Tone = 'good' | 'warn' | 'bad';
 
@@ -9,6 +11,13 @@ export interface Verdict {
   readonly tone: Tone;
   readonly words: string;
   readonly action: string | null;
+}
+
+export const TONES = { well: 'good', warning: 'warn', stopped: 'bad' } as const;
+
+export function toned(judgement: Judgement): Verdict {
+  const { level, headline, action } = verdictOf(judgement);
+  return { tone: TONES[level], words: headline, action };
 }
 
 export interface SeatView {

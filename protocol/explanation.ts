@@ -214,7 +214,7 @@ export interface Pooled {
 export const POOLED_CONTROLS_MAX = 2;
 
 export interface PoolExplanation {
-  /** The age of the oldest bundle. Null if the pool is empty. */
+  /** The wait of the oldest bundle that could be ordered. Null if there is none. */
   readonly oldestMs: number | null;
   /** The oldest control transactions. */
   readonly controls: readonly Bytes[];

@@ -96,7 +96,7 @@ export abstract class Shell {
   }
 
   explainPool(): PoolExplanation {
-    return this.s.pool.explain(this.s.now);
+    return this.s.pool.explain(this.s.chainState, this.s.now);
   }
 
   step(inputs: readonly Input[], now: Millis): Ready {

@@ -4,8 +4,10 @@ import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { changeInWords } from '../../inspect/why/change.ts';
+import { SecretKey } from '../../keys/keypair.ts';
 import { operatorSigner } from '../../keys/operator-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
+import { isByzantine } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { outOfPlace } from '../../protocol/epoch/successor.ts';
@@ -20,12 +22,13 @@ import {
 } from '../../protocol/verify/verify.ts';
 import { combineControls, inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
+import { examineNetwork } from '../shared/examine.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import {
   announceDefault,
-  type Endpoint,
   findEndpoints,
   findGenesis,
+  type Network,
   networkCommand,
   readNetwork,
 } from '../shared/network.ts';
@@ -62,16 +65,18 @@ export const epochCommand = (name: string) =>
 
 export type EpochOptions = OptionsOf<typeof epochCommand> & { readonly json?: true };
 
-/** Returns the current epoch, from the files at hand and from the replicas whose HTTP APIs are known. */
+/** Returns the current epoch, from the files at hand and from the members. */
 export async function epochAtHand(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochAtHand> {
-  const { genesis, epochs: known, epochsFile, endpoints } = readNetwork(options);
-  if (endpoints.length === 0) return { genesis, epoch: known.last, standings: null, later: null };
-  const [told, { standings, later }] = await Promise.all([
-    askEpochs(endpoints, genesis),
-    askTwice(endpoints, genesis, changes),
-  ]);
-  const { last: epoch } = longestOf(known, told);
-  if (told.every((each) => each === null))
+  const found = readNetwork(options);
+  const { genesis, epochsFile, endpoints } = found;
+  // An operator's machine may be offline.
+  const isAsked = endpoints.length > 0 || found.replicas.some(({ isGiven }) => isGiven);
+  if (!isAsked) return { genesis, epoch: found.epochs.last, standings: null, later: null };
+  const told = await askEpochs(endpoints, genesis);
+  const network = { ...found, epochs: longestOf(found.epochs, told) };
+  const { standings, later } = await askTwice(network, changes);
+  const { last: epoch } = network.epochs;
+  if (told.every((each) => each === null) && standings.every(({ height }) => height === null))
     note(
       `no replica says which epoch it is: judged for epoch ${epoch.epoch}, ${epochsFile === undefined ? 'that of the genesis document' : `the last in ${epochsFile}`}`,
     );
@@ -252,35 +257,40 @@ const notTaken = (last: string): Complaint =>
 /** The time between the two samples. */
 const APART_MS = 1_000;
 
-/** Omits replicas without a known HTTP address, because they may not be down. */
-async function askStandings(endpoints: readonly Endpoint[], genesis: Genesis): Promise<readonly ReportedHeight[]> {
-  const standings = await Promise.all(
-    endpoints.map(async ({ name, http }): Promise<ReportedHeight | null> => {
-      if (http === null) return null;
-      const status = await fetchStatus(http, askMs);
-      const isOurs = status === null || status.chain.chainId === toHex(genesis.chainId);
-      if (!isOurs) note(`${http}: a replica of another network answers there`);
-      const height = status === null || !isOurs ? null : status.height;
-      // A replica that was given by address reports its own name.
-      if (name !== null) return { name, height };
-      if (status === null) note(`${http}: no replica answers there`);
-      return status === null || height === null ? null : { name: status.node.name, height };
-    }),
-  );
-  return standings.filter((each) => each !== null);
+/** [CON-7] Members count by their signed reports, and future members by their HTTP APIs. Omits those that cannot be asked, because they may not be down. */
+async function askStandings(network: Network): Promise<readonly ReportedHeight[]> {
+  const { members, head } = (await examineNetwork(network, SecretKey.generate(), askMs, true)).picture;
+  const isMember = (name: string | null) => members.some((member) => member.name === name);
+  const others = network.endpoints.map(async ({ name, http }): Promise<ReportedHeight[]> => {
+    if (http === null || isMember(name)) return [];
+    const status = await fetchStatus(http, askMs);
+    const isOurs =
+      status?.chain.chainId === toHex(network.genesis.chainId) && (name ?? status.node.name) === status.node.name;
+    if (!isOurs) note(`${http}: ${status === null ? 'no' : 'another'} replica answers there`);
+    // A replica that was given by address reports its own name.
+    if (isOurs) return isMember(status.node.name) ? [] : [{ name: status.node.name, height: status.height }];
+    return name === null ? [] : [{ name, height: null }];
+  });
+  const asked = members.filter(({ problem }) => problem !== 'no-address' && problem !== 'read-refused');
+  // A liar's height would make the change expire at once, or never begin.
+  const proven = (height: number | null) =>
+    isByzantine(network.epochs.last.protocol) ? Math.min(height ?? 0, head.height) : height;
+  return [
+    ...asked.map(({ name, own, height }) => ({ name, height: own && proven(height) })),
+    ...(await Promise.all(others)).flat(),
+  ];
 }
 
 /** `later` is a second sample if the holder of a new key answers, otherwise null. */
 async function askTwice(
-  endpoints: readonly Endpoint[],
-  genesis: Genesis,
+  network: Network,
   changes: readonly Change[],
 ): Promise<{ readonly standings: readonly ReportedHeight[]; readonly later: Later | null }> {
   const began = performance.now();
-  const standings = await askStandings(endpoints, genesis);
+  const standings = await askStandings(network);
   const comes = (name: string) => changes.some((change) => 'publicKey' in change && change.name === name);
   if (!standings.some(({ name, height }) => height !== null && comes(name))) return { standings, later: null };
   await new Promise((resolve) => setTimeout(resolve, Math.max(0, began + APART_MS - performance.now())));
   const seconds = (performance.now() - began) / 1000;
-  return { standings, later: { seconds, standings: await askStandings(endpoints, genesis) } };
+  return { standings, later: { seconds, standings: await askStandings(network) } };
 }

@@ -13,11 +13,11 @@ import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
 import { attempt } from './doctor/finding.ts';
 import { checkModes, checkOpenFiles, checkPorts, checkSpace, checkSync, measureSync } from './doctor/host.ts';
-import { askMembers, checkClock, checkPeers, checkVersions } from './doctor/peers.ts';
+import { askMembers, checkClock, checkPeers, checkService, checkVersions } from './doctor/peers.ts';
 
 const define = () =>
   new Command('doctor')
-    .description('check clock, disk, limits, ports, peers, file modes, versions and backup')
+    .description('check the service, clock, disk, limits, ports, peers, file modes, versions and backup')
     .addArgument(nodeArgument())
     .addOption(timeoutOption('for the answers of the members', '5s'))
     .option('--key <file>', 'a client key that may read, if the members have closed reading')
@@ -43,9 +43,10 @@ async function doctor(node: string | undefined, { timeout, key, json }: Options)
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   const epochs = loadEpochs(genesis, ownEpochsFile(config));
   const reader = key === undefined ? SecretKey.generate() : await openKeyFile(key, undefined);
-  const { isRunning, peers } = await askMembers(config, epochs, reader, timeout);
+  const { isRunning, peers, picture } = await askMembers(config, reader, timeout);
   const { parameters, members } = epochs.last;
   const checks = [
+    await attempt('service', () => checkService(picture, isRunning)),
     await attempt('clock', () => checkClock(peers, parameters.timeDriftMsMax)),
     await attempt('disk-sync', () => checkSync(measureSync(config.dataDir), parameters.viewTimeoutMs)),
     await attempt('disk-space', () => checkSpace(config)),

@@ -199,6 +199,8 @@ export interface Network extends LoadedGenesis {
   readonly replicas: readonly KnownReplica[];
   /** Empty for a genesis file alone, because an operator's machine may be offline. */
   readonly endpoints: readonly Endpoint[];
+  /** The name of the node, if the place is one node. */
+  readonly seat: string | undefined;
   /** The directory's client key, if any. */
   readonly clientKey: string | null;
 }
@@ -229,6 +231,7 @@ export function readNetwork(where: Where): Network {
     epochsFile,
     replicas: [...given, ...found.filter(({ name }) => !given.some((other) => other.name === name))],
     endpoints: endpointsOf(where, location, genesis),
+    seat: config?.member,
     clientKey: clientKey !== null && existsSync(clientKey) ? clientKey : null,
   };
 }
@@ -238,15 +241,17 @@ export function readNetwork(where: Where): Network {
  * `genesis` is then null. Reads no epoch proofs, so that a diagnosis works if they are damaged.
  */
 export function findEndpoints(where: Where): { genesis: Genesis | null; endpoints: readonly Endpoint[] } {
-  const { path, source } = pathOf(where);
-  const given = givenEndpoints(where);
-  // The old flag --http replaces the network's addresses.
-  if (where.http !== undefined || (given.length > 0 && source !== null && isEmptyPlace(path)))
-    return { genesis: null, endpoints: given };
+  if (isByAddress(where)) return { genesis: null, endpoints: givenEndpoints(where) };
   const { genesis } = findGenesis(where);
   const endpoints = endpointsOf(where, locate(where), genesis);
   if (endpoints.length > 0) return { genesis, endpoints };
   throw usageError('no HTTP API is known', "Give a node's directory with --network, or --replica http://HOST:PORT.");
+}
+
+/** True if the command line gives HTTP addresses and no network. The old flag --http replaces the network's addresses. */
+export function isByAddress(where: Where): boolean {
+  const { path, source } = pathOf(where);
+  return where.http !== undefined || (givenEndpoints(where).length > 0 && source !== null && isEmptyPlace(path));
 }
 
 /** [FND-6] One node's directory names no HTTP API of the others. */

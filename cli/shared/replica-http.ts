@@ -20,7 +20,7 @@ const { node, chain, peers } = status.shape;
 
 /** Checks only the fields in use, and accepts the answer of release 0.1.0, which has no gaps. */
 const statusSchema = status.omit({ inFlight: true, timeoutMs: true, margin: true }).extend({
-  node: node.omit({ observer: true, runtime: true }),
+  node: node.omit({ runtime: true }),
   chain: chain.pick({ chainId: true, access: true }),
   gaps: status.shape.gaps.default([]),
   waits: z.array(z.object({ words: z.string() })),
@@ -161,8 +161,6 @@ const problems: Readonly<Record<string, string>> = {
   'too-large': 'the server there is not a synod replica',
   'other-chain': 'a replica of another network answers there',
   'other-replica': 'another replica of this network answers there',
-  'other-epoch': 'it is in an epoch with other members; ask it alone',
-  observer: 'an observer answers there, which has no vote; see `synod status`',
   busy: 'it is busy; ask again',
 };
 

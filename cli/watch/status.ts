@@ -1,25 +1,27 @@
-// `synod status`: shows each replica's position, and what the stuck ones wait for.
+// `synod status`: shows each member's position, and the verdict of `synod why`.
 
 import { buildInWords } from '../../daemon/version.ts';
+import type { Seat } from '../../inspect/reports/feed.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { gapsInWords } from '../../protocol/chain/gaps.ts';
-import { openClient } from '../shared/clients.ts';
+import { readerCommand } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
-import { type Endpoint, findNetwork, type Network, networkCommand } from '../shared/network.ts';
+import { type Examined, examine } from '../shared/examine.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
-import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
+import { fetchStatus } from '../shared/replica-http.ts';
+import { verdictLines } from './why.ts';
 
 const define = () =>
-  networkCommand('status')
-    .description('show the status of every replica, and what it waits for')
+  readerCommand('status')
+    .description('show the position of every member, and whether users are served')
     .option('--json', 'for programs')
-    .addOption(timeoutOption('for each replica', '3s'))
+    .addOption(timeoutOption('for each member', '3s'))
     .addHelpText(
       'after',
       `
-Asks each replica's HTTP API if its address is known, otherwise its gateway.
-Exit code 4 if no replica answers.
+Asks all members for signed reports, as \`synod why\` does. Also shows the observers whose HTTP APIs are known.
+Exit code 4 if no node answers.
 
 Examples:
   $ synod status
@@ -27,111 +29,58 @@ Examples:
   $ synod status --network genesis.json --replica node-0=ws://10.0.0.1:7000 --replica node-1=ws://10.0.0.2:7000`,
     );
 
-type Options = OptionsOf<typeof define>;
-
 export const statusCommand = () => define().action(status);
 
-interface Row {
-  readonly name: string;
-  readonly address: string;
-  /** Null: no answer. */
-  readonly status: Pick<NodeStatus, 'view' | 'height' | 'lowest'> | null;
-  readonly detail: NodeStatus | null;
-}
-
-async function status(options: Options): Promise<void> {
-  const network = findNetwork(options);
-  const answers = await Promise.all(network.endpoints.map((endpoint) => askHttp(endpoint, options.timeout)));
-  const byHttp = new Map(answers.flatMap((row) => (row === null ? [] : [[row.name, row]])));
-  const isComplete = network.replicas.every(({ name }) => byHttp.has(name));
-  const rows = [
-    ...new Map<string, Row>([
-      ...network.replicas.map(({ name, url }) => [name, { name, address: url, status: null, detail: null }] as const),
-      ...(isComplete ? [] : await askGateways(network, options.timeout)),
-      ...byHttp,
-    ]).values(),
-  ];
-  if (options.json === true) await writeLine(JSON.stringify({ replicas: rows.map(jsonOf) }));
-  else await print(rows);
-  if (rows.every((row) => row.status === null))
-    throw new Complaint({
-      code: 'no-replica-answers',
-      sentence: `none of ${rows.length} replicas answered within ${options.timeout} ms`,
-      remedy: 'Are they running, and is this the right network?',
-    });
-}
-
-async function askHttp({ name, http }: Endpoint, timeout: number): Promise<Row | null> {
-  if (http === null) return null;
-  const detail = await fetchStatus(http, timeout);
-  return detail === null ? null : { name: name ?? detail.node.name, address: http, status: detail, detail };
-}
-
-/** Asks the gateways as a client. This needs f+1 replicas and gives less detail, but works from anywhere. */
-async function askGateways(network: Network, timeout: number): Promise<Map<string, Row>> {
-  const rows = new Map<string, Row>();
-  try {
-    const client = await openClient({ network, options: { connectTimeoutMs: timeout } });
-    // The client connected with f+1 replicas. Give the others a moment.
-    await new Promise((resolve) => setTimeout(resolve, Math.min(300, timeout)));
-    for (const { name, url, claimedHeight, claimedView, lowest } of client.status())
-      if (claimedHeight !== null && claimedView !== null)
-        rows.set(name, {
-          name,
-          address: url,
-          status: { height: claimedHeight, view: claimedView, lowest: lowest ?? 0 },
-          detail: null,
-        });
-    await client.close();
-  } catch {
-    // Too few answered: the rows say so.
+async function status(options: OptionsOf<typeof define>): Promise<void> {
+  const examined = await examine(options);
+  if (typeof examined === 'string') throw unanswered(examined);
+  const { members, level, headline, service, chain } = examined.picture;
+  const others = examined.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
+  const told = await Promise.all(others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))));
+  const observers = told.flatMap((each) =>
+    each?.node.observer && each.chain.chainId === chain.chainId ? { name: each.node.name, height: each.height } : [],
+  );
+  if (options.json === true) {
+    const replicas = members.map(({ own, ...seat }) => ({
+      ...seat,
+      answers: own !== null,
+      ...own,
+      height: own ? seat.height : undefined,
+    }));
+    await writeLine(JSON.stringify({ healthy: level === 'well', words: headline, service, replicas, observers }));
+  } else {
+    const watching = observers.map(({ name, height }) => `${name} observes, at height ${height}`);
+    for (const line of [...statusLines(examined), ...watching]) await writeLine(line);
   }
-  return rows;
+  if (observers.length === 0 && members.every(({ own }) => own === null))
+    throw unanswered(`none of ${members.length} members gave a report`);
 }
 
-function jsonOf({ name, address, status: standing, detail }: Row) {
-  return { name, address, answers: standing !== null, ...(standing ?? {}), ...(detail ?? {}) };
-}
+const unanswered = (sentence: string) =>
+  new Complaint({ code: 'no-replica-answers', sentence, remedy: 'Are they running, and is this the right network?' });
 
-/** [WHY-8] Returns the share of a member's recent votes that its peers received, as their median. */
-function votesOf(name: string, rows: readonly Row[]): string {
-  const shares = rows.flatMap(({ detail }) => {
-    const votes = detail?.peers.find((peer) => peer.name === name)?.votes ?? null;
-    return votes === null || votes.of === 0 ? [] : [votes.heard / votes.of];
-  });
-  const median = shares.sort((a, b) => a - b)[shares.length >> 1];
-  return median === undefined ? '-' : `${Math.round(100 * median)} %`;
-}
-
-async function print(rows: readonly Row[]): Promise<void> {
+function statusLines({ picture, answers }: Examined): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
-  const lines = table([
-    ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'pool', 'peers', 'votes', 'address', 'version'],
-    ...rows.map(({ name, address, status: standing, detail }) => [
-      name,
-      String(standing?.view ?? '-'),
-      detail?.primary.name ?? '-',
-      standing === null ? 'no answer' : (detail?.phase ?? 'answers'),
-      String(standing?.height ?? '-'),
-      String(detail?.stable ?? '-'),
-      detail === null ? '-' : String(detail.pool.bundles),
-      detail === null ? '-' : `${detail.peers.filter((peer) => peer.connected).length}/${detail.peers.length}`,
-      votesOf(name, rows),
-      address,
-      detail?.node.formats ? printable(buildInWords({ ...detail.node, ...detail.node.formats })) : '-',
-    ]),
+  const { members, chain } = picture;
+  const rowOf = ({ name, own, view, height, hears, votes, version, problem }: Seat) => {
+    const build = answers.get(name)?.build;
+    const runs = build ? printable(buildInWords(build)) : (version ?? '-');
+    if (own === null) return [name, '-', '-', 'no report', '-', '-', '-', '-', '-', build ? runs : (problem ?? '-')];
+    const share = votes?.of ? `${Math.round((100 * votes.heard) / votes.of)} %` : '-'; // WHY-8
+    const peers = `${hears?.length}/${members.length - 1}`;
+    return [name, view, own.primary, own.phase, height, own.stable, own.pool, peers, share, runs].map(String);
+  };
+  const [head = '', ...rows] = table([
+    ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'pool', 'peers', 'votes', 'version'],
+    ...members.map(rowOf),
   ]);
-  for (const [index, line] of lines.entries()) {
-    const row = rows[index - 1];
-    const paint = row === undefined ? dim : row.status === null ? red : row.detail?.ready === false ? yellow : green;
-    await writeLine(paint(line));
-  }
-  if (rows.some(({ detail }) => detail?.chain.access === 'open'))
-    await writeLine(dim('the chain is open: anybody who reaches a replica may write'));
-  for (const { name, detail } of rows) {
-    if (detail !== null && detail.gaps.length > 0)
-      await writeLine(`${name}: ${gapsInWords(detail.gaps)}; the node asks the others for them`);
-    if (detail?.reason !== null && detail !== null)
-      await writeLine(`${name}: not ready, ${detail.reason.message} [${detail.reason.code}]`);
-  }
+  return [
+    dim(head),
+    ...members.map(({ own }, index) => (own === null ? red : own.ready ? green : yellow)(rows[index]!)),
+    ...verdictLines(picture),
+    ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),
+    ...members.flatMap(({ name, own }) =>
+      own?.gaps.length ? `${name}: ${gapsInWords(own.gaps)}; the node asks the others for them` : [],
+    ),
+  ];
 }

@@ -30,6 +30,8 @@ type Parts = Omit<ExecutorParts, 'peers' | 'signal' | 'reached'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
     readonly epochs: EpochChain;
     readonly readingKey: () => SecretKey;
+    /** Called for each submission that the application cannot judge. */
+    readonly refused: () => void;
   };
 
 export class AppService implements AppGate {
@@ -80,16 +82,21 @@ export class AppService implements AppGate {
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict> {
     if (!transactions.some(isForApp)) return 'sound';
     const app = this.#available;
-    if (app === null || this.#isBehind || this.#judgedBytes > JUDGED_BYTES_MAX) return 'busy';
+    if (app === null || this.#isBehind || this.#judgedBytes > JUDGED_BYTES_MAX) return this.#busy();
     if (!app.has.admit) return 'sound';
     const bytes = transactions.reduce((sum, { length }) => sum + length, 0);
     this.#judgedBytes += bytes;
     return app
       .admit(transactions.filter(isForApp), (micros) => account.charge(micros))
-      .catch(() => 'busy' as const)
+      .catch(() => this.#busy())
       .finally(() => {
         this.#judgedBytes -= bytes;
       });
+  }
+
+  #busy(): AppVerdict {
+    this.#parts.refused();
+    return 'busy';
   }
 
   /** [APP-5] Returns null if the application cannot answer now. */

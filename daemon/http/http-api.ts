@@ -6,8 +6,6 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { Report } from '../../inspect/why/diagnosis.ts';
-import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Access } from '../access/access.ts';
@@ -18,9 +16,10 @@ import type { Gateway } from '../gateway/gateway.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
+import type { Reporter } from '../telemetry/reporter.ts';
 import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/admission.ts';
-import { Events, type Feed } from './events.ts';
+import { Events } from './events.ts';
 import {
   type Exchange,
   isFault,
@@ -67,8 +66,6 @@ export interface HttpApiOptions {
   readonly replica: ReplicaPort;
   /** The HTTP API shares the gateway's tracker and log reader. */
   readonly gateway: Gateway;
-  readonly duplicates?: (() => Duplicate[]) | undefined;
-  readonly failures?: (() => Report['failures']) | undefined;
   readonly app?: AppService | undefined;
   readonly meter: Meter;
   readonly metrics: MetricsSource;
@@ -76,7 +73,7 @@ export interface HttpApiOptions {
   /** All known epochs. New ones are added to this chain. */
   readonly epochs: EpochChain;
   readonly node: NodeInfo;
-  readonly feed: Feed;
+  readonly feed: Reporter;
   /** Signs the bundles of requests without a token. Null makes the API read-only. */
   readonly signer: ClientSigner | null;
   /** Default: none is kept. */
@@ -141,7 +138,7 @@ export class HttpApi {
     const shares = new PoolShares(limits.queuedBytesMax, SHARE_FACTOR);
     this.#submitters = signer === null ? null : new Submitters({ replica, tracker, uplink, signer, shares, now });
     replica.subscribe({ ended: () => this.#submitters?.handOver() });
-    const draining = () => this.#draining;
+    const report = () => ({ ...options.feed.report(), draining: this.#draining });
     this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.#events = new Events(options.feed, (error) => options.onError?.(error, '/v1/events'));
     this.routes = routesOf({
@@ -149,7 +146,7 @@ export class HttpApi {
       app,
       replica,
       reads: new BlockRoutes({ replica, reader, tracker, epochs }),
-      why: new Why({ ...options, replica, tracker, refusals, draining, app }),
+      why: new Why({ replica, tracker, refusals, report }),
       transactions: new Transactions({
         app,
         submitters: this.#submitters,
@@ -163,7 +160,8 @@ export class HttpApi {
       evidence: options.evidence,
       genesisDocument,
       epochs,
-      draining,
+      report,
+      reporter: options.feed,
     });
     this.#served = [...this.routes, ...pageRoutes()];
     this.#servers = new Map(listenersOf(options.listen).map((listener) => [listener, this.#serverFor(listener)]));

@@ -3,12 +3,13 @@
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
-import { notReadyCodes } from '../../inspect/why/diagnosis.ts';
+import { notReadyCodes, type Report } from '../../inspect/why/diagnosis.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { AppService } from '../app/app-service.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
+import type { Reporter } from '../telemetry/reporter.ts';
 import { appQuery, appResults, appStatement } from './app-routes.ts';
 import type { Events } from './events.ts';
 import { type Exchange, json, type Route, type RouteResult } from './exchange.ts';
@@ -44,7 +45,8 @@ export interface RouteParts {
   /** The document's bytes, as the chain id hashes them. */
   readonly genesisDocument: Bytes;
   readonly epochs: EpochChain;
-  draining(): boolean;
+  readonly reporter: Pick<Reporter, 'verdict' | 'othersServe'>;
+  report(): Report;
 }
 
 /** Returns a row of the table. The compiler holds the JSON that `handle` returns against the row's schemas. */
@@ -206,12 +208,19 @@ const replica = [
   route('getStatus', 'read', '/v1/status', {
     summary: 'The status of this replica, and what it waits for.',
     answer: schemas.status,
-    handle: ({ replica, node, draining }) => json(200, statusForm(replica, node, draining())),
+    handle: ({ replica, node, report, reporter }) =>
+      json(200, statusForm(replica, node, report(), reporter.othersServe)),
   }),
   route('getWhy', 'read', '/v1/why', {
-    summary: 'The diagnosis that `synod why` prints, with the facts behind it.',
+    summary: "This replica's own diagnosis, with the facts behind it.",
     answer: schemas.why,
     handle: ({ why }) => json(200, why.why()),
+  }),
+  route('getVerdict', 'read', '/v1/verdict', {
+    summary:
+      'Are the users of the network served? This node asks all members for signed reports, which can take seconds.',
+    answer: schemas.picture,
+    handle: async ({ reporter }) => json(200, await reporter.verdict()),
   }),
   route('getExplanation', 'read', '/v1/explain/{place}', {
     summary: 'The progress of a block, a bundle or a transaction at this replica, and what delays it.',
@@ -256,13 +265,14 @@ const operations = [
     },
   }),
   route('getReady', 'probe', '/readyz', {
-    summary: 'Is the replica caught up, in an active view and connected to a quorum? For a load balancer.',
-    description: 'A refusal gives the same reason as /v1/why. A view change causes a short one: do not restart for it.',
+    summary: 'Can this node serve a user now? For a load balancer.',
+    description: 'A refusal gives the same reason as /v1/why. Do not restart the node for it.',
     answer: schemas.ready,
     problems: notReadyCodes,
-    handle({ replica, draining }) {
-      const explanation = replica.explain();
-      const reason = notReady(explanation, replica.document, draining());
+    handle({ replica, report, reporter }) {
+      const own = report();
+      const { explanation } = own;
+      const reason = notReady(own, replica.document, reporter.othersServe);
       if (reason !== null) return problem(reason.code, reason.message, { retryAfterSeconds: 1 });
       return json(200, { ready: true, height: explanation.height, view: explanation.view });
     },

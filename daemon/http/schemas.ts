@@ -214,7 +214,6 @@ export const status = z.object({
 
 const causeCodes = [
   ...notReadyCodes,
-  'application',
   'disk-slow',
   'disk-low',
   'clock-off',

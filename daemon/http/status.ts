@@ -2,23 +2,20 @@
 
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { toHex } from '../../crypto/bytes.ts';
-import { diagnose, isNotReady } from '../../inspect/why/diagnosis.ts';
+import { diagnose, notReadyOf, type Report } from '../../inspect/why/diagnosis.ts';
 import { marginForm } from '../../inspect/why/margin.ts';
 import { causeWords, speechOf, waitWords } from '../../inspect/why/words.ts';
 import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import type { Explanation } from '../../protocol/explanation.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { formats } from '../version.ts';
 import type { rules } from './schemas.ts';
 
-/** Returns null if the replica is caught up, in an active view, and reaches a quorum. Uses the codes and words of /v1/why. */
-export function notReady(explanation: Explanation, document: EpochDocument, draining: boolean) {
-  for (const cause of diagnose({ explanation, draining, writingMs: 0 }).causes) {
-    const { code } = cause;
-    if (isNotReady(code)) return { code, message: causeWords(cause, speechOf(explanation, namesOf(document))) };
-  }
-  return null;
+/** Returns null if the replica can serve a user now. Uses the codes and words of /v1/why. */
+export function notReady(report: Report, document: EpochDocument, othersServe: boolean) {
+  const { explanation } = report;
+  const cause = notReadyOf(diagnose(report).causes, explanation, othersServe);
+  return cause ? { code: cause.code, message: causeWords(cause, speechOf(explanation, namesOf(document))) } : null;
 }
 
 const namesOf = ({ members }: EpochDocument): string[] => members.map(({ name }) => name);
@@ -34,10 +31,10 @@ export interface NodeInfo {
   readonly rules?: (epoch: Epoch) => RulesStatus;
 }
 
-export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boolean) {
+export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report, othersServe: boolean) {
   const { genesis, document, self, log } = replica;
-  const explanation = replica.explain();
-  const reason = notReady(explanation, document, draining);
+  const { explanation } = report;
+  const reason = notReady(report, document, othersServe);
   const named = (id: ReplicaId) => ({ replica: id, name: nameOf(document, id) });
   const { epoch, view, phase, height, hash, stable, highestSeen, pool, inFlight, viewChanges, timeoutMs } = explanation;
   return {
@@ -72,7 +69,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, draining: boole
     inFlight,
     viewChanges,
     timeoutMs,
-    margin: marginForm(diagnose({ explanation, draining, writingMs: Math.round(replica.writingMs()) }).margin, named),
+    margin: marginForm(diagnose(report).margin, named),
     waits: explanation.waits.map((wait) => ({
       ...wait,
       missing: wait.missing.map(named),

@@ -2,12 +2,11 @@
 // with stable codes, and in words (inspect/why/).
 
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import { type Diagnosis, diagnose, isBetweenViews, isFault, type Report } from '../../inspect/why/diagnosis.ts';
-import type { Duplicate } from '../../inspect/why/duplicates.ts';
-import { marginForm } from '../../inspect/why/margin.ts';
+import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../inspect/why/diagnosis.ts';
+import { diagnosisForm } from '../../inspect/why/form.ts';
 import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../../inspect/why/place.ts';
 import { bundleWords, heightWords } from '../../inspect/why/place.ts';
-import { actionWords, causeWords, headline, peerWords, speechOf, waitWords } from '../../inspect/why/words.ts';
+import { causeWords, speechOf } from '../../inspect/why/words.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
@@ -15,7 +14,6 @@ import { costOf } from '../../protocol/engine/pool-limits.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/engine/search.ts';
 import type { Candidate } from '../../protocol/explanation.ts';
 import type { Account } from '../access/budget.ts';
-import type { AppService } from '../app/app-service.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { RecentRefusals } from '../gateway/refused.ts';
 import type { ReplicaPort } from '../ports.ts';
@@ -31,10 +29,7 @@ export interface WhyParts {
   readonly replica: ReplicaPort;
   readonly tracker: Pick<ReceiptTracker, 'chain' | 'find'>;
   readonly refusals: Pick<RecentRefusals, 'of'>;
-  readonly duplicates?: (() => Duplicate[]) | undefined;
-  readonly failures?: (() => Report['failures']) | undefined;
-  readonly app?: AppService | undefined;
-  draining(): boolean;
+  report(): Report;
 }
 
 export class Why {
@@ -45,50 +40,17 @@ export class Why {
     this.#parts = parts;
   }
 
-  /** Returns the diagnosis and its input, so that a caller can combine the explanations of several replicas (inspect/why/network.ts). */
+  /** Returns this replica's own diagnosis, and its input. */
   why() {
-    const { replica, draining } = this.#parts;
-    const { genesis, document, self } = replica;
-    const duplicates = this.#parts.duplicates?.() ?? [];
-    const heldBack = replica.heldBack?.() ?? [];
-    const fullUplinks = replica.fullUplinks?.() ?? [];
-    const report = {
-      ...reportOf(replica, draining()),
-      duplicates,
-      failures: this.#parts.failures?.() ?? [],
-      heldBack,
-      fullUplinks,
-      app: this.#parts.app?.trouble,
-    };
-    const { explanation } = report;
-    const diagnosis = diagnose(report);
-    const { state, causes, ready, action, margin } = diagnosis;
-    const speech = this.#speech();
-    const named = (id: ReplicaId) => this.#named(id);
+    const { genesis, document, self } = this.#parts.replica;
+    const report = this.#parts.report();
+    const members = document.members.map(({ name }) => name);
+    const { draining, writingMs, service, app, duplicates, failures, heldBack, fullUplinks } = report;
     return {
-      replica: named(self),
-      chain: {
-        name: genesis.name,
-        chainId: toHex(genesis.chainId),
-        members: document.members.map(({ name }) => name),
-      },
-      healthy: !causes.some(isFault),
-      ready,
-      state,
-      words: headline(diagnosis, explanation, speech),
-      causes: causes.map((cause) => ({ ...cause, who: cause.who.map(named), words: causeWords(cause, speech) })),
-      action: action === null ? null : { ...action, who: action.who.map(named), words: actionWords(action, speech) },
-      margin: marginForm(margin, named),
-      waits: explanation.waits.map((wait) => waitWords(wait, speech)),
-      heard: explanation.peers.map((peer) => peerWords(peer, speech)),
-      draining: report.draining,
-      writingMs: report.writingMs,
-      ...(report.app ? { app: report.app } : {}),
-      ...(duplicates.length > 0 ? { duplicates } : {}),
-      ...(report.failures.length > 0 ? { failures: report.failures } : {}),
-      ...(heldBack.length > 0 ? { heldBack } : {}),
-      ...(fullUplinks.length > 0 ? { fullUplinks } : {}),
-      explanation: { ...explanation, hash: toHex(explanation.hash) },
+      replica: this.#named(self),
+      chain: { name: genesis.name, chainId: toHex(genesis.chainId), members },
+      ...diagnosisForm(report, members, (id) => this.#named(id)),
+      ...{ draining, writingMs, service, app: app ?? undefined, duplicates, failures, heldBack, fullUplinks },
     };
   }
 
@@ -270,8 +232,7 @@ export class Why {
   // ---- shared -------------------------------------------------------------------------------------------------------
 
   #diagnosis(): Diagnosis {
-    const { replica, draining } = this.#parts;
-    return diagnose(reportOf(replica, draining()));
+    return diagnose(this.#parts.report());
   }
 
   #causes({ causes }: Diagnosis) {
@@ -311,13 +272,6 @@ function decidedFacts({
     },
   };
 }
-
-/** Returns a replica's report about itself (inspect/why/diagnosis.ts). */
-const reportOf = (replica: ReplicaPort, draining: boolean): Report => ({
-  explanation: replica.explain(),
-  draining,
-  writingMs: Math.round(replica.writingMs()),
-});
 
 /** A bundle in a block has the stage of that block. */
 function stageIn({ explanation: { stage } }: HeightFacts): BundleStage {

@@ -8,6 +8,7 @@ import type { Report } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
+import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import { agreedOf } from '../../protocol/epoch/document.ts';
 import { rulesOf, rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -118,13 +119,27 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
             epochs,
             meter: metrics,
             logger,
+            refused: () => reporter.refused('app-unavailable'),
           }),
         );
   const access = new Access(config, replica, epochs);
   const duplicates = (): Duplicate[] => transport.duplicates();
   const failures = (): Report['failures'] => transport.failures();
-  const reporter = resources.use(
-    new Reporter({ replica, epochs, disk, app, duplicates, failures, name: config.member, version: version() }),
+  const reporter: Reporter = resources.use(
+    new Reporter({
+      replica,
+      epochs,
+      disk,
+      app,
+      duplicates,
+      failures,
+      name: config.member,
+      version: version(),
+      key: role.readingKey,
+      urlOf: ({ name, address }) => addressOf(address, givenByConfig(epochs, name, config.peers.get(name))),
+      meter: metrics,
+      logger,
+    }),
   );
   const gateway: Gateway = resources.use(
     new Gateway({
@@ -141,7 +156,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
     }),
   );
   const { tracker, refusals } = gateway;
-  const why = new Why({ replica, tracker, refusals, draining: () => reporter.draining });
+  const why = new Why({ replica, tracker, refusals, report: () => reporter.report() });
   const transport = resources.use(
     await Transport.open({
       ...role.transport,
@@ -163,8 +178,6 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
         app,
         listen: config.http,
         feed: reporter,
-        duplicates,
-        failures,
         limits: limits.http,
         replica,
         gateway,
@@ -181,6 +194,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
         onError: (error, route) => logger.error({ route, error: String(error) }, 'the HTTP API failed to answer'),
       }),
     );
+  reporter.start();
   return {
     gateway,
     transport,

@@ -1,26 +1,37 @@
-// A node's side of the console. Without readers, its only work is to put a few samples per second into the ring.
+// A node's report about itself, and its verdict on the network.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Picture } from '../../inspect/reports/feed.ts';
-import { blockEntry, factsOf, findingOf } from '../../inspect/reports/picture.ts';
+import { blockEntry } from '../../inspect/reports/picture.ts';
 import { Ring } from '../../inspect/reports/ring.ts';
-import { COMMITS_MAX, encodeReport, type SelfReport } from '../../inspect/reports/self-report.ts';
+import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from '../../inspect/reports/self-report.ts';
 import type { AppTrouble, Report } from '../../inspect/why/diagnosis.ts';
-import { diagnose, isDiskStop } from '../../inspect/why/diagnosis.ts';
+import { diagnose } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
-import { actionWords, headline, speechOf } from '../../inspect/why/words.ts';
+import { type ServiceFigures, ServiceMeter } from '../../inspect/why/service.ts';
+import { serviceCodes } from '../../inspect/why/verdict.ts';
 import type { Block } from '../../protocol/chain/block.ts';
+import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import type { CoreEvent } from '../../protocol/core.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { encodeCertificate } from '../../protocol/wire/codec.ts';
-import type { ReplicaPort } from '../ports.ts';
+import type { Logger, Meter, ReplicaPort } from '../ports.ts';
+import { POLL_MS } from './poller.ts';
+import { NetworkWatch, type WatchParts } from './watch.ts';
 
 const SAMPLES_PER_SECOND = 4;
 const TIMED_BUNDLES_MAX = 256;
-/** One report serves all queries for this long, because making it walks the pool. */
-export const REPORT_MS = 100;
+const TICK_MS = 1_000;
+/** The other members are asked for this long after the last reader, or the last trouble. */
+const WATCH_MS = 5_000;
+const STEP_MS = 3_000;
+const TROUBLE_POLL_MS = 2_000;
+/** Refusals that are not the submitter's fault. */
+const lackOfRoom: readonly string[] = ['disk-low', 'pool-full', 'sessions-full'] satisfies AdmissionCode[];
 
-export interface ReporterParts {
+export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
+  readonly meter: Meter;
+  readonly logger: Logger;
   readonly replica: ReplicaPort;
   readonly epochs: EpochChain;
   readonly name: string;
@@ -46,26 +57,44 @@ const prefixOf = (digest: Bytes): number => (digest[0]! << 16) | (digest[1]! << 
 
 export class Reporter {
   readonly ring = new Ring();
-  readonly close: () => void;
   draining = false;
   readonly #parts: ReporterParts;
+  readonly #unsubscribe: () => void;
+  readonly #watch: NetworkWatch;
+  readonly #service = new ServiceMeter();
   readonly #timed = new Map<number, { readonly digest: Bytes; readonly since: number }>();
   readonly #takesBlock = sampler();
   readonly #takesBundle = sampler();
   #commits: SelfReport['commits'] = [];
   #header: Bytes | null = null;
   #epoch: number;
+  #measured: ServiceFigures | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #readAt = Number.NEGATIVE_INFINITY;
+  #troubleAt = Number.NEGATIVE_INFINITY;
+  #examining: Promise<Picture> | null = null;
   #encoded: { readonly at: number; readonly bytes: Bytes } | null = null;
 
   constructor(parts: ReporterParts) {
     this.#parts = parts;
     this.#epoch = parts.replica.document.epoch;
-    this.close = parts.replica.subscribe({
+    const { replica, name: seat } = parts;
+    this.#watch = new NetworkWatch({
+      ...parts,
+      genesis: replica.genesis,
+      seat,
+      ring: this.ring,
+      own: () => this.#whole(),
+      timeoutMs: STEP_MS,
+    });
+    this.#unsubscribe = replica.subscribe({
       decided: (blocks) => {
         for (const { block } of blocks) this.#decided(block);
       },
       admission: (digest, code) => {
         if (code === 'known') return;
+        if (code === 'pooled') this.#service.accepted();
+        if (lackOfRoom.includes(code)) this.refused(code);
         if (code !== 'pooled') this.#timed.delete(prefixOf(digest));
         else if (this.#timed.size < TIMED_BUNDLES_MAX && this.#takesBundle())
           this.#timed.set(prefixOf(digest), { digest, since: performance.now() });
@@ -77,61 +106,102 @@ export class Reporter {
   encoded(): Bytes {
     const at = performance.now();
     if (this.#encoded === null || at - this.#encoded.at > REPORT_MS)
-      this.#encoded = { at, bytes: encodeReport(this.#report()) };
+      this.#encoded = { at, bytes: encodeReport(this.#whole()) };
     return this.#encoded.bytes;
   }
 
+  /** Begins to judge the network once a second, for the metrics. */
+  start(): void {
+    this.#timer = setInterval(() => this.#tick(), TICK_MS).unref();
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+    this.#unsubscribe();
+    this.#watch.close();
+  }
+
+  /** For a reader, who is expected to ask again soon. */
   picture(): Picture {
-    const { replica, epochs, name } = this.#parts;
-    const { genesis, document } = replica;
-    this.#noteEpoch();
-    const report = this.#report();
-    const { explanation: lead } = report;
-    const diagnosis = diagnose(report);
-    const { margin, action, ready } = diagnosis;
-    const speech = speechOf(
-      lead,
-      document.members.map((member) => member.name),
+    this.#readAt = performance.now();
+    return this.#look();
+  }
+
+  /** Returns the picture once all members have answered or failed. All callers share one examination. */
+  verdict(): Promise<Picture> {
+    this.#examining ??= this.#watch.examine({ look: () => this.picture() }).finally(() => (this.#examining = null));
+    return this.#examining;
+  }
+
+  /** True if another member is known to serve its users in full. */
+  get othersServe(): boolean {
+    return [...this.#watch.pollers.values()].some(
+      ({ report }) => report !== null && !report.app && diagnose(report).ready,
     );
-    const causes = diagnosis.causes.map((cause) => findingOf(cause, speech));
-    const facts = factsOf({
-      genesis,
-      epochs,
-      document,
-      ring: this.ring,
-      reports: [report],
-      lead,
-      head: lead,
-      margin,
-      faulty: lead.proven,
-    });
+  }
+
+  /** Counts a valid submission that this node could not take. */
+  refused(code: string): void {
+    this.#service.refused(performance.now());
+    this.#parts.meter.count('synod_submissions_refused_total', { code });
+  }
+
+  get #isMember(): boolean {
+    const { document, self } = this.#parts.replica;
+    return self < document.members.length;
+  }
+
+  /** [CON-9] Asks the other members only for a reader, or while something is wrong. */
+  #look(): Picture {
+    const now = performance.now();
+    const isRecent = (at: number) => now - at < WATCH_MS;
+    this.#noteEpoch();
+    const picture = this.#watch.look(
+      isRecent(this.#readAt) ? POLL_MS : isRecent(this.#troubleAt) ? TROUBLE_POLL_MS : null,
+    );
+    // An observer hears no members, so without their reports it knows nothing.
+    if (this.#isMember && (picture.level !== 'well' || this.#watch.overview.isSettling)) this.#troubleAt = now;
+    return picture;
+  }
+
+  #tick(): void {
+    const { meter, logger } = this.#parts;
+    try {
+      const { service } = this.#look();
+      if (!this.#isMember) return;
+      for (const code of serviceCodes) meter.gauge('synod_service', Number(code === service.code), { code });
+      meter.gauge('synod_submission_wait_ms', service.waitingMs);
+    } catch (error) {
+      // A bug in the diagnosis must not stop a replica.
+      logger.error({ error: String(error) }, 'the verdict on the network failed');
+    }
+  }
+
+  /** Returns the part of the report that is cheap enough for each request. */
+  report(): Report {
+    const { replica, app, duplicates, failures } = this.#parts;
     return {
-      ...facts,
-      // An observer hears no members.
-      members: lead.peers.length === 0 ? [] : facts.members,
-      source: { kind: 'replica', name },
-      level: !ready || diagnosis.causes.some(isDiskStop) ? 'stopped' : causes.length > 0 ? 'warning' : 'well',
-      headline: headline(diagnosis, lead, speech),
-      action: action && actionWords(action, speech),
-      causes,
-      accusations: lead.proven.map((id) => findingOf({ code: 'proven-faulty', who: [id], since: null }, speech)),
+      explanation: replica.explain(),
+      service: this.#measured,
+      draining: this.draining,
+      duplicates: duplicates?.(),
+      failures: failures?.(),
+      heldBack: replica.heldBack?.(),
+      fullUplinks: replica.fullUplinks?.(),
+      writingMs: Math.round(replica.writingMs()),
+      app: app?.trouble ?? undefined,
     };
   }
 
-  #report(): SelfReport {
-    const { replica, version, disk, app } = this.#parts;
+  #whole(): SelfReport {
+    const { replica, version, disk } = this.#parts;
     const { certificate } = replica.head();
     const { oldestMs = null, controls = [] } = replica.explainPool?.() ?? {};
+    this.#measured = this.#service.read(performance.now(), oldestMs ?? 0, Math.round(replica.writingMs()));
     return {
-      explanation: replica.explain(),
-      draining: this.draining,
-      duplicates: this.#parts.duplicates?.(),
-      failures: this.#parts.failures?.(),
-      heldBack: replica.heldBack?.(),
-      fullUplinks: replica.fullUplinks?.(),
+      ...this.report(),
+      gaps: replica.log.gaps.slice(0, GAPS_MAX),
       wallClock: Date.now(),
-      writingMs: Math.round(replica.writingMs()),
-      app: app?.trouble ?? undefined,
       version,
       disk: disk?.outlook ?? null,
       oldestMs,
@@ -146,6 +216,7 @@ export class Reporter {
   #decided({ header, headerBytes, hash, bundles }: Block): void {
     this.#noteEpoch();
     this.#header = headerBytes;
+    if (bundles.length > 0) this.#service.ordered(performance.now());
     if (this.#takesBlock()) this.ring.add(blockEntry(header, toHex(hash), this.#parts.replica.document));
     for (const { digest } of bundles) {
       if (this.#timed.size === 0) return;
@@ -153,6 +224,7 @@ export class Reporter {
       if (timed === undefined || !equalBytes(timed.digest, digest)) continue;
       this.#timed.delete(prefixOf(digest));
       const commit = { height: header.height, ms: Math.round(performance.now() - timed.since) };
+      this.#service.committed(commit.ms, performance.now());
       this.ring.add({ type: 'commit', at: Date.now(), ...commit });
       // One sample for each block, so that the longest wait survives the burst after an outage.
       if (this.#commits.at(-1)?.height !== commit.height)

@@ -25,7 +25,10 @@ export class Examiner {
   /** The highest proven block. */
   head: EpochDocument['start'];
   readonly #convictions: Convictions;
+  /** When `head` last rose, not counting the first reports. */
+  provenAt: number | null = null;
   readonly #hashes = new Map<number, Hash>();
+  readonly #heard = new Set<ReplicaId>();
   readonly #seen = new SeenSignatures(1_024);
   /** A proven lie stays on record. */
   readonly #lies = new Map<ReplicaId, string>();
@@ -39,11 +42,20 @@ export class Examiner {
     this.#hashes.set(this.head.height, this.head.hash);
   }
 
-  /** Returns the credible reports of this epoch, and the findings. `now` is monotonic. */
-  examine(all: ReadonlyMap<ReplicaId, SelfReport>, now: number): { reports: SelfReport[]; findings: Finding[] } {
+  /** Returns the credible reports of this epoch, and the findings. `now` is monotonic; `ageMs` is the age of the oldest report. */
+  examine(
+    all: ReadonlyMap<ReplicaId, SelfReport>,
+    now: number,
+    ageMs = 0,
+  ): { reports: SelfReport[]; findings: Finding[] } {
     const { epoch, members } = this.document;
     const current = [...all].filter(([, { explanation }]) => explanation.epoch === epoch);
-    for (const [id, report] of current) this.#learn(id, report);
+    for (const [id, report] of current) {
+      const { height } = this.head;
+      this.#learn(id, report);
+      if (this.head.height > height && this.#heard.has(id)) this.provenAt = now;
+      this.#heard.add(id);
+    }
     for (const [id, { explanation }] of current) this.#check(id, explanation);
     const sound = current.filter(([id]) => !this.#lies.has(id));
     const findings = this.#fork === null ? [] : [this.#fork];
@@ -52,7 +64,7 @@ export class Examiner {
     for (const [id, lie] of this.#lies) find('false-picture', id, `lies about its state: it ${lie}`);
     const before = this.#disputedSince;
     this.#disputedSince = new Map();
-    const isDisputed = (id: ReplicaId) => now - (this.#disputedSince.get(id) ?? now) >= DISPUTE_MS;
+    const isDisputed = (id: ReplicaId) => now - ageMs - (this.#disputedSince.get(id) ?? now) >= DISPUTE_MS;
     for (const [id, { explanation }] of all) {
       const others = sound.filter(([other]) => other !== id).map(([, report]) => report.explanation);
       const dispute = this.#lies.has(id) ? null : this.#dispute(explanation, others);

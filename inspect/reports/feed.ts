@@ -1,9 +1,13 @@
 // The messages of `GET /v1/events`, from a replica or from `synod console`. Each server-sent event is unnamed, and its
-// data is one `Update` in JSON. The schemas give the types and the OpenAPI document; nothing parses with them. Members
+// data is one `Update` in JSON. The schemas give the types and the OpenAPI document. Members
 // are identified by name, because ids change with the epoch.
 
 import { z } from 'zod';
 import type { JsonOf } from '../../protocol/base/types.ts';
+import { actionCodes } from '../why/diagnosis.ts';
+import { networkStates } from '../why/network.ts';
+import { serviceCodes } from '../why/verdict.ts';
+import { gapsSchema } from './self-report.ts';
 
 const int = z.int();
 const text = z.string();
@@ -13,6 +17,21 @@ const at = int.describe("Milliseconds since 1970, by the sender's clock.");
 export const findingSchema = z.object({ code: text, who: texts, words: text });
 const findings = z.array(findingSchema);
 
+const cause = findingSchema.extend({
+  since: z.number().nullable(),
+  by: texts.describe('The members that report the cause. Empty if it follows from all reports together.'),
+  isClaim: z.boolean().describe('True if too few members say so to rule out a lie.'),
+  action: z.object({ code: z.enum(actionCodes), who: texts, count: int, words: text }).nullable(),
+});
+
+const service = z.object({
+  code: z.enum(serviceCodes),
+  waitingMs: int.describe('The wait of the oldest submission.'),
+  commitMs: int.nullable().describe('From submission to decision, in the last seconds.'),
+  usualMs: int.nullable().describe("The same, in this network's past."),
+  refused: int.describe('Valid submissions that were refused in the present spell.'),
+});
+
 const seat = z
   .object({
     name: text,
@@ -20,6 +39,12 @@ const seat = z
     keyEpoch: int.describe('The epoch in which the member got this key.'),
     state: z.enum(['voting', 'not-voting', 'away', 'faulty']),
     words: text.nullable().describe("The member's own headline."),
+    problem: text.nullable().describe('The reason why the member has given no report.'),
+    own: z
+      .object({ ready: z.boolean(), primary: text, phase: text, stable: int, pool: int, gaps: gapsSchema })
+      .nullable()
+      .describe("From the member's own report."),
+    hears: texts.nullable().describe('The members from which it receives messages, by its own report.'),
     view: int.nullable(),
     height: int.nullable(),
     hash: text.nullable(),
@@ -31,7 +56,7 @@ const seat = z
     diskLow: z.boolean(),
     diskFreeBytes: int.nullable(),
   })
-  .describe('One member. Null means unknown: a replica knows less about its peers than `synod console` does.');
+  .describe('One member. Null means unknown.');
 
 const change = z.object({
   from: z.enum(['pool', 'file']).describe('pool: submitted, but not yet ordered. file: from `synod console --change`.'),
@@ -46,12 +71,18 @@ export const pictureSchema = z.object({
   at,
   source: z
     .object({ kind: z.enum(['replica', 'console']), name: text })
-    .describe('replica: the unverified view of one node. console: the signed answers of all replicas, verified.'),
-  chain: z.object({ name: text, chainId: text, protocol: text }),
-  level: z.enum(['well', 'warning', 'stopped']).describe('With a warning there is a cause, but ordering continues.'),
+    .describe('The program that verified the signed reports of the members: a node, or `synod console`.'),
+  chain: z.object({ name: text, chainId: text, protocol: text, access: z.enum(['open', 'closed']) }),
+  level: z.enum(['well', 'warning', 'stopped']).describe('With a warning there is a cause, but no outage.'),
   headline: text.describe('The sentence of `synod why`.'),
   action: text.nullable(),
-  causes: findings,
+  service: service.describe('What users get.'),
+  state: z
+    .object({ certified: int.nullable(), waitingMs: int })
+    .nullable()
+    .describe("The last height at which a quorum signed the application's state, and the wait of the blocks above it."),
+  phase: z.enum(networkStates),
+  causes: z.array(cause),
   quorum: int,
   mayFail: int,
   members: z.array(seat).describe('In the order of their ids.'),
@@ -84,6 +115,6 @@ export const updateSchema = z
 export type Update = JsonOf<typeof updateSchema>;
 export type Picture = Update['picture'];
 export type FeedEntry = Update['entries'][number];
-export type Finding = Picture['causes'][number];
+export type Finding = Picture['warnings'][number];
 export type Seat = Picture['members'][number];
 export type ChangeUnderWay = Picture['changes'][number];

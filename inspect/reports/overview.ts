@@ -1,4 +1,4 @@
-// The picture of `synod console`, made from the signed reports of all members.
+// The picture of a network, made from the signed reports of its members.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -8,116 +8,144 @@ import type { ReplicaId } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { actionOf } from '../why/diagnosis.ts';
 import { marginFor } from '../why/margin.ts';
-import { diagnoseNetwork, networkSpeech } from '../why/network.ts';
-import { actionWords, named, networkHeadline } from '../why/words.ts';
+import { reasonOf } from '../why/reasons.ts';
+import { median } from '../why/service.ts';
+import { type Judgement, judge, type ToldCause, verdictOf } from '../why/verdict.ts';
 import { Convictions } from './convictions.ts';
 import { Examiner } from './examiner.ts';
 import type { Finding, Picture } from './feed.ts';
-import { blockEntry, factsOf, findingOf, median } from './picture.ts';
+import { blockEntry, factsOf } from './picture.ts';
 import { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
+import { Steady } from './steady.ts';
 
-/** By member: its fresh report, or the reason why there is none. */
-type Answers = ReadonlyMap<string, { readonly report: SelfReport | null; readonly problem: string }>;
+/** A member's fresh report and its age in ms, or the reason why there is none. */
+export interface MemberAnswer {
+  readonly report: SelfReport | null;
+  readonly ageMs?: number;
+  readonly problem: string;
+}
+
+/** By member. A member that has not been asked is absent. */
+type Answers = ReadonlyMap<string, MemberAnswer>;
+
+export interface OverviewParts {
+  readonly genesis: Genesis;
+  readonly epochs: EpochChain;
+  /** The name of the examiner's own node, if it has one. */
+  readonly seat?: string | undefined;
+  /** Set inside a node, which fills the ring itself. */
+  readonly ring?: Ring;
+}
 
 export class Overview {
-  readonly ring = new Ring();
-  readonly #genesis: Genesis;
-  readonly #epochs: EpochChain;
+  readonly ring: Ring;
+  readonly #parts: OverviewParts;
   /** For each member, the height of its last commit time in the ring. */
   readonly #timed = new Map<ReplicaId, number>();
   readonly #convictions: Convictions;
   #examiner: Examiner;
+  readonly #steady = new Steady();
   #last: Picture | null = null;
 
-  constructor(genesis: Genesis, epochs: EpochChain) {
-    this.#genesis = genesis;
-    this.#epochs = epochs;
-    this.#convictions = new Convictions({ genesis, epochs, crypto: native });
-    this.#examiner = new Examiner(epochs.last, this.#convictions);
+  constructor(parts: OverviewParts) {
+    this.ring = parts.ring ?? new Ring();
+    this.#parts = parts;
+    this.#convictions = new Convictions({ ...parts, crypto: native });
+    this.#examiner = new Examiner(parts.epochs.last, this.#convictions);
   }
 
-  /** Returns the picture for the latest answers, by member name. Adds the changes to the ring. */
+  /** True if the last picture held back a change that has only just begun. */
+  get isSettling(): boolean {
+    return this.#steady.isSettling;
+  }
+
+  /** Returns the picture for the latest answers. Adds the changes to the ring. `now` is monotonic. */
   update(answers: Answers, now: number): Picture {
-    const document = this.#epochs.last;
+    const { genesis, epochs, seat, ring } = this.#parts;
+    const document = epochs.last;
     if (document.epoch !== this.#examiner.document.epoch) {
       this.#examiner = new Examiner(document, this.#convictions);
       this.#timed.clear();
-      this.ring.add({ type: 'epoch', at: Date.now(), epoch: document.epoch });
+      if (!ring) this.ring.add({ type: 'epoch', at: Date.now(), epoch: document.epoch });
     }
-    const all = new Map<ReplicaId, SelfReport>();
-    for (const { id, name } of document.members) {
-      const report = answers.get(name)?.report;
-      if (report) all.set(id, report);
-    }
-    const { reports, findings } = this.#examiner.examine(all, now);
-    const picture = this.#picture(answers, reports, findings);
-    if (reports.length > 0) this.#record(picture, reports);
+    const all = new Map(
+      document.members.flatMap(({ id, name }) => {
+        const report = answers.get(name)?.report;
+        return report ? [[id, report] as const] : [];
+      }),
+    );
+    const ageMs = Math.max(0, ...[...answers.values()].map((answer) => (answer.report && answer.ageMs) || 0));
+    const { reports, findings } = this.#examiner.examine(all, now, ageMs);
+    const liars = document.members.flatMap(({ id, name }) =>
+      findings.some(({ code, who }) => code !== 'accused' && who.includes(name)) ? id : [],
+    );
+    const judgement = this.#steady.next(this.#judge(answers, reports, findings, liars, now), now);
+    const { code, figures, causes, margin, network } = judgement;
+    const lead = median(reports, ({ explanation }) => explanation.view + explanation.primary / document.members.length);
+    const proven = reports.flatMap(({ explanation }) => explanation.proven);
+    const problemOf = (name: string) => (answers.has(name) ? problemIn(answers.get(name)!) : null);
+    const known = { problemOf, genesis, epochs, document, ring: this.ring, reports, head: this.#examiner.head, margin };
+    const picture: Picture = {
+      ...factsOf({ ...known, lead: lead?.explanation ?? null, faulty: [...liars, ...proven] }),
+      ...verdictOf(judgement),
+      source: ring ? { kind: 'replica', name: seat ?? '' } : { kind: 'console', name: 'synod console' },
+      service: { code, ...figures },
+      phase: network.state,
+      causes: causes,
+      accusations: [...findings, ...causes.filter(({ code }) => code === 'proven-faulty')],
+    };
+    if (!ring && reports.length > 0) this.#record(picture, reports);
     return picture;
   }
 
-  #picture(answers: Answers, reports: readonly SelfReport[], findings: readonly Finding[]): Picture {
-    const { document, head } = this.#examiner;
-    const { members } = document;
-    const { quorum, oneHonest } = quorumsOf(document);
-    const grave = findings.filter(({ code }) => code !== 'accused');
-    const liars = members.filter(({ name }) => grave.some(({ who }) => who.includes(name))).map(({ id }) => id);
-    const asked = members
-      .filter(({ id }) => !liars.includes(id))
-      .map(({ id }) => ({ replica: id, report: reports.find(({ explanation }) => explanation.self === id) ?? null }));
-    const network = diagnoseNetwork({ members: members.length, quorum, asked });
-    const speech = networkSpeech(asked, (id) => members[id]?.name ?? `replica ${id}`);
-    const margin = marginFor(
-      network.margin.voting.filter((id) => !liars.includes(id)),
-      { members: members.length, quorum, votesCounted: network.margin.votesCounted },
-    );
-    const lead =
-      median(reports, ({ explanation }) => explanation.view + explanation.primary / members.length)?.explanation ??
-      null;
-    const proven = [...new Set(reports.flatMap(({ explanation }) => explanation.proven))];
-    // A member that only this console cannot use comes last, because the network is not affected.
-    const said = network.causes.filter(({ cause }) => cause.code !== 'door-silent');
-    const unheard = network.causes.flatMap(({ cause }) => (cause.code === 'door-silent' ? cause.who : []));
-    const sources = said.map(({ cause, by }) =>
-      by.length > 0 && by.length < oneHonest && cause.who.some((id) => !by.includes(id))
-        ? ` (according to ${named(by, speech)})`
-        : '',
-    );
-    const causes = said
-      .map(({ cause }) => findingOf(cause, speech))
-      .map((each, i) => ({ ...each, words: each.words + sources[i] }));
-    const minor = [
-      ...findings.filter((each) => !grave.includes(each)),
-      ...unheard.map((id) => unheardOf(speech.nameOf(id), answers)),
+  #judge(
+    answers: Answers,
+    reports: readonly SelfReport[],
+    findings: readonly Finding[],
+    liars: readonly ReplicaId[],
+    now: number,
+  ): Judgement {
+    const { document, provenAt } = this.#examiner;
+    const { members, protocol, parameters } = document;
+    const idsOf = (has: (answer: MemberAnswer) => boolean) =>
+      members.flatMap(({ id, name }) => (answers.has(name) && has(answers.get(name)!) ? id : []));
+    const asked = idsOf(() => true)
+      .filter((id) => !liars.includes(id))
+      .map((id) => ({ replica: id, report: reports.find(({ explanation }) => explanation.self === id) ?? null }));
+    const found = judge({
+      protocol,
+      names: members.map(({ name }) => name),
+      timeoutMs: parameters.viewTimeoutMs,
+      asked,
+      doubt: {
+        seat: members.find(({ name }) => name === this.#parts.seat)?.id ?? null,
+        down: idsOf(({ report, problem }) => report === null && reasonOf(problem) === 'refused'),
+        provenMsAgo: provenAt === null ? null : now - provenAt,
+      },
+    });
+    const voting = found.margin.voting.filter((id) => !liars.includes(id));
+    const margin = marginFor(voting, { ...found.margin, quorum: quorumsOf(document).quorum });
+    const refusing = idsOf(({ problem }) => problem === 'read-refused').map((id) => members[id]!.name);
+    // Otherwise a healthy network would look like an outage. A faulty member must not be able to hide the verdict.
+    if (refusing.length > quorumsOf(document).f) {
+      const words = `reading is closed to this key at ${refusing.join(', ')}`;
+      const causes = [toldOf({ code: 'read-refused', who: refusing, words })];
+      return { ...found, code: 'unknown', words: 'nothing is known of the network', isOutage: false, causes };
+    }
+    // A member that only this examiner cannot use comes last, because the network is not affected.
+    const unheard = found.causes.filter(({ code }) => code === 'door-silent');
+    const said = found.causes.filter((each) => !unheard.includes(each));
+    const isFirst = ({ code }: Finding) => code === 'fork' || (code !== 'accused' && !found.isOutage);
+    const causes = [
+      ...findings.filter(isFirst).map(toldOf),
+      ...said.filter(({ code }) => code !== 'uplink-full'),
+      ...findings.filter((each) => !isFirst(each)).map(toldOf),
+      ...unheard.flatMap(({ who }) => who).map((name) => toldOf(unheardOf(name, answers))),
+      ...said.filter(({ code }) => code === 'uplink-full'),
     ];
-    const isStopped = network.state !== 'idle' && network.state !== 'ordering';
-    const top = grave.find(({ code }) => code === 'fork' || !isStopped) ?? (said.length === 0 ? minor[0] : undefined);
-    const action = actionOf(said.map(({ cause }) => cause));
-    const told = networkHeadline(network.state, said[0]?.cause ?? null, lead && { ...lead, ...head }, speech, margin);
-    return {
-      ...factsOf({
-        genesis: this.#genesis,
-        epochs: this.#epochs,
-        document,
-        ring: this.ring,
-        reports,
-        lead,
-        head,
-        margin,
-        faulty: [...liars, ...proven],
-      }),
-      source: { kind: 'console', name: 'synod console' },
-      level: isStopped || top?.code === 'fork' ? 'stopped' : top || said.length > 0 ? 'warning' : 'well',
-      headline: top?.words ?? told + (sources[0] ?? ''),
-      action: top ? remedyOf(top) : action && actionWords(action, speech),
-      causes: [...new Set([...(top ? [top] : []), ...causes, ...grave, ...minor])],
-      accusations: [
-        ...findings,
-        ...proven.map((id) => findingOf({ code: 'proven-faulty', who: [id], since: null }, speech)),
-      ],
-    };
+    return { ...found, margin, causes };
   }
 
   #record(picture: Picture, reports: readonly SelfReport[]): void {
@@ -149,15 +177,24 @@ export class Overview {
   }
 }
 
+/** Returns why an answer has no report that counts. */
+const problemIn = ({ report, problem }: MemberAnswer): string =>
+  report ? `its report of epoch ${report.explanation.epoch} is ignored` : printable(problem);
+
 function unheardOf(name: string, answers: Answers): Finding {
-  const { report = null, problem = 'no-address' } = answers.get(name) ?? {};
-  const words = report
-    ? `${name} reports epoch ${report.explanation.epoch}, unlike the others`
-    : `${name} gives this console no signed report (${printable(problem)}), but its peers hear it`;
+  const words = `${name} gives no signed report (${problemIn(answers.get(name)!)}), but its peers hear it`;
   return { code: 'report-missing', who: [name], words };
 }
 
+function toldOf(finding: Finding): ToldCause {
+  const { who, code } = finding;
+  const action = { code: 'look', who, count: who.length, words: remedyOf(finding) } as const;
+  return { ...finding, since: null, by: [], isClaim: code === 'accused', action };
+}
+
 function remedyOf({ code, who: [name] }: Finding): string {
+  if (code === 'read-refused')
+    return 'give --key with a key that has a grant, or that their config files name in `clients`';
   if (code === 'fork') return 'stop the clients, and find the culprits with `synod audit`';
   if (code === 'accused') return `verify the evidence of ${name} with \`synod evidence\``;
   if (code === 'report-missing') return `check the address and the log of ${name}`;

@@ -1,4 +1,4 @@
-// Builds the parts of a picture that a replica and `synod console` share. A replica has one report, and the console has many.
+// Builds the parts of a picture that need no verdict.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -18,9 +18,10 @@ import {
   signaturesNeeded,
 } from '../../protocol/verify/verify.ts';
 import { changeInWords } from '../why/change.ts';
-import { answers, type Cause, diagnose, isBetweenViews } from '../why/diagnosis.ts';
+import { answers, diagnose, isBetweenViews } from '../why/diagnosis.ts';
 import type { Margin } from '../why/margin.ts';
-import { age, causeWords, counted, headline, type Speech, speechOf } from '../why/words.ts';
+import { median } from '../why/service.ts';
+import { age, counted, headline, speechOf } from '../why/words.ts';
 import type { ChangeUnderWay, FeedEntry, Finding, Seat } from './feed.ts';
 import type { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
@@ -39,17 +40,28 @@ interface Known {
   readonly lead: Explanation | null;
   readonly head: Pick<Explanation, 'height' | 'hash'>;
   readonly margin: Margin;
+  readonly problemOf: (name: string) => string | null;
   readonly faulty: readonly ReplicaId[];
 }
 
 export function factsOf(known: Known) {
   const { genesis, document, reports, lead, head, margin } = known;
   const members = document.members.map((member) => seatOf(member, known));
-  const ages = reports.flatMap(({ oldestMs }) => oldestMs ?? []);
+  // The middle figure cannot be a liar's, unless it lies between honest ones.
+  const pool = median(reports, ({ explanation }) => explanation.pool.bundles);
+  const state = median(
+    reports.flatMap((report) => report.state ?? []),
+    ({ certified }) => certified ?? -1,
+  );
   const controls = new Map(reports.flatMap((report) => report.controls).map((bytes) => [toHex(bytes), bytes]));
   return {
     at: Date.now(),
-    chain: { name: genesis.name, chainId: toHex(genesis.chainId), protocol: document.protocol },
+    chain: {
+      name: genesis.name,
+      chainId: toHex(genesis.chainId),
+      protocol: document.protocol,
+      access: document.issuers ? 'closed' : 'open',
+    } as const,
     quorum: quorumsOf(document).quorum,
     mayFail: margin.mayFail,
     members,
@@ -58,9 +70,10 @@ export function factsOf(known: Known) {
     primary: lead === null || isBetweenViews(lead) ? null : (members[lead.primary]?.name ?? null),
     head: { height: head.height, hash: toHex(head.hash) },
     waiting: {
-      bundles: Math.max(0, ...reports.map(({ explanation }) => explanation.pool.bundles)),
-      oldestMs: ages.length === 0 ? null : Math.max(...ages),
+      bundles: pool?.explanation.pool.bundles ?? 0,
+      oldestMs: median(reports, ({ oldestMs }) => oldestMs ?? -1)?.oldestMs ?? null,
     },
+    state: state ? { certified: state.certified, waitingMs: state.waitingMs } : null,
     warnings: [...warningsOf(members, known)],
     changes: [...controls.values()]
       .map((bytes) => decodeControl(native.sha256, bytes))
@@ -68,12 +81,6 @@ export function factsOf(known: Known) {
       .filter(({ signed }) => signed.length > 0),
   };
 }
-
-export const findingOf = (cause: Cause, speech: Speech): Finding => ({
-  code: cause.code,
-  who: cause.who.map(speech.nameOf),
-  words: causeWords(cause, speech),
-});
 
 export const blockEntry = (header: BlockHeader, hash: string, { members }: EpochDocument): FeedEntry => ({
   type: 'block',
@@ -103,10 +110,6 @@ export function changeOf(
   return { from, epoch: document.epoch + 1, words: body.changes.map(changeInWords), signed, unsigned, need };
 }
 
-/** Returns the middle item, which a minority cannot push to an extreme. */
-export const median = <Item>(items: readonly Item[], rank: (item: Item) => number): Item | undefined =>
-  items.toSorted((a, b) => rank(a) - rank(b))[items.length >> 1];
-
 function seatOf({ id, name, publicKey }: Member, known: Known): Seat {
   const { epochs, document, ring, reports, head, margin, faulty } = known;
   const own = reports.find(({ explanation }) => explanation.self === id);
@@ -130,7 +133,8 @@ function seatOf({ id, name, publicKey }: Member, known: Known): Seat {
     publicKey: toHex(publicKey),
     keyEpoch: (first ?? document).epoch,
     state: faulty.includes(id) ? 'faulty' : margin.voting.includes(id) ? 'voting' : presence,
-    words: own ? headline(diagnose(own), own.explanation, speechOf(own.explanation, names)) : null,
+    ...(own ? ownOf(own, names) : { words: null, own: null, hears: null }),
+    problem: own ? null : known.problemOf(name),
     view: position?.view ?? null,
     height: position?.height ?? null,
     hash: own ? toHex(own.explanation.hash) : null,
@@ -141,6 +145,18 @@ function seatOf({ id, name, publicKey }: Member, known: Known): Seat {
     clockOffMs: own?.explanation.clock?.offMs ?? null,
     diskLow: reports.some(({ explanation }) => explanation.disks.low.includes(id)),
     diskFreeBytes: own?.disk?.freeBytes ?? null,
+  };
+}
+
+function ownOf(report: SelfReport, names: readonly string[]): Pick<Seat, 'words' | 'own' | 'hears'> {
+  const { explanation, gaps = [] } = report;
+  const { primary, phase, stable, pool, peers } = explanation;
+  const diagnosis = diagnose(report);
+  const speech = speechOf(explanation, names);
+  return {
+    words: headline(diagnosis, explanation, speech),
+    own: { ready: diagnosis.ready, primary: speech.nameOf(primary), phase, stable, pool: pool.bundles, gaps },
+    hears: peers.filter((peer) => answers(explanation, peer)).map(({ replica }) => speech.nameOf(replica)),
   };
 }
 

@@ -4,13 +4,15 @@ import { z } from 'zod';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { type Explanation, POOLED_CONTROLS_MAX } from '../../protocol/explanation.ts';
 import { MEMBERS_MAX } from '../../protocol/wire/fields.ts';
-import { diagnose } from '../why/diagnosis.ts';
+import { diagnose, type Report } from '../why/diagnosis.ts';
 import { reportSchema } from '../why/schema.ts';
 import { causeWords, speechOf } from '../why/words.ts';
 
 export const COMMITS_MAX = 4;
 /** [CON-11] The bytes of all evidence in one report. Two votes take about 330, so f culprits of the largest network fit. */
 export const REPORTED_EVIDENCE_BYTES_MAX = 16 << 10;
+/** One report serves all queries for this long, because making it walks the pool. */
+export const REPORT_MS = 100;
 
 const count = z.int().min(0);
 const bytes = z
@@ -18,9 +20,13 @@ const bytes = z
   .transform((text) => fromHex(text))
   .pipe(z.custom<Bytes>((value) => value !== undefined));
 
+export const GAPS_MAX = 16;
+export const gapsSchema = z.array(z.object({ from: count, to: count })).max(GAPS_MAX);
+
 const schema = reportSchema.extend({
   version: z.string().regex(/^[\w.+-]{1,32}$/),
   disk: z.object({ freeBytes: count, daysToFull: count.nullable() }).nullable(),
+  gaps: gapsSchema.optional(),
   wallClock: count.optional(),
   oldestMs: count.nullable(),
   controls: z.array(bytes).max(POOLED_CONTROLS_MAX),
@@ -36,7 +42,7 @@ const schema = reportSchema.extend({
     .optional(),
 });
 
-export type SelfReport = Omit<z.output<typeof schema>, 'explanation'> & { readonly explanation: Explanation };
+export type SelfReport = Omit<z.output<typeof schema>, keyof Report> & Report;
 
 export function encodeReport({ explanation, controls, certificate, header, evidence, ...rest }: SelfReport): Bytes {
   return Buffer.from(

@@ -6,6 +6,7 @@ import type { Explanation, PeerView, Wait } from '../../protocol/explanation.ts'
 import { type Duplicate, duplicatesOf } from './duplicates.ts';
 import { type Margin, marginOf, voteless } from './margin.ts';
 import { claimsOf, type Reason, type ReasonCode, reasonsOf } from './reasons.ts';
+import { outageMs, type ServiceFigures } from './service.ts';
 
 export const appStages = ['failed', 'hung', 'behind', 'restoring', 'stranded', 'diverged'] as const;
 
@@ -27,6 +28,7 @@ export interface AppProgress {
 /** A replica's explain(), and whether it is shutting down. */
 export interface Report {
   readonly explanation: Explanation;
+  readonly service?: ServiceFigures | undefined;
   readonly draining: boolean;
   /** The age of the synced write in progress, in ms; 0 if there is none. */
   readonly writingMs: number;
@@ -86,8 +88,8 @@ export type ReplicaCause =
   | (About<'behind'> & Behind)
   /** This replica (`who`) lacks a certified block. `from`: the reachable signers. */
   | (About<'block-missing'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
-  /** This replica (`who`) cannot send its vote, which is not durable yet. */
-  | (About<'disk-slow'> & { readonly height: Height; readonly view: View; readonly what: Wait['what'] | 'write' })
+  /** This replica (`who`) cannot send its votes in time, because a synced write takes `ms`. */
+  | (About<'disk-slow'> & { readonly ms: number })
   /** These members say that their disks are nearly full. Up to `lowMax` of them are only a warning. */
   | (About<'disk-low'> & { readonly lowMax: number })
   /** [WHY-6] The wall clock of this replica (`who`) is `offMs` ahead (negative: behind). The other clocks date the blocks meanwhile (BLK-9). */
@@ -126,12 +128,14 @@ type ElectionStage = 'leader' | 'promise' | 'vote' | 'noted';
 
 /** Causes that appear only when several replicas are asked. */
 export type NetworkCause =
-  /** The replica's HTTP API does not answer, but its peers receive its messages. */
+  /** The replica gives no report, but its peers receive its messages. */
   | About<'door-silent'>
   /** These replicas run but reach no quorum. The others continue without them. */
   | (About<'cut-off'> & Counted)
   /** Enough replicas run, but no quorum of them is connected. */
   | (About<'split'> & Counted & { readonly groups: readonly (readonly ReplicaId[])[] })
+  /** [WHY-17] These replicas ask for a view that too few others want, and do not vote meanwhile. */
+  | (About<'asks-alone'> & { readonly view: View })
   /** None of those that were asked answers. */
   | About<'unreachable'>;
 
@@ -185,7 +189,7 @@ export interface Diagnosis {
   readonly state: ReplicaState;
   /** The most urgent cause comes first. Empty if nothing is wrong. */
   readonly causes: readonly ReplicaCause[];
-  /** True if this replica can serve: caught up, in an active view, with a quorum. /readyz returns this. */
+  /** [WHY-18] True if this replica can serve a user now. */
   readonly ready: boolean;
   readonly action: Action | null;
   /** [WHY-8] */
@@ -202,10 +206,22 @@ export const notReadyCodes = [
   'catching-up',
   'behind',
   'block-missing',
+  'application',
 ] as const;
 
-export const isNotReady = (code: CauseCode): code is (typeof notReadyCodes)[number] =>
-  notReadyCodes.some((each) => each === code);
+type NotReady = Extract<Cause, { readonly code: (typeof notReadyCodes)[number] }>;
+
+/**
+ * [WHY-18] Returns the cause for which a load balancer should avoid this replica, if any. All replicas change the view together, and keep
+ * the submissions meanwhile. All applications may fall behind together, and still answer queries: that counts only if `othersServe`.
+ */
+export function notReadyOf(causes: readonly Cause[], { at, baseTimeoutMs }: Explanation, othersServe = false) {
+  return causes.find((cause): cause is NotReady => {
+    if (cause.code === 'view-change') return at - (cause.since ?? 0) > outageMs(baseTimeoutMs);
+    if (cause.code === 'application' && cause.stage === 'behind') return othersServe;
+    return notReadyCodes.some((code) => code === cause.code);
+  });
+}
 
 /** [WHY-10] False for a cause that leaves a replica healthy. */
 export const isFault = ({ code }: Cause): boolean => code !== 'uplink-full';
@@ -225,7 +241,7 @@ export function diagnose(report: Report): Diagnosis {
   return {
     state: stateOf(explanation, causes),
     causes,
-    ready: !causes.some(({ code }) => isNotReady(code)),
+    ready: notReadyOf(causes, explanation) === undefined,
     action: actionOf(causes),
     margin: marginOf(explanation, answering, causes),
   };
@@ -396,17 +412,10 @@ export const earliestOf = (times: readonly Millis[]): Millis | null =>
   times.length === 0 ? null : asMillis(Math.min(...times));
 
 function ownDiskOf({ explanation, writingMs }: Report): ReplicaCause | null {
-  const { at, self, waits, height: head, view: current } = explanation;
-  const patience = patienceMs(explanation);
-  const wait = waits.find(({ missing, since }) => missing.includes(self) && at - since > patience);
-  if (wait === undefined) {
-    // The others may order without its votes, so that nothing waits for them.
-    if (writingMs <= patience) return null;
-    const since = plus.millis(at, -writingMs);
-    return { code: 'disk-slow', who: [self], since, height: head, view: current, what: 'write' };
-  }
-  const { what, height, view, since } = wait;
-  return { code: 'disk-slow', who: [self], since, height, view, what };
+  const { at, self, waits } = explanation;
+  // The others may order without its votes, so that nothing waits for them.
+  const ms = Math.max(writingMs, ...waits.map(({ missing, since }) => (missing.includes(self) ? at - since : 0)));
+  return ms > patienceMs(explanation) ? { code: 'disk-slow', who: [self], since: plus.millis(at, -ms), ms } : null;
 }
 
 /** Returns the longer of the loop and disk stalls, if it lasted half a timeout and ended less than two timeouts ago. */
@@ -567,6 +576,7 @@ function plainActionFor(cause: Cause): Action | null {
     case 'application':
     case 'held-back':
     case 'not-voting':
+    case 'asks-alone':
     case 'door-silent':
       return { code: 'look', who, count: who.length };
     case 'uplink-full':

@@ -41,7 +41,7 @@ export function marginOf(
 export const marginFor = (
   voting: readonly ReplicaId[],
   { quorum, ...rest }: { readonly quorum: number; readonly members: number; readonly votesCounted: boolean },
-): Margin => ({ voting, mayFail: Math.max(0, voting.length - quorum), ...rest });
+): Margin => ({ ...rest, voting, mayFail: Math.max(0, voting.length - quorum) });
 
 export const countsVotes = ({ peers }: Explanation): boolean => peers.some(({ votes }) => votes !== null);
 

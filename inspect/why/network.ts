@@ -3,7 +3,7 @@
 
 import { asReplicaId, type Millis, plus, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
-import type { Action, Cause, CauseCode, Diagnosis, ReplicaCause, ReplicaState, Report } from './diagnosis.ts';
+import type { Action, Cause, CauseCode, Diagnosis, ReplicaCause, Report } from './diagnosis.ts';
 import {
   actionFor,
   actionOf,
@@ -19,7 +19,7 @@ import {
 import { confirmedDuplicates } from './duplicates.ts';
 import { countsVotes, type Margin, marginFor } from './margin.ts';
 import { claimsOf, type Reason } from './reasons.ts';
-import type { Speech } from './words.ts';
+import { nameIn, type Speech } from './words.ts';
 
 /** A replica that was asked; null: it gave no answer. */
 export interface Asked {
@@ -27,17 +27,25 @@ export interface Asked {
   readonly report: Report | null;
 }
 
+export const networkStates = ['idle', 'ordering', 'view-change', 'stopped', 'unreachable'] as const;
+
+export interface NamedCause {
+  readonly cause: Cause;
+  /** The reporting replicas; empty if the cause follows from all answers together. */
+  readonly by: readonly ReplicaId[];
+  /** [WHY-15] True if the cause blames others, and too few replicas report it. */
+  readonly isClaim?: boolean;
+}
+
 export interface NetworkDiagnosis {
-  readonly state: 'idle' | 'ordering' | 'view-change' | 'stopped' | 'unreachable';
-  /** The most severe cause comes first. `by`: the reporting replicas; empty if the cause follows from all answers together. */
-  readonly causes: readonly { readonly cause: Cause; readonly by: readonly ReplicaId[] }[];
+  readonly state: (typeof networkStates)[number];
+  /** The most severe cause comes first. */
+  readonly causes: readonly NamedCause[];
   readonly action: Action | null;
   /** [WHY-8] */
   readonly margin: Margin;
   /** Every replica that was asked. The diagnosis is null if it did not answer. */
   readonly replicas: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis | null }[];
-  /** Replicas that differ from most: in another state or view, or more than a window behind. */
-  readonly differing: readonly ReplicaId[];
 }
 
 /** A replica that answered. Its times are shifted to a common clock, since all were asked at once. */
@@ -54,10 +62,13 @@ export function diagnoseNetwork({
   members,
   quorum,
   asked,
+  witnesses = 1,
 }: {
   readonly members: number;
   readonly quorum: number;
   readonly asked: readonly Asked[];
+  /** So many replicas must blame another one, or it is a claim. */
+  readonly witnesses?: number;
 }): NetworkDiagnosis {
   const respondents = respondentsOf(asked);
   const replicas = asked.map(({ replica }) => ({
@@ -68,19 +79,21 @@ export function diagnoseNetwork({
     const cause: Cause = { code: 'unreachable', who: asked.map(({ replica }) => replica), since: null };
     const margin = marginFor([], { members, quorum, votesCounted: false });
     const causes = [{ cause, by: [] }];
-    return { state: 'unreachable', causes, action: actionFor(cause), margin, replicas, differing: [] };
+    return { state: 'unreachable', causes, action: actionFor(cause), margin, replicas };
   }
   const all = Array.from({ length: members }, (_, id) => asReplicaId(id));
   const network = connectivityOf({ all, quorum, asked, respondents });
-  const own = ownCauses(respondents, network);
+  const own = ownCauses(respondents, network, witnesses);
   // [REC-1] [CHP-2] These come first: more than f quarantines, or a missing working set, stop a network even if a quorum answers.
-  const first = own.filter(({ cause }) => firstCodes.includes(cause.code));
+  const first = own.filter(({ cause, isClaim }) => firstCodes.includes(cause.code) && !isClaim);
   const disks = own.filter(({ cause }) => cause.code === 'disk-low');
   const isFull = disks.some(({ cause }) => isDiskStop(cause)); // WHY-11
   const others = own.filter((each) => !first.includes(each) && !disks.includes(each));
   const set = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
-  const connections = network.causes.flatMap((cause) => lessAway(cause, set)).map((cause) => ({ cause, by: [] }));
-  const causes = isFull
+  const connections = network.causes
+    .flatMap((cause) => lessAway(cause, set))
+    .flatMap((cause) => saidOf(cause, respondents, witnesses));
+  const causes: NamedCause[] = isFull
     ? [...disks, ...first, ...connections, ...others]
     : [...first, ...connections, ...others, ...disks];
   const duplicates = confirmedDuplicates(respondents, Math.floor((members - 1) / 3));
@@ -88,7 +101,7 @@ export function diagnoseNetwork({
   causes.sort((a, b) => Number(isFault(b.cause)) - Number(isFault(a.cause))); // WHY-12
   const main = respondents.filter(({ replica }) => network.inQuorum.has(replica));
   return {
-    state: network.stopped || isFull || set.length > 0 ? 'stopped' : stateOf(main, quorum),
+    state: network.stopped || isFull || set.length > 0 ? 'stopped' : stateOf(main, network),
     causes,
     action: actionOf(causes.map(({ cause }) => cause)),
     margin: marginFor(
@@ -96,7 +109,6 @@ export function diagnoseNetwork({
       { members, quorum, votesCounted: respondents.some(({ explanation }) => countsVotes(explanation)) },
     ),
     replicas,
-    differing: differing(respondents),
   };
 }
 
@@ -107,6 +119,22 @@ function isVoting(id: ReplicaId, respondents: readonly Respondent[], { out }: Co
   const itself = respondents.find(({ replica }) => replica === id);
   const others = respondents.filter(({ replica }) => replica !== id && !out.has(replica));
   return (itself === undefined || saysSo(itself)) && 2 * others.filter(saysSo).length >= others.length;
+}
+
+/** If only one end of a connection says that it is broken, that is a claim. */
+function saidOf(cause: Cause, respondents: readonly Respondent[], witnesses: number): NamedCause[] {
+  if (cause.code !== 'link-down' || witnesses === 1) return [{ cause, by: [] }];
+  const deaf = (pair: readonly ReplicaId[]) => {
+    const ends = respondents.filter(({ replica }) => pair.includes(replica));
+    return ends.flatMap((end) =>
+      ends.some((other) => !end.hears.has(other.replica) || losesLarge(end, other)) ? end.replica : [],
+    );
+  };
+  return [false, true].flatMap((isClaim) => {
+    const pairs = cause.pairs.filter((pair) => deaf(pair).length < 2 === isClaim);
+    const [who, by] = [pairs.flat(), pairs.flatMap(deaf)].map((ids) => [...new Set(ids)].sort(byId));
+    return pairs.length === 0 ? [] : [{ cause: { ...cause, pairs, who: who! }, by: by!, isClaim }];
+  });
 }
 
 const firstCodes: readonly CauseCode[] = ['quarantine', 'working-set'];
@@ -158,6 +186,8 @@ interface Connectivity {
   /** Replicas that are unreachable or reach no quorum. Their missing messages need no further cause. */
   readonly out: ReadonlySet<ReplicaId>;
   readonly inQuorum: ReadonlySet<ReplicaId>;
+  /** So many of the replicas that run are not needed for a quorum. */
+  readonly spare: number;
 }
 
 function connectivityOf({
@@ -213,7 +243,7 @@ function connectivityOf({
       ? cause
       : withReasons(cause, claims.filter(concerns), Math.floor((all.length - 1) / 3));
   });
-  return { causes: explained, stopped, out, inQuorum };
+  return { causes: explained, stopped, out, inQuorum, spare: inQuorum.size + hidden.length - quorum };
 }
 
 /** Returns when the `nth` last of these replicas became silent. Null if it was never heard. */
@@ -284,12 +314,23 @@ const lackingCodes: readonly CauseCode[] = [
   'behind',
 ];
 
-function ownCauses(respondents: readonly Respondent[], connections: Connectivity): { cause: Cause; by: ReplicaId[] }[] {
+function ownCauses(respondents: readonly Respondent[], connections: Connectivity, witnesses: number): NamedCause[] {
   const { stopped, out, inQuorum } = connections;
   const isLed = respondents.some(({ replica, explanation }) => inQuorum.has(replica) && !isBetweenViews(explanation));
-  const found = new Map<string, { cause: Cause; by: ReplicaId[] }>();
+  const found = new Map<string, NamedCause>();
+  const isConfirmed = ({ code }: Cause, id: ReplicaId) => {
+    const saying = respondents.filter(({ diagnosis }) =>
+      diagnosis.causes.some((each) => each.code === code && each.who.includes(id)),
+    );
+    return saying.length >= witnesses || saying.some(({ replica }) => replica === id);
+  };
+  const inView = respondents.filter(
+    ({ explanation }) => !isBetweenViews(explanation) && explanation.phase !== 'quarantine',
+  );
+  const isFew = respondents.length - inView.length <= connections.spare && isLed;
   for (const respondent of respondents)
-    for (const cause of respondent.diagnosis.causes) {
+    for (const reported of respondent.diagnosis.causes) {
+      const cause = isFew ? aloneOf(reported, respondent) : reported;
       if (connectionCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
       if (cause.code === 'working-set' && isLed) continue;
       if (isElection(cause) && isFollowing(cause, respondent, respondents, connections)) continue;
@@ -303,16 +344,20 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
         : cause.who.filter((id) => !out.has(id) && !isHeard(id) && !isExplained(cause, id, respondents));
       if (who.length === 0 && cause.who.length > 0 && !isElection(cause)) continue;
       if (cause.code === 'view-change' && who.length === 0 && somebodyLacks(respondents)) continue;
-      const key = keyOf(cause, who);
-      const before = found.get(key);
-      if (before === undefined) found.set(key, { cause: { ...cause, who }, by: [respondent.replica] });
-      else {
-        before.cause = { ...before.cause, ...merged(before.cause, { who, since: cause.since }) };
-        before.by.push(respondent.replica);
-      }
+      const isClaim = !who.every((id) => isConfirmed(reported, id) || id === respondent.replica);
+      const key = `${keyOf(cause, who)} ${isClaim}`;
+      const { cause: before = { ...cause, who }, by = [] } = found.get(key) ?? {};
+      const joined = { ...before, ...merged(before, { who, since: cause.since }) };
+      found.set(key, { cause: joined, by: [...by, respondent.replica], isClaim });
     }
   return [...found.values()].sort((a, b) => b.by.length - a.by.length);
 }
+
+/** [WHY-17] A request for a view that the others do not share says something about its sender only. */
+const aloneOf = (cause: ReplicaCause, { replica }: Respondent): Cause =>
+  cause.code === 'view-change' && (cause.stage === 'asked' || cause.stage === 'opening')
+    ? { code: 'asks-alone', who: [replica], since: cause.since, view: cause.view }
+    : cause;
 
 const isStage = (cause: Cause, ...stages: readonly string[]): boolean =>
   cause.code === 'view-change' && stages.includes(cause.stage);
@@ -341,13 +386,14 @@ const somebodyLacks = (respondents: readonly Respondent[]): boolean =>
 const unitedCodes: readonly CauseCode[] = [
   ...selfCodes.filter((code) => code !== 'quarantine'),
   'not-voting',
+  'asks-alone',
   'proven-faulty',
   'disk-low',
   'uplink-full',
 ];
 
 /** Equal for causes that differ only in when they were noticed, or in whom they name if members are united. */
-function keyOf(cause: ReplicaCause, who: readonly ReplicaId[]): string {
+function keyOf(cause: Cause, who: readonly ReplicaId[]): string {
   if (unitedCodes.includes(cause.code)) return cause.code;
   // Fields that only some of them have.
   const some: { code: string; view?: number; height?: number; to?: number; phase?: string; stage?: string } = cause;
@@ -364,7 +410,7 @@ function merged(
 }
 
 /** [WHY-4] True if the blamed replica reports a problem of its own that explains this cause. */
-function isExplained(cause: ReplicaCause, blamed: ReplicaId, respondents: readonly Respondent[]): boolean {
+function isExplained(cause: Cause, blamed: ReplicaId, respondents: readonly Respondent[]): boolean {
   const other = respondents.find(({ replica }) => replica === blamed);
   if (other === undefined) return false;
   const { causes } = other.diagnosis;
@@ -389,6 +435,7 @@ function isExplained(cause: ReplicaCause, blamed: ReplicaId, respondents: readon
       // A candidate, or a follower of a leader, does not vote.
       if (isRunning(cause)) return causes.some(isRunning) || !isBetweenViews(other.explanation);
       return asksInVain && (cause.stage === 'opening' || other.explanation.view < cause.view);
+    case 'asks-alone':
     case 'checkpoint-missing':
       return has(...lackingCodes);
     default:
@@ -398,35 +445,19 @@ function isExplained(cause: ReplicaCause, blamed: ReplicaId, respondents: readon
 
 // ---- the whole --------------------------------------------------------------------------------------------------------
 
-function stateOf(main: readonly Respondent[], quorum: number): 'idle' | 'ordering' | 'view-change' {
+function stateOf(main: readonly Respondent[], { spare }: Connectivity): 'idle' | 'ordering' | 'view-change' {
   const states = main.map(({ diagnosis }) => diagnosis.state);
   const between = states.filter((state) => state === 'view-change').length;
-  if (between > 0 && states.length - between < quorum) return 'view-change';
+  if (between > spare || between === states.length) return 'view-change';
   return states.includes('ordering') ? 'ordering' : 'idle';
 }
 
-function differing(respondents: readonly Respondent[]): ReplicaId[] {
-  // Ordering and idle differ by a moment only.
-  const kindOf = ({ state }: Diagnosis): ReplicaState => (state === 'idle' ? 'ordering' : state);
-  const standing = ({ diagnosis, explanation }: Respondent) => `${kindOf(diagnosis)} ${explanation.view}`;
-  const counts = new Map<string, number>();
-  for (const respondent of respondents) counts.set(standing(respondent), (counts.get(standing(respondent)) ?? 0) + 1);
-  const usual = [...counts].sort(([, a], [, b]) => b - a)[0]?.[0];
-  const highest = Math.max(...respondents.map(({ explanation }) => explanation.height));
-  return respondents
-    .filter(
-      (respondent) =>
-        standing(respondent) !== usual || respondent.explanation.height + respondent.explanation.window < highest,
-    )
-    .map(({ replica }) => replica);
-}
-
 /** Returns the Speech for a network. Ages count from the common moment, and use the latest contact that any replica had. */
-export function networkSpeech(asked: readonly Asked[], nameOf: Speech['nameOf']): Speech {
+export function networkSpeech(asked: readonly Asked[], names: readonly string[]): Speech {
   const respondents = respondentsOf(asked);
   const at = respondents[0]?.explanation.at;
   return {
-    nameOf,
+    nameOf: nameIn(names),
     at: at ?? (0 as Millis), // nobody answered: there is no age to tell
     heardAt: (id) =>
       at !== undefined && respondents.some(({ replica }) => replica === id) ? at : lastHeardBy(respondents, id),

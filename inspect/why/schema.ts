@@ -102,6 +102,18 @@ const explanationSchema = z.object({
 
 export const reportSchema = z.object({
   draining: z.boolean(),
+  service: z
+    .object({
+      waitingMs: count,
+      quietMs: count.nullable(),
+      refused: count,
+      refusedMs: count,
+      commitMs: count.nullable(),
+      usualMs: count.nullable(),
+      writeMs: count,
+    })
+    .optional()
+    .describe("What this node's users get."),
   writingMs: count.describe('How long the current synced write has taken, or 0 if there is none.'),
   app: z.object({ stage: z.enum(appStages), height: count }).optional(),
   state: z

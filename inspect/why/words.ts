@@ -5,7 +5,7 @@ import { printable } from '../../protocol/base/printable.ts';
 import { asReplicaId, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import type { Action, AppTrouble, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
-import { isBetweenViews, isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
+import { isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
 import type { Reason, ReasonCode } from './reasons.ts';
 
@@ -18,11 +18,16 @@ export interface Speech {
   heardAt(replica: ReplicaId): Millis | null;
 }
 
+export const nameIn =
+  (names: readonly string[]): Speech['nameOf'] =>
+  (replica) =>
+    printable(names[replica] ?? `replica ${replica}`);
+
 export function speechOf(explanation: Explanation, names: readonly string[]): Speech {
   const { at, self, peers } = explanation;
   return {
     at,
-    nameOf: (replica) => printable(names[replica] ?? `replica ${replica}`),
+    nameOf: nameIn(names),
     heardAt: (replica) => (replica === self ? at : (peers.find((peer) => peer.replica === replica)?.heardAt ?? null)),
   };
 }
@@ -44,36 +49,14 @@ export function headline(diagnosis: Diagnosis, explanation: Explanation, speech:
   const isAtWork = state === 'idle' || state === 'ordering';
   if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${causeWords(first, speech)}`;
   if (first !== undefined && !isFault(first)) return `at capacity: ${causeWords(first, speech)}`;
-  if (first !== undefined)
-    return isAtWork && goesOn(first)
-      ? `degraded: ${causeWords(first, speech)}; ${mayFailWords(margin)}`
-      : `${states[state]}: ${causeWords(first, speech)}`;
-  const votes = explanation.peers.length === 0 ? '' : `${marginWords(margin)}; `; // empty for a non-member
-  return `healthy: ${votes}${states[state]} ${standingWords(explanation, speech)}${aheadWords(explanation)}`;
+  if (first !== undefined) return `${isAtWork ? 'degraded' : states[state]}: ${causeWords(first, speech)}`;
+  return `healthy: ${healthyWords(state, explanation, speech, margin)}`;
 }
 
-/** True if blocks are ordered in spite of this cause, and it is the margin that matters. */
-const goesOn = ({ code }: Cause): boolean => degradedCodes.includes(code);
-
-const degradedCodes: readonly Cause['code'][] = [
-  'member-away',
-  'not-voting',
-  'proven-faulty',
-  'duplicate-process',
-  'held-back',
-  'quarantine',
-  'cut-off',
-  'catching-up',
-  'behind',
-  'door-silent',
-  'link-down',
-  'clock-off',
-  'stalled',
-  'disk-slow',
-  'disk-low',
-  'application',
-  'draining',
-];
+export function healthyWords(state: ReplicaState, explanation: Explanation, speech: Speech, margin: Margin): string {
+  const votes = explanation.peers.length === 0 ? '' : `${marginWords(margin)}; `; // empty for a non-member
+  return `${votes}${states[state]} ${standingWords(explanation, speech)}${aheadWords(explanation)}`;
+}
 
 /** [WHY-8] `4 of 4 vote; 1 more may fail`. */
 export function marginWords(margin: Margin): string {
@@ -81,12 +64,12 @@ export function marginWords(margin: Margin): string {
   return `${voting.length} of ${members} ${votesCounted ? 'vote' : 'answer'}; ${mayFailWords(margin)}`;
 }
 
-const mayFailWords = ({ mayFail }: Margin): string =>
+export const mayFailWords = ({ mayFail }: Margin): string =>
   mayFail === 0 ? 'no further replica may fail' : `${mayFail} more may fail`;
 
 /** [WHY-7] An addition to a headline while blocks are ordered; empty if the chain is not ahead. */
-function aheadWords(explanation: Explanation | null): string {
-  const aheadMs = explanation?.clock?.chainAheadMs ?? 0;
+function aheadWords(explanation: Explanation): string {
+  const aheadMs = explanation.clock?.chainAheadMs ?? 0;
   return aheadMs === 0 ? '' : `; the chain is ${age(aheadMs)} ahead of the clocks, and goes on`;
 }
 
@@ -195,9 +178,7 @@ function plainWords(cause: Cause, speech: Speech): string {
     case 'application':
       return `the application of ${cause.who.map(speech.nameOf).join(', ')} ${troubleWords(cause)}`;
     case 'disk-slow':
-      return cause.who.length === 1
-        ? `the disk of ${who()} is slow: its ${own(cause)} is not durable${lasting}`
-        : `the disks of ${who()} are slow: their votes are not durable${lasting}`;
+      return `the ${cause.who.length === 1 ? `disk of ${who()} is` : `disks of ${who()} are`} slow: a synced write takes ${age(cause.ms)}`;
     case 'disk-low': {
       const disks = cause.who.length === 1 ? `the disk of ${who()} is` : `the disks of ${who()} are`;
       return isDiskStop(cause)
@@ -240,10 +221,12 @@ function plainWords(cause: Cause, speech: Speech): string {
       return `the ${cause.who.length === 1 ? `uplink of ${who()} is` : `uplinks of ${who()} are`} full`;
     case 'not-voting':
       return `${who()} ${answer(cause.who)} and ${cause.who.length === 1 ? 'does' : 'do'} not vote${lasting}`;
+    case 'asks-alone':
+      return `only ${who()} ${cause.who.length === 1 ? 'asks' : 'ask'} for view ${cause.view}, and ${cause.who.length === 1 ? 'does' : 'do'} not vote meanwhile`;
     case 'member-away':
       return `${lastHeard(cause.who, speech)}; ${cause.have} of ${cause.of} answer, ${cause.need} are needed`;
     case 'door-silent':
-      return `the HTTP API of ${who()} does not answer, and the peers hear ${cause.who.length === 1 ? 'it' : 'them'}`;
+      return `no report comes from ${who()}, and the peers hear ${cause.who.length === 1 ? 'it' : 'them'}`;
     case 'cut-off':
       return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not hear a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
     case 'split': {
@@ -255,7 +238,7 @@ function plainWords(cause: Cause, speech: Speech): string {
         .map(([a, b]) => `${speech.nameOf(a)} and ${speech.nameOf(b)} do not hear each other`)
         .join(', ');
     case 'unreachable':
-      return `${who()} cannot be reached, so nothing is known of the network`;
+      return `${who()} cannot be reached`;
   }
 }
 
@@ -279,30 +262,6 @@ function electionWords(
   }
   const [votes, done] = stage === 'vote' ? ['votes', 'voted'] : ['promises', 'promised'];
   return `no leader is elected: ${owner} is a candidate in view ${view} and has ${have} of ${of} ${votes}${lasting}, ${need} are needed${lack(done)}`;
-}
-
-function own({ what, height, view }: Extract<Cause, { code: 'disk-slow' }>): string {
-  switch (what) {
-    case 'view-change':
-      return `request for view ${view}`;
-    case 'new-view':
-      return `new-view for view ${view}`;
-    case 'promise':
-    case 'vote':
-      return `${what} for view ${view}`;
-    case 'phase-1':
-      return `promise for block ${height}`;
-    case 'noted':
-      return `note of the working set of view ${view}`;
-    case 'lead':
-      return `mark that it leads view ${view}`;
-    case 'write':
-      return 'synced write';
-    case 'checkpoint':
-      return `signature on the checkpoint at ${height}`;
-    default:
-      return `${what} for block ${height}`;
-  }
 }
 
 const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>): string =>
@@ -335,38 +294,6 @@ export function actionWords({ code, who, count, reason }: Action, speech: Speech
     case 'wait':
       return 'nothing yet: this will resolve itself, or another cause will appear';
   }
-}
-
-/** Returns the headline for a network. `first`: the most severe cause, or null. `margin`: null if unknown. */
-export function networkHeadline(
-  state: 'idle' | 'ordering' | 'view-change' | 'stopped' | 'unreachable',
-  first: Cause | null,
-  /** From the most advanced replica; null if none answered. */
-  explanation: Explanation | null,
-  speech: Speech,
-  margin: Margin | null = null,
-): string {
-  if (first === null) {
-    const where = explanation === null ? '' : ` ${standingWords(explanation, speech)}`;
-    const members = margin === null ? '' : `${marginWords(margin)}; `;
-    return `healthy: ${members}${state === 'ordering' ? 'ordering' : 'idle'}${where}${aheadWords(explanation)}`;
-  }
-  const isLed = (state === 'idle' || state === 'ordering') && explanation !== null && !isBetweenViews(explanation);
-  const cause = isLed ? ledWords(first, explanation.primary, speech) : causeWords(first, speech);
-  if (state === 'unreachable' || first.code === 'working-set') return cause;
-  if (isLed && !isFault(first)) return `at capacity: ${cause}`;
-  if ((state === 'idle' || state === 'ordering') && goesOn(first))
-    return `degraded: ${cause}${margin === null ? '' : `; ${mayFailWords(margin)}`}${aheadWords(explanation)}`;
-  return state === 'stopped'
-    ? `nothing is ordered: ${cause}`
-    : `${states[state]}, not healthy: ${cause}${state === 'view-change' ? '' : aheadWords(explanation)}`;
-}
-
-/** Describes a cause, and says so if the absent member is the primary. */
-function ledWords(cause: Cause, primary: ReplicaId, speech: Speech): string {
-  if (cause.code !== 'member-away' || !cause.who.includes(primary)) return causeWords(cause, speech);
-  const nameOf = (id: ReplicaId) => `${speech.nameOf(id)}${id === primary ? ', the primary,' : ''}`;
-  return `${causeWords(cause, { ...speech, nameOf })}; ordering waits for a new primary`;
 }
 
 /** Describes a peer's last message, and [WHY-8] how many of its recent votes arrived. */

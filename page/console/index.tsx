@@ -4,7 +4,7 @@ import './console.css';
 import { useEffect, useState } from 'preact/hooks';
 import type { Picture } from '../../inspect/reports/feed.ts';
 import { duration } from '../format.ts';
-import type { Verdict } from '../model.ts';
+import { TONES, type Verdict } from '../model.ts';
 import { Headline } from '../views/headline.tsx';
 import { Seats } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
@@ -15,7 +15,6 @@ import { Receipt } from './receipt.tsx';
 import { useFeed } from './source.ts';
 import { Way } from './way.tsx';
 
-const TONES = { well: 'good', warning: 'warn', stopped: 'bad' } as const;
 const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
 
 export function Console() {

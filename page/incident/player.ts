@@ -4,11 +4,11 @@ import { openSegment, ReplayCursor, Unplayable } from '../../inspect/replay/curs
 import { type ReplayedStep, stepText } from '../../inspect/replay/replay.ts';
 import { effectsTold, inputTold, type Told } from '../../inspect/replay/words.ts';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
-import { diagnoseNetwork, networkSpeech } from '../../inspect/why/network.ts';
-import { actionWords, headline, networkHeadline, speechOf } from '../../inspect/why/words.ts';
+import { judge } from '../../inspect/why/verdict.ts';
+import { headline, speechOf } from '../../inspect/why/words.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
-import type { SeatView, Verdict } from '../model.ts';
+import { type SeatView, toned, type Verdict } from '../model.ts';
 import { isSameProcess, type LoadProgress, type Track } from './load.ts';
 import { namesOf, reportOf } from './survey.ts';
 
@@ -92,7 +92,7 @@ export class Player {
     }
     const { member } = own.origin.head;
     const frame = frames.get(member)!;
-    return { place, at, member, frame, frames, ...judge(frame, [...frames.values()], namesOf(own.origin)) };
+    return { place, at, member, frame, frames, ...judged(frame, [...frames.values()], own.origin) };
   }
 
   /** True until the track's last step, or until the next segment if that continues without a gap. */
@@ -184,22 +184,18 @@ function linesOf(told: readonly Told[]): string[] {
 }
 
 /** Returns what `synod why` would have said if it had asked the recorded replicas of this frame's epoch. */
-function judge(
+function judged(
   { explanation: own }: IncidentFrame,
   frames: readonly IncidentFrame[],
-  names: readonly string[],
+  origin: Track['origin'],
 ): Pick<Moment, 'verdict' | 'seats'> {
+  const names = namesOf(origin);
   const known = frames.map(({ explanation }) => explanation).filter(({ epoch }) => epoch === own.epoch);
   const asked = known.map((explanation) => ({ replica: explanation.self, report: reportOf(explanation) }));
-  const { state, causes, action, margin } = diagnoseNetwork({ members: names.length, quorum: own.quorum, asked });
-  const speech = networkSpeech(asked, speechOf(own, names).nameOf);
-  const furthest = known.reduce((a, b) => (b.height > a.height ? b : a));
+  const judgement = judge({ protocol: origin.document.protocol, names, timeoutMs: own.baseTimeoutMs, asked });
+  const { margin } = judgement;
   return {
-    verdict: {
-      tone: state === 'stopped' ? 'bad' : causes.length > 0 ? 'warn' : 'good',
-      words: networkHeadline(state, causes[0]?.cause ?? null, furthest, speech, margin),
-      action: action && actionWords(action, speech),
-    },
+    verdict: toned(judgement),
     seats: names.map((name, id) => ({ id, name, counts: margin.voting.some((voter) => voter === id) })),
   };
 }

@@ -19,6 +19,7 @@ const DELAY_MS = 250;
 /** Half of the range of a Date, which leaves room for a clock's correction. */
 const TIME_MAX = 4e15;
 const blocking: readonly CauseCode[] = [
+  'view-change',
   'primary-silent',
   'proposal-missing',
   'proposal-misdated',
@@ -158,7 +159,7 @@ export class Survey {
     if (last?.view !== view || last.primary !== primary) this.views.add({ at, view, primary });
 
     const { causes, ready } = diagnose(reportOf(explanation));
-    if (ready) this.#isStarting = false;
+    if (ready && wait === undefined) this.#isStarting = false;
     const isBlocked = !ready || causes.some((cause) => blocking.includes(cause.code) || isDiskStop(cause));
     const kind = this.#isStarting ? 'start' : isBlocked ? 'outage' : 'degraded';
     if (this.#trouble !== null) this.#trouble.end = at;

@@ -1,13 +1,12 @@
 // Turns a run into the page's data model, and into words.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { diagnoseNetwork, networkSpeech } from '../../inspect/why/network.ts';
-import { actionWords, networkHeadline } from '../../inspect/why/words.ts';
+import { judge } from '../../inspect/why/verdict.ts';
 import { hasLeader, isByzantine, quorumsAmong } from '../../protocol/base/modes.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
 import { FRAME_MS, outcomeWords, type PlayFrame, type Run } from '../../sim/play/play.ts';
 import type { Act } from '../../sim/play/script.ts';
-import type { BlockMark, Timeline, Verdict, ViewSpan } from '../model.ts';
+import { type BlockMark, type Timeline, toned, type Verdict, type ViewSpan } from '../model.ts';
 
 export const nameOf = (id: number): string => `node-${id}`;
 export const fingerprint = (hash: Bytes): string => toHex(hash.subarray(0, 2));
@@ -29,14 +28,8 @@ export function verdictOf(run: Run, frame: PlayFrame): Verdict {
         ? { explanation: each.explanation, draining: false, writingMs: 0 }
         : null,
   }));
-  const { quorum } = quorumsAmong(run.script.protocol, frame.members);
-  const { state, causes, action, margin } = diagnoseNetwork({ members: frame.members, quorum, asked });
-  const speech = networkSpeech(asked, nameOf);
-  return {
-    tone: state === 'stopped' || state === 'unreachable' ? 'bad' : causes.length > 0 ? 'warn' : 'good',
-    words: networkHeadline(state, causes[0]?.cause ?? null, furthest, speech, margin),
-    action: action && actionWords(action, speech),
-  };
+  const names = Array.from({ length: frame.members }, (_, id) => nameOf(id));
+  return toned(judge({ protocol: run.script.protocol, names, timeoutMs: furthest?.baseTimeoutMs ?? 0, asked }));
 }
 
 /** Names the rule that protects the chain in this frame, or says why none does. */

@@ -128,13 +128,14 @@ export class Pool {
   }
 
   /** Takes linear time. */
-  explain(now: Millis): PoolExplanation {
+  explain(chainState: ChainState, now: Millis): PoolExplanation {
     const controls = [];
     for (const bundle of this.waiting()) {
       const control = controlIn([bundle]);
       if (control !== null && controls.push(control) === POOLED_CONTROLS_MAX) break;
     }
-    return { oldestMs: this.oldestAt === null ? null : now - this.oldestAt, controls };
+    const [oldest] = this.overdue(chainState, now, 1);
+    return { oldestMs: oldest === undefined ? null : now - oldest.since, controls };
   }
 
   *waiting(): Generator<SignedBundle> {

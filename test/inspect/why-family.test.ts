@@ -119,11 +119,10 @@ t.test('the leader is cut off: only the leader is named', async (t) => {
     );
     for (const ms of [10, 4 * T]) {
       cluster.run(ms);
-      const { codes, action, differing, words } = network(cluster);
+      const { codes, action, words } = network(cluster);
       t.strictSame(codes, [`cut-off ${primary}`], protocol);
       t.match(words[0], /^node-0 runs and does not hear a quorum for [\d.]+ s; the others do, 2 of 3$/);
       t.strictSame(action, { code: 'connect', who: [primary], count: 1 });
-      t.strictSame(differing, [primary]);
       t.strictSame(codesOf(own(cluster, primary).causes), [`no-quorum ${others}`], 'as it sees it');
       t.strictSame(codesOf(own(cluster, others[0]!).causes), [`member-away ${primary}`]);
     }

@@ -28,7 +28,7 @@ function report(self: number, failed: Failures): Report {
 function network(...all: (Failures | null)[]) {
   const asked = all.map((failed, id) => ({ replica: asReplicaId(id), report: failed && report(id, failed) }));
   const { causes, action, state } = diagnoseNetwork({ members: 4, quorum: 3, asked });
-  const speech = networkSpeech(asked, (id) => names[id]!);
+  const speech = networkSpeech(asked, names);
   return { state, action, words: `${causeWords(causes[0]!.cause, speech)} | ${actionWords(action!, speech)}` };
 }
 

@@ -1,18 +1,19 @@
 // Tests every sentence of `synod why` and `synod explain`, and the answers of /v1/explain. Also runs both commands against HTTP APIs that
 // lie, are slow, or are unreachable (WHY-5). why.test.ts creates the stalled states.
 
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import t from 'tap';
-import { orComplain } from '../../cli/shared/errors.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { loadGenesis } from '../../daemon/config.ts';
 import { RecentRefusals } from '../../daemon/gateway/refused.ts';
 import { openapiText } from '../../daemon/http/routes.ts';
 import { Why, type WhyParts } from '../../daemon/http/why.ts';
 import { projectPath } from '../../daemon/own-files.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
+import type { Picture } from '../../inspect/reports/feed.ts';
+import { Overview } from '../../inspect/reports/overview.ts';
+import { Ring } from '../../inspect/reports/ring.ts';
 import {
   type Action,
   actionFor,
@@ -29,7 +30,6 @@ import {
   causeWords,
   headline,
   named,
-  networkHeadline,
   peerWords,
   type Speech,
   speechOf,
@@ -40,8 +40,10 @@ import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import type { Explanation, Wait } from '../../protocol/explanation.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { selfReport } from '../support/core/why-cluster.ts';
 import { synod } from '../support/program.ts';
-import { testdir } from '../support/testdir.ts';
+import { context } from '../support/sockets/gateway-world.ts';
 import * as fx from '../support/wire/fixtures.ts';
 
 // Processes are slow to start on a busy machine.
@@ -218,27 +220,14 @@ const sentences: readonly (readonly [Cause, string])[] = [
     'west lacks the certified block 7 for 900 ms; north, south and east signed for it',
   ],
   [{ code: 'block-missing', who: ids(3), from: [], since: null, height: h(7) }, 'west lacks the certified block 7'],
-  ...(
-    [
-      ['prepare', 'prepare for block 7'],
-      ['commit', 'commit for block 7'],
-      ['view-change', 'request for view 1'],
-      ['new-view', 'new-view for view 1'],
-      ['promise', 'promise for view 1'],
-      ['vote', 'vote for view 1'],
-      ['phase-1', 'promise for block 7'],
-      ['noted', 'note of the working set of view 1'],
-      ['lead', 'mark that it leads view 1'],
-      ['checkpoint', 'signature on the checkpoint at 7'],
-      ['write', 'synced write'],
-    ] as const
-  ).map(([what, words]): [Cause, string] => [
-    { code: 'disk-slow', who: ids(1), since: ago(2_000), height: h(7), view: asView(1), what },
-    `the disk of south is slow: its ${words} is not durable for 2.0 s`,
-  ]),
+  [{ code: 'disk-slow', who: ids(1), since: null, ms: 2_000 }, 'the disk of south is slow: a synced write takes 2.0 s'],
   [
-    { code: 'disk-slow', who: ids(1, 2), since: ago(2_000), height: h(7), view: asView(1), what: 'prepare' },
-    'the disks of south and east are slow: their votes are not durable for 2.0 s',
+    { code: 'disk-slow', who: ids(1, 2), since: null, ms: 2_000 },
+    'the disks of south and east are slow: a synced write takes 2.0 s',
+  ],
+  [
+    { code: 'asks-alone', who: ids(1), since: null, view: asView(4) },
+    'only south asks for view 4, and does not vote meanwhile',
   ],
   [
     { code: 'clock-off', who: ids(3), since: null, offMs: 12_000 },
@@ -332,7 +321,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'application', who: ids(1), since: null, stage: 'diverged', height: 7 },
     'the application of south differs from the others, first seen at height 7',
   ],
-  [{ code: 'door-silent', who: ids(1), since: null }, 'the HTTP API of south does not answer, and the peers hear it'],
+  [{ code: 'door-silent', who: ids(1), since: null }, 'no report comes from south, and the peers hear it'],
   [
     { code: 'cut-off', who: ids(0), since: ago(9_000), have: 3, need: 3, of: 4 },
     'north runs and does not hear a quorum for 9.0 s; the others do, 3 of 4',
@@ -345,10 +334,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'link-down', who: ids(0, 3), since: null, pairs: [[asReplicaId(0), asReplicaId(3)]] },
     'north and west do not hear each other',
   ],
-  [
-    { code: 'unreachable', who: ids(0, 1, 2, 3), since: null },
-    'north, south, east and west cannot be reached, so nothing is known of the network',
-  ],
+  [{ code: 'unreachable', who: ids(0, 1, 2, 3), since: null }, 'north, south, east and west cannot be reached'],
 ];
 
 t.test('[OPS-2] one member cannot frame another, or plant an address', async (t) => {
@@ -378,6 +364,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     behind: 'look',
     'block-missing': 'look',
     'disk-slow': 'disk',
+    'asks-alone': 'look',
     'disk-low': 'free',
     application: 'look',
     'clock-off': 'clock',
@@ -406,7 +393,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     const [cause] = sentences.find(([each]) => each.code === code)!;
     t.equal(actionFor(cause)?.code ?? null, every[code as CauseCode], code);
   }
-  const ofSeveral: readonly CauseCode[] = ['door-silent', 'cut-off', 'split', 'unreachable'];
+  const ofSeveral: readonly CauseCode[] = ['door-silent', 'asks-alone', 'cut-off', 'split', 'unreachable'];
   const ofOne = [...told].filter((code) => !ofSeveral.includes(code));
   t.strictSame(
     [...JSON.parse(openapiText()).components.schemas.Cause.properties.code.enum].sort(),
@@ -446,33 +433,6 @@ t.test('headlines, waits, peers, ages', async (t) => {
   );
   const draining = report({}, { draining: true });
   t.equal(headline(diagnose(draining), draining.explanation, mine), 'shutting down: north is shutting down');
-  const first: Cause = { code: 'cut-off', who: ids(0), since: null, have: 3, need: 3, of: 4 };
-  const margin = { voting: ids(0, 1, 2, 3), members: 4, mayFail: 1, votesCounted: true };
-  const network = (state: Parameters<typeof networkHeadline>[0], cause: Cause | null, where = explanation) =>
-    networkHeadline(state, cause, where, speech, margin);
-  t.equal(network('idle', null), 'healthy: 4 of 4 vote; 1 more may fail; idle at height 9 in view 2 under east');
-  t.equal(
-    network('ordering', null),
-    'healthy: 4 of 4 vote; 1 more may fail; ordering at height 9 in view 2 under east',
-  );
-  const away: Cause = { ...first, code: 'member-away' };
-  t.notMatch(network('idle', away), /primary/);
-  t.match(
-    network('idle', { ...away, who: [explanation.primary] }),
-    /^degraded: east, the primary, was .*; ordering waits for a new primary;/,
-  );
-  t.match(network('ordering', first), /^degraded: north runs .*; 1 more may fail$/);
-  t.match(
-    network('ordering', { code: 'two-proposals', who: ids(0), since: null, height: h(7), from: ids(2, 3) }),
-    /^ordering, not healthy: north/,
-  );
-  t.match(network('view-change', first), /^between views, not healthy: north/);
-  t.match(network('stopped', first), /^nothing is ordered: north/);
-  t.match(
-    network('stopped', { code: 'working-set', who: ids(0), from: [], since: null }),
-    /^nothing can be ordered until/,
-  );
-  t.match(network('unreachable', { code: 'unreachable', who: ids(1), since: null }), /^south cannot be reached/);
   const wait = (what: Wait['what']): Wait => ({
     what,
     height: h(7),
@@ -574,16 +534,9 @@ t.test('WHY-3: a wait of at most half a timeout is not a cause', async (t) => {
   t.match(diagnose(report({ waits: [wait(251, [2, 3])] })).causes, [{ code: 'votes-missing', who: [2, 3] }]);
   t.strictSame(diagnose(report({ waits: [wait(250, [0, 3])] })).causes, []);
   const { causes } = diagnose(report({ waits: [wait(251, [0, 3])] }));
-  t.match(
-    causes,
-    [
-      { code: 'disk-slow', what: 'commit' },
-      { code: 'votes-missing', who: [3] },
-    ],
-    'itself first',
-  );
+  t.match(causes, [{ code: 'disk-slow' }, { code: 'votes-missing', who: [3] }], 'itself first');
   t.strictSame(diagnose(report({}, { writingMs: 250 })).causes, []);
-  t.match(diagnose(report({}, { writingMs: 251 })).causes, [{ code: 'disk-slow', since: ago(251), what: 'write' }]);
+  t.match(diagnose(report({}, { writingMs: 251 })).causes, [{ code: 'disk-slow', since: ago(251), ms: 251 }]);
   // Without a working set no election succeeds, fast disk or not.
   const peers = calm().peers.map((peer) => (peer.replica === 3 ? { ...peer, connected: false } : peer));
   const waits: Wait[] = [
@@ -818,7 +771,7 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
     replica,
     tracker: { chain: async () => undefined, find: async () => null },
     refusals: { of: () => null },
-    draining: () => false,
+    report: () => ({ explanation: replica.explain(), draining: false, writingMs: 0 }),
     ...more,
   });
 }
@@ -904,6 +857,7 @@ t.test('/v1/explain: a decided block with its signers, and a decided transaction
 
 // ---- the commands, against fake HTTP APIs --------------------------------------------------------------------------------------
 
+const epochs = new EpochChain(context);
 const servers: Server[] = [];
 t.teardown(() => {
   for (const server of servers) server.closeAllConnections();
@@ -922,98 +876,65 @@ async function api(answer: () => string | null): Promise<string> {
   return `http://127.0.0.1:${typeof address === 'object' && address !== null ? address.port : 0}`;
 }
 
-const whyOf = (id: number, change: Partial<Explanation> = {}, chain = fx.chainId) => {
-  const why = routes({ self: asReplicaId(id), explain: () => ({ ...calm(id), ...change }) }).why();
-  return JSON.stringify({ ...why, chain: { ...why.chain, chainId: toHex(chain) } });
-};
+/** Returns the verdict of a node that hears a calm network, changed by `change`. */
+function verdictText(change: Partial<Picture> = {}): string {
+  const answers = fx.members.map(
+    ({ id, name }) =>
+      [name, { problem: '', report: selfReport({ ...calm(id), hash: epochs.last.start.hash }) }] as const,
+  );
+  const overview = new Overview({ genesis: context.genesis, epochs, seat: 'replica-0', ring: new Ring() });
+  return JSON.stringify({ ...overview.update(new Map(answers), 0), ...change });
+}
 
-t.test('[WHY-10] synod why: one healthy line, for one and for all; exit code 0', async (t) => {
-  const apis = await Promise.all([0, 1, 2, 3].map((id) => api(() => whyOf(id))));
-  const one = await synod(['why', '--timeout', '60s', '--http', apis[1]!]);
-  t.strictSame(one, {
-    code: 0,
-    stdout: 'replica-1: healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0\n',
-    stderr: '',
-  });
-  const all = await synod(['why', '--timeout', '60s', ...apis.flatMap((url) => ['--http', url])]);
-  t.strictSame(all, {
-    code: 0,
-    stdout: 'healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0\n',
-    stderr: '',
-  });
-  const json = await synod(['why', '--json', '--timeout', '60s', ...apis.flatMap((url) => ['--http', url])]);
-  const some = await synod(['why', '--timeout', '60s', '--http', apis[0]!, '--http', 'http://127.0.0.1:1']);
-  t.equal(some.code, 1, 'an API that is silent is no good news');
-  t.match(some.stdout, /^1 endpoint of 2 cannot be reached; the others: healthy: 4 of 4 vote.*\n {2}http:\/\/127/);
-  const margin = { voting: ['replica-0', 'replica-1', 'replica-2', 'replica-3'], members: 4, mayFail: 1 };
-  const words = 'healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0';
-  const told = { healthy: true, state: 'idle', words, causes: [], action: null, margin };
-  const { replicas, ...network } = JSON.parse(json.stdout);
-  t.match(network, told, 'the fields that docs/reference/causes.md lists');
-  t.match(replicas, Array(4).fill({ ...told, words: String }));
-});
-
-t.test('[FND-6] synod why after a removal, which gives the members other numbers', async (t) => {
-  const cwd = testdir(t);
-  await synod(['init', 'net', '--unsealed', '--replicas', '5'], { cwd });
-  const { chainId } = orComplain(loadGenesis(native, `${cwd}/net/genesis.json`)).genesis;
-  const shifted = (id: number) => whyOf(id, {}, chainId).replace(/replica-(\d)/g, (_, n) => `node-${Number(n) + 1}`);
-  const answers = ['', ...[0, 1, 2, 3].map(shifted)];
-  for (const id of answers.keys()) {
-    const file = `${cwd}/net/node-${id}/config.json`;
-    const http = { host: '127.0.0.1', port: Number(new URL(await api(() => answers[id]!)).port) };
-    writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), http }));
-  }
-  const why = () => synod(['why', '--timeout', '60s', '--network', 'net'], { cwd });
-  t.match(await why(), { code: 0, stdout: /^healthy: 4 of 4 .* under node-1\n$/ });
-  answers[1] = whyOf(1, {}, chainId).replaceAll('replica-', 'node-');
-  answers[2] = whyOf(0, { self: asReplicaId(4), peers: [] }, chainId);
-  t.match((await why()).stdout, /node-1 .*\[other-epoch\]\n +node-2 .*\[observer\]/);
-  answers[1] = shifted(1);
-  t.match((await why()).stdout, /node-1 .*\[other-replica\]/);
-});
+t.test(
+  '[WHY-10] [CON-7] synod why with addresses alone shows the verdict of most nodes, and names its maker',
+  async (t) => {
+    const causes = [{ code: 'fork', who: [], words: '', since: null, by: [], isClaim: false, action: null }];
+    const lie = await api(() => verdictText({ level: 'stopped', headline: 'all is lost', causes }));
+    const apis = [lie, await api(verdictText), 'http://127.0.0.1:1', await api(verdictText)].flatMap((url) => [
+      '--http',
+      url,
+    ]);
+    const words = 'healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0';
+    t.strictSame(await synod(['why', '--timeout', '60s', ...apis]), {
+      code: 0,
+      stdout: `${words}\n  replica-0 made this verdict; it was not verified here\n`,
+      stderr: '',
+    });
+    const margin = { voting: ['replica-0', 'replica-1', 'replica-2', 'replica-3'], members: 4, mayFail: 1 };
+    t.match(
+      JSON.parse((await synod(['why', '--json', '--timeout', '60s', ...apis])).stdout),
+      { healthy: true, state: 'idle', service: { code: 'idle' }, words, causes: [], action: null, margin },
+      'the fields that docs/reference/causes.md lists',
+    );
+  },
+);
 
 t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and their text is escaped', async (t) => {
   const evil = '\u001b[2Jgotcha\n';
   const cases: readonly (readonly [string, () => string | null])[] = [
     ['not-json', () => `<html>${evil}`],
     ['not-synod', () => JSON.stringify({ replica: { replica: 0, name: evil } })],
-    ['not-synod', () => whyOf(0, { primary: asReplicaId(9) })],
-    [
-      'not-synod',
-      () =>
-        whyOf(0, { waits: Array.from({ length: 9_000 }, () => ({ what: 'lead', missing: [], since: at }) as never) }),
-    ],
-    ['timeout', () => null],
     ['too-large', () => 'x'.repeat(9 << 20)],
   ];
   for (const [code, answer] of cases) {
-    const args = ['--timeout', code === 'timeout' ? '700ms' : '60s', '--http', await api(answer)];
+    const args = ['--timeout', '60s', '--http', await api(answer)];
     const [{ code: exit, stdout }, explained] = await Promise.all([
       synod(['why', ...args]),
       synod(['explain', '1', ...args]),
     ]);
     t.equal(exit, 1, code);
-    t.match(stdout, new RegExp(`^http://127\\.0\\.0\\.1:\\d+ cannot be reached at [ -~]*\\[${code}\\]\\n$`));
+    t.match(stdout, new RegExp(`^nothing is known of the network: http://127[ -~]*\\[${code}\\]\\n$`));
     t.equal(explained.code, 4);
     t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` asks the same endpoints\.\n$/);
   }
-  const named = await api(() => whyOf(0).replaceAll('"replica-0"', JSON.stringify(evil)));
+  const named = await api(() => verdictText().replaceAll('"replica-0"', JSON.stringify(evil)));
   const { stdout } = await synod(['why', '--timeout', '60s', '--http', named]);
-  t.match(stdout, /^[ -~]+\n$/, 'one line, whatever it is called');
+  t.match(stdout, /^([ -~]+\n){2}$/, 'plain lines, whatever it is called');
+  t.match(await synod(['explain', '1', '--timeout', '700ms', '--http', await api(() => null)]), { code: 4 });
   const words = JSON.stringify({ replica: { name: evil }, stage: 'unknown', words: `${evil}${'y'.repeat(60_000)}` });
   const told = await synod(['explain', '1', '--timeout', '60s', '--http', await api(() => words)]);
   t.match(told, { code: 0, stdout: /^\?\[2Jgotcha\?y{1000,5000}\n$/ });
-  const other = await synod([
-    'why',
-    '--timeout',
-    '60s',
-    '--http',
-    await api(() => whyOf(0)),
-    '--http',
-    await api(() => whyOf(1, {}, fx.hashOf(1))),
-  ]);
-  t.match(other, { code: 1, stdout: /\[other-chain\]/ });
 });
 
 t.test('usage: which replica, and what is a place', async (t) => {

@@ -2,8 +2,8 @@
 
 import t from 'tap';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
-import { diagnoseNetwork, networkSpeech } from '../../inspect/why/network.ts';
-import { networkHeadline } from '../../inspect/why/words.ts';
+import { diagnoseNetwork } from '../../inspect/why/network.ts';
+import { judge, verdictOf } from '../../inspect/why/verdict.ts';
 import { UplinkWatch } from '../../loop/uplink-watch.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
 import type { UplinkLoad } from '../../protocol/explanation.ts';
@@ -66,12 +66,12 @@ t.test('[WHY-12] `synod why` names every full uplink last, and every replica sta
       report: core && { explanation: core.explain(), draining: false, writingMs: 0, fullUplinks: said[id] },
     }));
   const asked = ask();
-  const { state, causes, action } = diagnoseNetwork({ members: 4, quorum: 3, asked });
-  const speech = networkSpeech(asked, (id) => `node-${id}`);
-  t.equal(
-    networkHeadline(state, causes[0]!.cause, asked[0]!.report!.explanation, speech),
-    'at capacity: the uplinks of node-0 and node-1 are full',
-  );
+  const { action } = diagnoseNetwork({ members: 4, quorum: 3, asked });
+  const names = asked.map(({ replica }) => `node-${replica}`);
+  t.match(verdictOf(judge({ protocol: 'pbft', names, timeoutMs: T, asked })), {
+    level: 'well',
+    headline: 'at capacity: users are served, and the uplinks of node-0 and node-1 are full',
+  });
   t.match(action, { code: 'widen', who: [0, 1] });
   t.ok(asked.every(({ report }) => diagnose(report!).ready));
   cluster.nodes[2]!.isDiskLow = true;

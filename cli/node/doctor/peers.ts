@@ -1,22 +1,18 @@
 // The checks of `synod doctor` that need the other members. They are asked for signed reports, at the addresses that the replica dials.
 
-import { setTimeout as sleep } from 'node:timers/promises';
-import { openWebSocket } from '../../../client/net/socket.ts';
 import { toHex } from '../../../crypto/bytes.ts';
-import { native } from '../../../crypto/native.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
 import { buildInWords, ownBuild, version } from '../../../daemon/version.ts';
-import { median } from '../../../inspect/reports/picture.ts';
+import type { Picture } from '../../../inspect/reports/feed.ts';
+import { median } from '../../../inspect/why/service.ts';
 import { age, counted } from '../../../inspect/why/words.ts';
-import { clientSigner } from '../../../keys/client-key.ts';
 import type { SecretKey } from '../../../keys/keypair.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { printable } from '../../../protocol/base/printable.ts';
 import { type Build, commonWire } from '../../../protocol/base/versions.ts';
-import { addressOf, givenByConfig } from '../../../protocol/epoch/address.ts';
-import type { EpochChain, EpochDocument } from '../../../protocol/verify/verify.ts';
-import { httpOf, localUrl } from '../../shared/network.ts';
-import { Poller } from '../../shared/poller.ts';
+import type { EpochDocument } from '../../../protocol/verify/verify.ts';
+import { examineNetwork } from '../../shared/examine.ts';
+import { httpOf, readNetwork } from '../../shared/network.ts';
 import { fetchStatus } from '../../shared/replica-http.ts';
 import { type DoctorFinding, fail, ok, warn } from './finding.ts';
 
@@ -29,40 +25,31 @@ export interface PeerAnswer {
   readonly aheadMs: number | null;
 }
 
-export async function askMembers(config: NodeConfig, epochs: EpochChain, key: SecretKey, timeoutMs: number) {
-  const { chainId, members } = epochs.last;
-  const signer = clientSigner(key, chainId);
-  const request = { epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs };
-  const ask = async (name: string, url: string | undefined): Promise<PeerAnswer> => {
-    if (url === undefined) return { name, problem: 'no address', build: null, aheadMs: null };
-    const poller = new Poller(name, { ...request, url });
-    const end = performance.now() + timeoutMs;
-    while (poller.report === null && poller.problem === 'silent' && performance.now() < end) await sleep(20);
-    const { report, problem, aheadMs, build } = poller;
-    poller.close();
+export async function askMembers(config: NodeConfig, key: SecretKey, timeoutMs: number) {
+  const network = readNetwork({ config: config.file });
+  const { picture, answers } = await examineNetwork(network, key, timeoutMs);
+  const all = [...answers].map(([name, { report, problem, aheadMs, build, url }]): PeerAnswer => {
     // [AUTH-11] An older member of a closed chain refuses this reader, but can still work with this build.
     const isRefused =
       problem === 'read-refused' ||
       (problem === 'handshake-version' && build !== null && commonWire(ownBuild(), build) !== null);
-    return {
-      name,
-      problem: report || isRefused ? null : printable(`${url}: ${/\bE[A-Z_]{4,}/.exec(problem)?.[0] ?? problem}`),
-      build,
-      aheadMs,
-    };
-  };
-  const others = members.filter(({ name }) => name !== config.member);
-  const [own, ...peers] = await Promise.all([
-    ask(config.member, localUrl(config)),
-    ...others.map(({ name, address }) =>
-      ask(name, addressOf(address, givenByConfig(epochs, name, config.peers.get(name)))),
-    ),
-  ]);
-  if (own.problem === null) return { isRunning: true, peers };
+    const reason = url === undefined ? 'no address' : `${url}: ${/\bE[A-Z_]{4,}/.exec(problem)?.[0] ?? problem}`;
+    return { name, problem: report || isRefused ? null : printable(reason), build, aheadMs };
+  });
+  const peers = all.filter(({ name }) => name !== config.member);
+  if (all.some(({ name, problem }) => name === config.member && problem === null))
+    return { isRunning: true, peers, picture };
   // An observer has no member's key to sign a report with.
   const http = httpOf(config);
   const status = http === null ? null : await fetchStatus(http, timeoutMs);
-  return { isRunning: status?.node.name === config.member && status.chain.chainId === toHex(chainId), peers };
+  const isRunning = status?.node.name === config.member && status.chain.chainId === toHex(network.genesis.chainId);
+  return { isRunning, peers, picture };
+}
+
+/** An outage is only a warning before a start, because this node may end it. */
+export function checkService({ level, headline, action }: Picture, isRunning: boolean): DoctorFinding {
+  if (level === 'well') return ok(headline);
+  return (level === 'stopped' && isRunning ? fail : warn)(headline, action ?? 'run `synod why`');
 }
 
 /** The median keeps one wrong clock among several from counting against this host. */

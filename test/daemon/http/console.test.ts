@@ -3,19 +3,20 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
 import t from 'tap';
-import { Poller } from '../../../cli/shared/poller.ts';
 import { agreedProgress, askMembers, progressSchema } from '../../../cli/watch/details.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
 import { native } from '../../../crypto/native.ts';
 import { EVENT_LIMITS, Events } from '../../../daemon/http/events.ts';
 import type { Reply } from '../../../daemon/http/exchange.ts';
 import { pageRoutes } from '../../../daemon/http/page.ts';
+import { Poller } from '../../../daemon/telemetry/poller.ts';
 import { DISPUTE_MS } from '../../../inspect/reports/examiner.ts';
 import type { Picture } from '../../../inspect/reports/feed.ts';
 import { Overview } from '../../../inspect/reports/overview.ts';
 import { changeOf } from '../../../inspect/reports/picture.ts';
 import { RING_ENTRIES_MAX, Ring } from '../../../inspect/reports/ring.ts';
 import { decodeReport, encodeReport } from '../../../inspect/reports/self-report.ts';
+import { SETTLE_MS } from '../../../inspect/reports/steady.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
@@ -37,7 +38,7 @@ const proof = (block = high!) => fx.certificate(block);
 const rest = { draining: false, writingMs: 0, version: '1', disk: null, oldestMs: null, header: null };
 
 /** Returns the picture after the last member has made this claim for `ms`. */
-function pictureOf(claim: object, certificate: Certificate = proof(), ms = DISPUTE_MS): Picture {
+function pictureOf(claim: object, certificate: Certificate = proof(), ms = DISPUTE_MS + SETTLE_MS): Picture {
   const answers = fx.members.map(({ id, name }) => {
     const explanation = { ...fx.calm(id), ...at(), ...(id === 3 ? claim : {}) };
     const report = {
@@ -49,8 +50,9 @@ function pictureOf(claim: object, certificate: Certificate = proof(), ms = DISPU
     };
     return [name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
   });
-  const overview = new Overview(context.genesis, epochs);
+  const overview = new Overview({ genesis: context.genesis, epochs });
   overview.update(new Map(answers), 0);
+  overview.update(new Map(answers), Math.min(ms, DISPUTE_MS));
   return overview.update(new Map(answers), ms);
 }
 const blame = ({ accusations }: Picture) => accusations.map(({ code, who }) => `${code} ${who}`);
@@ -84,7 +86,7 @@ t.test('[CON-4] the reports of every protocol are accepted', async (t) => {
       const report = { ...rest, controls: [], commits: [], explanation: core!.explain(), certificate: null };
       return [genesis.initial.members[id]!.name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
     });
-    const overview = new Overview(genesis, new EpochChain({ genesis, crypto: native }));
+    const overview = new Overview({ genesis, epochs: new EpochChain({ genesis, crypto: native }) });
     t.same(overview.update(new Map(answers), 0).causes, [], protocol);
   }
 });
@@ -107,7 +109,9 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
     epochs,
     crypto: native,
     timeoutMs: 30_000,
-    signer: clientSigner(SecretKey.generate(), chainId),
+    signer: () => clientSigner(SecretKey.generate(), chainId),
+    pauseMs: () => 0,
+    learnsEpochs: true,
   };
   const pollers = [
     new Poller(names[1]!, { ...request, openSocket }),

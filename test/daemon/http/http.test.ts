@@ -439,7 +439,7 @@ t.test('HTTP: reads', async (t) => {
   t.strictSame((await ask(`${url}/v1/openapi.json`)).body, JSON.parse(openapiText()));
   const head = await fetch(`${url}/healthz`, { method: 'HEAD' });
   t.strictSame([head.status, await head.text()], [200, '']);
-  t.equal(http.routes.length, 23);
+  t.equal(http.routes.length, 24);
   await replica.resetTo(900);
   t.equal((await ask(`${url}/v1/blocks/7`)).status, 200, 'LOG-10: below the gap');
   t.match((await ask(`${url}/v1/status`)).body, { lowest: 1, gaps: [{ from: 41, to: 900 }] });
@@ -469,9 +469,9 @@ t.test('HTTP: /readyz reports why the node is not ready, and /v1/status reports 
       '2 of 4 replicas answer, 3 are needed; replica-2 was last heard 0 ms ago, replica-3 was last heard 0 ms ago',
     ],
     [
-      { ...calm, phase: 'view-change', waits: [wait] },
+      { ...calm, phase: 'view-change', waits: [{ ...wait, since: asMillis(calm.at - 4_000) }] },
       'view-change',
-      'no view is active for 400 ms: 1 of 4 replicas ask for view 1, 3 are needed; replica-2 answers and has not asked',
+      'no view is active for 4.0 s: 1 of 4 replicas ask for view 1, 3 are needed; replica-2 answers and has not asked',
     ],
     [
       { ...calm, phase: 'catching-up', highestSeen: asHeight(900) },
@@ -499,6 +499,8 @@ t.test('HTTP: /readyz reports why the node is not ready, and /v1/status reports 
     const { status, body } = await ask(`${url}/readyz`);
     t.strictSame([status, body], [503, { error: { code, message: words } }]);
   }
+  replica.explanation = { ...calm, phase: 'view-change', waits: [wait] };
+  t.equal((await ask(`${url}/readyz`)).status, 200, '[WHY-18] all replicas change the view together');
   replica.explanation = { ...calm, highestSeen: asHeight(8), waits: [{ ...wait, what: 'prepare' }] };
   t.equal((await ask(`${url}/readyz`)).status, 200, 'a window ahead is the normal case');
   const { body } = await ask(`${url}/v1/status`);

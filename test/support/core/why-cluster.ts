@@ -1,9 +1,11 @@
 // Runs `synod why` on a simulated cluster, so that tests can compare the diagnosis with the injected faults.
 
+import { decodeReport, encodeReport, type SelfReport } from '../../../inspect/reports/self-report.ts';
 import { type Cause, diagnose } from '../../../inspect/why/diagnosis.ts';
 import { type Asked, diagnoseNetwork, networkSpeech } from '../../../inspect/why/network.ts';
 import { causeWords, speechOf } from '../../../inspect/why/words.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import type { Explanation } from '../../../protocol/explanation.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 
@@ -49,7 +51,7 @@ export function network(cluster: Cluster) {
   const members = cluster.nodes.length;
   const quorum = cluster.nodes.find(({ core }) => core !== null)!.core!.explain().quorum;
   const diagnosis = diagnoseNetwork({ members, quorum, asked });
-  const speech = networkSpeech(asked, nameOf);
+  const speech = networkSpeech(asked, namesOf(cluster));
   return {
     ...diagnosis,
     codes: codesOf(diagnosis.causes.map(({ cause }) => cause)),
@@ -62,13 +64,16 @@ export function own(cluster: Cluster, id: number) {
   const { core, writingMs } = cluster.nodes[id]!;
   const explanation = core!.explain();
   const diagnosis = diagnose({ explanation, draining: false, writingMs });
-  const speech = speechOf(
-    explanation,
-    cluster.nodes.map((node) => nameOf(node.id)),
-  );
+  const speech = speechOf(explanation, namesOf(cluster));
   return { ...diagnosis, words: diagnosis.causes.map((cause) => causeWords(cause, speech)) };
+}
+
+/** Returns a report as an examiner decodes it. */
+export function selfReport(explanation: Explanation, more: Partial<SelfReport> = {}): SelfReport | null {
+  const empty = { disk: null, oldestMs: null, header: null, certificate: null, controls: [], commits: [] };
+  return decodeReport(encodeReport({ ...empty, draining: false, writingMs: 0, version: '1', explanation, ...more }));
 }
 
 export const codesOf = (causes: readonly Cause[]): string[] => causes.map(({ code, who }) => `${code} ${who}`);
 
-const nameOf = (id: number): string => `node-${id}`;
+const namesOf = ({ nodes }: Cluster): string[] => nodes.map(({ id }) => `node-${id}`);

@@ -17,6 +17,7 @@ import { Reporter } from '../../../daemon/telemetry/reporter.ts';
 import type { ClientSocket } from '../../../daemon/transport/client.ts';
 import { Transport } from '../../../daemon/transport/peers.ts';
 import type { ClientSigner } from '../../../keys/client-key.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView, type Hash, type Height } from '../../../protocol/base/types.ts';
 import type { Build } from '../../../protocol/base/versions.ts';
@@ -444,7 +445,17 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
   // The cast: only kinds of frames get here.
   const signStatement = (kind: string, payload: Bytes) => self.sign(frameSigningBytes(chainId, kind as Kind, payload));
   const epochs = new EpochChain({ genesis, crypto: native });
-  const feed = new Reporter({ replica, epochs, name: 'node-1', version: '0.1.0' });
+  const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
+  const feed = new Reporter({
+    replica,
+    epochs,
+    name: 'node-1',
+    version: '0.1.0',
+    meter: metrics,
+    logger: silent,
+    key: SecretKey.generate,
+    urlOf: () => undefined,
+  });
   const gateway = new Gateway({
     report: () => feed.encoded(),
     replica,
@@ -458,7 +469,6 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     ...(options.epochs && { epochs: options.epochs }),
   });
   const sockets: ClientSocket[] = [];
-  const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
   const transport = await Transport.open({
     self: replica.self,
     credentials: {

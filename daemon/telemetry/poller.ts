@@ -4,37 +4,57 @@ import { Conversation, type ConversationRequest } from '../../client/net/convers
 import { learnEpochs, learnProofs } from '../../client/net/epochs.ts';
 import { randomBytes } from '../../client/runtime.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
-import { REPORT_MS } from '../../daemon/telemetry/reporter.ts';
-import { decodeReport, type SelfReport } from '../../inspect/reports/self-report.ts';
+import { decodeReport, REPORT_MS, type SelfReport } from '../../inspect/reports/self-report.ts';
+import type { ClientSigner } from '../../keys/client-key.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import type { GatewayMessage } from '../../protocol/wire/client-messages.ts';
 import { type Frame, frameSigningBytes } from '../../protocol/wire/codec.ts';
 
 export const POLL_MS = 250;
-/** A report counts for this long after its query was sent. */
-const FRESH_MS = 1_250;
+/** A report counts for this long after its query was sent, plus the pause and three round trips. */
+const FRESH_MS = 1_000;
+const ROUND_TRIP_MS_MAX = 1_500;
 const REDIAL_MS = 1_000;
+
+export interface PollRequest extends Omit<ConversationRequest, 'url' | 'signer'> {
+  readonly url: string | undefined;
+  readonly signer: () => ClientSigner;
+  /** The time from an answer to the next query. */
+  readonly pauseMs: () => number;
+  /** True if the member's epoch proofs are added to `epochs`. */
+  readonly learnsEpochs: boolean;
+}
 
 export class Poller {
   /** The reason why there is no report. */
   problem = 'silent';
+  /** False until the first answer or failure. */
+  isSettled = false;
   /** The least by which this host's clock is ahead of the member's; negative: behind. Null if unknown. */
   aheadMs: number | null = null;
   readonly #name: string;
-  readonly #request: ConversationRequest;
+  readonly #request: PollRequest;
   #talk: Conversation | null = null;
   #timer: NodeJS.Timeout | undefined;
   #query: { readonly nonce: Uint8Array; readonly at: number } | null = null;
-  #last: { readonly report: SelfReport; readonly at: number } | null = null;
+  #last: { readonly report: SelfReport; readonly at: number; readonly freshMs: number } | null = null;
 
-  constructor(name: string, request: ConversationRequest) {
+  constructor(name: string, request: PollRequest) {
     this.#name = name;
     this.#request = request;
     this.#dial();
   }
 
   get report(): SelfReport | null {
-    return this.#last !== null && performance.now() - this.#last.at < FRESH_MS ? this.#last.report : null;
+    return this.#last !== null && this.ageMs < this.#last.freshMs ? this.#last.report : null;
+  }
+
+  get ageMs(): number {
+    return performance.now() - (this.#last?.at ?? 0);
+  }
+
+  get url(): string | undefined {
+    return this.#request.url;
   }
 
   get build(): Conversation['build'] {
@@ -51,8 +71,13 @@ export class Poller {
   }
 
   #dial(): void {
+    const { url, signer, learnsEpochs, pauseMs } = this.#request;
+    if (url === undefined) {
+      [this.problem, this.isSettled] = ['no-address', true];
+      return;
+    }
     this.#talk = new Conversation(
-      { ...this.#request, expected: this.#key },
+      { ...this.#request, url, signer: signer(), expected: this.#key },
       {
         ready: () => this.#ask(true),
         message: (message, frame) => {
@@ -61,27 +86,30 @@ export class Poller {
         },
         ended: (code) => {
           this.problem = code ?? 'closed';
+          this.isSettled = true;
           this.#last = null;
           // The member may have a new key.
-          if (code === 'handshake-unexpected-peer') void learnEpochs({ ...this.#request, signer: undefined });
+          if (code === 'handshake-unexpected-peer' && learnsEpochs)
+            void learnEpochs({ ...this.#request, url, signer: undefined });
           clearTimeout(this.#timer);
-          this.#timer = setTimeout(() => this.#dial(), REDIAL_MS);
+          this.#timer = setTimeout(() => this.#dial(), Math.max(REDIAL_MS, pauseMs()));
         },
       },
     );
   }
 
   #ask(forEpochs: boolean): void {
-    if (forEpochs) this.#talk?.ask({ kind: 'query-epochs', from: asEpoch(this.#request.epochs.last.epoch + 1) });
+    if (forEpochs && this.#request.learnsEpochs)
+      this.#talk?.ask({ kind: 'query-epochs', from: asEpoch(this.#request.epochs.last.epoch + 1) });
     this.#query = { nonce: randomBytes(32), at: performance.now() };
     this.#talk?.ask({ kind: 'query-explain', nonce: this.#query.nonce });
   }
 
   /** [CON-3] Returns why the message is refused, or null. Anybody on the path can cause a refusal, so it accuses nobody. */
   #take(message: GatewayMessage, { kind, payload, signature }: Frame): string | null {
-    const { epochs, crypto } = this.#request;
+    const { epochs, crypto, learnsEpochs, pauseMs } = this.#request;
     const { chainId } = epochs.last;
-    if (message.kind === 'epochs') return learnProofs(epochs, message.proofs)?.code ?? null;
+    if (message.kind === 'epochs') return (learnsEpochs && learnProofs(epochs, message.proofs)?.code) || null;
     if (message.kind !== 'explain-here') return 'frame-kind';
     if (this.#query === null || !equalBytes(message.nonce, this.#query.nonce)) return 'report-stale';
     const key = this.#key;
@@ -90,14 +118,17 @@ export class Poller {
     if (report === null) return 'report-malformed';
     // A new member briefly remains an observer, which has no peers.
     if (report.explanation.peers.length === 0) return 'still-observer';
-    this.#last = { report, at: this.#query.at };
+    const { at } = this.#query;
+    const roundTripMs = performance.now() - at;
+    this.#last = { report, at, freshMs: FRESH_MS + pauseMs() + 3 * Math.min(roundTripMs, ROUND_TRIP_MS_MAX) };
+    this.isSettled = true;
     if (report.wallClock !== undefined) {
       const most = Date.now() - report.wallClock;
-      this.aheadMs = Math.min(most, Math.max(0, most - (performance.now() - this.#query.at) - REPORT_MS));
+      this.aheadMs = Math.min(most, Math.max(0, most - roundTripMs - REPORT_MS));
     }
     this.#query = null;
     this.problem = 'silent';
-    this.#timer = setTimeout(() => this.#ask(report.explanation.epoch > epochs.last.epoch), POLL_MS);
+    this.#timer = setTimeout(() => this.#ask(report.explanation.epoch > epochs.last.epoch), pauseMs());
     return null;
   }
 }

@@ -1,0 +1,84 @@
+// Gets the verdict on a network for a command: from the members' signed reports, or else from a node that the user names.
+
+import { toHex } from '../../crypto/bytes.ts';
+import { NetworkWatch } from '../../daemon/telemetry/watch.ts';
+import { type Picture, pictureSchema } from '../../inspect/reports/feed.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import { printable } from '../../protocol/base/printable.ts';
+import { latestEpochs, type ReaderOptions, readerKey, urlOf } from './clients.ts';
+import { type Endpoint, findEndpoints, findNetwork, isByAddress, type Network } from './network.ts';
+import { fetchAnswer, problemWords } from './replica-http.ts';
+
+export interface Examined extends Pick<Network, 'seat' | 'endpoints'> {
+  readonly picture: Picture;
+  /** The members' answers, by name. Empty if only HTTP addresses were given. */
+  readonly answers: NetworkWatch['pollers'];
+}
+
+/** A node may take this long for its own examination. */
+const NODE_MS = 8_000;
+
+export const watchOf = ({ genesis, epochs, replicas, seat }: Network, key: SecretKey, timeoutMs = 5_000) =>
+  new NetworkWatch({
+    genesis,
+    epochs,
+    seat,
+    timeoutMs,
+    key: () => key,
+    urlOf: (member) => urlOf(member, replicas, epochs) ?? member.address,
+  });
+
+/** [CON-7] If only addresses are given and no node there gives a verdict, returns the reasons. */
+export async function examine(options: ReaderOptions & { readonly timeout: number }): Promise<Examined | string> {
+  if (!isByAddress(options)) {
+    const found = findNetwork(options);
+    const network = { ...found, epochs: await latestEpochs(found) };
+    return examineNetwork(network, await readerKey(options, network), options.timeout);
+  }
+  const { endpoints } = findEndpoints(options);
+  const picture = await askNodes(endpoints, null, options.timeout);
+  return typeof picture === 'string' ? picture : { picture, answers: new Map(), endpoints, seat: undefined };
+}
+
+/** If the members refuse the key, or none answers, asks the known HTTP APIs. `network.epochs` learns the members' later epochs. */
+export async function examineNetwork(
+  network: Network,
+  key: SecretKey,
+  timeoutMs: number,
+  isBrief = false,
+): Promise<Examined> {
+  const watch = watchOf(network, key, timeoutMs);
+  const picture = await watch.examine({ isBrief });
+  const examined = { picture, answers: new Map(watch.pollers), seat: network.seat, endpoints: network.endpoints };
+  watch.close();
+  const isClosed = picture.causes[0]?.code === 'read-refused';
+  if (!isClosed && picture.phase !== 'unreachable') return examined;
+  const told = await askNodes(network.endpoints, toHex(network.genesis.chainId), timeoutMs);
+  if (typeof told !== 'string') return { ...examined, picture: told };
+  return isClosed && told !== ''
+    ? { ...examined, picture: { ...picture, action: `${picture.action}; ${told}` } }
+    : examined;
+}
+
+/** Returns the picture on which most nodes agree, or else the reasons why there is none. */
+async function askNodes(
+  endpoints: readonly Endpoint[],
+  chainId: string | null,
+  timeoutMs: number,
+): Promise<Picture | string> {
+  const known = endpoints.filter(({ http }) => http !== null);
+  const asked = known.map(async ({ name, http }) => {
+    const answer = await fetchAnswer(`${http}/v1/verdict`, timeoutMs + NODE_MS);
+    const picture = 'json' in answer ? pictureSchema.safeParse(answer.json).data : undefined;
+    let problem = 'problem' in answer ? answer.problem : 'not-synod';
+    if (picture && chainId !== null && picture.chain.chainId !== chainId) problem = 'other-chain';
+    else if (picture && name !== null && picture.source.name !== name) problem = 'other-replica';
+    else if (picture) return picture;
+    return `${printable(http!)} gives no verdict: ${problemWords(problem)} [${problem}]`;
+  });
+  const answers = await Promise.all(asked);
+  const pictures = answers.filter((each) => typeof each !== 'string');
+  const gist = ({ service, causes: [first] }: Picture) => `${service.code} ${first?.code} ${first?.who}`;
+  const votes = (picture: Picture) => pictures.filter((other) => gist(other) === gist(picture)).length;
+  return pictures.toSorted((a, b) => votes(b) - votes(a))[0] ?? answers.join('; ');
+}

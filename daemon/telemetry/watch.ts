@@ -1,0 +1,89 @@
+// The one examiner: asks all members for signed reports, and makes the picture. The commands and each node use it.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { openWebSocket } from '../../client/net/socket.ts';
+import { equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { DISPUTE_MS } from '../../inspect/reports/examiner.ts';
+import type { Picture } from '../../inspect/reports/feed.ts';
+import { type MemberAnswer, Overview, type OverviewParts } from '../../inspect/reports/overview.ts';
+import type { SelfReport } from '../../inspect/reports/self-report.ts';
+import { clientSigner } from '../../keys/client-key.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import type { Member } from '../../protocol/base/types.ts';
+import { POLL_MS, Poller } from './poller.ts';
+
+export interface WatchParts extends OverviewParts {
+  /** The key with which to read. */
+  readonly key: () => SecretKey;
+  readonly urlOf: (member: Member) => string | undefined;
+  /** For each step of a connection. */
+  readonly timeoutMs: number;
+  /** Set inside a node: its report needs no connection, and only the node may add to `epochs`. */
+  readonly own?: () => SelfReport;
+}
+
+/** With more members, each is asked less often. */
+const MEMBERS_AT_FULL_RATE = 8;
+
+export class NetworkWatch {
+  readonly overview: Overview;
+  readonly pollers = new Map<string, Poller>();
+  readonly #parts: WatchParts;
+  #members: readonly Member[] = [];
+  #pauseMs = POLL_MS;
+  #isClosed = false;
+
+  constructor(parts: WatchParts) {
+    this.#parts = parts;
+    this.overview = new Overview(parts);
+  }
+
+  /** Returns the picture of the latest answers. From now on, asks each member every `pauseMs`; null ends all connections. */
+  look(pauseMs: number | null = POLL_MS): Picture {
+    const { epochs, own, seat } = this.#parts;
+    const { members } = epochs.last;
+    this.#pauseMs = (pauseMs ?? POLL_MS) * Math.max(1, members.length / MEMBERS_AT_FULL_RATE);
+    this.#connect(pauseMs === null || this.#isClosed ? [] : members.filter(({ name }) => !own || name !== seat));
+    const answers = new Map<string, MemberAnswer>([...this.pollers].filter(([, { isSettled }]) => isSettled));
+    const report = own?.();
+    if (seat && report?.explanation.peers.length) answers.set(seat, { report, problem: '' });
+    return this.overview.update(answers, performance.now());
+  }
+
+  /** [CON-7] Waits until each member has answered or failed. If something is wrong and unless `isBrief`, watches a moment longer, to expose false reports. */
+  async examine({ isBrief = false, look = () => this.look() }): Promise<Picture> {
+    const { timeoutMs } = this.#parts;
+    const isGathered = () => [...this.pollers.values()].every(({ isSettled }) => isSettled);
+    look();
+    for (const end = performance.now() + 2 * timeoutMs; !isGathered() && performance.now() < end; ) await sleep(20);
+    for (const end = performance.now() + DISPUTE_MS + 3 * POLL_MS; ; await sleep(POLL_MS / 2)) {
+      const picture = look();
+      const isClear = picture.phase === 'unreachable' || (picture.level === 'well' && !this.overview.isSettling);
+      if (isBrief || isClear || performance.now() > end) return picture;
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#connect([]);
+  }
+
+  /** A member with a new key or address gets a new poller. */
+  #connect(members: readonly Member[]): void {
+    const { epochs, key, urlOf, own, timeoutMs } = this.#parts;
+    for (const { name, address, publicKey } of this.#members) {
+      const now = members.find((member) => member.name === name);
+      if (now && now.address === address && equalBytes(now.publicKey, publicKey)) continue;
+      this.pollers.get(name)?.close();
+      this.pollers.delete(name);
+    }
+    this.#members = members;
+    for (const member of members.filter(({ name }) => !this.pollers.has(name))) {
+      const request = { epochs, crypto: native, openSocket: openWebSocket, timeoutMs };
+      const pacing = { pauseMs: () => this.#pauseMs, learnsEpochs: !own };
+      const signer = () => clientSigner(key(), epochs.last.chainId);
+      this.pollers.set(member.name, new Poller(member.name, { ...request, ...pacing, signer, url: urlOf(member) }));
+    }
+  }
+}

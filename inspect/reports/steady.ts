@@ -1,0 +1,60 @@
+// Keeps a heading still, so that a person can read it. No I/O.
+
+import { type Judgement, symptomCodes, type ToldCause } from '../why/verdict.ts';
+
+/** A change for the worse must last this long, unless it is an outage or proven. A clean handover is over sooner. */
+export const SETTLE_MS = 1_000;
+/** A cause that returns twice, each time within this time, stays until it has been absent as long. */
+const FLAP_MS = 15_000;
+
+const provenCodes: readonly string[] = ['fork', 'false-picture', 'proven-faulty'];
+
+const keyOf = ({ code, who, isClaim }: ToldCause): string => `${code} ${who} ${isClaim}`;
+
+function shapeOf({ code, causes: [first] }: Judgement): string {
+  return `${code === 'idle' ? 'served' : code} ${first === undefined ? '' : keyOf(first)}`;
+}
+
+export class Steady {
+  readonly #seen = new Map<string, { readonly told: ToldCause; readonly at: number; readonly returns: number }>();
+  #lookedAt = Number.NEGATIVE_INFINITY;
+  #shown: Judgement | null = null;
+  #differsSince: number | null = null;
+
+  get isSettling(): boolean {
+    return this.#differsSince !== null;
+  }
+
+  /** [CON-8] Returns the judgement to show. `now` is monotonic. */
+  next(fresh: Judgement, now: number): Judgement {
+    const latest = { ...fresh, causes: this.#withFlapping(fresh.causes, now) };
+    const shown = this.#shown;
+    const [first] = latest.causes;
+    const isWell = first === undefined && (latest.code === 'idle' || latest.code === 'served');
+    const isUrgent = latest.isOutage || provenCodes.includes(first?.code ?? '');
+    if (shown !== null && shapeOf(shown) !== shapeOf(latest) && !shown.isOutage && !isWell && !isUrgent) {
+      this.#differsSince ??= now;
+      if (now - this.#differsSince < SETTLE_MS) return shown;
+    }
+    this.#differsSince = null;
+    this.#shown = latest;
+    return latest;
+  }
+
+  #withFlapping(causes: readonly ToldCause[], now: number): ToldCause[] {
+    for (const [key, { at }] of this.#seen) if (now - at > FLAP_MS) this.#seen.delete(key);
+    const isRoot = ({ code, isClaim }: ToldCause) => !isClaim && !symptomCodes.includes(code);
+    for (const told of causes.filter(isRoot)) {
+      const { at = this.#lookedAt, returns = 0 } = this.#seen.get(keyOf(told)) ?? {};
+      this.#seen.set(keyOf(told), { told, at: now, returns: returns + Number(at < this.#lookedAt) });
+    }
+    this.#lookedAt = now;
+    const flapping = [...this.#seen.values()].filter(({ returns }) => returns >= 2).map(({ told }) => told);
+    const others = causes.filter((told) => !flapping.includes(told));
+    return [
+      ...others.filter(isRoot),
+      ...flapping.map((told) => ({ ...told, words: `again and again, ${told.words}` })),
+      ...others.filter((told) => !isRoot(told)),
+    ];
+  }
+}

@@ -1,0 +1,355 @@
+// The one verdict on a network: first whether its users are served, then why not. No I/O.
+
+import { hasLeader, type Protocol, quorumsAmong } from '../../protocol/base/modes.ts';
+import type { ReplicaId } from '../../protocol/base/types.ts';
+import type { Explanation } from '../../protocol/explanation.ts';
+import type { Action, Cause, CauseCode, Diagnosis, Report } from './diagnosis.ts';
+import { actionOf, isBetweenViews, isDiskStop, isFault } from './diagnosis.ts';
+import { type Margin, marginFor } from './margin.ts';
+import { type Asked, diagnoseNetwork, type NamedCause, type NetworkDiagnosis, networkSpeech } from './network.ts';
+import { estimatedService, isSlow, median, outageMs, type ServiceFigures } from './service.ts';
+import { actionWords, age, causeWords, healthyWords, mayFailWords, named, type Speech } from './words.ts';
+
+/** From the best to the worst. docs/reference/causes.md gives their meanings. */
+export const serviceCodes = ['idle', 'served', 'slow', 'partial', 'unknown', 'uncertified', 'stopped'] as const;
+export type ServiceCode = (typeof serviceCodes)[number];
+
+/** The input of a verdict. */
+export interface Hearing {
+  readonly protocol: Protocol;
+  readonly names: readonly string[];
+  readonly timeoutMs: number;
+  readonly asked: readonly Asked[];
+  /** Absent if no report can be false, and each missing one means a stopped replica: in a simulation or a recording. */
+  readonly doubt?: {
+    /** The examiner's own node, whose measurements count without a second witness. */
+    readonly seat: ReplicaId | null;
+    /** Members whose hosts refuse the examiner's connection. */
+    readonly down: readonly ReplicaId[];
+    /** The time since a new certificate was verified; null if none was. */
+    readonly provenMsAgo: number | null;
+  };
+}
+
+/** A cause in words. `by`: the members that report it. A claim may be a lie. */
+export interface ToldCause {
+  readonly code: string;
+  readonly who: readonly string[];
+  readonly words: string;
+  readonly since: number | null;
+  readonly by: readonly string[];
+  readonly isClaim: boolean;
+  readonly action: (Omit<Action, 'who'> & { readonly who: readonly string[]; readonly words: string }) | null;
+}
+
+export interface Judgement {
+  readonly code: ServiceCode;
+  /** What users get, as the first part of the headline. If they are served, the rest of a healthy headline. */
+  readonly words: string;
+  /** True if somebody must act now. */
+  readonly isOutage: boolean;
+  readonly figures: Pick<ServiceFigures, 'waitingMs' | 'commitMs' | 'usualMs' | 'refused'>;
+  /** The most important cause comes first. */
+  readonly causes: readonly ToldCause[];
+  readonly margin: Margin;
+  readonly network: NetworkDiagnosis;
+}
+
+/** A member that gave a report. */
+interface Witness {
+  readonly id: ReplicaId;
+  readonly report: Report;
+  readonly service: ServiceFigures;
+  readonly diagnosis: Diagnosis;
+}
+
+/** A block this recent shows that the network orders now. */
+const ORDERING_MS = 1_500;
+/** Members compare their states every few seconds. */
+const UNCERTIFIED_MS_MIN = 10_000;
+const SLOW_WRITE_MS = 100;
+
+/** [WHY-14] */
+export function judge(hearing: Hearing): Judgement {
+  const { protocol, names, asked, doubt } = hearing;
+  const { quorum, oneHonest } = quorumsAmong(protocol, names.length);
+  const network = diagnoseNetwork({ members: names.length, quorum, asked, witnesses: doubt ? oneHonest : 1 });
+  const speech = networkSpeech(asked, names);
+  const witnesses = asked.flatMap(({ replica: id, report }, index): Witness[] => {
+    const diagnosis = network.replicas[index]?.diagnosis;
+    if (!report || !diagnosis) return [];
+    return [{ id, report, diagnosis, service: report.service ?? estimatedService(report.explanation) }];
+  });
+  const panel = new Panel(hearing, witnesses, network, speech);
+  const slowDisks = panel.slowDisks();
+  const voting = network.margin.voting.filter((id) => !slowDisks.some(({ cause }) => cause.who.includes(id)));
+  const margin = slowDisks.length === 0 ? network.margin : marginFor(voting, { ...network.margin, quorum });
+  const causes = [...network.causes.filter(({ cause }) => !isOfDisk(cause)), ...slowDisks];
+  const service = panel.outage() ?? panel.trouble() ?? panel.served(margin);
+  const rank = (said: NamedCause) => rankOf(said, service.code);
+  return {
+    isOutage: false,
+    ...service,
+    figures: panel.figures(),
+    causes: causes.sort((a, b) => rank(a) - rank(b)).map((said) => toldOf(said, causes, speech)),
+    margin,
+    network,
+  };
+}
+
+type Outcome = Pick<Judgement, 'code' | 'words'> & { readonly isOutage?: boolean };
+
+const outage = (code: ServiceCode, words: string): Outcome => ({ code, words, isOutage: true });
+
+/** Weighs the witnesses. [WHY-15] A statement is a fact if the seat makes it, or so many members that one is honest. */
+class Panel {
+  readonly #hearing: Hearing;
+  readonly #all: readonly Witness[];
+  readonly #network: NetworkDiagnosis;
+  readonly #speech: Speech;
+  readonly #quorum: number;
+  readonly #oneHonest: number;
+  readonly #outageMs: number;
+  /** The time since the network is known to have ordered anything. */
+  readonly #quietMs: number;
+
+  constructor(hearing: Hearing, all: readonly Witness[], network: NetworkDiagnosis, speech: Speech) {
+    const { quorum, oneHonest } = quorumsAmong(hearing.protocol, hearing.names.length);
+    this.#hearing = hearing;
+    this.#all = all;
+    this.#network = network;
+    this.#speech = speech;
+    this.#quorum = quorum;
+    this.#oneHonest = hearing.doubt ? oneHonest : 1;
+    this.#outageMs = outageMs(hearing.timeoutMs);
+    const reported = -this.#most((each) => -quietMsOf(each));
+    this.#quietMs = Math.min(reported, hearing.doubt?.provenMsAgo ?? reported);
+  }
+
+  /** Returns the outcome if users get nothing, or nothing is known. Otherwise null. */
+  outage(): Outcome | null {
+    const { names, doubt, timeoutMs } = this.#hearing;
+    if (this.#all.length === 0) return outage('unknown', 'nothing is known of the network');
+    const unable = this.#all.filter((each) => !this.#isAble(each));
+    const isAble = this.#isFact(this.#all.filter((each) => !unable.includes(each)));
+    const isLeaderless = this.#network.state === 'view-change' && this.#most(leaderlessMs) > this.#outageMs;
+    if (isLeaderless || (this.#network.state === 'stopped' && !(doubt && isAble))) {
+      const lost = new Set([...unable.map(({ id }) => id), ...(doubt?.down ?? [])]);
+      const isFull = this.#network.causes.some(({ cause }) => isDiskStop(cause));
+      if (!doubt || isFull || (lost.size > names.length - this.#quorum && unable.length > 0))
+        return outage('stopped', 'nothing is ordered');
+      if (!isAble) return outage('unknown', `${this.#usersOf(unable)} are not served, and the rest is unknown`);
+    }
+    if (this.#all.length >= this.#quorum && this.#all.every(refusesAll)) return outage('stopped', 'nothing is ordered');
+    const waitedMs = Math.min(this.#quietMs, this.#most(unservedMs));
+    if (waitedMs > this.#outageMs) return outage('stopped', `nothing has been ordered for ${age(waitedMs)}`);
+    const uncertifiedMs = this.#most(({ report }) => report.state?.waitingMs ?? 0);
+    if (uncertifiedMs > Math.max(UNCERTIFIED_MS_MIN, 3 * timeoutMs) && !this.#isSeatAlone())
+      return outage('uncertified', `transactions are ordered, but no result could be proved for ${age(uncertifiedMs)}`);
+    return null;
+  }
+
+  /** Returns the outcome if some users get nothing, or users wait. Otherwise null. */
+  trouble(): Outcome | null {
+    const { protocol, timeoutMs } = this.#hearing;
+    const { state, causes } = this.#network;
+    const isOrdering = this.#hearing.doubt !== undefined && this.#quietMs < ORDERING_MS;
+    if (!this.#isFact(this.#all))
+      return { code: 'unknown', words: `too few members answer to know whether users are served` };
+    if (state === 'stopped' && !isOrdering) return { code: 'unknown', words: 'users may not be served' };
+    const unserved = this.#all.filter(
+      (each) => unservedMs(each) > this.#outageMs && (quietMsOf(each) > this.#outageMs || refusesAll(each)),
+    );
+    if (unserved.length > 0) {
+      const others = this.#quietMs < this.#outageMs ? 'other users are' : 'nothing else is ordered';
+      return { code: 'partial', words: `${this.#usersOf(unserved)} are not served, and ${others}` };
+    }
+    const late = this.#all.filter(
+      ({ service: { waitingMs, commitMs, usualMs, refusedMs } }) =>
+        isSlow(commitMs ?? 0, usualMs) ||
+        waitingMs > Math.max(timeoutMs, ORDERING_MS, 5 * (usualMs ?? 0)) ||
+        refusedMs > timeoutMs,
+    );
+    const worst = median(late, ({ service }) => Math.max(service.waitingMs, service.commitMs ?? 0))?.service;
+    if (worst !== undefined) return { code: 'slow', words: `slow, ${this.#usersOf(late)} ${delayWords(worst)}` };
+    const primary = this.#lead()?.primary;
+    const isAway = causes.some(({ cause }) => awayCodes.includes(cause.code) && cause.who.some((id) => id === primary));
+    return !isOrdering && (state === 'view-change' || (isAway && hasLeader({ protocol })))
+      ? { code: 'slow', words: 'users must wait for a new primary' }
+      : null;
+  }
+
+  served(margin: Margin): Outcome {
+    const isOrdering = this.#network.state !== 'idle' || (this.#hearing.doubt && this.#quietMs < ORDERING_MS);
+    const words = healthyWords(isOrdering ? 'ordering' : 'idle', this.#lead()!, this.#speech, margin); // `outage` found a witness
+    return { code: isOrdering ? 'served' : 'idle', words };
+  }
+
+  figures(): Judgement['figures'] {
+    const timed = this.#all.filter(({ service }) => service.commitMs !== null);
+    const { commitMs = null, usualMs = null } = median(timed, ({ service }) => service.commitMs ?? 0)?.service ?? {};
+    const waitingMs = Math.max(
+      0,
+      this.#most(({ service }) => service.waitingMs),
+    );
+    return {
+      commitMs,
+      usualMs,
+      waitingMs,
+      refused: Math.max(
+        0,
+        this.#most(({ service }) => service.refused),
+      ),
+    };
+  }
+
+  /** Returns one cause for all slow disks. A write that ends in time is named only if it explains a delay. */
+  slowDisks(): NamedCause[] {
+    const delays = this.#all.flatMap(({ service: { commitMs, usualMs } }) =>
+      isSlow(commitMs ?? 0, usualMs) ? commitMs! : [],
+    );
+    const limitMs = Math.min(this.#hearing.timeoutMs / 2, Math.max(SLOW_WRITE_MS, Math.min(...delays) / 8));
+    const slow = this.#all.filter(
+      ({ service, diagnosis }) => service.writeMs > Math.max(SLOW_WRITE_MS, limitMs) || diagnosis.causes.some(isOfDisk),
+    );
+    if (slow.length === 0) return [];
+    const who = slow.map(({ id }) => id);
+    const ms = Math.max(...slow.map((each) => writeMsOf(each)));
+    return [{ cause: { code: 'disk-slow', who, since: null, ms }, by: who, isClaim: false }];
+  }
+
+  /** Returns the highest figure that is a fact. */
+  #most(figure: (witness: Witness) => number): number {
+    const figures = this.#all.map(figure).sort((a, b) => b - a);
+    const seat = this.#all.filter(({ id }) => id === this.#hearing.doubt?.seat).map(figure);
+    return Math.max(figures[this.#oneHonest - 1] ?? Number.NEGATIVE_INFINITY, ...seat);
+  }
+
+  #isFact(some: readonly Witness[]): boolean {
+    return some.length >= this.#oneHonest || some.some(({ id }) => id === this.#hearing.doubt?.seat);
+  }
+
+  /** True if the seat's state alone is not certified, and so many others say that theirs is. */
+  #isSeatAlone(): boolean {
+    const certified = this.#all.filter(
+      ({ report }) => (report.state?.waitingMs ?? UNCERTIFIED_MS_MIN) < UNCERTIFIED_MS_MIN,
+    );
+    return certified.length >= this.#quorum;
+  }
+
+  /** True if the member says that it is part of a quorum that can order. */
+  #isAble({ diagnosis: { causes, margin } }: Witness): boolean {
+    return (
+      margin.voting.length >= this.#quorum && !causes.some((each) => isDiskStop(each) || stopCodes.includes(each.code))
+    );
+  }
+
+  #usersOf(some: readonly Witness[]): string {
+    const ids = some.map(({ id }) => id);
+    return ids.length === this.#hearing.names.length ? 'users' : `users of ${named(ids, this.#speech)}`;
+  }
+
+  #lead(): Explanation | undefined {
+    const all = this.#all.map(({ report }) => report.explanation);
+    const led = all.filter((each) => !isBetweenViews(each));
+    return median(led.length >= this.#oneHonest ? led : all, ({ view, height }) => view + 1 - 1 / (height + 1));
+  }
+}
+
+const stopCodes: readonly CauseCode[] = ['no-quorum', 'working-set', 'view-change'];
+const awayCodes: readonly CauseCode[] = ['member-away', 'cut-off', 'primary-silent'];
+
+const quietMsOf = ({ service }: Witness): number => service.quietMs ?? Number.POSITIVE_INFINITY;
+const unservedMs = ({ service }: Witness): number => Math.max(service.waitingMs, service.refusedMs);
+
+/** A diverged application still takes submissions. */
+const refusesAll = ({ report: { app } }: Witness): boolean => Boolean(app) && app?.stage !== 'diverged';
+
+function leaderlessMs({ report: { explanation }, diagnosis }: Witness): number {
+  return explanation.at - (diagnosis.causes.find(({ code }) => code === 'view-change')?.since ?? explanation.at);
+}
+
+const isOfDisk = (cause: Cause): boolean =>
+  cause.code === 'disk-slow' || (cause.code === 'stalled' && cause.what === 'disk');
+
+const writeMsOf = ({ service, diagnosis }: Witness): number =>
+  Math.max(service.writeMs, ...diagnosis.causes.map((cause) => (isOfDisk(cause) && 'ms' in cause ? cause.ms : 0)));
+
+function delayWords({ waitingMs, commitMs, usualMs, refusedMs }: ServiceFigures): string {
+  const ms = Math.max(waitingMs, commitMs ?? 0);
+  if (refusedMs > ms) return 'are often refused';
+  return `wait ${age(ms)}${usualMs === null ? '' : ` instead of ${age(usualMs)}`}`;
+}
+
+// ---- the causes ------------------------------------------------------------------------------------------------------
+
+/** Causes that often follow from another one. */
+export const symptomCodes: readonly string[] = [
+  'view-change',
+  'asks-alone',
+  'primary-silent',
+  'primary-slow',
+  'proposal-missing',
+  'votes-missing',
+  'checkpoint-missing',
+  'block-missing',
+  'catching-up',
+  'not-voting',
+  'held-back',
+] satisfies CauseCode[];
+
+/** Nothing waits for these, so they explain no outage. */
+const asideCodes: readonly string[] = ['clock-off', 'report-missing', 'accused'];
+
+/** Returns a lower number for a more important cause. */
+function rankOf({ cause, isClaim }: NamedCause, service: ServiceCode): number {
+  if (!isFault(cause)) return 5;
+  if (isClaim) return 4;
+  if (asideCodes.includes(cause.code) || (cause.code === 'disk-low' && !isDiskStop(cause))) return 3;
+  if (service === 'uncertified' && cause.code.startsWith('app')) return 0;
+  return symptomCodes.includes(cause.code) ? 2 : 1;
+}
+
+/** [WHY-15] No action is aimed at a member on one member's word. */
+function toldOf(said: NamedCause, all: readonly NamedCause[], speech: Speech): ToldCause {
+  const { cause, by, isClaim = false } = said;
+  const facts = all.flatMap((each) => (each.isClaim ? [] : [each.cause]));
+  const proposed = actionOf([cause, ...facts]);
+  const isNamed = (id: ReplicaId) => facts.some(({ who }) => who.includes(id));
+  // A check of the MTU blames nobody.
+  const isFounded = proposed?.reason === 'small-frames' || (!isClaim && (proposed?.who.every(isNamed) ?? true));
+  const who = by.length > 0 ? by : cause.who;
+  const action: Action | null = isFounded ? proposed : { code: 'look', who, count: who.length };
+  const claim = isClaim ? `${named(by, speech)} ${by.length === 1 ? 'claims' : 'claim'} that ` : '';
+  return {
+    ...cause,
+    who: cause.who.map(speech.nameOf),
+    words: claim + causeWords(cause, speech),
+    since: cause.since,
+    by: by.map(speech.nameOf),
+    isClaim,
+    action: action && { ...action, who: action.who.map(speech.nameOf), words: actionWords(action, speech) },
+  };
+}
+
+/** [WHY-16] Returns the sentence, and its colour. With a warning there is a cause, but no outage. */
+export function verdictOf({ code, words, isOutage, causes, margin }: Judgement) {
+  const [first] = causes;
+  const action = first?.action?.words ?? null;
+  const told = (level: 'well' | 'warning' | 'stopped', headline: string) => ({ level, headline, action });
+  const isServed = code === 'idle' || code === 'served';
+  if (first?.code === 'fork') return told('stopped', `no receipt can be trusted: ${first.words}`);
+  if (first?.code === 'uplink-full' && (isServed || code === 'slow'))
+    return told('well', `at capacity: users are served${isServed ? '' : ' slowly'}, and ${first.words}`);
+  if (isServed)
+    return first === undefined
+      ? told('well', `healthy: ${words}`)
+      : told('warning', `degraded: users are served, but ${first.words}; ${mayFailWords(margin)}`);
+  const level = isOutage ? 'stopped' : 'warning';
+  if (first !== undefined && !asideCodes.includes(first.code)) return told(level, `${words}: ${first.words}`);
+  if (code === 'unknown') return told(level, first === undefined ? words : `${words}: ${first.words}`);
+  return {
+    ...told(level, `${words}; the cause is unknown`),
+    action: 'read the logs, and run `synod doctor` on each host',
+  };
+}
