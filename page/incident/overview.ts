@@ -2,14 +2,15 @@
 
 import type { AxisLabel, BlockMark, Timeline, ViewSpan } from '../model.ts';
 import type { Track } from './load.ts';
-import { type TrackPosition, timeOf } from './player.ts';
+import { Player, type TrackPosition, timeOf } from './player.ts';
 import { namesOf, type Survey, type Trouble } from './survey.ts';
 
 const EPISODES_MAX = 50;
 
-/** Troubles of one kind that overlap in time. The words and the place are those of the first. */
-export interface Episode extends Trouble {
-  readonly place: TrackPosition;
+/** Troubles of one kind that overlap in time. */
+export interface Episode extends Pick<Trouble, 'at' | 'end' | 'kind'> {
+  /** The cause that lasted longest at any replica, for how long, and the middle of that time. */
+  settled: { readonly words: string; readonly ms: number; readonly place: TrackPosition };
   readonly members: Set<string>;
 }
 
@@ -57,19 +58,18 @@ export function overviewOf(tracks: readonly Track[]): IncidentOverview {
 
   const episodes: Episode[] = [];
   const latest = new Map<Trouble['kind'], Episode>();
+  const player = new Player(tracks);
   for (const { track, ...trouble } of all((survey) => survey.troubles)) {
+    const { at, ms, words } = trouble.settled;
+    const settled = () => ({ words, ms, place: player.placeAt(at + ms / 2 + track.survey.shiftMs) });
     let episode = latest.get(trouble.kind);
     if (episode === undefined || episode.end < trouble.at) {
-      episode = {
-        ...trouble,
-        end: trouble.at,
-        place: { track: tracks.indexOf(track), step: trouble.step },
-        members: new Set(),
-      };
+      episode = { at: trouble.at, end: trouble.at, kind: trouble.kind, settled: settled(), members: new Set() };
       episodes.push(episode);
       latest.set(trouble.kind, episode);
     }
     episode.end = Math.max(episode.end, trouble.end + track.survey.shiftMs);
+    if (ms > episode.settled.ms) episode.settled = settled();
     episode.members.add(track.origin.head.member);
   }
   const rank = ({ kind, members }: Episode) => (kind === 'outage' ? members.size : 0);

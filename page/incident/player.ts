@@ -10,12 +10,14 @@ import { asHeight } from '../../protocol/base/types.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { type SeatView, toned, type Verdict } from '../model.ts';
 import { isSameProcess, type LoadProgress, type Track } from './load.ts';
-import { namesOf, reportOf } from './survey.ts';
+import { heardBy, namesOf, reportOf } from './survey.ts';
 
 /** The frames that are kept for each member, so that a step back seldom needs a replay. */
 const FRAMES_MAX = 64;
 /** The most inputs, effects and messages that a frame describes. */
 const LINES_MAX = 12;
+/** A running replica notices a silent peer after 2 T (WHY-2), and a busy one later. */
+const NOTICE_TIMEOUTS = 3;
 
 /** A track's index, and a step in it, from 1. */
 export interface TrackPosition {
@@ -92,7 +94,38 @@ export class Player {
     }
     const { member } = own.origin.head;
     const frame = frames.get(member)!;
-    return { place, at, member, frame, frames, ...judged(frame, [...frames.values()], own.origin) };
+    const known = this.#withHindsight(
+      [...wanted].map(([name, { track }]) => ({ ...frames.get(name)!, track })),
+      at,
+    );
+    return { place, at, member, frame, frames, ...judged(frame, known, own.origin) };
+  }
+
+  /**
+   * Returns the explanations as they would be if all replicas noticed a stopped peer at once. In truth they notice it one after another,
+   * and their clocks differ, so the first of them would seem to be cut off.
+   */
+  #withHindsight(seen: readonly { explanation: Explanation; track: number }[], at: number): Explanation[] {
+    const soon = at + NOTICE_TIMEOUTS * seen[0]!.explanation.baseTimeoutMs; // the replica that takes the step is there
+    const memberOf = (track: number) => this.#tracks[track]!.origin.head.member;
+    const later = this.#tracks.flatMap((each, i) =>
+      timeOf(each, 1) <= soon && this.#covers(i, soon) ? memberOf(i) : [],
+    );
+    const goesOn = ({ track }: { track: number }) => later.includes(memberOf(track));
+    const missing = (epoch: number, id: number) =>
+      seen.filter(({ explanation: its }) => its.epoch === epoch && its.self !== id && !heardBy(its).includes(id));
+    const running = seen.filter(
+      (each) => goesOn(each) || !missing(each.explanation.epoch, each.explanation.self).some(goesOn),
+    );
+    return running.map(({ explanation, track }) => {
+      const { losses, shiftMs } = this.#tracks[track]!.survey;
+      const isGone = (id: number) =>
+        losses.items.some((loss) => loss.peer === id && loss.at >= explanation.at && loss.at + shiftMs <= soon) &&
+        missing(explanation.epoch, id).length > 0 &&
+        running.every((other) => other.explanation.self !== id);
+      const peers = explanation.peers.map((peer) => (isGone(peer.replica) ? { ...peer, connected: false } : peer));
+      return { ...explanation, peers };
+    });
   }
 
   /** True until the track's last step, or until the next segment if that continues without a gap. */
@@ -186,11 +219,11 @@ function linesOf(told: readonly Told[]): string[] {
 /** Returns what `synod why` would have said if it had asked the recorded replicas of this frame's epoch. */
 function judged(
   { explanation: own }: IncidentFrame,
-  frames: readonly IncidentFrame[],
+  explanations: readonly Explanation[],
   origin: Track['origin'],
 ): Pick<Moment, 'verdict' | 'seats'> {
   const names = namesOf(origin);
-  const known = frames.map(({ explanation }) => explanation).filter(({ epoch }) => epoch === own.epoch);
+  const known = explanations.filter(({ epoch }) => epoch === own.epoch);
   const asked = known.map((explanation) => ({ replica: explanation.self, report: reportOf(explanation) }));
   const judgement = judge({ protocol: origin.document.protocol, names, timeoutMs: own.baseTimeoutMs, asked });
   const { margin } = judgement;

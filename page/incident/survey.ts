@@ -4,7 +4,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { type ReplayCursor, Unplayable } from '../../inspect/replay/cursor.ts';
 import type { Origin } from '../../inspect/replay/origin.ts';
 import type { ReplayedStep } from '../../inspect/replay/replay.ts';
-import { type CauseCode, diagnose, isDiskStop, waitBetweenViews } from '../../inspect/why/diagnosis.ts';
+import { answers, type CauseCode, diagnose, isDiskStop, waitBetweenViews } from '../../inspect/why/diagnosis.ts';
 import { causeWords, speechOf } from '../../inspect/why/words.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import type { BlockMark, TransactionMark, ViewSpan } from '../model.ts';
@@ -35,9 +35,18 @@ export interface Trouble {
   end: number;
   /** `outage`: a replica could not order. `start`: it had not been ready since it started. */
   readonly kind: 'outage' | 'degraded' | 'start';
-  readonly words: string;
-  /** The step after which the cause appeared. */
+  /** The cause that lasted longest. The first one is often a symptom, or only a part of the truth. */
+  settled: Spell;
+  /** The step after which the trouble appeared. */
   readonly step: number;
+}
+
+/** A time in which the first cause and its members stayed the same. */
+interface Spell {
+  readonly key: string;
+  readonly at: number;
+  ms: number;
+  readonly words: string;
 }
 
 /** A list in order of insertion. When it is full, it keeps only the heaviest item of each interval of time. */
@@ -79,6 +88,8 @@ export class Survey {
   readonly blocks = new Samples<BlockMark>(({ transactions }) => transactions);
   readonly troubles = new Samples<Trouble>(({ at, end }) => end - at);
   readonly transactions = new Samples<TransactionMark>(({ tookMs }) => tookMs ?? Infinity);
+  /** The moments at which a peer stopped answering. */
+  readonly losses = new Samples<{ at: number; peer: number }>(() => 0);
   /** Add this to a time to get the network's time. Set by `finish`. */
   shiftMs = 0;
   threw = '';
@@ -88,6 +99,8 @@ export class Survey {
   #wallAheadMs: number | null = null;
   #lookedAt = -Infinity;
   #trouble: Trouble | null = null;
+  #spell: Spell | null = null;
+  #heard: readonly number[] = [];
   #isStarting: boolean;
   readonly #skewMsMin: number;
 
@@ -158,19 +171,34 @@ export class Survey {
     const last = this.views.items.at(-1);
     if (last?.view !== view || last.primary !== primary) this.views.add({ at, view, primary });
 
+    const heard = heardBy(explanation);
+    for (const peer of this.#heard) if (!heard.includes(peer)) this.losses.add({ at, peer });
+    this.#heard = heard;
+
     const { causes, ready } = diagnose(reportOf(explanation));
     if (ready && wait === undefined) this.#isStarting = false;
     const isBlocked = !ready || causes.some((cause) => blocking.includes(cause.code) || isDiskStop(cause));
     const kind = this.#isStarting ? 'start' : isBlocked ? 'outage' : 'degraded';
     if (this.#trouble !== null) this.#trouble.end = at;
-    if (causes[0] === undefined) this.#trouble = null;
-    else if (this.#trouble?.kind !== kind) {
-      const words = causeWords(causes[0], speechOf(explanation, this.#names));
-      this.#trouble = { at, end: at, kind, words, step: this.times.length + 1 };
+    const [cause] = causes;
+    if (cause === undefined) {
+      this.#trouble = this.#spell = null;
+      return;
+    }
+    const key = `${kind} ${cause.code} ${cause.who}`;
+    if (this.#spell?.key !== key)
+      this.#spell = { key, at, ms: 0, words: causeWords(cause, speechOf(explanation, this.#names)) };
+    this.#spell.ms = at - this.#spell.at;
+    if (this.#trouble?.kind !== kind) {
+      this.#trouble = { at, end: at, kind, settled: this.#spell, step: this.times.length + 1 };
       this.troubles.add(this.#trouble);
     }
+    if (this.#spell.ms > this.#trouble.settled.ms) this.#trouble.settled = this.#spell;
   }
 }
+
+export const heardBy = (explanation: Explanation): number[] =>
+  explanation.peers.flatMap((peer) => (answers(explanation, peer) ? peer.replica : []));
 
 function isQuiet({ inputs, ready }: ReplayedStep): boolean {
   return (

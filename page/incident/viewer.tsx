@@ -26,7 +26,7 @@ const clockOf = (at: number): string => dateOf(at).slice(-12);
 export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   const player = useMemo(() => new Player(tracks), [tracks]);
   const { names, from, to, timeline, episodes, outage } = useMemo(() => overviewOf(tracks), [tracks]);
-  const [place, setPlace] = useState(() => outage?.place ?? player.placeAt(to));
+  const [place, setPlace] = useState(() => outage?.settled.place ?? player.placeAt(to));
   // The slider has its own time, or a key could not move it across a gap between steps.
   const [sought, setSought] = useState<number | null>(null);
   const [[left, right], setRange] = useState<[number, number]>([from, to]);
@@ -53,7 +53,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
     setSought(time);
   };
   const jump = (episode: Episode) => {
-    go(episode.place);
+    go(episode.settled.place);
     zoom((episode.at + episode.end) / 2, 1.5 * (episode.end - episode.at) + 2 * CONTEXT_MS);
   };
   const [previous, next] = [player.beside(place, -1, skipQuiet), player.beside(place, 1, skipQuiet)];
@@ -192,7 +192,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
                   from {clockOf(episode.at)} at {list([...episode.members].sort())}
                 </span>
                 <br />
-                {episode.words}
+                {episode.settled.words}
               </button>
             ))}
           </div>

@@ -11,8 +11,8 @@ import { standInKey } from '../../sim/world/signatures.ts';
 /** How far the clock of node-3 is ahead. */
 export const SKEW_MS = 600;
 
-/** Records four replicas, of which node-0 is killed under load. Returns the paths of their segments. */
-export function recordOutage(directory: string, protocol: 'pbft' | 'raft' = 'pbft'): string[] {
+/** Records four replicas, of which some are killed under load. Returns the paths of their segments. */
+export function recordOutage(directory: string, protocol: 'pbft' | 'raft' = 'pbft', killed = [0]): string[] {
   const run = { seed: 9, n: 4, ms: 4_000, realSignatures: false, changes: false, protocol };
   const record = recordTo(directory, run);
   class Replica extends record.Replica {
@@ -28,7 +28,7 @@ export function recordOutage(directory: string, protocol: 'pbft' | 'raft' = 'pbf
   const client = new SimClient(cluster.genesis, 'client', 1, standInKey('client'));
   for (let turn = 0; turn < 10; turn++) {
     cluster.run(run.ms / 10);
-    if (turn === 3) cluster.crash(0);
+    for (const id of turn === 3 ? killed : []) cluster.crash(id);
     cluster.submit(2, client.bundle([Uint8Array.of(turn)], { validUntil: 20 }));
   }
   record.end();
