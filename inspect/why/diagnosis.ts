@@ -285,7 +285,9 @@ function causesOf(report: Report): ReplicaCause[] {
   const noQuorum = noQuorumOf(explanation, away);
   // [WHY-3] The local disk comes next, unless a quorum or a working set is missing.
   const ownDisk = ownDiskOf(report);
-  if (noQuorum !== null) return [...causes, noQuorum, ...(ownDisk === null ? [] : [ownDisk])];
+  const { proven } = explanation;
+  const guilty: ReplicaCause[] = proven.length > 0 ? [{ code: 'proven-faulty', who: proven, since: null }] : [];
+  if (noQuorum !== null) return [...causes, noQuorum, ...(ownDisk === null ? [] : [ownDisk]), ...guilty];
   if (ownDisk !== null) causes.push(ownDisk);
   const stalled = ownDisk === null ? stalledOf(explanation) : null;
   if (stalled !== null) causes.push(stalled);
@@ -319,7 +321,7 @@ function causesOf(report: Report): ReplicaCause[] {
     const since = earliestOf(silent.flatMap(({ votes }) => votes?.silentSince ?? []));
     causes.push({ code: 'not-voting', who: silent.map(({ replica }) => replica), since });
   }
-  if (explanation.proven.length > 0) causes.push({ code: 'proven-faulty', who: explanation.proven, since: null });
+  causes.push(...guilty);
   const clockOff = clockOffOf(explanation);
   if (clockOff !== null) causes.push(clockOff);
   const isNamed = ({ code, who }: ReplicaCause, id: ReplicaId) =>

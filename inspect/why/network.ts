@@ -90,8 +90,10 @@ export function diagnoseNetwork({
   const isFull = disks.some(({ cause }) => isDiskStop(cause)); // WHY-11
   const others = own.filter((each) => !first.includes(each) && !disks.includes(each));
   const set = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
+  const guilty = respondents.flatMap(({ explanation }) => explanation.proven);
   const connections = network.causes
     .flatMap((cause) => lessAway(cause, set))
+    .flatMap((cause) => lessGuilty(cause, guilty))
     .flatMap((cause) => saidOf(cause, respondents, witnesses));
   const causes: NamedCause[] = isFull
     ? [...disks, ...first, ...connections, ...others]
@@ -144,6 +146,18 @@ function lessAway(cause: Cause, set: readonly ReplicaId[]): Cause[] {
   if (cause.code !== 'member-away') return [cause];
   const who = cause.who.filter((id) => !set.includes(id));
   return who.length === 0 && cause.who.length > 0 ? [] : [{ ...cause, who }];
+}
+
+/** [WHY-9] Removes the guilty members from a cause about connections. The others have closed those connections on purpose. */
+function lessGuilty(cause: Cause, guilty: readonly ReplicaId[]): Cause[] {
+  if (!cause.who.some((id) => guilty.includes(id))) return [cause];
+  if (cause.code === 'link-down') {
+    const pairs = cause.pairs.filter((pair) => !pair.some((id) => guilty.includes(id)));
+    return pairs.length === 0 ? [] : [{ ...cause, pairs, who: [...new Set(pairs.flat())].sort(byId) }];
+  }
+  if (cause.code !== 'cut-off' && cause.code !== 'member-away') return [cause];
+  const who = cause.who.filter((id) => !guilty.includes(id));
+  return who.length === 0 ? [] : [{ ...cause, who }];
 }
 
 function respondentsOf(asked: readonly Asked[]): Respondent[] {
@@ -334,7 +348,7 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
       if (connectionCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
       if (cause.code === 'working-set' && isLed) continue;
       if (isElection(cause) && isFollowing(cause, respondent, respondents, connections)) continue;
-      const isOwn = selfCodes.includes(cause.code) || cause.code === 'application';
+      const isOwn = selfCodes.includes(cause.code) || cause.code === 'application' || cause.code === 'proven-faulty';
       if (!isOwn && (stopped || out.has(respondent.replica))) continue;
       const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set'; // these count members that are down or cut off, too
       // [WHY-8] Named only if most of the others say so: one alone may have missed its votes.

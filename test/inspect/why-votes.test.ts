@@ -208,6 +208,21 @@ t.test(
         t.strictSame(network(cluster).codes, ['proven-faulty 0'], `n = ${n}, seed ${seed}: in the end`);
         t.match(network(cluster).action, { code: 'replace', who: [0], count: 1 });
         t.equal(network(cluster).margin.mayFail, n === 4 ? 0 : 1);
+        if (n === 7 || seed > 1) continue;
+        const rest = [1, 2, 3];
+        for (const partition of [
+          [[0, 1, 2], rest],
+          [[0], rest],
+        ]) {
+          cluster.partition = partition;
+          cluster.run(3 * T);
+          t.strictSame(network(cluster).codes, ['proven-faulty 0'], 'its peers do not talk to it');
+        }
+        cluster.crash(0);
+        t.strictSame(network(cluster).codes, ['proven-faulty 0'], 'it is away');
+        cluster.crash(1);
+        cluster.run(T);
+        t.strictSame(network(cluster).codes, ['no-quorum 0,1', 'proven-faulty 0'], 'nothing is ordered');
       }
   },
 );
