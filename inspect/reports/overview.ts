@@ -182,7 +182,7 @@ const problemIn = ({ report, problem }: MemberAnswer): string =>
   report ? `its report of epoch ${report.explanation.epoch} is ignored` : printable(problem);
 
 function unheardOf(name: string, answers: Answers): Finding {
-  const words = `${name} gives no signed report (${problemIn(answers.get(name)!)}), but its peers hear it`;
+  const words = `${name} gives no signed report (${problemIn(answers.get(name)!)}), although its peers hear it`;
   return { code: 'report-missing', who: [name], words };
 }
 

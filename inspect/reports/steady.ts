@@ -2,7 +2,7 @@
 
 import { type Judgement, symptomCodes, type ToldCause } from '../why/verdict.ts';
 
-/** A change for the worse must last this long, unless it is an outage or proven. A clean handover is over sooner. */
+/** A change must last this long, unless it is an outage or proven. A clean handover is over sooner. */
 export const SETTLE_MS = 1_000;
 /** A cause that returns twice, each time within this time, stays until it has been absent as long. */
 const FLAP_MS = 15_000;
@@ -30,9 +30,8 @@ export class Steady {
     const latest = { ...fresh, causes: this.#withFlapping(fresh.causes, now) };
     const shown = this.#shown;
     const [first] = latest.causes;
-    const isWell = first === undefined && (latest.code === 'idle' || latest.code === 'served');
     const isUrgent = latest.isOutage || provenCodes.includes(first?.code ?? '');
-    if (shown !== null && shapeOf(shown) !== shapeOf(latest) && !shown.isOutage && !isWell && !isUrgent) {
+    if (shown !== null && shapeOf(shown) !== shapeOf(latest) && !shown.isOutage && !isUrgent) {
       this.#differsSince ??= now;
       if (now - this.#differsSince < SETTLE_MS) return shown;
     }
@@ -51,10 +50,8 @@ export class Steady {
     this.#lookedAt = now;
     const flapping = [...this.#seen.values()].filter(({ returns }) => returns >= 2).map(({ told }) => told);
     const others = causes.filter((told) => !flapping.includes(told));
-    return [
-      ...others.filter(isRoot),
-      ...flapping.map((told) => ({ ...told, words: `again and again, ${told.words}` })),
-      ...others.filter((told) => !isRoot(told)),
-    ];
+    const place = others.findIndex((each) => !isRoot(each));
+    const marked = flapping.map((told) => ({ ...told, words: `again and again, ${told.words}` }));
+    return others.toSpliced(place < 0 ? others.length : place, 0, ...marked);
   }
 }

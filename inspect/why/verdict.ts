@@ -299,7 +299,7 @@ export const symptomCodes: readonly string[] = [
 ] satisfies CauseCode[];
 
 /** Nothing waits for these, so they explain no outage. */
-const asideCodes: readonly string[] = ['clock-off', 'report-missing', 'accused'];
+const asideCodes: readonly string[] = ['clock-off', 'accused'];
 
 /** Returns a lower number for a more important cause. */
 function rankOf({ cause, isClaim }: NamedCause, service: ServiceCode): number {
