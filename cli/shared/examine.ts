@@ -1,6 +1,7 @@
 // Gets the verdict on a network for a command: from the members' signed reports, or else from a node that the user names.
 
 import { toHex } from '../../crypto/bytes.ts';
+import type { Poller } from '../../daemon/telemetry/poller.ts';
 import { NetworkWatch } from '../../daemon/telemetry/watch.ts';
 import { type Picture, pictureSchema } from '../../inspect/reports/feed.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
@@ -12,7 +13,7 @@ import { fetchAnswer, problemWords } from './replica-http.ts';
 export interface Examined extends Pick<Network, 'seat' | 'endpoints'> {
   readonly picture: Picture;
   /** The members' answers, by name. Empty if only HTTP addresses were given. */
-  readonly answers: NetworkWatch['pollers'];
+  readonly answers: ReadonlyMap<string, Pick<Poller, 'report' | 'problem' | 'aheadMs' | 'build' | 'url'>>;
 }
 
 /** A node may take this long for its own examination. */
@@ -49,7 +50,11 @@ export async function examineNetwork(
 ): Promise<Examined> {
   const watch = watchOf(network, key, timeoutMs);
   const picture = await watch.examine({ isBrief });
-  const examined = { picture, answers: new Map(watch.pollers), seat: network.seat, endpoints: network.endpoints };
+  // A closed poller forgets its report.
+  const answers = [...watch.pollers].map(
+    ([name, { report, problem, aheadMs, build, url }]) => [name, { report, problem, aheadMs, build, url }] as const,
+  );
+  const examined = { picture, answers: new Map(answers), seat: network.seat, endpoints: network.endpoints };
   watch.close();
   const isClosed = picture.causes[0]?.code === 'read-refused';
   if (!isClosed && picture.phase !== 'unreachable') return examined;
