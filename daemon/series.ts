@@ -179,7 +179,10 @@ export const seriesTable = {
 
   // The application.
   synod_app_height: { type: 'gauge', help: 'Height of the last block that the application has executed.' },
-  synod_app_diverged: { type: 'gauge', help: '1 if the application differs from those of the other members.' },
+  synod_app_up: { type: 'gauge', help: '1 if the application runs, and is neither far behind nor diverged.' },
+  synod_app_certified_height: { type: 'gauge', help: 'Last height at which a quorum has signed the same state.' },
+  synod_app_uncertified_seconds: { type: 'gauge', help: 'How long the executed block above that height has waited.' },
+  synod_app_diverged: { type: 'gauge', help: '1 if so many members sign other hashes that this one gets no quorum.' },
   synod_app_restarts_total: { type: 'counter', help: 'Restarts of the application after a failure or a hang.' },
   synod_app_execute_seconds_total: { type: 'counter', help: 'Time that the application has spent on blocks.' },
 

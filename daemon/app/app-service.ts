@@ -5,7 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type StateAtHeight, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import type { AppTrouble } from '../../inspect/why/diagnosis.ts';
+import type { AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';
@@ -14,6 +14,7 @@ import type { Account } from '../access/budget.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { Agreement } from './agreement.ts';
 import type { AppProcess } from './app-process.ts';
 import { Executor, type ExecutorParts, isForApp } from './executor.ts';
 import { Peers } from './peers.ts';
@@ -21,7 +22,7 @@ import { Recent } from './recent.ts';
 import { Offers } from './snapshots.ts';
 
 const CATCH_UP_MS = 2_000;
-const COMPARE_MS = 3_000;
+const MEASURE_MS = 1_000;
 /** Calls that may wait in the application's process. */
 const BACKLOG_MAX = 512;
 const JUDGED_BYTES_MAX = 16 << 20;
@@ -38,30 +39,36 @@ export class AppService implements AppGate {
   readonly executor: Executor;
   readonly statements: Statements;
   readonly #parts: Parts;
-  readonly #peers: Peers;
+  readonly #agreement: Agreement;
   readonly #closing = new AbortController();
-  readonly #comparing: Promise<void>;
+  readonly #measuring = setInterval(() => this.#measure(), MEASURE_MS).unref();
   #offers: Offers | null = null;
-  #divergedAt: number | null = null;
   #judgedBytes = 0;
 
   constructor(parts: Parts) {
     const { signal } = this.#closing;
     setMaxListeners(0, signal);
     this.#parts = parts;
-    this.#peers = new Peers(parts.config, parts.epochs, parts.readingKey, signal);
+    const peers = new Peers(parts.config, parts.epochs, parts.readingKey, signal);
     this.statements = new Statements(parts);
-    this.executor = new Executor({ ...parts, peers: this.#peers, signal, reached: (state) => this.#reached(state) });
-    this.#comparing = this.#compare();
+    this.executor = new Executor({ ...parts, peers, signal, reached: (state) => this.#reached(state) });
+    const isLate = () => this.#isBehind || parts.replica.explain().phase === 'catching-up';
+    this.#agreement = new Agreement({ ...parts, peers, signal, executor: this.executor, isLate });
   }
 
   async close(): Promise<void> {
     this.#closing.abort();
-    await Promise.all([this.executor.ended, this.#comparing]);
+    clearInterval(this.#measuring);
+    await Promise.all([this.executor.ended, this.#agreement.ended]);
+  }
+
+  get progress(): AppProgress {
+    return this.#agreement.progress;
   }
 
   get trouble(): AppTrouble | null {
-    if (this.#divergedAt !== null) return { stage: 'diverged', height: this.#divergedAt };
+    const { difference } = this.#agreement;
+    if (difference?.isWrong) return { stage: 'diverged', height: difference.height };
     const { trouble, height } = this.executor;
     const stage = trouble ?? (this.#isBehind ? 'behind' : null);
     return stage === null ? null : { stage, height };
@@ -82,7 +89,8 @@ export class AppService implements AppGate {
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict> {
     if (!transactions.some(isForApp)) return 'sound';
     const app = this.#available;
-    if (app === null || this.#isBehind || this.#judgedBytes > JUDGED_BYTES_MAX) return this.#busy();
+    const isDown = app === null || this.executor.trouble !== null;
+    if (isDown || this.#isBehind || this.#judgedBytes > JUDGED_BYTES_MAX) return this.#busy();
     if (!app.has.admit) return 'sound';
     const bytes = transactions.reduce((sum, { length }) => sum + length, 0);
     this.#judgedBytes += bytes;
@@ -102,13 +110,14 @@ export class AppService implements AppGate {
   /** [APP-5] Returns null if the application cannot answer now. */
   query(path: string, data: Bytes, account: Account) {
     return account.run(async () => {
-      const app = this.#divergedAt === null ? this.#available : null;
+      const app = this.#agreement.difference?.isWrong ? null : this.#available;
       return (await app?.query(path, data, (micros) => account.surcharge(micros)).catch(() => null)) ?? null;
     });
   }
 
   /** [APP-2] A failure to sign must not end the node. */
   #reached(state: StateAtHeight): void {
+    this.#agreement.reached(state.height);
     try {
       this.statements.reached(state);
     } catch (error) {
@@ -139,33 +148,13 @@ export class AppService implements AppGate {
     return await found.catch(() => null);
   }
 
-  /** [APP-7] Compares a height from a moment ago, which the other members have reached too. */
-  async #compare(): Promise<void> {
-    const { logger, meter } = this.#parts;
-    let agreed = -1;
-    meter.gauge('synod_app_diverged', 0);
-    for (;;) {
-      let { height } = this.executor;
-      if (!(await pause(COMPARE_MS, true, { signal: this.#closing.signal }).catch(() => false))) return;
-      const differs = height === agreed ? null : await this.#differs(height);
-      if (differs === false) agreed = height;
-      if (differs !== true) continue;
-      for (let low = Math.max(agreed + 1, this.executor.states.lowest); low < height; ) {
-        const middle = Math.floor((low + height) / 2);
-        if (await this.#differs(middle)) height = middle;
-        else low = middle + 1;
-      }
-      this.#divergedAt = height;
-      meter.gauge('synod_app_diverged', 1);
-      return logger.error({ code: 'app-diverged', height }, 'the application differs from those of the other members');
-    }
-  }
-
-  /** Returns null if that is unknown. */
-  async #differs(height: number): Promise<boolean | null> {
-    const own = this.executor.states.get(height);
-    const theirs = own && (await this.#peers.stateAt(height));
-    return own && theirs ? own.hash !== theirs.hash : null;
+  #measure(): void {
+    const { meter } = this.#parts;
+    const { certified, waitingMs } = this.progress;
+    meter.gauge('synod_app_up', Number(this.executor.process !== null && this.trouble === null));
+    meter.gauge('synod_app_diverged', Number(this.#agreement.difference !== null));
+    meter.gauge('synod_app_uncertified_ms', waitingMs);
+    if (certified !== null) meter.gauge('synod_app_certified_height', certified);
   }
 }
 

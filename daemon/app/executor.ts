@@ -25,7 +25,7 @@ import { restoreSnapshot } from './snapshots.ts';
 const BLOCKS_IN_FLIGHT_MAX = 8;
 /** Blocks that wait in memory. The log supplies the others. */
 const WAITING_BYTES_MAX = 16 << 20;
-const STATES_MAX = 16_384;
+export const STATES_MAX = 16_384;
 const RESULTS_BYTES_MAX = 16 << 20;
 const ENTRY_BYTES = 1_024;
 const RESTART_MS = { min: 100, max: 10_000 };
@@ -34,6 +34,7 @@ const LOOK_MS = 100;
 
 export const isForApp = (transaction: Bytes): boolean =>
   !isControl(transaction) && !isFiller(transaction) && !isGrant(transaction);
+export const appDirectory = ({ dataDir }: NodeConfig): string => join(dataDir, 'app');
 export const hex = (bytes: Bytes): string => Buffer.from(bytes).toString('hex');
 
 export interface ExecutorParts {
@@ -62,6 +63,8 @@ export class Executor {
   readonly #watchers = new Set<() => void>();
   #wake = () => {};
   #restartMs = RESTART_MS.min;
+  /** The highest height after which the application has failed. */
+  #failedAt = -1;
 
   constructor(parts: ExecutorParts) {
     this.#parts = parts;
@@ -107,6 +110,7 @@ export class Executor {
       } catch (error) {
         if (signal.aborted) break;
         this.trouble = error instanceof AppError && error.code === 'app-hung' ? 'hung' : 'failed';
+        this.#failedAt = Math.max(this.#failedAt, this.height);
         meter.count('synod_app_restarts_total');
         logger.error({ height: this.height, error: reasonOf(error) }, 'the application is restarted');
         await this.#pause();
@@ -127,7 +131,7 @@ export class Executor {
     const options: AppProcessOptions = {
       module,
       signal,
-      chain: { chainId, name, directory: join(config.dataDir, 'app') },
+      chain: { chainId, name, directory: appDirectory(config) },
       callMsMax: config.limits.appCallMsMax,
       output: (text) => logger.info({ text: text.trimEnd().slice(0, 4_096) }, 'output of the application'),
     };
@@ -194,8 +198,11 @@ export class Executor {
       app.executeCompact({ height, hash, time, transactions }, bill).then(
         ({ codes, ...position }) => {
           if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);
-          this.trouble = null;
-          this.#restartMs = RESTART_MS.min;
+          // [APP-12] A restart may repeat earlier blocks, and fail again at the same one.
+          if (height > this.#failedAt || height >= replica.head().height) {
+            this.trouble = null;
+            this.#restartMs = RESTART_MS.min;
+          }
           this.#reached(position, hash);
         },
         () => undefined, // `ended` reports the failure

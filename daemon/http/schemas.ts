@@ -214,6 +214,7 @@ export const status = z.object({
 
 const causeCodes = [
   ...notReadyCodes,
+  'app-split',
   'disk-slow',
   'disk-low',
   'clock-off',
@@ -247,6 +248,7 @@ export const action = z.object({
 });
 
 export const why = reportSchema.extend({
+  appState: reportSchema.shape.state,
   replica: named,
   chain: z.object({ name: text, chainId, members: z.array(text) }),
   healthy: z.boolean(),

@@ -50,6 +50,7 @@ export class Why {
       replica: this.#named(self),
       chain: { name: genesis.name, chainId: toHex(genesis.chainId), members },
       ...diagnosisForm(report, members, (id) => this.#named(id)),
+      appState: report.state,
       ...{ draining, writingMs, service, app: app ?? undefined, duplicates, failures, heldBack, fullUplinks },
     };
   }

@@ -5,7 +5,7 @@ import type { Picture } from '../../inspect/reports/feed.ts';
 import { blockEntry } from '../../inspect/reports/picture.ts';
 import { Ring } from '../../inspect/reports/ring.ts';
 import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from '../../inspect/reports/self-report.ts';
-import type { AppTrouble, Report } from '../../inspect/why/diagnosis.ts';
+import type { AppProgress, AppTrouble, Report } from '../../inspect/why/diagnosis.ts';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
 import { type ServiceFigures, ServiceMeter } from '../../inspect/why/service.ts';
@@ -39,7 +39,7 @@ export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly disk?: { readonly outlook: SelfReport['disk'] };
   readonly duplicates?: (() => Duplicate[]) | undefined;
   readonly failures?: (() => Report['failures']) | undefined;
-  readonly app?: { readonly trouble: AppTrouble | null } | undefined;
+  readonly app?: { readonly trouble: AppTrouble | null; readonly progress: AppProgress } | undefined;
 }
 
 /** Returns a function that is true a few times per second. */
@@ -190,6 +190,7 @@ export class Reporter {
       fullUplinks: replica.fullUplinks?.(),
       writingMs: Math.round(replica.writingMs()),
       app: app?.trouble ?? undefined,
+      state: app?.progress ?? null,
     };
   }
 

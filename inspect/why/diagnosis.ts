@@ -7,6 +7,7 @@ import { type Duplicate, duplicatesOf } from './duplicates.ts';
 import { type Margin, marginOf, voteless } from './margin.ts';
 import { claimsOf, type Reason, type ReasonCode, reasonsOf } from './reasons.ts';
 import { outageMs, type ServiceFigures } from './service.ts';
+import { splitOf } from './states.ts';
 
 export const appStages = ['failed', 'hung', 'behind', 'restoring', 'stranded', 'diverged'] as const;
 
@@ -23,6 +24,12 @@ export interface AppProgress {
   readonly certified: number | null;
   /** How long the oldest executed block above that height has waited; 0 if there is none. */
   readonly waitingMs: number;
+  /** [APP-11] This node's own hashes at some recent heights. */
+  readonly hashes?: { height: number; hash: string }[] | undefined;
+  /** [APP-7] The first height at which this node's hash can get no quorum. */
+  readonly differsAt?: number | undefined;
+  /** If the last verified statements differ: their signers by hash, and the first height with a difference. Others get only a claim. */
+  readonly split?: { height: number; groups: number[][] } | undefined;
 }
 
 /** A replica's explain(), and whether it is shutting down. */
@@ -57,6 +64,16 @@ export type ReplicaCause =
   /** [WHY-12] The uplinks of these members stay full. This limits the rate, and is no fault. */
   | About<'uplink-full'>
   | (About<'application'> & AppTrouble)
+  /**
+   * [APP-11] The application hashes differ, first seen at `height`. `groups`: the members with equal hashes, the largest first. `who`: the
+   * members outside the largest group, or all if there is a tie. `without`: the members that run no application.
+   */
+  | (About<'app-split'> & {
+      readonly height: number;
+      readonly groups: readonly (readonly ReplicaId[])[];
+      readonly without: readonly ReplicaId[];
+      readonly need: number;
+    })
   /**
    * This replica (`who`) does not vote, because it may have forgotten votes (REC-1). Standing: `have` of `need` peers have answered, and
    * `from` have not. Readmission: a block at `height` or above must be decided. View: the others must enter `view`.
@@ -136,6 +153,8 @@ export type NetworkCause =
   | (About<'split'> & Counted & { readonly groups: readonly (readonly ReplicaId[])[] })
   /** [WHY-17] These replicas ask for a view that too few others want, and do not vote meanwhile. */
   | (About<'asks-alone'> & { readonly view: View })
+  /** [APP-11] These members run no application, and the others are too few to certify a state. */
+  | (About<'app-missing'> & Counted)
   /** None of those that were asked answers. */
   | About<'unreachable'>;
 
@@ -174,6 +193,9 @@ export const actionCodes = [
   'replace',
   'stop',
   'widen',
+  'rebuild',
+  'compare',
+  'run',
   'wait',
 ] as const;
 
@@ -234,6 +256,7 @@ export function diagnose(report: Report): Diagnosis {
   const held = explanation.peers.flatMap(({ replica }) => (report.heldBack?.includes(replica) ? replica : []));
   if (held.length > 0) causes.push({ code: 'held-back', who: held, since: null });
   if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
+  causes.push(...splitOf(report));
   // A replica cannot know the uplinks of other backups.
   const full = [...new Set([explanation.self, explanation.primary])].filter((id) => report.fullUplinks?.includes(id));
   if (full.length > 0) causes.push({ code: 'uplink-full', who: full.sort((a, b) => a - b), since: null });
@@ -575,7 +598,16 @@ function plainActionFor(cause: Cause): Action | null {
     case 'behind':
     case 'block-missing':
       return { code: 'look', who, count: Math.min(who.length, 1) };
+    case 'app-split':
+      return {
+        code: cause.groups.some(({ length }) => length >= cause.need) ? 'rebuild' : 'compare',
+        who,
+        count: who.length,
+      };
+    case 'app-missing':
+      return { code: 'run', who, count: cause.need - cause.have };
     case 'application':
+      return { code: cause.stage === 'diverged' ? 'rebuild' : 'look', who, count: who.length };
     case 'held-back':
     case 'not-voting':
     case 'asks-alone':

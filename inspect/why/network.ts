@@ -19,6 +19,7 @@ import {
 import { confirmedDuplicates } from './duplicates.ts';
 import { countsVotes, type Margin, marginFor } from './margin.ts';
 import { claimsOf, type Reason } from './reasons.ts';
+import { isToldBy, stateCauses } from './states.ts';
 import { nameIn, type Speech } from './words.ts';
 
 /** A replica that was asked; null: it gave no answer. */
@@ -52,6 +53,7 @@ export interface NetworkDiagnosis {
 interface Respondent {
   readonly replica: ReplicaId;
   readonly explanation: Explanation;
+  readonly report: Report;
   readonly diagnosis: Diagnosis;
   /** The replicas that it receives from, including itself. */
   readonly hears: ReadonlySet<ReplicaId>;
@@ -83,12 +85,15 @@ export function diagnoseNetwork({
   }
   const all = Array.from({ length: members }, (_, id) => asReplicaId(id));
   const network = connectivityOf({ all, quorum, asked, respondents });
-  const own = ownCauses(respondents, network, witnesses);
+  const states = stateCauses(respondents, members, quorum, witnesses);
+  const own = ownCauses(respondents, network, witnesses).filter(
+    ({ cause }) => !states.some((each) => isToldBy(cause, each.cause)),
+  );
   // [REC-1] [CHP-2] These come first: more than f quarantines, or a missing working set, stop a network even if a quorum answers.
   const first = own.filter(({ cause, isClaim }) => firstCodes.includes(cause.code) && !isClaim);
   const disks = own.filter(({ cause }) => cause.code === 'disk-low');
   const isFull = disks.some(({ cause }) => isDiskStop(cause)); // WHY-11
-  const others = own.filter((each) => !first.includes(each) && !disks.includes(each));
+  const others = [...own.filter((each) => !first.includes(each) && !disks.includes(each)), ...states];
   const set = first.find(({ cause }) => cause.code === 'working-set')?.cause.who ?? [];
   const guilty = respondents.flatMap(({ explanation }) => explanation.proven);
   const connections = network.causes
@@ -171,7 +176,7 @@ function respondentsOf(asked: readonly Asked[]): Respondent[] {
     const claims = claimsOf(report)
       .filter(({ code, who }) => code === 'small-frames' || !heard.includes(who[0]!))
       .map((claim) => ({ ...claim, by: [replica] }));
-    return { replica, explanation, diagnosis, claims, hears: new Set([replica, ...heard]) };
+    return { replica, report, explanation, diagnosis, claims, hears: new Set([replica, ...heard]) };
   });
 }
 
@@ -346,7 +351,7 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
     for (const reported of respondent.diagnosis.causes) {
       const cause = isFew ? aloneOf(reported, respondent) : reported;
       if (connectionCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
-      if (cause.code === 'working-set' && isLed) continue;
+      if (cause.code === 'app-split' || (cause.code === 'working-set' && isLed)) continue;
       if (isElection(cause) && isFollowing(cause, respondent, respondents, connections)) continue;
       const isOwn = selfCodes.includes(cause.code) || cause.code === 'application' || cause.code === 'proven-faulty';
       if (!isOwn && (stopped || out.has(respondent.replica))) continue;
@@ -409,6 +414,7 @@ const unitedCodes: readonly CauseCode[] = [
 /** Equal for causes that differ only in when they were noticed, or in whom they name if members are united. */
 function keyOf(cause: Cause, who: readonly ReplicaId[]): string {
   if (unitedCodes.includes(cause.code)) return cause.code;
+  if (cause.code === 'application') return `${cause.code} ${cause.stage}`;
   // Fields that only some of them have.
   const some: { code: string; view?: number; height?: number; to?: number; phase?: string; stage?: string } = cause;
   const view = some.stage === 'leader' ? undefined : some.view; // each replica may have a different last view

@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import { phases, waitKinds } from '../../protocol/explanation.ts';
 import { appStages } from './diagnosis.ts';
+import { HASHES_MAX } from './states.ts';
 
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
 /** Leaves room to shift the times of one replica to the clock of another. */
@@ -15,6 +16,7 @@ const ids = z.array(id).max(128);
 export const word = z.string().max(64);
 /** A sentence quotes this, so it must hold no free text. */
 const build = z.string().regex(/^[\w.+-]{0,64} \(wire [\d-]{1,33}(, (log|rules) \d{1,16}){1,2}\)$/);
+const hash = z.string().regex(/^[0-9a-f]{64}$/);
 const progress = z.object({ have: count, need: count }).nullable();
 
 /** The schemas mirror Explanation, with hashes in hex. The input is untrusted, so every list and string is bounded. */
@@ -28,7 +30,7 @@ const explanationSchema = z.object({
   self: id,
   phase: z.enum(phases),
   height: count,
-  hash: z.string().regex(/^[0-9a-f]{64}$/),
+  hash,
   stable: count,
   highestSeen: count,
   pool: z.object({ bundles: count, bytes: count }),
@@ -117,7 +119,26 @@ export const reportSchema = z.object({
   writingMs: count.describe('How long the current synced write has taken, or 0 if there is none.'),
   app: z.object({ stage: z.enum(appStages), height: count }).optional(),
   state: z
-    .object({ executed: count, certified: count.nullable(), waitingMs: count })
+    .object({
+      executed: count,
+      certified: count.nullable(),
+      waitingMs: count,
+      hashes: z
+        .array(z.object({ height: count, hash }))
+        .max(HASHES_MAX)
+        .optional(),
+      differsAt: count.optional(),
+      split: z
+        .object({
+          height: count,
+          groups: z
+            .array(ids.min(1))
+            .min(2)
+            .max(128)
+            .refine((groups) => groups.flat().length <= 128),
+        })
+        .optional(),
+    })
     .nullish()
     .describe(
       "The application's height, the last height with a certified state, and how long the next one has waited.",

@@ -176,7 +176,13 @@ function plainWords(cause: Cause, speech: Speech): string {
       return `${who()} lacks the certified block ${cause.height}${lasting}${signed}`;
     }
     case 'application':
-      return `the application of ${cause.who.map(speech.nameOf).join(', ')} ${troubleWords(cause)}`;
+      return cause.who.length === 1
+        ? `the application of ${who()} ${troubleWords(cause)}`
+        : `the applications of ${who()} ${sharedTroubles[cause.stage]}`;
+    case 'app-split':
+      return splitWords(cause, speech);
+    case 'app-missing':
+      return `no state can ever be certified: ${withoutWords(cause.who, speech)}, and ${cause.need} of ${cause.of} members must run one`;
     case 'disk-slow':
       return `the ${cause.who.length === 1 ? `disk of ${who()} is` : `disks of ${who()} are`} slow: a synced write takes ${age(cause.ms)}`;
     case 'disk-low': {
@@ -229,10 +235,8 @@ function plainWords(cause: Cause, speech: Speech): string {
       return `no report comes from ${who()}, and the peers hear ${cause.who.length === 1 ? 'it' : 'them'}`;
     case 'cut-off':
       return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not hear a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
-    case 'split': {
-      const groups = cause.groups.map((group) => `{${named(group, speech)}}`).join(' ');
-      return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them hear each other${lasting}: ${groups}`;
-    }
+    case 'split':
+      return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them hear each other${lasting}: ${groupWords(cause.groups, speech)}`;
     case 'link-down':
       return cause.pairs
         .map(([a, b]) => `${speech.nameOf(a)} and ${speech.nameOf(b)} do not hear each other`)
@@ -289,6 +293,12 @@ export function actionWords({ code, who, count, reason }: Action, speech: Speech
       return `stop the second process of ${all}; if its operator did not start it, replace the key (\`synod member rotate\`)`;
     case 'widen':
       return `nothing is broken; for a higher rate, give ${all} more bandwidth, or submit through other members`;
+    case 'rebuild':
+      return `give ${all} the same deterministic application as the others (\`synod app check\`); then stop ${who.length === 1 ? 'that node' : 'those nodes'}, delete the folder \`app\`, and start again`;
+    case 'compare':
+      return `compare the versions of the application, and run \`synod app check\`; then delete the folder \`app\` of each member whose state is wrong`;
+    case 'run':
+      return `start ${anyOf} with the application (\`--app\`)`;
     case 'submit':
       return 'submit transactions if the network is idle: new blocks end the quarantine';
     case 'wait':
@@ -361,6 +371,32 @@ const apart = (offMs: number): string => `${age(Math.abs(offMs))} ${offMs > 0 ? 
 const answer = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'answers' : 'answer');
 const has = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : 'have');
 export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;
+
+/** [APP-11] */
+function splitWords({ who, groups, height, without }: Extract<Cause, { code: 'app-split' }>, speech: Speech): string {
+  const first = `first seen at height ${height}`;
+  const idle = without.length === 0 ? '' : `; ${withoutWords(without, speech)}`;
+  const others = groups.find((group) => !group.some((id) => who.includes(id)));
+  return who.length === 1 && groups.length === 2 && others !== undefined
+    ? `the application of ${named(who, speech)} differs from ${others.length === 1 ? 'that' : 'those'} of ${named(others, speech)}, ${first}${idle}`
+    : `the applications differ, ${first}; their hashes form the groups ${groupWords(groups, speech)}${idle}`;
+}
+
+const groupWords = (groups: readonly (readonly ReplicaId[])[], speech: Speech): string =>
+  groups.map((group) => `{${named(group, speech)}}`).join(' ');
+
+const withoutWords = (who: readonly ReplicaId[], speech: Speech): string =>
+  `${named(who, speech)} ${who.length === 1 ? 'runs' : 'run'} no application`;
+
+/** These name no height, because each member has its own. */
+const sharedTroubles: Record<AppTrouble['stage'], string> = {
+  failed: 'have failed, and are restarted',
+  hung: 'have hung, and are restarted',
+  behind: 'are far behind, so those replicas refuse submissions',
+  restoring: 'lack blocks, and wait for snapshots',
+  stranded: "lack blocks and have no snapshots, so they need copies of another replica's state",
+  diverged: 'differ from the others',
+};
 
 function troubleWords({ stage, height }: AppTrouble): string {
   return {

@@ -321,6 +321,18 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'application', who: ids(1), since: null, stage: 'diverged', height: 7 },
     'the application of south differs from the others, first seen at height 7',
   ],
+  [
+    { code: 'application', who: ids(1, 2), since: null, stage: 'failed', height: 7 },
+    'the applications of south and east have failed, and are restarted',
+  ],
+  [
+    { code: 'app-split', who: ids(3), since: null, height: 7, groups: [ids(0, 1, 2), ids(3)], without: [], need: 3 },
+    'the application of west differs from those of north, south and east, first seen at height 7',
+  ],
+  [
+    { code: 'app-missing', who: ids(2, 3), since: null, ...counts },
+    'no state can ever be certified: east and west run no application, and 3 of 4 members must run one',
+  ],
   [{ code: 'door-silent', who: ids(1), since: null }, 'no report comes from south, and the peers hear it'],
   [
     { code: 'cut-off', who: ids(0), since: ago(9_000), have: 3, need: 3, of: 4 },
@@ -366,7 +378,9 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'disk-slow': 'disk',
     'asks-alone': 'look',
     'disk-low': 'free',
-    application: 'look',
+    application: 'rebuild',
+    'app-split': 'rebuild',
+    'app-missing': 'run',
     'clock-off': 'clock',
     'proposal-misdated': 'wait',
     'votes-missing': 'look',
@@ -393,7 +407,14 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     const [cause] = sentences.find(([each]) => each.code === code)!;
     t.equal(actionFor(cause)?.code ?? null, every[code as CauseCode], code);
   }
-  const ofSeveral: readonly CauseCode[] = ['door-silent', 'asks-alone', 'cut-off', 'split', 'unreachable'];
+  const ofSeveral: readonly CauseCode[] = [
+    'app-missing',
+    'door-silent',
+    'asks-alone',
+    'cut-off',
+    'split',
+    'unreachable',
+  ];
   const ofOne = [...told].filter((code) => !ofSeveral.includes(code));
   t.strictSame(
     [...JSON.parse(openapiText()).components.schemas.Cause.properties.code.enum].sort(),

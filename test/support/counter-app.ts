@@ -1,4 +1,4 @@
-// An application that counts transactions. A file in its directory makes it fail, stall or miscount.
+// An application that counts transactions. A file in its directory makes it fail, stall, miscount or store nothing.
 
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
@@ -23,8 +23,9 @@ export default class Counter implements Application {
   }
 
   async execute({ height, transactions }: OrderedBlock) {
-    while (existsSync(this.#file('stall'))) await pause(20);
-    if (existsSync(this.#file('fail'))) throw new Error('planted');
+    if (this.#isPlanted('stall', height)) writeFileSync(this.#file('stalled'), '');
+    while (this.#isPlanted('stall', height)) await pause(20);
+    if (this.#isPlanted('fail', height)) throw new Error('planted');
     const results = transactions.map((each) => (text(each) === 'void' ? { refused: 'void' } : ('applied' as const)));
     const more = results.filter((each) => each === 'applied').length + Number(existsSync(this.#file('miscount')));
     return { ...this.#store(height, this.#state.count + more), results };
@@ -54,8 +55,18 @@ export default class Counter implements Application {
     },
   };
 
+  /** The file may name the first height that it affects. */
+  #isPlanted(name: string, height: number): boolean {
+    try {
+      return height >= Number(readFileSync(this.#file(name), 'utf8'));
+    } catch {
+      return false;
+    }
+  }
+
   #store(height: number, count: number) {
     this.#state = { height, count };
+    if (existsSync(this.#file('forget'))) return { height, hash: hashOf(count) };
     writeFileSync(this.#file('next'), JSON.stringify(this.#state));
     renameSync(this.#file('next'), this.#file('state'));
     return { height, hash: hashOf(count) };

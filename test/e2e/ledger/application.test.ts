@@ -119,12 +119,16 @@ t.test('a network with an application', async (t) => {
   for (const forged of [{ hash: proof.blockHash }, { blockHash: proof.hash }, { height: 3 }, { statements: [a, b, a] }])
     t.throws(() => verifyState(JSON.stringify({ ...proof, ...forged }), genesis), uncertified, 'APP-6');
 
-  writeFileSync(file('node-3/data/app/fail'), '');
+  writeFileSync(file('node-3/data/app/forget'), '');
+  writeFileSync(file('node-3/data/app/fail'), '4');
   for (let i = 0; i < 3; i++) await submit('more');
   await net.isClose('node-3', 'node-0');
   await inStage('node-3', 'failed');
+  writeFileSync(file('node-3/data/app/stall'), '4');
+  await net.eventually('block 3 is repeated', async () => existsSync(file('node-3/data/app/stalled')));
+  t.match(await get('node-3', 'why'), { app: { stage: 'failed' } }, 'APP-12');
   t.match(await post('node-3', 'more'), { error: { code: 'app-unavailable' } }, 'APP-3');
-  rmSync(file('node-3/data/app/fail'));
+  for (const name of ['forget', 'fail', 'stall']) rmSync(file(`node-3/data/app/${name}`));
   await inStage('node-3');
   t.match(await get('node-3', 'query/count?height=5'), { value: '34' }, 'APP-2: each block counts once');
 
@@ -133,7 +137,20 @@ t.test('a network with an application', async (t) => {
   const honest = await certifiedQuery({ genesis, urls, path: 'count', height: 8 });
   t.same(Buffer.from(verifyState(honest, genesis).hash), hashOf(7), 'a wrong replica is skipped');
   await inStage('node-3', 'diverged');
-  t.match((await net.synod('why', '--network', 'net')).stdout, /node-3 differs.* height 6/, 'APP-7');
+  const split = /node-3 differs from those of node-0, node-1 and node-2, first seen at height 6/;
+  await net.eventually('APP-7', async () => split.test((await net.synod('why', '--network', 'net')).stdout));
+  await net.eventually('APP-9 APP-11', async () => {
+    const { appState, causes } = await get('node-0', 'why');
+    return appState.certified === 8 && causes.some(({ code }: { code: string }) => code === 'app-split');
+  });
+  const metrics = async () => (await fetch(`${net.api('node-3')}/metrics`)).text();
+  await net.eventually('the gauges', async () =>
+    /_app_up 0.*_app_certified_height 8.*_app_uncertified_seconds 0.*_app_diverged 1/s.test(await metrics()),
+  );
+  await net.stop('node-3');
+  net.start('node-3', '--app', module);
+  await net.eventually('restarted', async () => (await net.status('node-3')) !== null);
+  t.match(await get('node-3', 'query/count'), { error: { code: 'app-unavailable' } }, 'APP-10: after a restart');
 
   const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
   await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=4']));

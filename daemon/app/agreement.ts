@@ -1,0 +1,161 @@
+// Compares this node's application hash with the statements of the members: how far the state is certified, and who differs.
+
+import { existsSync, readFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import type { AppProgress } from '../../inspect/why/diagnosis.ts';
+import { groupsOf, sampledHeights } from '../../inspect/why/states.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import type { ReplicaId } from '../../protocol/base/types.ts';
+import { reasonOf } from '../../storage/errors.ts';
+import { writeWhole } from '../../storage/files.ts';
+import { deferred } from '../deferred.ts';
+import { appDirectory, type Executor, type ExecutorParts, STATES_MAX } from './executor.ts';
+import { Recent } from './recent.ts';
+
+const COMPARE_MS = 1_000;
+
+interface Parts extends Pick<ExecutorParts, 'config' | 'replica' | 'peers' | 'logger' | 'signal'> {
+  readonly executor: Executor;
+  /** True while this node executes old blocks, for which the others may have no statements. */
+  isLate(): boolean;
+}
+
+/** The verified hashes at one height. Late answers are still added. */
+interface Round {
+  readonly height: number;
+  readonly hashes: Map<ReplicaId, string>;
+  readonly isCertified: boolean;
+  /** True if so many members sign other hashes that this node's can get no quorum. At least one of them is honest. */
+  readonly differs: boolean;
+}
+
+export class Agreement {
+  /** Resolves after the abort. */
+  readonly ended: Promise<void>;
+  /** [APP-7] The first height at which this node differs, and whether a quorum has signed another state. Null while it agrees. */
+  difference: { readonly height: number; readonly isWrong: boolean } | null = null;
+  readonly #parts: Parts;
+  /** [APP-10] The mark lies with the state, so a copy of the state has it, and a replaced state does not. */
+  readonly #mark: string;
+  readonly #reachedAt = new Recent<number>(STATES_MAX);
+  #certified: number | null = null;
+  /** The highest height at which a quorum has signed this node's hash. */
+  #agreed = -1;
+  #waitingSince: number | null = null;
+  #last: Round | null = null;
+  #split: AppProgress['split'];
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#mark = join(appDirectory(parts.config), 'synod-diverged');
+    if (existsSync(this.#mark))
+      this.difference = { height: Number(/^\d{1,15}/.exec(readFileSync(this.#mark, 'utf8'))), isWrong: true };
+    this.ended = this.#run();
+  }
+
+  /** [APP-9] */
+  get progress(): AppProgress {
+    const { height: executed, states } = this.#parts.executor;
+    const differsAt = this.difference?.height;
+    return {
+      executed,
+      certified: this.#certified,
+      waitingMs: this.#waitingSince === null ? 0 : Math.round(performance.now() - this.#waitingSince),
+      hashes: sampledHeights(executed).flatMap((height) => {
+        const hash = states.get(height)?.hash;
+        return hash === undefined || height < (differsAt ?? 0) ? [] : { height, hash };
+      }),
+      differsAt,
+      split: this.#split,
+    };
+  }
+
+  /** Notes that the application has reached this height. */
+  reached(height: number): void {
+    this.#reachedAt.set(height, performance.now());
+    if (height > (this.#certified ?? 0)) this.#waitingSince ??= performance.now();
+  }
+
+  async #run(): Promise<void> {
+    const { executor, replica, signal, isLate } = this.#parts;
+    while (await pause(COMPARE_MS, true, { signal }).catch(() => false)) {
+      this.#noteSplit();
+      const { height } = executor;
+      if (height === this.#agreed && this.#split === undefined) continue;
+      const round = await this.#ask(height);
+      if (round === null) continue;
+      this.#last = round;
+      if (round.differs) await this.#differs(round);
+      else if (round.isCertified && height >= (this.difference?.height ?? 0)) await this.#note(null);
+      if (round.isCertified) continue;
+      // An observer may be unable to reach the members.
+      const isApart = this.#certified === null && replica.document.members[replica.self] === undefined;
+      if (isApart || isLate()) this.#waitingSince = null;
+      // The others' applications may lag by more than they wait before they answer.
+      const middle = Math.ceil(((this.#certified ?? executor.states.lowest) + height) / 2);
+      if (!round.differs && middle < height) await this.#ask(middle);
+    }
+  }
+
+  /** Asks all members, and returns as soon as a quorum agrees, so slow members delay nothing. Null if this node has no such state. */
+  async #ask(height: number): Promise<Round | null> {
+    const { executor, replica, peers } = this.#parts;
+    const { document, self } = replica;
+    const { n, quorum, oneHonest } = quorumsOf(document);
+    const own = executor.states.get(height);
+    if (own === undefined) return null;
+    const hashes = new Map(document.members[self] === undefined ? [] : [[self, own.hash]]);
+    const hasQuorum = () => groupsOf(hashes).some(({ length }) => length >= quorum);
+    const enough = deferred<void>();
+    const answers = peers.urls.map(async (url) => {
+      const signed = await peers.statement(url, height, document);
+      if (signed?.blockHash === own.blockHash && signed.replica !== self) hashes.set(signed.replica, signed.hash);
+      if (hasQuorum()) enough.resolve();
+    });
+    await Promise.race([enough.promise, Promise.all(answers)]);
+    const differs =
+      [...hashes.values()].filter((hash) => hash !== own.hash).length >= Math.max(oneHonest, n - quorum + 1);
+    const isCertified = hasQuorum();
+    if (isCertified && !differs) this.#agreed = height;
+    if (isCertified && height > (this.#certified ?? -1)) {
+      this.#certified = height;
+      this.#waitingSince = this.#reachedAt.get(height + 1) ?? null;
+    }
+    return { height, hashes, isCertified, differs };
+  }
+
+  /** Searches the first height that differs, unless it is known. */
+  async #differs({ height, isCertified }: Round): Promise<void> {
+    const known = this.difference;
+    let high = known?.height ?? height;
+    for (let low = known?.height ?? Math.max(this.#agreed + 1, this.#parts.executor.states.lowest); low < high; ) {
+      const middle = Math.floor((low + high) / 2);
+      if ((await this.#ask(middle))?.differs) high = middle;
+      else low = middle + 1;
+    }
+    await this.#note({ height: high, isWrong: isCertified || known?.isWrong === true });
+  }
+
+  async #note(difference: Agreement['difference']): Promise<void> {
+    const { logger } = this.#parts;
+    const before = this.difference;
+    if (difference?.isWrong === before?.isWrong) return;
+    const mark = difference?.isWrong ? Buffer.from(`${difference.height}\n`) : null;
+    await (mark === null ? rm(this.#mark, { force: true }) : writeWhole(this.#mark, mark)).catch((error) =>
+      logger.warn({ path: this.#mark, error: reasonOf(error) }, 'the mark of a diverged state is not updated'),
+    );
+    this.difference = difference;
+    if (difference === null) logger.info({ height: this.#agreed }, 'the application agrees with a quorum again');
+    else logger.error({ code: 'app-diverged', ...difference }, 'the application differs from those of other members');
+  }
+
+  /** [APP-11] Runs a while after a round, so that its late answers count. */
+  #noteSplit(): void {
+    if (this.#last === null) return;
+    const groups = groupsOf(this.#last.hashes);
+    const height = this.difference?.height ?? this.#split?.height ?? this.#last.height;
+    this.#split = groups.length > 1 ? { height, groups } : undefined;
+  }
+}

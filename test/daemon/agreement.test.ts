@@ -1,0 +1,95 @@
+// One node's comparison of application hashes, against scripted members: splits, repairs, restarts, and members that lag or never answer.
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import t, { type Test } from 'tap';
+import { Agreement } from '../../daemon/app/agreement.ts';
+import { Recent } from '../../daemon/app/recent.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(120_000);
+t.jobs = 8;
+
+type Member = (height: number) => string | null | Promise<null>;
+const from =
+  (first: number, hash: string): Member =>
+  (height) =>
+    height < first ? 'own' : hash;
+const agrees: Member = () => 'own';
+
+/** Node 0 has executed 40 blocks. The caller may replace the other members. */
+function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} })) {
+  const ending = new AbortController();
+  const states = new Recent<object>(100);
+  const errors: object[] = [];
+  const statement = async (url: string, height: number) => {
+    const hash = await others[Number(url)]!(height);
+    return hash && { replica: Number(url) + 1, blockHash: 'block', hash };
+  };
+  const agreement = new Agreement({
+    config: { dataDir },
+    replica: { self: 0, document: { members: [0, ...others] } },
+    peers: { urls: Object.keys(others), statement },
+    executor: { height: 40, states },
+    logger: { info: () => {}, warn: t.fail, error: (fields: object) => errors.push(fields) },
+    signal: ending.signal,
+    isLate: () => false,
+  } as never);
+  for (let height = 0; height <= 40; height++) {
+    states.set(height, { blockHash: 'block', hash: 'own' });
+    agreement.reached(height);
+  }
+  const stop = () => {
+    ending.abort();
+    return agreement.ended;
+  };
+  t.teardown(stop);
+  return { agreement, errors, dataDir, stop, isMarked: () => existsSync(join(dataDir, 'app/synod-diverged')) };
+}
+
+async function until(condition: () => unknown): Promise<void> {
+  while (!condition()) await pause(20);
+}
+
+t.test('APP-9: a member that never answers delays nothing', async (t) => {
+  const { agreement } = start(t, [() => new Promise(() => {}), agrees, agrees]);
+  await until(() => agreement.progress.certified !== null);
+  t.match(agreement.progress, { executed: 40, certified: 40, waitingMs: 0 });
+});
+
+t.test('APP-9: if the others lag, the height that they have reached is certified', async (t) => {
+  const lags: Member = (height) => (height > 30 ? null : 'own');
+  const { agreement } = start(t, [lags, lags, lags]);
+  await until(() => agreement.progress.certified === 30);
+  t.ok(agreement.progress.waitingMs > 0);
+});
+
+t.test('APP-7: one liar makes nobody differ', async (t) => {
+  const { agreement, errors } = start(t, [from(0, 'lie'), agrees, () => null]);
+  await until(() => agreement.progress.split);
+  t.strictSame([agreement.difference, errors, agreement.progress.split?.groups], [null, [], [[0, 2], [1]]]);
+});
+
+for (const [name, others, groups] of [
+  ['two against two', [agrees, from(17, 'x'), from(17, 'x')], '0,1 2,3'],
+  ['all differ', [from(17, 'x'), from(17, 'y'), from(17, 'z')], '0 1 2 3'],
+] as const)
+  t.test(`APP-7: ${name}, and nobody is known to be wrong`, async (t) => {
+    const { agreement, errors, isMarked } = start(t, [...others]);
+    await until(() => agreement.progress.split);
+    t.match(agreement.progress, { certified: 16, differsAt: 17, split: { height: 17 } });
+    t.equal(agreement.progress.split?.groups.join(' '), groups);
+    t.strictSame([errors, isMarked()], [[{ code: 'app-diverged', height: 17, isWrong: false }], false]);
+  });
+
+t.test('APP-7 APP-10: a diverged node stays so after a restart, until a quorum signs its hash', async (t) => {
+  const first = start(t, Array(3).fill(from(17, 'x')));
+  await until(() => first.agreement.difference);
+  t.match(first.agreement.progress, { certified: 40, waitingMs: 0 }, 'the others certify without it');
+  await first.stop();
+  const { agreement, isMarked } = start(t, [agrees, agrees, () => null], first.dataDir);
+  t.strictSame(agreement.difference, { height: 17, isWrong: true });
+  await until(() => agreement.difference === null);
+  t.notOk(isMarked());
+});

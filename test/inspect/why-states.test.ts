@@ -1,0 +1,87 @@
+// Who agrees with whom, from the members' reports about their applications. Some of the members lie.
+
+import t from 'tap';
+import { type AppProgress, diagnose, type Report } from '../../inspect/why/diagnosis.ts';
+import { diagnoseNetwork } from '../../inspect/why/network.ts';
+import { sampledHeights } from '../../inspect/why/states.ts';
+import { causeWords, speechOf } from '../../inspect/why/words.ts';
+import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
+import { calm } from '../support/wire/fixtures.ts';
+
+const at = asMillis(1_000_000);
+const speech = speechOf(calm(asReplicaId(0), at), [...'abcd']);
+const reportOf = (id: number, more: Partial<Report>): Report => ({
+  explanation: calm(asReplicaId(id), at),
+  draining: false,
+  writingMs: 0,
+  ...more,
+});
+
+/** A member whose state is `hash` from height 70 on. */
+const runs = (hash: string, more: Partial<AppProgress> = {}): Partial<Report> => {
+  const { executed = 100, differsAt = 0 } = more;
+  const heights = sampledHeights(executed).filter((height) => height >= differsAt);
+  const hashes = heights.map((height) => ({ height, hash: height < 70 ? 'old' : hash }));
+  return { state: { executed, certified: 69, waitingMs: 0, hashes, ...more } };
+};
+const differs = (hash: string, more: Partial<AppProgress> = {}) => runs(hash, { differsAt: 70, ...more });
+const none = { state: null };
+
+const network = (...members: Partial<Report>[]) =>
+  diagnoseNetwork({
+    members: 4,
+    quorum: 3,
+    witnesses: 2,
+    asked: members.map((more, id) => ({ replica: asReplicaId(id), report: reportOf(id, more) })),
+  });
+function told(...members: Partial<Report>[]) {
+  const { causes, action } = network(...members);
+  return [...causes.map(({ cause }) => causeWords(cause, speech)), ...(action ? [`${action.code} ${action.who}`] : [])];
+}
+const groups = 'the applications differ, first seen at height 70; their hashes form the groups';
+const alone = 'the application of d differs from those of a, b and c, first seen at height 70';
+
+t.test('APP-11: who agrees with whom, also if the members are at different heights', async (t) => {
+  const diverged = { ...differs('y', { executed: 91 }), app: { stage: 'diverged', height: 70 } } as const;
+  t.strictSame(told(runs('x'), runs('x', { executed: 97 }), runs('x'), diverged), [alone, 'rebuild 3']);
+  t.strictSame(told(...[...'xyxy'].map((hash) => differs(hash))), [`${groups} {a and c} {b and d}`, 'compare 0,1,2,3']);
+  t.strictSame(told(...[...'wxyz'].map((hash) => differs(hash))), [`${groups} {a} {b} {c} {d}`, 'compare 0,1,2,3']);
+  t.strictSame(told(runs('x'), runs('x'), differs('y'), none), [
+    'the application of c differs from those of a and b, first seen at height 70; d runs no application',
+    'compare 2',
+  ]);
+  t.strictSame(told(runs('x'), runs('x', { executed: 3 }), runs('x'), runs('x')), []);
+});
+
+t.test('APP-11: members without an application', async (t) => {
+  t.strictSame(told(none, none, none, none), []);
+  t.strictSame(told(runs('x'), runs('x'), runs('x'), none), []);
+  t.strictSame(told(runs('x'), {}, {}, {}), [], 'release 0.1.0 does not say');
+  t.match(network(runs('x'), none, none, none).causes, [{ cause: { code: 'app-missing' }, isClaim: true }]);
+  t.match(network(runs('x'), runs('x'), none, none), {
+    causes: [{ cause: { code: 'app-missing', who: [2, 3] }, by: [0, 1], isClaim: false }],
+    action: { code: 'run', count: 1 },
+  });
+});
+
+t.test('APP-11: a liar frames nobody, and hides nothing', async (t) => {
+  const blamed = (...members: Partial<Report>[]) => network(...members).causes.map(({ cause }) => cause.who.join());
+  const onlyAt = (height: number) => differs('', { differsAt: 0, hashes: [{ height, hash: 'lie' }] });
+  const framing = runs('x', { split: { height: 1, groups: [[1, 2, 3], [0]] } });
+  t.strictSame(blamed(runs('x'), runs('x'), runs('x'), framing), []);
+  t.strictSame(blamed(runs('x', { executed: 101 }), runs('x'), runs('x'), onlyAt(101)), ['3'], 'one against one');
+  t.strictSame(blamed(runs('x'), runs('x'), differs('y'), onlyAt(64)).sort(), ['2', '3'], 'behind an older difference');
+  t.match(told(differs('x'), differs('y'), differs('z'), differs('w', { differsAt: 1 }))[0], 'height 70');
+  const saw = runs('x', { split: { height: 70, groups: [[0, 1, 2], [3]] } });
+  t.strictSame(told(saw, saw, runs('x'), runs('x')), [alone, 'rebuild 3'], 'its report hides what it signs');
+  t.match(diagnose(reportOf(0, saw)), { ready: true, causes: [{ code: 'app-split', who: [3] }] });
+});
+
+t.test('the same trouble of several applications is one cause', async (t) => {
+  const failed = (height: number) => ({ app: { stage: 'failed', height } }) as const;
+  t.strictSame(told(failed(5), failed(6), { app: { stage: 'hung', height: 5 } }, failed(5)), [
+    'the applications of a, b and d have failed, and are restarted',
+    'the application of c has hung after height 5, and is restarted',
+    'look 0,1,3',
+  ]);
+});
