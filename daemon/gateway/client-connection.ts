@@ -407,7 +407,9 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       if (!this.#mayRead()) return this.#end('read-refused');
       this.#sendAsked(answer);
     };
-    this.#queries = this.#queries.then(() => this.account.run(job));
+    // A search for a detail runs jobs of its own, which would wait for this one forever.
+    const run = () => (question.kind === 'query-detail' ? this.account.run(ownTurn).then(job) : this.account.run(job));
+    this.#queries = this.#queries.then(run);
   }
 
   /** Sends an answer that was read and signed for this client alone. Signing hashes it twice. */

@@ -56,7 +56,9 @@ export class Why {
   }
 
   async explain({ path, account }: Exchange) {
-    const found = await this.progress(path.get('place') ?? '', account);
+    if (this.#reads >= readsMax) return problem('busy', 'too many explanations at once', { retryAfterSeconds: 1 });
+    this.#reads += 1;
+    const found = await this.progress(path.get('place') ?? '', account).finally(() => (this.#reads -= 1));
     return 'stage' in found ? json(200, found) : found;
   }
 
@@ -69,15 +71,7 @@ export class Why {
       return problem('path-invalid', 'a height is an integer from 1, a digest 64 characters of hex', {
         field: 'place',
       });
-    if (this.#reads >= readsMax) return problem('busy', 'too many explanations at once', { retryAfterSeconds: 1 });
-    this.#reads += 1;
-    try {
-      return await (digest === undefined
-        ? this.#height(asHeight(height), account)
-        : this.#bundle(asHash(digest), account));
-    } finally {
-      this.#reads -= 1;
-    }
+    return digest === undefined ? this.#height(asHeight(height), account) : this.#bundle(asHash(digest), account);
   }
 
   // ---- a height ---------------------------------------------------------------------------------------------------
@@ -187,6 +181,8 @@ export class Why {
       const { header } = delivered.maker.chain.block;
       return { ...none, stage: 'decided', height: header.height, index: delivered.receipt.firstTransaction };
     }
+    // For the search in the pool, and for the one in the log.
+    account.surcharge(2 * SEARCHED_COST_MAX * account.prices.byte);
     const { digest, transaction, height, pool } = replica.explainBundle(asked);
     if (digest !== null && height !== null) {
       const block = await this.#heightFacts(height, account);

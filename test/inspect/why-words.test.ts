@@ -798,7 +798,8 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
 }
 
 async function explained(why: Why, place: string) {
-  const reply = await why.explain({ path: new Map([['place', place]]) } as never); // no other field is read
+  const account = { prices: { byte: 0 }, surcharge() {} };
+  const reply = await why.explain({ path: new Map([['place', place]]), account } as never); // no other field is read
   return 'body' in reply ? { status: reply.status, ...JSON.parse(String(reply.body)) } : reply;
 }
 
