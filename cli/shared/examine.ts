@@ -14,6 +14,8 @@ export interface Examined extends Pick<Network, 'seat' | 'endpoints'> {
   readonly picture: Picture;
   /** The members' answers, by name. Empty if only HTTP addresses were given. */
   readonly answers: ReadonlyMap<string, Pick<Poller, 'report' | 'problem' | 'aheadMs' | 'build' | 'url'>>;
+  /** For further questions to the members. Absent if only HTTP addresses were given. */
+  readonly reader?: { readonly network: Network; readonly key: SecretKey };
 }
 
 /** A node may take this long for its own examination. */
@@ -54,7 +56,8 @@ export async function examineNetwork(
   const answers = [...watch.pollers].map(
     ([name, { report, problem, aheadMs, build, url }]) => [name, { report, problem, aheadMs, build, url }] as const,
   );
-  const examined = { picture, answers: new Map(answers), seat: network.seat, endpoints: network.endpoints };
+  const { seat, endpoints } = network;
+  const examined = { picture, answers: new Map(answers), seat, endpoints, reader: { network, key } };
   watch.close();
   const isClosed = picture.causes[0]?.code === 'read-refused';
   if (!isClosed && picture.phase !== 'unreachable') return examined;

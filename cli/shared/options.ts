@@ -19,11 +19,11 @@ export function wholeNumber(low: number, high: number = Number.MAX_SAFE_INTEGER)
   };
 }
 
-/** 30, 30s, 500ms or 2m, in milliseconds. */
+/** 30, 30s, 500ms, 2m, 8h or 3d, in milliseconds. */
 export function duration(text: string): number {
-  const [, digits, unit = 's'] = /^(\d+(?:\.\d+)?)(ms|s|m)?$/.exec(text) ?? [];
+  const [, digits, unit = 's'] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)?$/.exec(text) ?? [];
   if (digits === undefined) throw new InvalidArgumentError('a time such as 500ms, 30s or 2m.');
-  return Number(digits) * ({ ms: 1, s: 1000, m: 60_000 }[unit] ?? 1000);
+  return Number(digits) * ({ ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }[unit] ?? 1000);
 }
 
 export const timeoutOption = (help: string, otherwise: string) =>

@@ -1,19 +1,24 @@
 // `synod why`: says whether users are served, and if not, the cause and the smallest fix.
 
+import { type EpisodeList, episodeListSchema, tellEpisodes } from '../../inspect/reports/episodes.ts';
 import type { Picture } from '../../inspect/reports/feed.ts';
 import type { SelfReport } from '../../inspect/reports/self-report.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';
-import { counted, peerWords, speechOf, standingWords, waitWords } from '../../inspect/why/words.ts';
+import { age, counted, peerWords, speechOf, standingWords, waitWords } from '../../inspect/why/words.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { EXIT } from '../shared/errors.ts';
 import { type Examined, examine } from '../shared/examine.ts';
-import { type OptionsOf, timeoutOption } from '../shared/options.ts';
+import { duration, type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
+import { fetchAnswer } from '../shared/replica-http.ts';
+import { askMembers } from './details.ts';
 
 const define = () =>
   readerCommand('why')
     .description('say whether users are served, and if not, why')
     .addOption(timeoutOption('for each member', '3s'))
+    .option('--since <time>', 'also list the troubles of this past time, such as 8h or 3d', duration)
     .option('--json', 'for programs')
     .addHelpText(
       'after',
@@ -24,7 +29,7 @@ Exit code 0: healthy. 1: not healthy, or unknown.
 
 Examples:
   $ synod why
-  $ synod why --network net
+  $ synod why --network net --since 8h
   $ synod why --replica http://10.0.0.1:8000 --json`,
     );
 
@@ -38,8 +43,36 @@ async function why(options: OptionsOf<typeof define>): Promise<void> {
     const words = `nothing is known of the network: ${examined}`;
     return writeLine(options.json ? JSON.stringify({ healthy: false, state: 'unreachable', words }) : words);
   }
-  if (options.json === true) return writeLine(JSON.stringify(whyForm(examined)));
-  for (const line of [...verdictLines(examined.picture), ...memberLines(examined)]) await writeLine(line);
+  const past = options.since === undefined ? null : await pastOf(examined, options.since, options.timeout);
+  if (options.json === true) return writeLine(JSON.stringify({ ...whyForm(examined), ...past }));
+  for (const line of [...verdictLines(examined.picture), ...memberLines(examined), ...(past ? pastLines(past) : [])])
+    await writeLine(line);
+}
+
+/** Returns the episodes of the last `sinceMs`, oldest first. An HTTP API signs nothing, so its list confirms nothing. */
+async function pastOf({ reader, endpoints }: Examined, sinceMs: number, timeoutMs: number) {
+  const signed = reader && (await askMembers(reader.network, reader.key, 'episodes', episodeListSchema, { timeoutMs }));
+  const lists = signed ?? new Map<string, EpisodeList>();
+  const oneHonest = reader && lists.size > 0 ? quorumsOf(reader.network.epochs.last).oneHonest : Infinity;
+  const unsigned = (lists.size > 0 ? [] : endpoints).map(async ({ name, http }) => {
+    const answer = http === null ? {} : await fetchAnswer(`${http}/v1/episodes`, timeoutMs);
+    const list = 'json' in answer && episodeListSchema.safeParse(answer.json).data;
+    if (list) lists.set(name ?? http!, list);
+  });
+  await Promise.all(unsigned);
+  const { at, episodes } = tellEpisodes(lists, oneHonest, Date.now());
+  const recent = episodes.filter(({ ended }) => at - ended <= sinceMs);
+  return { episodesFrom: [...lists.keys()], episodes: recent.sort((a, b) => a.began - b.began) };
+}
+
+function pastLines({ episodesFrom, episodes }: Awaited<ReturnType<typeof pastOf>>): string[] {
+  if (episodesFrom.length === 0) return ['the past is unknown: no member gives its episodes'];
+  const lines = episodes.map(({ began, ended, isOpen, felt, words, code, accordingTo }) => {
+    const when = `${new Date(began).toISOString().slice(0, 19)}Z, ${age(ended - began)}${isOpen ? ' so far' : ''}`;
+    const source = accordingTo.length > 0 ? `, according to ${accordingTo.join(', ')}` : '';
+    return `  ${when}${source}: ${felt}; ${words} [${code}]`;
+  });
+  return [`${counted(episodes.length, 'episode')}, from the lists of ${episodesFrom.join(', ')}`, ...lines];
 }
 
 /** Returns the headline, the other causes and the remedy. */

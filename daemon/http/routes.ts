@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
+import { tellEpisodes, toldEpisodesSchema } from '../../inspect/reports/episodes.ts';
 import { notReadyCodes, type Report } from '../../inspect/why/diagnosis.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -45,7 +46,7 @@ export interface RouteParts {
   /** The document's bytes, as the chain id hashes them. */
   readonly genesisDocument: Bytes;
   readonly epochs: EpochChain;
-  readonly reporter: Pick<Reporter, 'verdict' | 'othersServe'>;
+  readonly reporter: Pick<Reporter, 'verdict' | 'episodes' | 'othersServe'>;
   report(): Report;
 }
 
@@ -221,6 +222,11 @@ const replica = [
       'Are the users of the network served? This node asks all members for signed reports, which can take seconds.',
     answer: schemas.picture,
     handle: async ({ reporter }) => json(200, await reporter.verdict()),
+  }),
+  route('getEpisodes', 'read', '/v1/episodes', {
+    summary: 'The troubles that this node has seen in the last days: when, what users got, and the cause.',
+    answer: toldEpisodesSchema,
+    handle: ({ reporter }) => json(200, tellEpisodes(new Map([['', reporter.episodes]]), 1, Date.now())),
   }),
   route('getExplanation', 'read', '/v1/explain/{place}', {
     summary: 'The progress of a block, a bundle or a transaction at this replica, and what delays it.',

@@ -20,6 +20,7 @@ import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
 import { Why } from '../http/why.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
+import { openEpisodes } from '../telemetry/episode-file.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import { Reporter } from '../telemetry/reporter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
@@ -125,6 +126,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   const access = new Access(config, replica, epochs);
   const duplicates = (): Duplicate[] => transport.duplicates();
   const failures = (): Report['failures'] => transport.failures();
+  const { episodes } = resources.use(await openEpisodes(config.dataDir, config.member, logger));
   const reporter: Reporter = resources.use(
     new Reporter({
       replica,
@@ -135,6 +137,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       failures,
       name: config.member,
       version: version(),
+      episodes,
       key: role.readingKey,
       urlOf: ({ name, address }) => addressOf(address, givenByConfig(epochs, name, config.peers.get(name))),
       meter: metrics,
@@ -149,7 +152,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       meter: metrics,
       epochs,
       report: () => reporter.encoded(),
-      detail: (topic, account) => why.progress(topic, account),
+      detail: async (topic, account) => (topic === 'episodes' ? episodes.list : why.progress(topic, account)),
       mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),
       limits: limits.gateway,

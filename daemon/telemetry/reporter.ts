@@ -1,6 +1,7 @@
 // A node's report about itself, and its verdict on the network.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import type { EpisodeList, Episodes } from '../../inspect/reports/episodes.ts';
 import type { Picture } from '../../inspect/reports/feed.ts';
 import { blockEntry } from '../../inspect/reports/picture.ts';
 import { Ring } from '../../inspect/reports/ring.ts';
@@ -32,6 +33,7 @@ const lackOfRoom: readonly string[] = ['disk-low', 'pool-full', 'sessions-full']
 export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly meter: Meter;
   readonly logger: Logger;
+  readonly episodes: Episodes;
   readonly replica: ReplicaPort;
   readonly epochs: EpochChain;
   readonly name: string;
@@ -110,7 +112,7 @@ export class Reporter {
     return this.#encoded.bytes;
   }
 
-  /** Begins to judge the network once a second, for the metrics. */
+  /** Begins to judge the network once a second, for the metrics and the episodes. */
   start(): void {
     this.#timer = setInterval(() => this.#tick(), TICK_MS).unref();
   }
@@ -131,6 +133,10 @@ export class Reporter {
   verdict(): Promise<Picture> {
     this.#examining ??= this.#watch.examine({ look: () => this.picture() }).finally(() => (this.#examining = null));
     return this.#examining;
+  }
+
+  get episodes(): EpisodeList {
+    return this.#parts.episodes.list;
   }
 
   /** True if another member is known to serve its users in full. */
@@ -165,9 +171,11 @@ export class Reporter {
   }
 
   #tick(): void {
-    const { meter, logger } = this.#parts;
+    const { meter, logger, episodes } = this.#parts;
     try {
-      const { service } = this.#look();
+      const picture = this.#look();
+      const { service } = picture;
+      episodes.note(this.#isMember ? picture : null, Date.now(), performance.now());
       if (!this.#isMember) return;
       for (const code of serviceCodes) meter.gauge('synod_service', Number(code === service.code), { code });
       meter.gauge('synod_submission_wait_ms', service.waitingMs);

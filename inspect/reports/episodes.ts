@@ -1,0 +1,241 @@
+// A node's troubles of the last days, and the comparison of all members' lists. No I/O.
+
+import { z } from 'zod';
+import { printable, printableUpTo } from '../../protocol/base/printable.ts';
+import { type ServiceCode, serviceCodes } from '../why/verdict.ts';
+import { age } from '../why/words.ts';
+import type { Picture } from './feed.ts';
+
+export const EPISODES_MAX = 100;
+export const EPISODE_AGE_MS_MAX = 7 * 86_400_000;
+/** A shorter trouble is no episode. Every start has one, while the node connects. */
+const TROUBLE_MS_MIN = 3_000;
+/** A trouble that returns within this time continues its episode. */
+export const QUIET_MS = 60_000;
+/** A node that has not looked for this long did not run. */
+const GAP_MS = 5_000;
+const CAUSES_MAX = 32;
+const WHO_MAX = 16;
+const WORDS_MAX = 400;
+
+const count = z.int().min(0);
+const time = count.max(2 ** 48).describe('Milliseconds since 1970.');
+
+const episodeSchema = z.object({
+  began: time,
+  ended: time.describe('The last time at which the trouble was seen.'),
+  level: z.enum(['warning', 'stopped']),
+  code: z.string().max(64).describe('The cause that led for the longest time.'),
+  who: z.array(z.string().max(64)).max(WHO_MAX),
+  words: z.string().max(WORDS_MAX),
+  service: z.enum(serviceCodes).nullable().describe('The worst that users got. Null while the node did not run.'),
+  waitedMs: count.describe('The longest wait.'),
+  refused: count.describe('The most submissions that one node refused in a row.'),
+});
+
+/** The list of one node, on disk and on the wire. `at` is that node's present time. */
+export const episodeListSchema = z.object({ at: time, episodes: z.array(episodeSchema).max(EPISODES_MAX) });
+
+const told = episodeSchema.extend({
+  isOpen: z.boolean(),
+  felt: z.string().describe('What users got, in words.'),
+  accordingTo: z.array(z.string()).describe('The members that report the episode, if they are too few to confirm it.'),
+});
+export const toldEpisodesSchema = episodeListSchema.extend({ episodes: z.array(told) });
+
+export type Episode = z.output<typeof episodeSchema>;
+export type EpisodeList = z.output<typeof episodeListSchema>;
+export type ToldEpisodes = z.output<typeof toldEpisodesSchema>;
+
+const rankOf = (service: ServiceCode | null): number => (service === null ? -1 : serviceCodes.indexOf(service));
+
+/** 2: an outage. 1: users noticed. 0: they were served, or this node does not know. */
+const gravityOf = ({ level, service }: Episode): number =>
+  level === 'stopped' ? 2 : Number(rankOf(service) > rankOf('served'));
+
+/** A trouble that users notice is one episode, whatever its causes. A warning that lasts for days must not hide it. */
+const kindOf = (episode: Episode): string => String(gravityOf(episode) || `${episode.code} ${episode.who}`);
+
+const lengthOf = ({ began, ended }: Episode): number => ended - began;
+
+interface Open {
+  readonly episode: Episode;
+  /** For how long each cause has led. */
+  readonly causes: Map<string, number>;
+  troubleMs: number;
+}
+
+/** [CON-15] */
+export class Episodes {
+  readonly #name: string;
+  readonly #log: (event: 'began' | 'ended', episode: Episode) => void;
+  readonly #open = new Map<string, Open>();
+  #kept: Episode[];
+  /** The last look, by the wall clock and by the monotonic one. */
+  #at: number;
+  #mono: number | null = null;
+
+  /** `stored.at` is the last time at which the node is known to have run. */
+  constructor(name: string, stored: EpisodeList, log: (event: 'began' | 'ended', episode: Episode) => void) {
+    this.#name = name;
+    this.#log = log;
+    this.#kept = stored.episodes;
+    this.#at = stored.at;
+    for (const episode of this.#kept.filter(({ ended }) => stored.at - ended <= QUIET_MS)) {
+      const causes = new Map([[`${episode.code} ${episode.who}`, lengthOf(episode)]]);
+      this.#open.set(kindOf(episode), { episode, causes, troubleMs: TROUBLE_MS_MIN });
+    }
+  }
+
+  get list(): EpisodeList {
+    return { at: this.#at, episodes: this.#kept };
+  }
+
+  /** Call this about once a second, with the wall clock and the monotonic one. Without a picture, only absences are noted. */
+  note(
+    picture: Pick<Picture, 'level' | 'headline' | 'causes' | 'service' | 'state'> | null,
+    at: number,
+    mono: number,
+  ): void {
+    const ms = Math.round(this.#mono === null ? Math.max(0, at - this.#at) : mono - this.#mono);
+    // If the clock was set, the past moves with it, so that ages and durations stay right.
+    const step = at - this.#at - ms;
+    if (Math.abs(step) > 1_000)
+      for (const episode of new Set([...this.#kept, ...[...this.#open.values()].map((open) => open.episode)]))
+        [episode.began, episode.ended] = [Math.max(0, episode.began + step), Math.max(0, episode.ended + step)];
+    [this.#at, this.#mono] = [at, mono];
+    const span = { began: Math.max(0, at - ms), ended: at };
+    if (ms > GAP_MS) {
+      const cause = { code: 'not-running', who: [this.#name], words: `${this.#name} did not run` };
+      this.#extend({ ...span, level: 'warning', ...cause, service: null, waitedMs: 0, refused: 0 }, ms);
+    } else if (picture !== null && picture.level !== 'well') {
+      const { level, headline, causes, service, state } = picture;
+      const cause = causes.find(({ words }) => headline.includes(words));
+      const { code, who, words } = cause ?? { code: 'cause-unknown', who: [], words: 'the cause is unknown' };
+      const named = { code, who: who.slice(0, WHO_MAX), words: words.slice(0, WORDS_MAX) };
+      const waits = [
+        service.waitingMs,
+        service.commitMs ?? 0,
+        service.code === 'uncertified' ? (state?.waitingMs ?? 0) : 0,
+      ];
+      const felt = { service: service.code, waitedMs: Math.round(Math.max(...waits)), refused: service.refused };
+      this.#extend({ ...span, level, ...named, ...felt }, ms);
+    }
+    for (const [kind, { episode }] of this.#open) if (at - episode.ended > QUIET_MS) this.#close(kind, episode);
+  }
+
+  #extend(seen: Episode, ms: number): void {
+    const kind = kindOf(seen);
+    const before = this.#open.get(kind);
+    if (before && seen.began - before.episode.ended > QUIET_MS) this.#close(kind, before.episode);
+    const open = this.#open.get(kind) ?? { episode: seen, causes: new Map<string, number>(), troubleMs: 0 };
+    this.#open.set(kind, open);
+    const { episode, causes } = open;
+    const { code, who, words } = seen;
+    const key = `${code} ${who}`;
+    if (code !== 'cause-unknown' && (causes.has(key) || causes.size < CAUSES_MAX))
+      causes.set(key, (causes.get(key) ?? 0) + ms);
+    if (causes.get(key) === Math.max(...causes.values())) Object.assign(episode, { code, who, words });
+    if (rankOf(seen.service) > rankOf(episode.service)) episode.service = seen.service;
+    episode.ended = seen.ended;
+    episode.waitedMs = Math.max(episode.waitedMs, seen.waitedMs);
+    episode.refused = Math.max(episode.refused, seen.refused);
+    open.troubleMs += ms;
+    if (open.troubleMs >= TROUBLE_MS_MIN && open.troubleMs - ms < TROUBLE_MS_MIN) this.#begin(episode);
+  }
+
+  /** Makes room first. Only a new episode deletes old ones, so a clock that is wrong at a calm start deletes none. */
+  #begin(episode: Episode): void {
+    const kept = this.#kept.filter(({ ended }) => this.#at - ended <= EPISODE_AGE_MS_MAX);
+    const [least] = kept.toSorted((a, b) => gravityOf(a) - gravityOf(b) || a.ended - b.ended);
+    this.#kept = [...kept.filter((each) => kept.length < EPISODES_MAX || each !== least), episode];
+    this.#log('began', episode);
+  }
+
+  #close(kind: string, episode: Episode): void {
+    this.#open.delete(kind);
+    if (this.#kept.includes(episode)) this.#log('ended', episode);
+  }
+}
+
+/** True if the episode is only the beginning or the end of a graver one. */
+function isPartOf(episode: Episode, graver: Episode): boolean {
+  const isWithin = episode.began >= graver.began - 2 * GAP_MS && episode.ended <= graver.ended + 2 * GAP_MS;
+  return isWithin && episode.service !== null && gravityOf(episode) < gravityOf(graver);
+}
+
+const clausesOf = (words: string): string[] => words.split('; ', 8);
+const FIGURES = /(^| )\d[\d.,]*( (ms|s|min|h|days)\b)?/g;
+
+/** [CON-16] Joins the members' lists, by name. Confirmed episodes come first, and among them the newest. */
+export function tellEpisodes(lists: ReadonlyMap<string, EpisodeList>, oneHonest: number, now: number): ToldEpisodes {
+  const all = [...lists].flatMap(([by, { at, episodes }]) => {
+    // A small difference is the age of the answer, and no wrong clock.
+    const shift = (time: number) =>
+      Math.min(now, Math.max(0, Math.abs(now - at) > 2 * GAP_MS ? time + now - at : time));
+    return episodes
+      .filter((each) => at - each.ended <= EPISODE_AGE_MS_MAX && !episodes.some((other) => isPartOf(each, other)))
+      .map((each) => ({
+        ...each,
+        by,
+        shapes: clausesOf(each.words).map((clause) => clause.replace(FIGURES, '')),
+        began: shift(each.began),
+        ended: shift(each.ended),
+        isOpen: at - each.ended < TROUBLE_MS_MIN,
+      }));
+  });
+  const alike = new Map<string, (typeof all)[]>();
+  for (const each of all.sort((a, b) => lengthOf(b) - lengthOf(a))) {
+    const key = `${gravityOf(each)} ${each.code} ${each.who} ${each.shapes[0]}`;
+    const groups = alike.get(key) ?? [];
+    const fits = (other: typeof each) =>
+      other.by !== each.by && Math.max(other.began, each.began) - Math.min(other.ended, each.ended) <= GAP_MS;
+    const group = groups.find((members) => members.every(fits));
+    group?.push(each);
+    alike.set(key, group ? groups : [...groups, [each]]);
+  }
+  const episodes = [...alike.values()].flat().map((group) => {
+    /** Returns a figure that at least one honest member reaches. */
+    const most = (figure: (each: (typeof all)[number]) => number) =>
+      group.map(figure).sort((a, b) => b - a)[Math.min(oneHonest, group.length) - 1]!;
+    const { level, code, who, words, shapes } = group[group.length >> 1]!;
+    // A liar must not add words to a confirmed episode.
+    const agreed = clausesOf(words).filter((_, i) => most((each) => Number(each.shapes.includes(shapes[i]!))) === 1);
+    const began = -most((each) => -each.began);
+    const episode = {
+      began,
+      ended: Math.max(
+        began,
+        most((each) => each.ended),
+      ),
+      level,
+      code: printable(code),
+      who: who.map(printable),
+      words: printableUpTo(WORDS_MAX)(agreed.join('; ')),
+      service: serviceCodes[most((each) => rankOf(each.service))] ?? null,
+      waitedMs: most((each) => each.waitedMs),
+      refused: most((each) => each.refused),
+    };
+    const accordingTo = group.length < oneHonest ? group.map(({ by }) => by) : [];
+    return { ...episode, isOpen: most((each) => Number(each.isOpen)) === 1, felt: feltWords(episode), accordingTo };
+  });
+  const isClaim = ({ accordingTo }: (typeof episodes)[number]) => Number(accordingTo.length > 0);
+  return { at: now, episodes: episodes.sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended) };
+}
+
+const FELT: Record<ServiceCode, string> = {
+  idle: 'users were served',
+  served: 'users were served',
+  slow: 'service was slow',
+  partial: 'some users were not served',
+  unknown: 'it is unknown whether users were served',
+  uncertified: 'no result could be proved',
+  stopped: 'nothing was ordered',
+};
+
+function feltWords(episode: Episode): string {
+  const { service, waitedMs, refused } = episode;
+  if (service === null) return 'its users were not served';
+  const waited = gravityOf(episode) > 0 && waitedMs > 0 ? `, the longest wait was ${age(waitedMs)}` : '';
+  return `${FELT[service]}${waited}${refused > 0 ? `, at least ${refused} refused` : ''}`;
+}

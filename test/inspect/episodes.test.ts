@@ -1,0 +1,183 @@
+// A node's episodes: how they are made, kept in a file, and compared with those of the other members.
+
+import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { openEpisodes } from '../../daemon/telemetry/episode-file.ts';
+import {
+  EPISODE_AGE_MS_MAX,
+  EPISODES_MAX,
+  type Episode,
+  type EpisodeList,
+  Episodes,
+  episodeListSchema,
+  QUIET_MS,
+  tellEpisodes,
+} from '../../inspect/reports/episodes.ts';
+import type { ServiceCode } from '../../inspect/why/verdict.ts';
+import { testdir } from '../support/testdir.ts';
+
+const START = 1_800_000_000_000;
+const QUIET_S = QUIET_MS / 1000 + 1;
+
+type Look = NonNullable<Parameters<Episodes['note']>[0]>;
+
+function look(code: ServiceCode, cause?: string, figures = {}): Look {
+  const causes =
+    cause === undefined
+      ? []
+      : [{ code: cause, who: ['b'], words: `${cause} at b`, since: null, by: [], isClaim: false, action: null }];
+  return {
+    level: code === 'stopped' ? 'stopped' : cause === undefined ? 'well' : 'warning',
+    headline: `${code}: ${causes[0]?.words}`,
+    causes,
+    service: { code, waitingMs: 0, commitMs: null, usualMs: null, refused: 0, ...figures },
+    state: null,
+  };
+}
+const well = look('served');
+
+/** A node that looks once a second. */
+function nodeOf(stored: EpisodeList = { at: START, episodes: [] }, wall = stored.at) {
+  const logged: string[] = [];
+  const episodes = new Episodes('a', stored, (event, { code }) => logged.push(`${event} ${code}`));
+  const clock = { wall, mono: 0 };
+  episodes.note(well, clock.wall, clock.mono);
+  const see = (picture: Look, seconds: number) => {
+    for (let i = 0; i < seconds; i++) {
+      clock.wall += 1000;
+      clock.mono += 1000;
+      episodes.note(picture, clock.wall, clock.mono);
+    }
+  };
+  const told = () => tellEpisodes(new Map([['a', episodes.list]]), 1, clock.wall).episodes;
+  return { episodes, clock, logged, see, told };
+}
+
+t.test('[CON-15] a flapping trouble is one episode, with its worst figures and its settled cause', async (t) => {
+  const { see, told, logged } = nodeOf();
+  see(look('stopped', 'blip'), 2);
+  see(well, QUIET_S);
+  t.same([told(), logged], [[], []], 'a short trouble is none');
+  see(look('slow', 'view-change'), 3);
+  for (let round = 0; round < 10; round++) {
+    see(look('stopped'), 3);
+    see(look('stopped', `symptom-${round}`, { waitingMs: 9_000 - round, refused: round }), 2);
+    see(look('stopped', 'disk-slow'), 1);
+    see(well, 20);
+  }
+  const felt = 'nothing was ordered, the longest wait was 9.0 s, at least 9 refused';
+  t.match(told(), { length: 1, 0: { code: 'disk-slow', who: ['b'], words: 'disk-slow at b', felt, isOpen: false } });
+  t.equal(told()[0]!.ended - told()[0]!.began, 240_000);
+  see(well, QUIET_S);
+  t.same(logged, ['began view-change', 'began cause-unknown', 'ended view-change', 'ended disk-slow']);
+  see(look('stopped', 'disk-slow'), 3);
+  t.match(told(), { length: 2, 0: { isOpen: true } });
+});
+
+t.test('[CON-15] a long warning hides no outage, and many warnings push none out', async (t) => {
+  const { see, told, episodes, clock } = nodeOf();
+  for (const [picture, seconds] of [
+    [look('served', 'member-away'), 600],
+    [look('stopped', 'no-quorum'), 30],
+    [look('served', 'member-away'), 600],
+  ] as const)
+    see(picture, seconds);
+  t.same(
+    told().map(({ code, began, ended }) => `${code} ${(ended - began) / 1000}`),
+    ['member-away 1230', 'no-quorum 30'],
+  );
+  for (let i = 0; i < 2 * EPISODES_MAX; i++) see(look('served', `claim-${i}`), 3);
+  t.equal(episodeListSchema.parse(episodes.list).episodes.length, EPISODES_MAX);
+  t.ok(told().some(({ code }) => code === 'no-quorum'));
+  const later = nodeOf(episodes.list, clock.wall + EPISODE_AGE_MS_MAX + 1);
+  t.match(later.episodes.list.episodes, { length: 1, 0: { code: 'not-running' } }, 'old ones expire');
+});
+
+t.test('[CON-15] a death, a pause and a clock that is set', async (t) => {
+  const first = nodeOf();
+  first.see(look('stopped', 'no-quorum'), 10);
+  const spans = ({ told, clock }: typeof first) =>
+    told().map(({ code, began, ended }) => `${code} ${(clock.wall - began) / 1000} ${(clock.wall - ended) / 1000}`);
+  const stored = () => structuredClone(first.episodes.list);
+  const late = nodeOf(stored(), first.clock.wall + 3_600_000);
+  t.same(spans(late), ['not-running 3600 0', 'no-quorum 3610 3600']);
+  t.same(late.logged, ['began not-running', 'ended no-quorum']);
+  const soon = nodeOf(stored(), first.clock.wall + 8_000);
+  soon.see(look('stopped', 'no-quorum'), 5);
+  t.same(spans(soon), ['no-quorum 23 0', 'not-running 13 5'], 'the trouble outlasts the restart');
+  t.same(spans(nodeOf(stored(), START - 3_600_000)), ['no-quorum 10 0'], 'a start in the past');
+  for (const step of [2 * EPISODE_AGE_MS_MAX, -3 * EPISODE_AGE_MS_MAX]) {
+    first.clock.wall += step;
+    first.see(well, 1);
+  }
+  t.same(spans(first), ['no-quorum 12 2']);
+  first.clock.wall += 29_000;
+  first.clock.mono += 29_000;
+  first.see(well, 1);
+  t.same(spans(first), ['not-running 30 0', 'no-quorum 42 32']);
+});
+
+t.test('[CON-16] an episode is confirmed by f+1 members, and a liar changes nothing in it', async (t) => {
+  const now = START + 3_600_000;
+  const real: Episode = {
+    ...{ began: START, ended: START + 30_000, level: 'stopped', code: 'member-away', who: ['node-1'] },
+    ...{ words: 'node-1 is away for 30.0 s', service: 'stopped', waitedMs: 30_000, refused: 2 },
+  };
+  const list = (change: Partial<Episode>, at = now) => ({ at, episodes: [{ ...real, ...change }] });
+  const hour = 3_600_000;
+  const honest = {
+    a: list({}),
+    b: list({ began: real.began + hour, ended: real.ended + hour, words: 'node-1 is away for 2 min' }, now + hour),
+  };
+  const tell = (lists: Record<string, EpisodeList>) => tellEpisodes(new Map(Object.entries(lists)), 2, now).episodes;
+  const { words, ...figures } = real;
+  const confirmed = { ...figures, isOpen: false, accordingTo: { length: 0 } };
+  t.match(tell(honest), { length: 1, 0: confirmed }, 'also with a wrong clock');
+  for (const lie of [
+    { began: 0, ended: 2 ** 48, waitedMs: 1e9, refused: 1e9 },
+    { ended: START, waitedMs: 0, refused: 0 },
+  ])
+    t.match(tell({ liar: list(lie), ...honest }), { length: 1, 0: confirmed });
+  const added = list({ words: `${words}; node-2 is faulty`, ended: real.ended - 1 });
+  t.same(
+    tell({ liar: added, a: honest.a }).map((each) => each.words),
+    [words],
+  );
+  const slander = list({ ended: now, words: 'node-2 is away for 30.0 s\u001b' });
+  t.match(tell({ liar: slander, ...honest }), [confirmed, { words: /^node-2.*s\?$/, accordingTo: ['liar'] }]);
+  t.same(
+    tell({ liar: { at: now, episodes: [real, real] } }).map(({ accordingTo }) => accordingTo),
+    [['liar'], ['liar']],
+    'a member is no witness for itself',
+  );
+});
+
+t.test('[CON-17] the file outlasts a restart, and its failures stop nothing', async (t) => {
+  const folder = testdir(t);
+  const path = join(folder, 'episodes.json');
+  const warnings: string[] = [];
+  const logger = { debug() {}, info() {}, error() {}, warn: (_: object, words: string) => void warnings.push(words) };
+  const run = async (picture: Look) => {
+    warnings.length = 0;
+    const { episodes, close } = await openEpisodes(folder, 'a', logger);
+    const { at } = episodes.list;
+    for (let ms = 0; ms <= 4000; ms += 1000) episodes.note(picture, at + ms, ms);
+    await close();
+    return episodes.list;
+  };
+  const before = await run(look('stopped', 'no-quorum'));
+  t.same(warnings, ['an episode began']);
+  const after = await run(well);
+  t.same([after.episodes, after.at], [before.episodes, before.at + 4000]);
+  t.equal(Math.round(statSync(path).mtimeMs), after.at);
+  for (const damage of ['[{"began":', '[{"began":1}]', `[${' '.repeat(1 << 20)}]`]) {
+    writeFileSync(path, damage);
+    t.same((await run(well)).episodes, []);
+    t.match(warnings, [/unreadable/]);
+  }
+  rmSync(path);
+  mkdirSync(`${path}.partial`);
+  t.equal((await run(look('stopped', 'no-quorum'))).episodes.length, 1);
+  t.match(warnings, ['an episode began', /cannot be saved/]);
+});
