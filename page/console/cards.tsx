@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from 'preact';
 import type { Finding, Picture } from '../../inspect/reports/feed.ts';
-import { count, duration, list, sentence } from '../format.ts';
+import { duration, list, sentence } from '../format.ts';
 import type { Tone } from '../model.ts';
 import type { History } from './history.ts';
 
@@ -15,50 +15,46 @@ export function Card({ title, tone = 'good', children }: { title: string; tone?:
   );
 }
 
-export function Figures({ picture, commits, blocks }: History) {
-  const { at, waiting, head, level } = picture;
-  const times = commits
-    .filter((commit) => commit.at > at - 60_000)
-    .map(({ ms }) => ms)
-    .sort((a, b) => a - b);
-  const median = times[times.length >> 1];
+const SERVICE: Record<Picture['service']['code'], string> = {
+  idle: 'Idle',
+  served: 'Served',
+  slow: 'Slow',
+  partial: 'Partly served',
+  unknown: 'Unknown',
+  uncertified: 'No proofs',
+  stopped: 'Not served',
+};
+
+/** A shorter wait is normal. */
+const WAIT_MS = 1000;
+
+export function Figures({ picture, blocks }: History) {
+  const { at, head, level, service, state } = picture;
+  const { code, waitingMs, commitMs, usualMs, refused } = service;
   const last = blocks.at(-1);
+  const felt = [
+    waitingMs >= WAIT_MS ? `the oldest waits ${duration(waitingMs)}` : [],
+    refused > 0 ? `${refused} refused` : [],
+  ];
+  const ms = commitMs ?? usualMs;
+  const usual = usualMs === null ? '' : `usually ${duration(usualMs)}`;
   return (
     <dl class="sheet figures">
-      <Figure
-        name="Oldest waiting"
-        value={waiting.oldestMs === null ? 'None' : duration(waiting.oldestMs)}
-        more={`${count(waiting.bundles, 'bundle')} in the pool`}
-        bad={level === 'stopped' && waiting.bundles > 0}
-      />
-      <Figure
-        name="Time to commit"
-        value={median === undefined ? 'No sample' : duration(median)}
-        more={`${median === undefined ? '' : `up to ${duration(times.at(-1)!)} `}in the last minute`}
-      />
-      <Figure
-        name="Last block"
-        value={String(head.height)}
-        more={last === undefined ? 'no recent block' : `${duration(at - last.at)} ago`}
-      />
-      <Figure name={picture.source.kind === 'replica' ? 'Same height' : 'Same head'} {...agreement(picture)} />
+      <Figure name="Users" value={SERVICE[code]} more={felt.flat().join(', ')} bad={level === 'stopped'} />
+      {ms !== null && (
+        <Figure name="Time to commit" value={duration(ms)} more={commitMs === null ? 'usually' : usual} />
+      )}
+      <Figure name="Last block" value={String(head.height)} more={last ? `${duration(at - last.at)} ago` : ''} />
+      {state && (
+        <Figure
+          name="State certified at"
+          value={String(state.certified ?? 'No block')}
+          more={state.waitingMs < WAIT_MS ? '' : `later blocks have waited ${duration(state.waitingMs)}`}
+          bad={code === 'uncertified'}
+        />
+      )}
     </dl>
   );
-}
-
-function agreement({ members, head }: Picture) {
-  const known = members.filter(({ hash }) => hash !== null);
-  const rivals = known.filter((one) => known.some(({ height, hash }) => height === one.height && hash !== one.hash));
-  if (rivals.length > 0) return { value: 'No', more: `two hashes for block ${rivals[0]!.height}`, bad: true };
-  // Under load the members' reports are never of the same instant.
-  const near = members.filter(
-    ({ state, height, behindMs }) => state !== 'away' && (height === head.height || (behindMs ?? Infinity) < 1000),
-  );
-  const others = members.filter((member) => !near.includes(member)).map(({ name }) => name);
-  return {
-    value: `${near.length} of ${members.length}`,
-    more: others.length === 0 ? 'all within a second' : `not confirmed: ${list(others)}`,
-  };
 }
 
 function Figure({ name, value, more, bad = false }: { name: string; value: string; more: string; bad?: boolean }) {
@@ -71,23 +67,8 @@ function Figure({ name, value, more, bad = false }: { name: string; value: strin
   );
 }
 
-export function Findings({
-  title,
-  tone,
-  findings,
-  none,
-}: {
-  title: string;
-  tone: Tone;
-  findings: readonly Finding[];
-  none?: string;
-}) {
-  if (findings.length === 0)
-    return (
-      <Card title={title}>
-        <p class="soft">{none}</p>
-      </Card>
-    );
+export function Findings({ title, tone, findings }: { title: string; tone: Tone; findings: readonly Finding[] }) {
+  if (findings.length === 0) return null;
   return (
     <Card title={title} tone={tone}>
       {findings.map(({ code, who, words }) => (
@@ -100,9 +81,9 @@ export function Findings({
 }
 
 export function Epoch({ epoch, changes }: Picture) {
+  if (changes.length === 0) return null;
   return (
     <Card title={`Epoch ${epoch}`}>
-      {changes.length === 0 && <p class="soft">No change is known to be under way.</p>}
       {changes.map(({ from, epoch, words, signed, unsigned, need }) => (
         <div key={`${from} ${words}`}>
           <p>

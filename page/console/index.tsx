@@ -9,6 +9,8 @@ import { Headline } from '../views/headline.tsx';
 import { Seats } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
 import { Card, Epoch, Figures, Findings } from './cards.tsx';
+import { PastTroubles } from './episodes.tsx';
+import { Hearing } from './hearing.tsx';
 import { HISTORY_MS, type History, timelineOf } from './history.ts';
 import { Members } from './members.tsx';
 import { Receipt } from './receipt.tsx';
@@ -21,7 +23,7 @@ export function Console() {
   const { history, lost, heardAt, refusal, giveToken } = useFeed();
   const picture = history?.picture;
   const verdict = refusal ? closedVerdict(refusal) : verdictOf(picture, lost, heardAt);
-  const title = `${TITLES[verdict.tone]}${picture?.chain.name ?? 'synod'} console`;
+  const title = `${history || lost ? TITLES[verdict.tone] : ''}${picture?.chain.name ?? 'synod'} console`;
   useEffect(() => {
     document.title = title;
   }, [title]);
@@ -78,7 +80,7 @@ function verdictOf(picture: Picture | undefined, lost: boolean, heardAt: number)
           words: 'this server sends no events of a network',
           action: 'open the HTTP address of a running replica, or run "synod console"',
         }
-      : { tone: 'good', words: 'connecting', action: null };
+      : { tone: 'warn', words: 'connecting', action: null };
   if (!lost) return { tone: TONES[picture.level], words: picture.headline, action: picture.action };
   const isReplica = picture.source.kind === 'replica';
   return {
@@ -88,17 +90,18 @@ function verdictOf(picture: Picture | undefined, lost: boolean, heardAt: number)
   };
 }
 
-function Origin({ chain, source }: Picture) {
+function Origin({ chain, source, epoch }: Picture) {
   return (
     <p class="origin soft">
       <b>{chain.name}</b>
       <span>{chain.protocol}</span>
+      {epoch > 0 && <span>epoch {epoch}</span>}
       <span class="mono" title={chain.chainId}>
         chain {chain.chainId.slice(0, 8)}
       </span>
       <span>
         {source.kind === 'replica'
-          ? `as ${source.name} reports it, not verified`
+          ? `served by ${source.name}, which you must trust`
           : 'from the signed answers of the replicas'}
       </span>
     </p>
@@ -117,30 +120,22 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
   }));
   const voting = seats.filter(({ counts }) => counts).length;
   const margin = voting < quorum ? `${quorum - voting} too few` : `${mayFail || 'no'} more may fail`;
-  const causes = picture.causes.filter(({ words }) => !picture.headline.includes(words));
-  const accused = <Findings title="Accusations" tone="bad" findings={accusations} none="No member is accused." />;
+  const causes = picture.causes.filter(
+    ({ words }) => !picture.headline.includes(words) && !accusations.some((each) => each.words === words),
+  );
+  const caption = `${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a decision takes ${quorum}: ${margin}`;
   return (
     <div class="network">
-      <Seats
-        seats={seats}
-        quorum={quorum}
-        words={`${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a decision takes ${quorum}: ${margin}`}
-      />
-      {accusations.length > 0 && accused}
+      <Seats seats={seats} quorum={quorum} words={picture.level === 'well' ? `a decision takes ${quorum}` : caption} />
+      <Findings title="Accusations" tone="bad" findings={accusations} />
       <Figures {...history} />
+      <Hearing {...picture} />
       <Members {...picture} noQuorum={noQuorum} />
-      {causes.length > 0 && <Findings title="Other causes" tone="warn" findings={causes} />}
+      <Findings title="Other causes" tone="warn" findings={causes} />
+      <Findings title="Trouble ahead" tone="warn" findings={warnings} />
+      <Epoch {...picture} />
+      <PastTroubles {...picture} />
       <Past history={history} lost={lost} />
-      <div class="cards">
-        {accusations.length === 0 && accused}
-        <Findings
-          title="Trouble ahead"
-          tone="warn"
-          findings={warnings}
-          none="No warning about disks, clocks, versions or keys."
-        />
-        <Epoch {...picture} />
-      </div>
     </div>
   );
 }

@@ -1,7 +1,7 @@
 // A column for each member. The columns wrap on a phone and in a large network.
 
 import type { Picture, Seat } from '../../inspect/reports/feed.ts';
-import { duration, hue, sentence } from '../format.ts';
+import { duration, hue } from '../format.ts';
 import { Who } from '../views/seats.tsx';
 
 const STATES = {
@@ -11,27 +11,29 @@ const STATES = {
   faulty: 'is faulty',
 } as const;
 
-/** A row is omitted if no member has a value for it. */
-const ROWS: Record<string, (seat: Seat) => string | number | null> = {
-  Votes: ({ votes }) => (votes?.of ? `${votes.heard} of ${votes.of}` : null),
-  Height: ({ height }) => height,
-  Head: ({ hash }) => hash?.slice(0, 8) ?? null,
-  Behind: ({ behindMs }) => (behindMs === null ? null : behindMs === 0 ? 'no' : duration(behindMs)),
-  View: ({ view }) => view,
-  Heard: ({ heardMsAgo: ms }) => (ms === null ? null : ms < 1000 ? 'now' : `${duration(ms)} ago`),
-  Clock: ({ clockOffMs: ms }) => (ms === null ? null : `${ms < 0 ? '−' : '+'}${duration(Math.abs(ms))}`),
-  Disk: ({ diskLow, diskFreeBytes: free }) =>
-    diskLow ? 'nearly full' : free === null ? null : `${(free / 1e9).toFixed(free < 1e10 ? 1 : 0)} GB free`,
-  Version: ({ version }) => version,
-  'Key of': ({ keyEpoch }) => `epoch ${keyEpoch}`,
+const LATE_MS = 1000;
+
+/** A row appears only if it sets the member apart. The card "Trouble ahead" warns of disks and clocks. */
+const ROWS: Record<string, (seat: Seat, picture: Picture) => string | number | false | null> = {
+  Votes: ({ votes }) => votes !== null && votes.heard < votes.of / 2 && `${votes.heard} of ${votes.of}`,
+  Height: ({ height, behindMs, state }, { head }) =>
+    height !== head.height && (state !== 'voting' || (behindMs ?? 0) >= LATE_MS) && height,
+  Head: ({ height, hash }, { members }) =>
+    members.some((other) => other.height === height && (other.hash ?? hash) !== hash) && (hash?.slice(0, 8) ?? null),
+  Behind: ({ behindMs: ms }) => ms !== null && ms >= LATE_MS && duration(ms),
+  View: ({ view }, picture) => view !== picture.view && view,
+  Heard: ({ heardMsAgo: ms, state }) => ms !== null && state === 'away' && `${duration(ms)} ago`,
+  Version: ({ version }, { warnings }) => warnings.some(({ code }) => code === 'versions') && version,
+  'Key of': ({ keyEpoch }) => keyEpoch > 0 && `epoch ${keyEpoch}`,
 };
 
-export function Members({ members, primary, level, headline, noQuorum }: Picture & { noQuorum: boolean }) {
-  const rows = Object.entries(ROWS).filter(([, cell]) => members.some((seat) => cell(seat) !== null));
+export function Members({ noQuorum, ...picture }: Picture & { noQuorum: boolean }) {
+  const { members, primary } = picture;
   return (
     <div class="members">
       {members.map((seat, id) => {
-        const { name, state, votes, words } = seat;
+        const { name, state, votes } = seat;
+        const rows = Object.entries(ROWS).map(([row, cell]) => [row, cell(seat, picture) ?? false] as const);
         const waits = noQuorum && state === 'not-voting';
         const isWell = state === 'voting' || waits;
         const share = votes?.of ? votes.heard / votes.of : Number(isWell);
@@ -50,22 +52,15 @@ export function Members({ members, primary, level, headline, noQuorum }: Picture
               <div style={{ width: `${100 * share}%` }} />
             </div>
             <dl class="small">
-              {rows.map(([row, cell]) => (
-                <div key={row}>
-                  <dt>{row}</dt>
-                  <dd>
-                    {cell(seat) ?? (
-                      <span class="soft" title="unknown">
-                        –
-                      </span>
-                    )}
-                  </dd>
-                </div>
-              ))}
+              {rows
+                .filter(([, value]) => value !== false)
+                .map(([row, value]) => (
+                  <div key={row}>
+                    <dt>{row}</dt>
+                    <dd>{value}</dd>
+                  </div>
+                ))}
             </dl>
-            {level !== 'well' && words !== null && words !== headline && (
-              <p class="says soft small">“{sentence(words)}”</p>
-            )}
           </section>
         );
       })}

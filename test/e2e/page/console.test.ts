@@ -56,7 +56,16 @@ t.test('the console of a network', async (t) => {
   };
 
   t.match((await page.goto(url))?.headers()['content-security-policy'], /default-src 'none'/);
-  await page.getByText('4 of 4 vote, a decision takes 3: 1 more may fail').waitFor();
+  await headline(/^Healthy.*4 of 4 vote/);
+  await page.getByText('served by node-0, which you must trust').waitFor();
+  t.equal(
+    await page
+      .locator('.network')
+      .getByText(/^(–|None|No \w+ .*)$/)
+      .count(),
+    0,
+    'nothing says "nothing"',
+  );
   let bytes = 0;
   for (const download of downloads.filter((each) => each.request().resourceType() !== 'other'))
     bytes += gzipSync(await download.body()).length;
@@ -73,7 +82,7 @@ t.test('the console of a network', async (t) => {
   await page.keyboard.type(bundle.slice(0, 2));
   await shows('Follow a transaction', 'A digest has 64');
   await page.keyboard.insertText(bundle.slice(2));
-  await shows('Follow a transaction', /Committed by node-.*Decided in block \d/);
+  await shows('Follow a transaction', /Committed by node-.*Decided in block \d+, says node-0.*Not confirmed/);
   const file = (text: string) => ({ name: 'file.json', mimeType: 'application/json', buffer: Buffer.from(text) });
   const choosing = page.waitForEvent('filechooser');
   await page.keyboard.press('Tab');
@@ -105,6 +114,7 @@ t.test('the console of a network', async (t) => {
   await inspect('dark');
   net.start('node-2');
   await shows('Follow a transaction', /Decided in block \d/);
+  await shows('Episodes at node-0', /node-3/);
 
   // The source hangs, returns and dies.
   const update = await page.evaluate<Update>(`new Promise((resolve) => {
@@ -123,7 +133,13 @@ t.test('the console of a network', async (t) => {
   const words = '<img src=x onerror=violated(1)>';
   const picture: Picture = {
     ...update.picture,
-    members: update.picture.members.map((seat, id) => ({ ...seat, height: 7, hash: id === 0 ? 'aa' : 'bb' })),
+    members: update.picture.members.map((seat, id) => ({
+      ...seat,
+      height: 7,
+      hash: id === 0 ? 'aa' : 'bb',
+      hears: id < 2 ? names.slice(0, 2) : names.slice(2),
+    })),
+    causes: [{ code: 'split', who: names, words: 'a split', since: null, by: [], isClaim: false, action: null }],
     accusations: [{ code: 'proven-faulty', who: ['node-1'], words }],
     warnings: [{ code: 'disk', who: ['node-1'], words: 'the disk of node-1 is nearly full' }],
     changes: [{ from: 'file', epoch: 1, words: ['node-3 leaves'], signed: ['ann'], unsigned: ['bo'], need: 2 }],
@@ -133,6 +149,9 @@ t.test('the console of a network', async (t) => {
   await shows('Accusations', words);
   await shows('Trouble ahead', 'nearly full');
   await shows('Epoch 0', 'Signed by ann (1 of 2 needed). Not signed by bo.');
-  await page.getByText('two hashes for block 7').waitFor();
+  await shows('node-0', /Head\s*aa/);
+  await shows('Who hears whom', 'node-0 and node-1 report no messages from node-2 and node-3.');
+  t.equal(await card('Who hears whom').locator('line').count(), 4);
+  await inspect('split');
   t.same(faults, [], 'no error, and no violation of the content security policy');
 });

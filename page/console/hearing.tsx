@@ -1,0 +1,59 @@
+// Draws who hears whom, if running members do not all hear each other.
+
+import type { Picture } from '../../inspect/reports/feed.ts';
+import { hue, list } from '../format.ts';
+import { Card } from './cards.tsx';
+
+/** Above this, the drawing is a tangle, and only the sentences remain. */
+const DRAWN_MAX = 13;
+
+export function Hearing({ members, causes }: Picture) {
+  if (!causes.some(({ code }) => ['split', 'cut-off', 'link-down'].includes(code))) return null;
+  const heard = members.map(
+    ({ name, hears }) => hears && members.filter((to) => to.name === name || hears.includes(to.name)),
+  );
+  const sides = new Map<string, string[]>();
+  for (const [id, some] of heard.entries()) {
+    const deaf = some && members.filter((seat) => !some.includes(seat)).map(({ name }) => name);
+    if (deaf?.length) sides.set(list(deaf), [...(sides.get(list(deaf)) ?? []), members[id]!.name]);
+  }
+  const placeOf = (id: number) => {
+    const angle = (2 * Math.PI * (id - 0.5)) / members.length;
+    return { x: 130 * Math.sin(angle), y: -75 * Math.cos(angle) };
+  };
+  return (
+    <Card title="Who hears whom">
+      <div class="hearing">
+        {members.length <= DRAWN_MAX && (
+          <svg viewBox="-200 -105 400 210" aria-hidden="true">
+            {heard.flatMap((some, id) =>
+              some
+                ?.filter((seat) => seat !== members[id])
+                .map((seat) => {
+                  const [from, to] = [placeOf(id), placeOf(members.indexOf(seat))];
+                  const half = { x2: (from.x + to.x) / 2, y2: (from.y + to.y) / 2 };
+                  return <line key={`${id} ${seat.name}`} x1={from.x} y1={from.y} {...half} stroke={hue(id)} />;
+                }),
+            )}
+            {members.map(({ name }, id) => (
+              <g key={name} transform={`translate(${placeOf(id).x} ${placeOf(id).y})`}>
+                <circle r={8} stroke={hue(id)} fill={heard[id] ? hue(id) : 'var(--sheet)'} />
+                <text y={placeOf(id).y < 0 ? -14 : 24}>{name}</text>
+              </g>
+            ))}
+          </svg>
+        )}
+        <div>
+          {[...sides].map(([deaf, names]) => (
+            <p key={deaf}>
+              <b>{list(names)}</b> {names.length === 1 ? 'reports' : 'report'} no messages from {deaf}.
+            </p>
+          ))}
+          <p class="soft small">
+            Each member draws its half of the line to those that it says it hears. A ring gives no report.
+          </p>
+        </div>
+      </div>
+    </Card>
+  );
+}
