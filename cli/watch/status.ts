@@ -43,6 +43,7 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
   if (options.json === true) {
     const replicas = members.map(({ own, ...seat }) => ({
       ...seat,
+      address: examined.answers.get(seat.name)?.url ?? null,
       answers: own !== null,
       ...own,
       height: own ? seat.height : undefined,
@@ -62,16 +63,16 @@ const unanswered = (sentence: string) =>
 function statusLines({ picture, answers }: Examined): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const { members, chain } = picture;
-  const rowOf = ({ name, own, view, height, hears, votes, version, problem }: Seat) => {
-    const build = answers.get(name)?.build;
+  const rowOf = ({ name, own, view, height, hears, votes, version }: Seat) => {
+    const { build, url = '-' } = answers.get(name) ?? {};
     const runs = build ? printable(buildInWords(build)) : (version ?? '-');
-    if (own === null) return [name, '-', '-', 'no report', '-', '-', '-', '-', '-', build ? runs : (problem ?? '-')];
+    if (own === null) return [name, '-', '-', 'no report', '-', '-', '-', '-', '-', url, runs];
     const share = votes?.of ? `${Math.round((100 * votes.heard) / votes.of)} %` : '-'; // WHY-8
     const peers = `${hears?.length}/${members.length - 1}`;
-    return [name, view, own.primary, own.phase, height, own.stable, own.pool, peers, share, runs].map(String);
+    return [name, view, own.primary, own.phase, height, own.stable, own.pool, peers, share, url, runs].map(String);
   };
   const [head = '', ...rows] = table([
-    ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'pool', 'peers', 'votes', 'version'],
+    ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'pool', 'peers', 'votes', 'address', 'version'],
     ...members.map(rowOf),
   ]);
   return [
