@@ -59,6 +59,10 @@ t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is 
   const submitted = net.submit('node-1', file);
   const stuck = await shows(/^nothing is ordered/, ({ changes }) => changes.length === 2);
   t.match(stuck, { waiting: { oldestMs: Number }, changes: [{ from: 'pool', signed, unsigned: ['node-3'] }] });
+  const metrics = async () => (await fetch(`${net.api('node-0')}/metrics`)).text();
+  await net.eventually('[CON-9] a node judges without a reader', async () =>
+    /synod_service.code="stopped". 1/.test(await metrics()),
+  );
   for (const name of names.slice(2)) signal(name, 'SIGCONT');
   await submitted;
   const { changes, primary } = await shows(/^healthy/, ({ epoch }) => epoch === 1);

@@ -248,13 +248,13 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   const lines = stopped.stdout.split('\n');
   t.match(lines[0], /3 are needed; node-1 was last heard [\d.]+ m?s ago, node-3 was last heard .* \[no-quorum\]$/);
   t.match(lines[1], /^ {2}do: start node-1 or node-3; /);
-  t.match(lines.slice(2).join('\n'), /^ {2}node-1 cannot be reached at .*\n {2}node-3 cannot be reached at .*\n$/);
+  t.match(lines.slice(2).join('\n'), /^ {2}node-1 gives no report: .*\n {2}node-3 gives no report: .*\n$/);
   const one = await synod(['why', '--config', 'net/node-2/config.json', ...patient], dir);
-  t.match(one, { code: 1, stdout: /^node-2: cut off: 2 of 4 replicas answer.*\n[\s\S]*\n {2}heard: node-0: \w+ \d+/ });
-  t.match(await synod(['why', '--config', 'net/node-1/config.json', ...patient], dir), {
-    code: 1,
-    stdout: /cannot be reached/,
-  });
+  t.match(one, { code: 1, stdout: /^nothing is ordered: 2 of 4 .*\n[\s\S]*\n {2}heard: node-0: \w+ \d+/ });
+  const fromDead = await synod(['status', '--network', 'net/node-1', ...patient], dir);
+  t.match(fromDead.stdout, /\nnode-0 +\d.*\nnode-1 .*no report.*\n.*\n.*\nnothing is ordered: 2 of 4/, '[CON-7]');
+  const plan = await synod(['param', 'set', 'window=2', '--plan', '--network', 'net/node-0'], dir);
+  t.match(plan.stdout, 'node-0, node-2 answer; node-1, node-3 do not', '[CON-7] from one seat');
   const json = JSON.parse((await synod(['why', ...net, ...patient, '--json'], dir)).stdout);
   t.match(json, {
     healthy: false,
@@ -273,8 +273,11 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
 
   replicas[3] = start(3);
   t.match(await stuck.ended, { code: 0 }, 'the action that was proposed is enough');
-  const less = await until(/\[member-away\]/);
-  t.match(less, { code: 1, stdout: /^degraded: node-1 was last heard .*; no further replica may fail/ });
+  const less = await until(/^degraded.*\[member-away\]/);
+  t.match(less, {
+    code: 1,
+    stdout: /^degraded: users are served, but node-1 was last heard .*; no further replica may fail/,
+  });
   t.match((await explain()).stdout, /is decided: block 2, index 0/);
   for (const { child } of replicas) child.kill('SIGTERM');
   await Promise.all(replicas.map(({ ended }) => ended));

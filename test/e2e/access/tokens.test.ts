@@ -208,7 +208,7 @@ t.test('[AUTH-8] commands, certifiedQuery and the page give each node its own to
     t.same(authorizationFor(`${other}/v1/why`), {}, other);
   t.match(
     JSON.parse((await net.ok('status', '--network', 'net', '--json')).stdout).replicas,
-    running.map((name) => ({ node: { name } })),
+    running.map((name) => ({ name, answers: true })),
   );
   const query = { genesis: document, path: 'count' };
   await t.rejects(certifiedQuery({ ...query, urls: [base] }), /token-missing/);
@@ -249,7 +249,7 @@ t.test('[AUTH-6] applications, observers, the console and a member that is behin
   const operators = running.map((name) => at('operators', `${name}.key`));
   for (const [key, words] of [
     [[], /^degraded/],
-    [['--key', operators[0]!], /^reading is closed/],
+    [['--key', operators[0]!], /^nothing is known of the network: reading is closed/],
   ] as const) {
     net.nodes.set('console', new Program(['console', '--network', at(), ...key]));
     await says('console', /#console/);
