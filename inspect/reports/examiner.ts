@@ -1,7 +1,7 @@
 // Compares the replicas' signed reports with the proofs and with each other. No I/O.
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
+import type { Crypto } from '../../crypto/provider.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { SeenSignatures } from '../../protocol/base/seen.ts';
 import type { Hash, ReplicaId } from '../../protocol/base/types.ts';
@@ -19,6 +19,9 @@ import type { SelfReport } from './self-report.ts';
 export const DISPUTE_MS = 1_250;
 const HASHES_MAX = 4_096;
 
+const hears = (one: Explanation, id: ReplicaId): boolean =>
+  one.peers.some((peer) => peer.replica === id && answers(one, peer));
+
 /** Examines the reports of one epoch. */
 export class Examiner {
   readonly document: EpochDocument;
@@ -29,24 +32,26 @@ export class Examiner {
   provenAt: number | null = null;
   readonly #hashes = new Map<number, Hash>();
   readonly #heard = new Set<ReplicaId>();
-  readonly #seen = new SeenSignatures(1_024);
+  readonly #signers: ReturnType<typeof signersOf>;
   /** A proven lie stays on record. */
   readonly #lies = new Map<ReplicaId, string>();
   #disputedSince = new Map<ReplicaId, number>();
   #fork: Finding | null = null;
 
-  constructor(document: EpochDocument, convictions: Convictions) {
+  constructor(document: EpochDocument, convictions: Convictions, crypto: Crypto) {
+    this.#signers = signersOf(document, crypto, new SeenSignatures(1_024));
     this.#convictions = convictions;
     this.document = document;
     this.head = document.start;
     this.#hashes.set(this.head.height, this.head.hash);
   }
 
-  /** Returns the credible reports of this epoch, and the findings. `now` is monotonic; `ageMs` is the age of the oldest report. */
+  /** Returns the credible reports of this epoch, and the findings. `now` is monotonic; `ageMs` is the age of the oldest report; `down` refuse connections. */
   examine(
     all: ReadonlyMap<ReplicaId, SelfReport>,
     now: number,
     ageMs = 0,
+    down: readonly ReplicaId[] = [],
   ): { reports: SelfReport[]; findings: Finding[] } {
     const { epoch, members } = this.document;
     const current = [...all].filter(([, { explanation }]) => explanation.epoch === epoch);
@@ -74,7 +79,7 @@ export class Examiner {
     }
     const credible = sound.filter(([id]) => !isDisputed(id)).map(([, report]) => report);
     const proven = this.#convictions.among(members, all, now);
-    const reports = credible.map((report) => this.#corroborated(report, credible, proven));
+    const reports = credible.map((report) => this.#corroborated(report, credible, proven, down));
     return { reports, findings: [...findings, ...this.#accusations(credible, proven)] };
   }
 
@@ -98,7 +103,7 @@ export class Examiner {
     const certificate = decodeCertificate(report.certificate);
     // Until the first block of an epoch, the newest certificate is from an earlier one.
     if (!('refused' in certificate) && certificate.epoch < this.document.epoch) return;
-    const signers = signersOf(this.document, native, this.#seen);
+    const signers = this.#signers;
     if ('refused' in certificate || !canDecide(certificate, signers) || verifyVotes(certificate, signers) !== null) {
       this.#lies.set(id, 'sent a certificate that proves no block');
       return;
@@ -146,17 +151,26 @@ export class Examiner {
   }
 
   /** [CON-5] Removes the claims about other members that may come from liars alone. */
-  #corroborated(report: SelfReport, reports: readonly SelfReport[], proven: readonly ReplicaId[]): SelfReport {
+  #corroborated(
+    report: SelfReport,
+    reports: readonly SelfReport[],
+    proven: readonly ReplicaId[],
+    down: readonly ReplicaId[],
+  ): SelfReport {
     const all = reports.map((each) => each.explanation);
     const { oneHonest, f } = quorumsOf(this.document);
     const many = (says: (other: Explanation) => boolean) => all.filter(says).length >= oneHonest;
     const { self, disks, peers } = report.explanation;
     const isAway = (id: ReplicaId) => {
       if (all.some((other) => other.self === id)) return false;
-      const hears = (other: Explanation) => other.peers.some((peer) => peer.replica === id && answers(other, peer));
-      return !many(hears) && many((other) => !hears(other));
+      const misses = (other: Explanation) => !hears(other, id);
+      return !many((other) => hears(other, id)) && (many(misses) || (down.includes(id) && all.some(misses)));
     };
-    const low = [...new Set(disks.low)].filter((id) => id === self || many((other) => other.disks.low.includes(id)));
+    // A member's statuses tell its peers whether its disk is low.
+    const isDenied = many((other) => hears(other, self) && !other.disks.low.includes(self));
+    const low = [...new Set(disks.low)].filter(
+      (id) => (id === self && !isDenied) || many((other) => other.disks.low.includes(id)),
+    );
     const explanation = {
       ...report.explanation,
       proven,

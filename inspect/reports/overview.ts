@@ -2,9 +2,10 @@
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { Crypto } from '../../crypto/provider.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
-import type { ReplicaId } from '../../protocol/base/types.ts';
+import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -37,6 +38,8 @@ export interface OverviewParts {
   readonly seat?: string | undefined;
   /** Set inside a node, which fills the ring itself. */
   readonly ring?: Ring;
+  /** The simulator has its own signatures. */
+  readonly crypto?: Crypto;
 }
 
 export class Overview {
@@ -52,8 +55,8 @@ export class Overview {
   constructor(parts: OverviewParts) {
     this.ring = parts.ring ?? new Ring();
     this.#parts = parts;
-    this.#convictions = new Convictions({ ...parts, crypto: native });
-    this.#examiner = new Examiner(parts.epochs.last, this.#convictions);
+    this.#convictions = new Convictions({ crypto: native, ...parts });
+    this.#examiner = new Examiner(parts.epochs.last, this.#convictions, parts.crypto ?? native);
   }
 
   /** True if the last picture held back a change that has only just begun. */
@@ -63,10 +66,10 @@ export class Overview {
 
   /** Returns the picture for the latest answers. Adds the changes to the ring. `now` is monotonic. */
   update(answers: Answers, now: number): Picture {
-    const { genesis, epochs, seat, ring } = this.#parts;
+    const { genesis, epochs, seat, ring, crypto = native } = this.#parts;
     const document = epochs.last;
     if (document.epoch !== this.#examiner.document.epoch) {
-      this.#examiner = new Examiner(document, this.#convictions);
+      this.#examiner = new Examiner(document, this.#convictions, crypto);
       this.#timed.clear();
       if (!ring) this.ring.add({ type: 'epoch', at: Date.now(), epoch: document.epoch });
     }
@@ -77,7 +80,7 @@ export class Overview {
       }),
     );
     const ageMs = Math.max(0, ...[...answers.values()].map((answer) => (answer.report && answer.ageMs) || 0));
-    const { reports, findings } = this.#examiner.examine(all, now, ageMs);
+    const { reports, findings } = this.#examiner.examine(all, now, ageMs, idsOf(document.members, answers, isDown));
     const liars = document.members.flatMap(({ id, name }) =>
       findings.some(({ code, who }) => code !== 'accused' && who.includes(name)) ? id : [],
     );
@@ -93,7 +96,7 @@ export class Overview {
       source: ring ? { kind: 'replica', name: seat ?? '' } : { kind: 'console', name: 'synod console' },
       service: { code, ...figures },
       phase: network.state,
-      causes: causes,
+      causes,
       accusations: [...findings, ...causes.filter(({ code }) => code === 'proven-faulty')],
     };
     if (!ring && reports.length > 0) this.#record(picture, reports);
@@ -109,9 +112,7 @@ export class Overview {
   ): Judgement {
     const { document, provenAt } = this.#examiner;
     const { members, protocol, parameters } = document;
-    const idsOf = (has: (answer: MemberAnswer) => boolean) =>
-      members.flatMap(({ id, name }) => (answers.has(name) && has(answers.get(name)!) ? id : []));
-    const asked = idsOf(() => true)
+    const asked = idsOf(members, answers, () => true)
       .filter((id) => !liars.includes(id))
       .map((id) => ({ replica: id, report: reports.find(({ explanation }) => explanation.self === id) ?? null }));
     const found = judge({
@@ -121,13 +122,15 @@ export class Overview {
       asked,
       doubt: {
         seat: members.find(({ name }) => name === this.#parts.seat)?.id ?? null,
-        down: idsOf(({ report, problem }) => report === null && reasonOf(problem) === 'refused'),
+        down: idsOf(members, answers, isDown),
         provenMsAgo: provenAt === null ? null : now - provenAt,
       },
     });
     const voting = found.margin.voting.filter((id) => !liars.includes(id));
     const margin = marginFor(voting, { ...found.margin, quorum: quorumsOf(document).quorum });
-    const refusing = idsOf(({ problem }) => problem === 'read-refused').map((id) => members[id]!.name);
+    const refusing = idsOf(members, answers, ({ problem }) => problem === 'read-refused').map(
+      (id) => members[id]!.name,
+    );
     // Otherwise a healthy network would look like an outage. A faulty member must not be able to hide the verdict.
     if (refusing.length > quorumsOf(document).f) {
       const words = `reading is closed to this key at ${refusing.join(', ')}`;
@@ -176,6 +179,11 @@ export class Overview {
     if (slowest) this.ring.add({ type: 'commit', at, ...slowest });
   }
 }
+
+const idsOf = (members: readonly Member[], answers: Answers, has: (answer: MemberAnswer) => boolean): ReplicaId[] =>
+  members.flatMap(({ id, name }) => (answers.has(name) && has(answers.get(name)!) ? id : []));
+
+const isDown = ({ report, problem }: MemberAnswer): boolean => report === null && reasonOf(problem) === 'refused';
 
 /** Returns why an answer has no report that counts. */
 const problemIn = ({ report, problem }: MemberAnswer): string =>

@@ -49,10 +49,8 @@ export function factsOf(known: Known) {
   const members = document.members.map((member) => seatOf(member, known));
   // The middle figure cannot be a liar's, unless it lies between honest ones.
   const pool = median(reports, ({ explanation }) => explanation.pool.bundles);
-  const state = median(
-    reports.flatMap((report) => report.state ?? []),
-    ({ certified }) => certified ?? -1,
-  );
+  const state = median(reports, (each) => (each.state ? (each.state.certified ?? -1) : -2))?.state;
+  const waitingMs = median(reports, (each) => each.state?.waitingMs ?? -1)?.state?.waitingMs ?? 0;
   const controls = new Map(reports.flatMap((report) => report.controls).map((bytes) => [toHex(bytes), bytes]));
   return {
     at: Date.now(),
@@ -73,7 +71,7 @@ export function factsOf(known: Known) {
       bundles: pool?.explanation.pool.bundles ?? 0,
       oldestMs: median(reports, ({ oldestMs }) => oldestMs ?? -1)?.oldestMs ?? null,
     },
-    state: state ? { certified: state.certified, waitingMs: state.waitingMs } : null,
+    state: state ? { certified: state.certified, waitingMs } : null,
     warnings: [...warningsOf(members, known)],
     changes: [...controls.values()]
       .map((bytes) => decodeControl(native.sha256, bytes))

@@ -84,14 +84,13 @@ export function judge(hearing: Hearing): Judgement {
   const slowDisks = panel.slowDisks();
   const voting = network.margin.voting.filter((id) => !slowDisks.some(({ cause }) => cause.who.includes(id)));
   const margin = slowDisks.length === 0 ? network.margin : marginFor(voting, { ...network.margin, quorum });
-  const causes = [...network.causes.filter(({ cause }) => !isOfDisk(cause)), ...slowDisks];
   const service = panel.outage() ?? panel.trouble() ?? panel.served(margin);
-  const rank = (said: NamedCause) => rankOf(said, service.code);
+  const causes = panel.ranked([...network.causes.filter(({ cause }) => !isOfDisk(cause)), ...slowDisks], service.code);
   return {
     isOutage: false,
     ...service,
     figures: panel.figures(),
-    causes: causes.sort((a, b) => rank(a) - rank(b)).map((said) => toldOf(said, causes, speech)),
+    causes: causes.map((said) => toldOf(said, causes, speech)),
     margin,
     network,
   };
@@ -132,10 +131,12 @@ class Panel {
     if (this.#all.length === 0) return outage('unknown', 'nothing is known of the network');
     const unable = this.#all.filter((each) => !this.#isAble(each));
     const isAble = this.#isFact(this.#all.filter((each) => !unable.includes(each)));
-    const isLeaderless = this.#network.state === 'view-change' && this.#most(leaderlessMs) > this.#outageMs;
-    if (isLeaderless || (this.#network.state === 'stopped' && !(doubt && isAble))) {
+    const { state, causes } = this.#network;
+    const isLeaderless = state === 'view-change' && this.#most(leaderlessMs) > this.#outageMs;
+    const isStranded = state === 'stopped' || causes.some((said) => this.#weighed(said) !== said);
+    if (isLeaderless || (isStranded && !(doubt && isAble))) {
       const lost = new Set([...unable.map(({ id }) => id), ...(doubt?.down ?? [])]);
-      const isFull = this.#network.causes.some(({ cause }) => isDiskStop(cause));
+      const isFull = causes.some(({ cause }) => isDiskStop(cause));
       if (!doubt || isFull || (lost.size > names.length - this.#quorum && unable.length > 0))
         return outage('stopped', 'nothing is ordered');
       if (!isAble) return outage('unknown', `${this.#usersOf(unable)} are not served, and the rest is unknown`);
@@ -157,9 +158,12 @@ class Panel {
     if (!this.#isFact(this.#all))
       return { code: 'unknown', words: `too few members answer to know whether users are served` };
     if (state === 'stopped' && !isOrdering) return { code: 'unknown', words: 'users may not be served' };
-    const unserved = this.#all.filter(
+    // A liar can deny that its application refuses too.
+    const refusing = this.#all.filter(refusesAll);
+    const waiting = this.#all.filter(
       (each) => unservedMs(each) > this.#outageMs && (quietMsOf(each) > this.#outageMs || refusesAll(each)),
     );
+    const unserved = refusing.length >= this.#quorum ? refusing : waiting;
     if (unserved.length > 0) {
       const others = this.#quietMs < this.#outageMs ? 'other users are' : 'nothing else is ordered';
       return { code: 'partial', words: `${this.#usersOf(unserved)} are not served, and ${others}` };
@@ -181,26 +185,52 @@ class Panel {
 
   served(margin: Margin): Outcome {
     const isOrdering = this.#network.state !== 'idle' || (this.#hearing.doubt && this.#quietMs < ORDERING_MS);
-    const words = healthyWords(isOrdering ? 'ordering' : 'idle', this.#lead()!, this.#speech, margin); // `outage` found a witness
+    const clocks = this.#all.map(({ report }) => report.explanation.clock);
+    const lead = { ...this.#lead()!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null }; // `outage` found a witness
+    const words = healthyWords(isOrdering ? 'ordering' : 'idle', lead, this.#speech, margin);
     return { code: isOrdering ? 'served' : 'idle', words };
   }
 
   figures(): Judgement['figures'] {
     const timed = this.#all.filter(({ service }) => service.commitMs !== null);
-    const { commitMs = null, usualMs = null } = median(timed, ({ service }) => service.commitMs ?? 0)?.service ?? {};
-    const waitingMs = Math.max(
-      0,
-      this.#most(({ service }) => service.waitingMs),
-    );
-    return {
-      commitMs,
-      usualMs,
-      waitingMs,
-      refused: Math.max(
+    // Among fewer, the median may be a liar's.
+    const fair = timed.length >= 2 * this.#oneHonest - 1 ? timed : timed.filter(({ id }) => this.#isSeat(id));
+    const middle = (key: 'commitMs' | 'usualMs') =>
+      median(fair, ({ service }) => service[key] ?? 0)?.service[key] ?? null;
+    const most = (key: 'waitingMs' | 'refused') =>
+      Math.max(
         0,
-        this.#most(({ service }) => service.refused),
-      ),
+        this.#most(({ service }) => service[key]),
+      );
+    return {
+      commitMs: middle('commitMs'),
+      usualMs: middle('usualMs'),
+      waitingMs: most('waitingMs'),
+      refused: most('refused'),
     };
+  }
+
+  /** [WHY-15] Returns the causes, the most important first. Liars can invent troubles of their own, so those follow the confirmed ones. */
+  ranked(all: readonly NamedCause[], service: ServiceCode): NamedCause[] {
+    const causes = all.map((said) => this.#weighed(said));
+    const roots = causes.filter((said) => rankOf(said, service) === ROOT);
+    const troubled = new Set(roots.flatMap(({ cause }) => cause.who));
+    // The network outlasts the troubles of so few, so they do not explain an outage.
+    const isDry = service === 'stopped' || (service === 'partial' && this.#quietMs > this.#outageMs);
+    const isAside = isDry && troubled.size < this.#oneHonest;
+    const rank = (said: NamedCause) => {
+      const sources = said.cause.code === 'cut-off' ? said.cause.who : said.by;
+      const isLone = sources.length > 0 && !this.#isFact(sources.map((id) => ({ id })));
+      return rankOf(said, service) + (roots.includes(said) && isLone ? (isAside ? 1.5 : 0.5) : 0);
+    };
+    return causes.sort((a, b) => rank(a) - rank(b));
+  }
+
+  /** That the others go on without a member is a claim, if too few of them say so. */
+  #weighed(said: NamedCause): NamedCause {
+    const others = this.#all.filter(({ id }) => !said.cause.who.includes(id));
+    const isClaim = said.cause.code === 'cut-off' && others.length > 0 && !this.#isFact(others);
+    return isClaim ? { ...said, by: others.map(({ id }) => id), isClaim } : said;
   }
 
   /** Returns one cause for all slow disks. A write that ends in time is named only if it explains a delay. */
@@ -221,12 +251,16 @@ class Panel {
   /** Returns the highest figure that is a fact. */
   #most(figure: (witness: Witness) => number): number {
     const figures = this.#all.map(figure).sort((a, b) => b - a);
-    const seat = this.#all.filter(({ id }) => id === this.#hearing.doubt?.seat).map(figure);
+    const seat = this.#all.filter(({ id }) => this.#isSeat(id)).map(figure);
     return Math.max(figures[this.#oneHonest - 1] ?? Number.NEGATIVE_INFINITY, ...seat);
   }
 
-  #isFact(some: readonly Witness[]): boolean {
-    return some.length >= this.#oneHonest || some.some(({ id }) => id === this.#hearing.doubt?.seat);
+  #isFact(some: readonly Pick<Witness, 'id'>[]): boolean {
+    return some.length >= this.#oneHonest || some.some(({ id }) => this.#isSeat(id));
+  }
+
+  #isSeat(id: ReplicaId): boolean {
+    return id === this.#hearing.doubt?.seat;
   }
 
   /** True if the seat's state alone is not certified, and so many others say that theirs is. */
@@ -301,13 +335,15 @@ export const symptomCodes: readonly string[] = [
 /** Nothing waits for these, so they explain no outage. */
 const asideCodes: readonly string[] = ['clock-off', 'accused'];
 
+const ROOT = 1;
+
 /** Returns a lower number for a more important cause. */
 function rankOf({ cause, isClaim }: NamedCause, service: ServiceCode): number {
   if (!isFault(cause)) return 5;
   if (isClaim) return 4;
   if (asideCodes.includes(cause.code) || (cause.code === 'disk-low' && !isDiskStop(cause))) return 3;
   if (service === 'uncertified' && cause.code.startsWith('app')) return 0;
-  return symptomCodes.includes(cause.code) ? 2 : 1;
+  return symptomCodes.includes(cause.code) ? 2 : ROOT;
 }
 
 /** [WHY-15] No action is aimed at a member on one member's word. */
@@ -316,10 +352,11 @@ function toldOf(said: NamedCause, all: readonly NamedCause[], speech: Speech): T
   const facts = all.flatMap((each) => (each.isClaim ? [] : [each.cause]));
   const proposed = actionOf([cause, ...facts]);
   const isNamed = (id: ReplicaId) => facts.some(({ who }) => who.includes(id));
-  // A check of the MTU blames nobody.
-  const isFounded = proposed?.reason === 'small-frames' || (!isClaim && (proposed?.who.every(isNamed) ?? true));
+  const isFounded = !isClaim && (proposed?.who.every(isNamed) ?? true);
   const who = by.length > 0 ? by : cause.who;
-  const action: Action | null = isFounded ? proposed : { code: 'look', who, count: who.length };
+  // A path has two ends, so the source can check the MTU at its own.
+  const remedy = proposed?.reason === 'small-frames' ? proposed : ({ code: 'look' } as const);
+  const action: Action | null = isFounded ? proposed : { ...remedy, who, count: who.length };
   const claim = isClaim ? `${named(by, speech)} ${by.length === 1 ? 'claims' : 'claim'} that ` : '';
   return {
     ...cause,

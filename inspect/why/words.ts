@@ -133,7 +133,7 @@ function plainWords(cause: Cause, speech: Speech): string {
   const lasting = cause.since === null ? '' : ` for ${age(speech.at - cause.since)}`;
   switch (cause.code) {
     case 'draining':
-      return `${who()} is shutting down`;
+      return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} shutting down`;
     case 'quarantine': {
       const lost = `${who()} has not voted${lasting}, because it does not know what its key has signed`;
       if (cause.stage === 'view') return `${lost}; it votes again when the others have entered view ${cause.view}`;

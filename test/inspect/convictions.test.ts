@@ -37,7 +37,7 @@ function examining() {
   /** Returns what each report calls proven after the examination, and the findings. */
   const examine = (claims: Record<number, [number[], Bytes[]?]>, now = 0, document = fx.document) => {
     const all = new Map(fx.members.map(({ id }) => [id, report(id, claims[id]?.[0], claims[id]?.[1])!]));
-    const { reports, findings } = new Examiner(document, convictions).examine(all, now);
+    const { reports, findings } = new Examiner(document, convictions, native).examine(all, now);
     return [
       ...new Set(reports.map(({ explanation }) => `${explanation.proven}`)),
       ...findings.map(({ words }) => words),
