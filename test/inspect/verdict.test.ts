@@ -1,0 +1,280 @@
+// Holds the verdict against what simulated clients really got, with true reports and with f false ones.
+// SEEDS=500 runs more seeds, and SEED=7 only one. VERBOSE=1 prints the headings of a run that fails.
+
+import t from 'tap';
+import type { Picture } from '../../inspect/reports/feed.ts';
+import type { SelfReport } from '../../inspect/reports/self-report.ts';
+import { SETTLE_MS, Steady } from '../../inspect/reports/steady.ts';
+import { diagnose } from '../../inspect/why/diagnosis.ts';
+import { isSlow, outageMs, ServiceMeter } from '../../inspect/why/service.ts';
+import type { Judgement } from '../../inspect/why/verdict.ts';
+import { protocols, quorumsOf } from '../../protocol/base/modes.ts';
+import { Dice, seedOf } from '../../sim/random.ts';
+import { forgery, lieKinds } from '../support/core/false-reports.ts';
+import {
+  END_AT,
+  HEALED_AT,
+  type Look,
+  reaches,
+  TROUBLE_AT,
+  troubleKinds,
+  WatchedRun,
+} from '../support/core/watched-run.ts';
+import { T } from '../support/core/why-cluster.ts';
+
+t.setTimeout(0);
+
+const { SEED, SEEDS = troubleKinds.length, VERBOSE } = process.env;
+const seeds = SEED === undefined ? Array.from({ length: Number(SEEDS) }, (_, i) => i) : [Number(SEED)];
+
+/** Clients must have gone without service for this long before the heading has to say so. */
+const LOST_MS = outageMs(T) + 750;
+const HEADINGS_MAX = 5;
+const LIES_PER_RUN = Number(process.env.LIES ?? 4);
+
+interface Watch {
+  readonly run: WatchedRun;
+  readonly seat: number | null;
+  readonly liars: readonly number[];
+  readonly pictures: readonly Picture[];
+}
+
+const idOf = (name: string) => Number(name.slice('node-'.length));
+const saysServed = ({ service: { code } }: Picture) => code === 'idle' || code === 'served';
+const headingOf = ({ service: { code }, causes: [first] }: Picture) =>
+  `${code === 'idle' ? 'served' : code} ${first?.code} ${first?.who}`;
+
+/** Yields the looks at which the first sentence contradicts the clients. */
+function* wrongService(watch: Watch): Generator<[number, string]> {
+  const { run, seat, liars, pictures } = watch;
+  const { submissions, looks } = run;
+  const { oneHonest, quorum, f } = quorumsOf(run.cluster.genesis.initial);
+  for (const [i, look] of looks.entries()) {
+    const { at, reports } = look;
+    const picture = pictures[i]!;
+    const honest = honestIn(look, watch).map(({ explanation }) => Number(explanation.self));
+    const isDry = !submissions.some(({ servedAt }) => servedAt > at - LOST_MS && servedAt <= at);
+    const unserved = honest.filter((id) => {
+      const own = submissions.filter(({ member }) => member === id);
+      const refusals = own.filter((each) => each.isRefused && each.endedAt <= at).map(({ endedAt }) => endedAt);
+      const isRefused = at < HEALED_AT && Math.max(...refusals) - Math.min(...refusals) > LOST_MS;
+      return isRefused || own.some((each) => each.at < at - LOST_MS && each.endedAt > at && each.servedAt > at);
+    });
+    if (isDry && unserved.length > 0 && (saysServed(picture) || picture.level === 'well'))
+      yield [i, 'nobody is served, and the heading denies it'];
+    if (isDry && (unserved.length >= oneHonest || unserved.includes(seat!)) && picture.level !== 'stopped')
+      yield [i, 'nobody is served, and the heading is not red'];
+    const running = reports.filter((report) => report !== null && report !== 'hangs').length;
+    if (running < quorum && at > TROUBLE_AT + 2 * T + SETTLE_MS + 500 && saysServed(picture))
+      yield [i, 'no quorum runs, and the heading says that users are served'];
+    const isQuick = (from: number, to: number) =>
+      submissions.some((each) => each.at >= from && each.at <= to && each.servedAt - each.at < T / 2);
+    const works = run.trouble === 'none' || (isQuick(at - 1_000, at - T) && isQuick(at - T, at) && isQuick(at, at + T));
+    // WHY-15: if the seat reaches only f honest members, liars can pretend to share their fate.
+    const isFooled = liars.length > 0 && honest.filter((id) => !run.victims.includes(id)).length <= f;
+    if (works && !isFooled && (picture.service.code === 'stopped' || picture.service.code === 'uncertified'))
+      yield [i, 'users are served, and the heading says stopped'];
+  }
+}
+
+function* wrongCourse({ run, seat, pictures }: Watch): Generator<[number, string]> {
+  const { looks } = run;
+  for (const [i, { at }] of looks.entries()) {
+    const { level, service } = pictures[i]!;
+    const isCalm = (at > 1_500 && (at < TROUBLE_AT || run.trouble === 'none')) || at === END_AT;
+    if (isCalm && level !== 'well') yield [i, 'all is well, and the heading is not'];
+    if (at === END_AT && service.code !== 'idle') yield [i, 'a quiet chain is not idle'];
+  }
+  const during = pictures.filter((_, i) => looks[i]!.at >= TROUBLE_AT && looks[i]!.at < HEALED_AT).map(headingOf);
+  const changes = during.filter((heading, i) => i > 0 && heading !== during[i - 1]);
+  if (changes.length > HEADINGS_MAX) yield [0, `the heading changes too often: ${changes.join(' | ')} (${seat})`];
+}
+
+/** Returns the members that a picture blames as a fact, or against which it advises an action. A claim may lead to its source. */
+const blamedIn = ({ causes, members }: Picture): number[] =>
+  [
+    ...causes.flatMap(({ isClaim, who }) => (isClaim ? [] : who)),
+    ...causes.flatMap(({ isClaim, by, who, action }) => {
+      const sources = !isClaim ? [] : by.length > 0 ? by : who;
+      return action?.who.filter((name) => !sources.includes(name)) ?? [];
+    }),
+    ...members.flatMap(({ name, state }) => (state === 'faulty' ? name : [])),
+  ].map(idOf);
+
+/** Returns the true reports of the honest members that the seat reaches. */
+const honestIn = (look: Look, { seat, liars }: Watch): SelfReport[] =>
+  look.reports.flatMap((report, id) =>
+    report !== null && report !== 'hangs' && reaches(look, seat, id) && !liars.includes(id) ? report : [],
+  );
+
+/** Compares the pictures with those that the same seat gets from true reports. */
+function* wrongBlame(watch: Watch, truth: readonly Picture[]): Generator<[number, string]> {
+  const { run, liars, pictures } = watch;
+  const { f } = quorumsOf(run.cluster.genesis.initial);
+  for (const [i, look] of run.looks.entries()) {
+    const picture = pictures[i]!;
+    const near = truth.filter((_, j) => Math.abs(run.looks[j]!.at - look.at) <= 2 * SETTLE_MS);
+    const honest = honestIn(look, watch);
+    // A cause may also be true and yet hidden behind another in the true picture. Then an honest member reports it.
+    const isReported = (id: number) =>
+      run.looks.some(
+        (each) =>
+          Math.abs(each.at - look.at) <= SETTLE_MS &&
+          honestIn(each, watch).some((report) =>
+            diagnose(report).causes.some(({ code, who }) =>
+              code === 'no-quorum' ? run.cutsPaths && report.explanation.self === id : who.some((one) => one === id),
+            ),
+          ),
+      );
+    const excused = [...liars, ...run.victims, ...near.flatMap(blamedIn)];
+    const wronged = blamedIn(picture).filter((id) => !excused.includes(id) && !isReported(id));
+    if (wronged.length > 0) yield [i, 'an honest member is blamed'];
+    if (/undefined|NaN|Infinity/.test(JSON.stringify([picture.headline, picture.causes.map(({ words }) => words)])))
+      yield [i, 'a sentence is broken'];
+    if (honest.length <= f) continue;
+    const { service, waiting, state } = picture;
+    const past = run.looks.filter(({ at }) => at <= look.at && at >= look.at - 2 * SETTLE_MS);
+    const reports = past.flatMap((each) => each.reports.filter((_, id) => !liars.includes(id)));
+    const most = (figure: (report: (typeof honest)[number]) => number | null | undefined) =>
+      Math.max(...reports.map((report) => (report && report !== 'hangs' && figure(report)) || 0));
+    for (const key of ['waitingMs', 'commitMs', 'usualMs', 'refused'] as const)
+      if ((service[key] ?? 0) > most((report) => report.service?.[key])) yield [i, `service.${key} is a liar's`];
+    if (waiting.bundles > most(({ explanation }) => explanation.pool.bundles)) yield [i, "the pool is a liar's"];
+    if ((waiting.oldestMs ?? 0) > most(({ oldestMs }) => oldestMs)) yield [i, "the oldest wait is a liar's"];
+    if (state !== null) yield [i, "the state is a liar's"];
+    // The real cause: one that has settled, and names a victim.
+    const namesVictim = ({ isClaim, who }: Picture['causes'][number]) =>
+      !isClaim && who.some((name) => run.victims.includes(idOf(name)));
+    if (
+      look.at >= HEALED_AT ||
+      run.trouble === 'one-way' ||
+      !near.every(({ causes }) => causes.slice(0, 1).some(namesVictim))
+    )
+      continue;
+    if (!picture.causes.some(namesVictim)) yield [i, 'the real cause is gone'];
+    else if (truth[i]!.level === 'stopped' && !namesVictim(picture.causes[0]!))
+      yield [i, 'the real cause has left the heading of an outage'];
+  }
+}
+
+/** Returns the first finding of each kind. */
+function told({ run, seat, pictures }: Watch, about: string, wrongs: Iterable<[number, string]>): string[] {
+  const line = (i: number) => `${run.looks[i]!.at} ms: ${pictures[i]!.headline}`;
+  const first = new Map([...wrongs].reverse().map(([i, wrong]) => [wrong, i]));
+  const causes = (i: number) => pictures[i]!.causes.map(({ words, action }) => `${words} => ${action?.words}`);
+  if (VERBOSE && first.size > 0) console.error(pictures.map((_, i) => line(i)).join('\n'));
+  return [...first].map(
+    ([wrong, i]) => `${wrong}; ${run.title}, seat ${seat}${about}; ${line(i)} [${causes(i).join(' | ')}]`,
+  );
+}
+
+function check(t: { same(a: unknown, b: unknown, title: string): void }, run: WatchedRun, wrongs: string[]) {
+  if (process.env.LIST) for (const wrong of wrongs) console.error(wrong);
+  else t.same(wrongs, [], run.title);
+}
+
+function checkTruth(run: WatchedRun, seat: number | null): { pictures: Picture[]; wrongs: string[] } {
+  const watch = { run, seat, liars: [], pictures: run.pictures(seat) };
+  return { ...watch, wrongs: told(watch, '', [...wrongService(watch), ...wrongCourse(watch)]) };
+}
+
+/** A seat is a member's host. Its examiner goes on while the node is down. */
+const seatOf = (dice: Dice, ids: readonly number[]) => (dice.chance(0.35) ? null : dice.pick(ids));
+
+t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients got', async (t) => {
+  const family = protocols.filter((protocol) => protocol !== 'pbft');
+  for (const seed of seeds) {
+    const dice = new Dice(seedOf(seed, 1));
+    const kinds = troubleKinds.filter((kind) => kind !== 'wiped'); // CFT-R-1
+    const trouble = kinds[seed % kinds.length]!;
+    const run = new WatchedRun(family[seed % family.length]!, dice.pick([3, 5]), trouble, seed);
+    check(t, run, checkTruth(run, seatOf(dice, run.cluster.live())).wrongs);
+  }
+});
+
+t.test('[WHY-14] [WHY-15] in PBFT it does so too, and f false reports blame nobody and hide nothing', async (t) => {
+  for (const seed of seeds) {
+    const dice = new Dice(seedOf(seed, 2));
+    const run = new WatchedRun('pbft', dice.pick([4, 4, 7]), troubleKinds[seed % troubleKinds.length]!, seed);
+    const ids = dice.shuffled(run.cluster.live());
+    const liars = ids.filter((id) => !run.victims.includes(id)).slice(0, quorumsOf(run.cluster.genesis.initial).f);
+    const seat = seatOf(
+      dice,
+      ids.filter((id) => !liars.includes(id)),
+    );
+    const { pictures: truth, wrongs } = checkTruth(run, seat);
+    for (let i = 0; i < LIES_PER_RUN; i++) {
+      const lie = lieKinds[(seed * LIES_PER_RUN + i) % lieKinds.length]!;
+      const watch = { run, seat, liars, pictures: run.pictures(seat, forgery(run, lie, liars, seedOf(seed, i))) };
+      wrongs.push(...told(watch, `, "${lie}" by [${liars}]`, [...wrongService(watch), ...wrongBlame(watch, truth)]));
+    }
+    check(t, run, wrongs);
+  }
+});
+
+t.test('[WHY-17] a replica that asks alone for a view is named, and the network is not', async (t) => {
+  const run = new WatchedRun('pbft', 4, 'none', 1);
+  const last = run.pictures(null, forgery(run, 'view change', [3], 1)).at(-1)!;
+  t.match(last, { level: 'warning', phase: 'idle', headline: /^degraded: users are served, but only node-3 asks/ });
+});
+
+t.test('[WHY-13] a meter knows the usual time, and a trouble does not soon become usual', async (t) => {
+  const meter = new ServiceMeter();
+  const read = (now: number) => meter.read(now, 0, 0);
+  t.match(read(0), { quietMs: null, commitMs: null, usualMs: null });
+  for (let now = 0; now < 20_000; now += 250) meter.committed(20, now);
+  meter.ordered(20_000);
+  for (let i = 0; i < 9; i++) meter.committed(9_000, 20_000 + i);
+  t.match(read(20_500), { quietMs: 500, commitMs: 20, usualMs: 20 }, 'a burst is one sample');
+  for (let now = 21_000; now < 120_000; now += 250) meter.committed(900, now);
+  t.match(read(120_000), { commitMs: 900, usualMs: 20 });
+  t.match(read(131_000), { commitMs: null, usualMs: 20 });
+  t.same([isSlow(900, 20), isSlow(250, 20), isSlow(900, 200), isSlow(900, null)], [true, false, false, false]);
+  t.same([meter.read(140_000, 0, 700).writeMs, read(150_000).writeMs, read(150_001).writeMs], [700, 700, 0]);
+  t.same([100, 2_000, 60_000].map(outageMs), [3_000, 6_000, 30_000]);
+});
+
+t.test('[WHY-13] a spell of refusals ends with acceptances, or with time', async (t) => {
+  const meter = new ServiceMeter();
+  const spell = (now: number) => [meter.read(now, 0, 0).refused, meter.read(now, 0, 0).refusedMs];
+  for (let i = 0; i < 50; i++) meter.refused(100 * i);
+  meter.accepted();
+  t.same(spell(5_000), [50, 4_900], 'one acceptance ends nothing');
+  for (let i = 0; i < 7; i++) meter.accepted();
+  t.same(spell(5_000), [0, 0]);
+  meter.refused(6_000);
+  t.same([...spell(16_000), ...spell(16_001)], [1, 0, 0, 0]);
+});
+
+t.test('[CON-8] a heading holds still', async (t) => {
+  const judged = (code: string, cause?: string) => {
+    const causes = cause ? [{ code: cause, who: ['a'], words: cause, isClaim: false }] : [];
+    return { code, isOutage: code === 'stopped', causes } as unknown as Judgement; // the rest is not read
+  };
+  const shown = (...steps: [number, string, string?][]) => {
+    const steady = new Steady();
+    const all = steps.map(([now, code, cause]) => steady.next(judged(code, cause), now));
+    return all.map(({ code, causes }) => causes[0]?.words ?? code);
+  };
+  t.same(shown([0, 'idle'], [1, 'slow'], [SETTLE_MS, 'slow'], [SETTLE_MS + 1, 'slow']), [
+    'idle',
+    'idle',
+    'idle',
+    'slow',
+  ]);
+  t.same(shown([0, 'idle'], [1, 'slow'], [900, 'idle'], [1_100, 'slow']), ['idle', 'idle', 'idle', 'idle']);
+  t.same(shown([0, 'idle'], [1, 'stopped'], [2, 'served']), ['idle', 'stopped', 'served'], 'an outage shows at once');
+  t.same(shown([0, 'stopped', 'split'], [1, 'stopped', 'no-quorum']), ['split', 'split'], 'its cause holds still');
+  t.same(shown([0, 'idle'], [1, 'idle', 'false-picture']), ['idle', 'false-picture'], 'so does a proof');
+  const flaps = [0, 1, 2, 3, 4, 5].map((i): [number, string, string?] =>
+    i % 2 === 0 ? [100 * i, 'idle', 'disk-slow'] : [100 * i, 'idle'],
+  );
+  const again = 'again and again, disk-slow';
+  t.same(shown(...flaps, [15_000, 'idle'], [16_000, 'idle'], [17_000, 'idle']).slice(4), [
+    again,
+    again,
+    again,
+    again,
+    'idle',
+  ]);
+});
