@@ -155,7 +155,7 @@ t.test('a network with an application', async (t) => {
 
   const operators = names.slice(0, 3).map((name) => `net/operators/${name}.key`);
   await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=4']));
-  await net.inEpoch(1, names);
+  await net.inEpoch(1, names.slice(0, 3));
   const later = await certifiedQuery({ genesis, urls, path: 'count', height: 9 });
   t.match(verifyState(later, genesis), { epoch: 1, height: 9 }, 'a new epoch certifies before its first block');
   await submit('more');
