@@ -296,7 +296,7 @@ export function actionWords({ code, who, count, reason }: Action, speech: Speech
     case 'rebuild':
       return `give ${all} the same deterministic application as the others (\`synod app check\`); then stop ${who.length === 1 ? 'that node' : 'those nodes'}, delete the folder \`app\`, and start again`;
     case 'compare':
-      return `compare the versions of the application, and run \`synod app check\`; then delete the folder \`app\` of each member whose state is wrong`;
+      return `compare the versions of the application, and run \`synod app check\`; then stop each member whose state is wrong, and move its folder \`app\` aside`;
     case 'run':
       return `start ${anyOf} with the application (\`--app\`)`;
     case 'submit':
