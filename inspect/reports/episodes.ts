@@ -236,6 +236,6 @@ const FELT: Record<ServiceCode, string> = {
 function feltWords(episode: Episode): string {
   const { service, waitedMs, refused } = episode;
   if (service === null) return 'its users were not served';
-  const waited = gravityOf(episode) > 0 && waitedMs > 0 ? `, the longest wait was ${age(waitedMs)}` : '';
+  const waited = gravityOf(episode) > 0 && waitedMs >= 1_000 ? `, a submission waited at least ${age(waitedMs)}` : '';
   return `${FELT[service]}${waited}${refused > 0 ? `, at least ${refused} refused` : ''}`;
 }

@@ -49,9 +49,7 @@ export function Hearing({ members, causes }: Picture) {
               <b>{list(names)}</b> {names.length === 1 ? 'reports' : 'report'} no messages from {deaf}.
             </p>
           ))}
-          <p class="soft small">
-            Each member draws its half of the line to those that it says it hears. A ring gives no report.
-          </p>
+          <p class="soft small">Half a line leads from each member to those that it hears, by its own report.</p>
         </div>
       </div>
     </Card>

@@ -66,7 +66,7 @@ t.test('[CON-15] a flapping trouble is one episode, with its worst figures and i
     see(look('stopped', 'disk-slow'), 1);
     see(well, 20);
   }
-  const felt = 'nothing was ordered, the longest wait was 9.0 s, at least 9 refused';
+  const felt = 'nothing was ordered, a submission waited at least 9.0 s, at least 9 refused';
   t.match(told(), { length: 1, 0: { code: 'disk-slow', who: ['b'], words: 'disk-slow at b', felt, isOpen: false } });
   t.equal(told()[0]!.ended - told()[0]!.began, 240_000);
   see(well, QUIET_S);
