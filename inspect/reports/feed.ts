@@ -17,11 +17,12 @@ const at = int.describe("Milliseconds since 1970, by the sender's clock.");
 export const findingSchema = z.object({ code: text, who: texts, words: text });
 const findings = z.array(findingSchema);
 
-const cause = findingSchema.extend({
+/** Some causes have further fields (docs/reference/causes.md). */
+const cause = findingSchema.loose().extend({
   since: z.number().nullable(),
   by: texts.describe('The members that report the cause. Empty if it follows from all reports together.'),
   isClaim: z.boolean().describe('True if too few members say so to rule out a lie.'),
-  action: z.object({ code: z.enum(actionCodes), who: texts, count: int, words: text }).nullable(),
+  action: z.looseObject({ code: z.enum(actionCodes), who: texts, count: int, words: text }).nullable(),
 });
 
 const service = z.object({

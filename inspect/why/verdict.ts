@@ -33,6 +33,7 @@ export interface Hearing {
 
 /** A cause in words. `by`: the members that report it. A claim may be a lie. */
 export interface ToldCause {
+  readonly [further: string]: unknown;
   readonly code: string;
   readonly who: readonly string[];
   readonly words: string;
