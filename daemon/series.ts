@@ -111,6 +111,10 @@ export const seriesTable = {
   synod_disk_free_bytes: { type: 'gauge', help: 'Free bytes on the volume of the data directory.' },
   synod_disk_days_to_full: { type: 'gauge', help: 'Days until that volume is full, at the pace of the last hour.' },
   synod_disk_low: { type: 'gauge', help: '1 while this replica tells the others that its disk is nearly full.' },
+  synod_backup_age_seconds: {
+    type: 'gauge',
+    help: 'Age of the last backup; +Inf if none is noted, 0 for an observer.',
+  },
   synod_guard_write_seconds: { type: 'histogram', help: 'One synced write of the sign mark.', buckets: fastSeconds },
   synod_recorder_bytes_total: { type: 'counter', help: 'Bytes written by the flight recorder.' },
   synod_recorder_missed_total: { type: 'counter', help: 'Steps that the flight recorder left out.', labels: ['why'] },
@@ -146,6 +150,7 @@ export const seriesTable = {
   synod_transport_throttled_total: { type: 'counter', help: 'Times a flood was throttled.', labels: ['lane'] },
   synod_transport_dials_total: { type: 'counter', help: 'Attempts to connect to a peer.', labels: ['lane'] },
   synod_transport_disconnects_total: { type: 'counter', help: 'Connections to a peer that ended.', labels: ['peer'] },
+  synod_transport_shutdowns_total: { type: 'counter', help: 'Connections to a peer that ended because it shut down.' },
   synod_build_info: {
     type: 'gauge',
     help: 'Always 1. The labels give the version, its formats and the highest rules that it knows.',

@@ -2,6 +2,65 @@
 groups:
   - name: synod
     rules:
+      # The first four rules follow the verdict that `synod why` and the console give.
+      - alert: SynodUsersNotServed
+        expr: >-
+          (synod_service{code="stopped"} == 1)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "Users are not served, says {{ $labels.member }}"
+          description: "Run `synod why`, and do what it says."
+
+      - alert: SynodServiceUnknown
+        expr: >-
+          (synod_service{code="unknown"} == 1)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.member }} cannot tell whether users are served"
+          description: "This member may be cut off, or too many others are. Run `synod why`."
+
+      - alert: SynodStateNotCertified
+        expr: >-
+          (synod_service{code="uncertified"} == 1)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No result of the application can be proved, says {{ $labels.member }}"
+          description: "`synod why` shows which members agree on the state."
+
+      # This also catches a verdict that keeps changing between troubles. A full uplink has its own rule.
+      - alert: SynodServiceDegraded
+        expr: >-
+          (sum by (job, instance) (synod_service{code!~"idle|served"}) == 1
+          unless on (job, instance) min_over_time(synod_service{code=~"stopped|unknown|uncertified"}[2m]) == 1
+          unless on (job, instance) (synod_service{code="slow"} == 1 and on (job, instance) synod_uplink_full == 1))
+          * on (job, instance) group_left (member) synod_member_info
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Users wait longer than usual, or some are not served, says {{ $labels.member }}"
+          description: "Run `synod why`."
+
+      - alert: SynodSubmissionsRefused
+        expr: >-
+          (rate(synod_submissions_refused_total[2m]) > 0)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.member }} keeps refusing valid submissions: {{ $labels.code }}"
+          description: "Run `synod why`."
+
       - alert: SynodReplicaDown
         expr: >-
           (up == 0)
@@ -22,29 +81,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} is away, says {{ $labels.member }}"
-          description: "Start the member, or repair the network, before another one fails."
-
-      - alert: SynodNoQuorum
-        expr: >-
-          (synod_peer_up == 0 and on (job, instance) (sum by (job, instance) (synod_peer_up) + 1 < on (job, instance) synod_quorum))
-          * on (job, instance) group_left (member) synod_member_info
-        for: 30s
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.member }} has no quorum, and misses {{ $labels.peer }}"
-          description: "Run `synod why`, and start the members that it names."
-
-      - alert: SynodNothingOrdered
-        expr: >-
-          (min_over_time(synod_pool_bundles[1m]) > 0 and changes(synod_height[1m]) == 0)
-          * on (job, instance) group_left (member) synod_member_info
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: "Transactions wait at {{ $labels.member }}, and no block is decided"
-          description: "Run `synod why`."
+          description: "`synod why` gives the reason. Repair that before another member fails."
 
       - alert: SynodDuplicateProcess
         expr: >-
@@ -123,9 +160,10 @@ groups:
           summary: "{{ $labels.member }} is still in quarantine"
           description: "Run `synod why`."
 
+      # A leader that is stopped transfers leadership. With its return, that takes up to three view changes.
       - alert: SynodViewChanges
         expr: >-
-          (increase(synod_view_changes_total[15m]) > 5)
+          (increase(synod_view_changes_total[15m]) - 3 * increase(synod_transport_shutdowns_total[15m]) > 5)
           * on (job, instance) group_left (member) synod_member_info
         for: 0s
         labels:
@@ -144,6 +182,28 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.member }} differs from the others"
           description: "Run NTP."
+
+      - alert: SynodChainAhead
+        expr: >-
+          (synod_chain_ahead_seconds > 0)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The chain's time is ahead of the clocks, says {{ $labels.member }}"
+          description: "Blocks were ordered while clocks were fast. Check NTP on all hosts."
+
+      - alert: SynodBackupOld
+        expr: >-
+          (synod_backup_age_seconds > 30 * 86400)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.member }} has no backup of the last 30 days"
+          description: "Run `synod backup`, and move the copy to another host."
 
       - alert: SynodDiskLow
         expr: >-
@@ -166,6 +226,17 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.member }} will be full within a week"
           description: "Enlarge the volume, or set retainMiB."
+
+      - alert: SynodApplicationDown
+        expr: >-
+          ((synod_app_up == 0 unless synod_app_diverged == 1) or increase(synod_app_restarts_total[10m]) > 3)
+          * on (job, instance) group_left (member) synod_member_info
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The application of {{ $labels.member }} is down, keeps failing, or is far behind"
+          description: "This member refuses submissions meanwhile. Run `synod why`, and read its log."
 
       - alert: SynodApplicationDiverged
         expr: >-

@@ -25,6 +25,7 @@ import { Metrics } from '../telemetry/metrics.ts';
 import { Reporter } from '../telemetry/reporter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
 import { formats, version } from '../version.ts';
+import { readNote } from './backup-note.ts';
 import type { DiskWatch } from './disk.ts';
 import { socketLimits } from './sockets.ts';
 
@@ -98,6 +99,9 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   if (replica.document.issuers === undefined)
     logger.info({}, 'the chain is open: anybody who reaches a replica may write; `synod param issuers` closes it');
   metrics.watch(replica, config.member);
+  // [OPS-9]
+  metrics.backupAgeMs = () =>
+    role.transport.self === null ? 0 : Date.now() - (readNote(config)?.at ?? Number.NEGATIVE_INFINITY);
   metrics.gauge('synod_build_info', 1, {
     version: version(),
     wire_min: String(formats.wireMin),

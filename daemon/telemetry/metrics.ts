@@ -53,6 +53,8 @@ function reportedAs(name: string, { type }: SeriesShape): string {
 
 export class Metrics implements Meter {
   readonly registry = new Registry();
+  /** Called at each scrape. */
+  backupAgeMs = (): number => 0;
   readonly #series = new Map<string, Series>();
   readonly #loopDelay: IntervalHistogram;
   #watched: Watched | null = null;
@@ -102,6 +104,7 @@ export class Metrics implements Meter {
       this.gauge('synod_log_lowest_height', log.lowest);
       const missing = log.gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
       this.gauge('synod_log_missing_blocks', missing);
+      this.gauge('synod_backup_age_ms', this.backupAgeMs());
       const depths = this.#watched.queueDepths?.();
       if (depths !== undefined) {
         for (const queue of ['frames', 'inputs', 'records'] as const)
@@ -203,8 +206,12 @@ export class Metrics implements Meter {
           cells: new Cells(labelNames, (labels) => ({ labels, by: 0 })),
           metric: new Counter(options),
         };
-      case 'gauge':
-        return { type: shape.type, cells: new Cells(labelNames, (labels) => labels), metric: new Gauge(options) };
+      case 'gauge': {
+        const metric = new Gauge(options);
+        // A gauge begins at 0, which would raise an alert at a node without an application.
+        if (name === 'synod_app_up') metric.remove();
+        return { type: shape.type, cells: new Cells(labelNames, (labels) => labels), metric };
+      }
       case 'histogram':
         return {
           type: shape.type,

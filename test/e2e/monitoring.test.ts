@@ -122,7 +122,9 @@ t.test('[OPS-5] [OPS-3] a member is removed: its signature stays in the history,
     (await net.ok('changes', ...GENESIS, '--epochs', config.epochsFile)).stdout,
     /^epoch 1, height \d+, 20.*Z\n.*\n.*node-4; not by node-2\n$/,
   );
-  states.healthy = await scrapeUntil(...names.map(() => /^synod_pool_bundles 0$.*(^synod_peer_up\S+ 1\n){3}/ms));
+  states.healthy = await scrapeUntil(
+    ...names.map(() => /^(?=.*^synod_service\{code="(idle|served)"\} 1$).*(^synod_peer_up\S+ 1\n){3}/ms),
+  );
   t.notMatch(states.healthy.join(), /peer="(node-0|\d+)"/);
   t.match(net.nodes.get('node-1')?.stdout, '"peer":"node-2","msg":"peer connected"');
   t.notMatch(net.nodes.get('node-1')?.stdout, /"(peer|primary)":\d/);
@@ -158,8 +160,8 @@ t.test('[OPS-4] SIGHUP sets the log level, and then a member dies', async (t) =>
   }
   await kill('node-3');
   await logs('dial failed');
-  const away = /synod_peer_up\{peer="node-3"\} 0/;
-  states.away = await scrapeUntil(away, away, /^$/, away);
+  const served = /^(?=.*^synod_service\{code="(idle|served)"\} 1$).*synod_peer_up\{peer="node-3"\} 0/ms;
+  states.away = await scrapeUntil(served, served, /^$/, served);
 });
 
 t.test('[OPS-1] a backup is started beside its original, and then the quorum is lost', async (t) => {
@@ -175,13 +177,13 @@ t.test('[OPS-1] a backup is started beside its original, and then the quorum is 
   await kill('copy');
   await kill('node-4');
   await postTransaction(net.api('node-1'), Uint8Array.of(1), 30_000);
-  const away = /synod_peer_up\{peer="node-4"\} 0/;
-  states.stopped = await scrapeUntil(away, away);
+  const stopped = /synod_service\{code="stopped"\} 1/;
+  states.stopped = await scrapeUntil(stopped, stopped);
   t.match(await doctor(), { running: false, ports: /^ok: free/, peers: /^warn: 2 of 3.*node-3/ });
   await Promise.all(names.map(kill));
 });
 
-t.test('[OPS-7] the alerts fire with the name, and only then', needsPromtool, async (t) => {
+t.test('[OPS-7] [OPS-9] [OPS-10] the alerts fire with the name, and only then', needsPromtool, async (t) => {
   const firing = (alert: string, label: string, who: string[], minute = 10) => ({
     minute,
     query: `group by (${label}) (ALERTS{alertstate="firing",alertname=~"Synod${alert}"})`,
@@ -189,7 +191,12 @@ t.test('[OPS-7] the alerts fire with the name, and only then', needsPromtool, as
   });
   const check = (after: Scrapes, ...expected: ReturnType<typeof firing>[]) =>
     t.equal(evaluate(dir, rules, [states.healthy, after], expected), '');
-  check(states.healthy, firing('.*', 'alertname', []));
+  check(
+    states.healthy,
+    firing('.*', 'alertname', []),
+    firing('.*', 'alertname', ['SynodBackupOld'], 70),
+    firing('BackupOld', 'member', ['node-1', 'node-2', 'node-3'], 70),
+  );
   check(
     states.away,
     firing('.*', 'alertname', ['SynodMemberAway', 'SynodReplicaDown']),
@@ -197,7 +204,12 @@ t.test('[OPS-7] the alerts fire with the name, and only then', needsPromtool, as
     firing('ReplicaDown', 'member', ['node-3']),
   );
   check(states.duplicate, firing('DuplicateProcess', 'peer', ['node-4']));
-  check(states.stopped, firing('NoQuorum', 'peer', ['node-3', 'node-4']), firing('NothingOrdered', 'job', ['synod']));
+  check(
+    states.stopped,
+    firing('UsersNotServed', 'member', ['node-1', 'node-2']),
+    firing('Service.*', 'member', []),
+    firing('MemberAway', 'peer', ['node-3', 'node-4']),
+  );
 
   // The remaining rules get a real scrape with changed values.
   const faults = {
@@ -208,6 +220,7 @@ t.test('[OPS-7] the alerts fire with the name, and only then', needsPromtool, as
     ViewChanges: 'synod_view_changes_total 99',
     ClockOff: 'synod_clock_offset_seconds -9',
     UplinkFull: 'synod_uplink_full{peer="node-1"} 1',
+    ChainAhead: 'synod_chain_ahead_seconds 60',
     DiskLow: 'synod_disk_low 1',
     DiskFilling: 'synod_disk_days_to_full 2',
     ApplicationDiverged: 'synod_app_diverged 1',
@@ -216,6 +229,35 @@ t.test('[OPS-7] the alerts fire with the name, and only then', needsPromtool, as
     [states.healthy[0] + Object.values(faults).join('\n')],
     ...Object.keys(faults).map((alert) => firing(alert, 'member', ['node-1'], alert === 'ViewChanges' ? 10 : 70)),
   );
+  const verdict = (values: Record<string, string>) =>
+    Object.entries({ idle: '0', served: '0', ...values }).map(
+      ([code, value]) => `synod_service{code="${code}"} ${value}`,
+    );
+  const refused = 'synod_submissions_refused_total{code="pool-full"}';
+  for (const [alerts, ...lines] of [
+    ['ServiceUnknown', ...verdict({ unknown: '1' })],
+    ['StateNotCertified', ...verdict({ uncertified: '1' })],
+    ['ServiceDegraded', ...verdict({ slow: '1' })],
+    ['ServiceDegraded', ...verdict({ partial: '1,0', stopped: '0,1' })],
+    ['', ...verdict({ slow: '1' }), 'synod_uplink_full{peer="node-1"} 1'],
+    ['SubmissionsRefused', `${refused} 0+5x10`],
+    ['ApplicationDown', 'synod_app_up 0'],
+    ['ApplicationDown', 'synod_app_up 1', 'synod_app_restarts_total 0+2x10'],
+    ['ApplicationDiverged', 'synod_app_up 0', 'synod_app_diverged 1'],
+    // A rolling restart of seven members, each the primary in its turn.
+    [
+      '',
+      ...verdict({ slow: '1,0', served: '0,1' }),
+      `${refused} 0,9,9,9,9,9,9,9,9`,
+      'synod_view_changes_total 7',
+      'synod_transport_shutdowns_total 6',
+    ],
+  ])
+    check(
+      [`${states.healthy[0]}${lines.join('\n')}`, ...states.healthy.slice(1)],
+      firing('.*', 'alertname', alerts ? [`Synod${alerts}`] : []),
+      firing('.*', 'member', alerts ? ['node-1'] : []),
+    );
 });
 
 const board = readFileSync(projectPath('deploy/grafana.json'), 'utf8');
@@ -231,7 +273,10 @@ t.test('[OPS-7] every query of the board gives series with a name', needsPromtoo
         .replaceAll('$__rate_interval', '4m'),
       labels: ['{}'],
     }));
-  t.equal(evaluate(dir, rules, [states.healthy, states.away], expected), '');
+  t.equal(
+    evaluate(dir, rules, [states.healthy, states.away.map((text) => text && `${text}synod_app_up 1`)], expected),
+    '',
+  );
 });
 
 t.test('[OPS-7] the rules and the board name only series that a replica exports', async (t) => {

@@ -22,7 +22,7 @@ const HANDED_OVER: ReadonlySet<unknown> = new Set([
 ]);
 
 for (const protocol of LED)
-  t.test(`CFT-H-1 STALL-6: ${protocol}, a rolling restart causes no leader timeout`, async (t) => {
+  t.test(`CFT-H-1 STALL-6 OPS-10: ${protocol}, a rolling restart causes no leader timeout`, async (t) => {
     const directory = join(testdir(t), 'net');
     // Long enough that a busy machine causes no timeout.
     const stage = await ChaosStage.create({ directory, protocol, parameters: { viewTimeoutMs: 5_000 } });
@@ -61,6 +61,14 @@ for (const protocol of LED)
         stage.start(leader);
         await stage.allUp();
         await stage.allEqual();
+        // The alert on view changes allows three for each shutdown.
+        const excess = async ({ http }: { http: string | null }) => {
+          const text = await (await fetch(`${http}/metrics`)).text();
+          const total = (name: string) => Number(new RegExp(`^synod_${name}_total (\\d+)`, 'm').exec(text)?.[1]);
+          return total('view_changes') - 3 * total('transport_shutdowns');
+        };
+        const excesses = await Promise.all(stage.network.replicas.map(excess));
+        t.ok(Math.min(...excesses) < 0 && Math.max(...excesses) <= 5, `no alarm: ${excesses}`);
       }
       t.ok((await stage.end()).every(({ code }) => code === 0));
       t.same(stage.troubles, []);

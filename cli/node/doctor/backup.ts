@@ -1,16 +1,13 @@
-// Notes each backup in the data directory, and checks that note. The backup itself belongs on another host.
+// Notes each backup in the data directory, and checks that note.
 
-import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { z } from 'zod';
+import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import type { NodeConfig } from '../../../daemon/config.ts';
+import { noteOf, readNote } from '../../../daemon/node/backup-note.ts';
 import { age } from '../../../inspect/why/words.ts';
 import { inspectKeyFile } from '../../shared/key-files.ts';
 import { type DoctorFinding, ok, warn } from './finding.ts';
 
 const AGE_MS_MAX = 30 * 86_400_000;
-
-const noteOf = ({ dataDir }: NodeConfig): string => join(dataDir, 'last-backup');
 
 /** Lists the parts that make a backup outdated when they change. The epochs file grows with each epoch. */
 const contentOf = ({ key, nextKey, epochsFile }: NodeConfig) => ({
@@ -33,13 +30,4 @@ export function checkBackup(config: NodeConfig, epoch: number, now: number): Doc
   if (keys.some((key) => !noted.keys.includes(key))) return warn(`${made}, without the newest key`, remedy);
   if (epoch > 0 && epochsBytes > noted.epochsBytes) return warn(`${made}, before the last epoch change`, remedy);
   return now - noted.at > AGE_MS_MAX ? warn(made, remedy) : ok(made);
-}
-
-function readNote(config: NodeConfig) {
-  const schema = z.object({ at: z.int(), keys: z.array(z.string()), epochsBytes: z.int() });
-  try {
-    return schema.parse(JSON.parse(readFileSync(noteOf(config), 'utf8')));
-  } catch {
-    return null; // missing or damaged
-  }
 }

@@ -19,7 +19,10 @@ export interface Expectation {
   readonly labels: readonly string[];
 }
 
-/** Plays `before` until minute 2, and repeats `after` from then on. Returns promtool's complaints, or an empty string. */
+/**
+ * Plays `before` until minute 2, and repeats `after` from then on. Returns promtool's complaints, or an empty string.
+ * A value in `after` may change: `0+5x70` rises by 5 each minute, and `1,0` alternates.
+ */
 export function evaluate(
   directory: string,
   rules: string,
@@ -32,7 +35,9 @@ export function evaluate(
     interval: '1m',
     input_series: [...new Set([...first.keys(), ...then.keys()])].map((series) => ({
       series,
-      values: `${first.get(series) ?? '_'} `.repeat(3) + `${then.get(series) ?? 'stale'} `.repeat(minutes).trim(),
+      values:
+        `${first.get(series) ?? '_'} `.repeat(3) +
+        `${then.get(series)?.replaceAll(',', ' ') ?? 'stale'} `.repeat(minutes).trim(),
     })),
     promql_expr_test: expected.map(({ minute, query, labels }) => ({
       expr: query,

@@ -1,0 +1,18 @@
+// The note that `synod backup` leaves in the data directory. The backup itself belongs on another host.
+
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { NodeConfig } from '../config.ts';
+
+const schema = z.object({ at: z.int(), keys: z.array(z.string()), epochsBytes: z.int() });
+
+export const noteOf = ({ dataDir }: NodeConfig): string => join(dataDir, 'last-backup');
+
+export function readNote(config: NodeConfig) {
+  try {
+    return schema.parse(JSON.parse(readFileSync(noteOf(config), 'utf8')));
+  } catch {
+    return null; // missing or damaged
+  }
+}
