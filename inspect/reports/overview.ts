@@ -97,7 +97,10 @@ export class Overview {
       service: { code, ...figures },
       phase: network.state,
       causes,
-      accusations: [...findings, ...causes.filter(({ code }) => code === 'proven-faulty')],
+      accusations: [
+        ...findings,
+        ...causes.flatMap(({ code, who, words }) => (code === 'proven-faulty' ? { code, who, words } : [])),
+      ],
     };
     if (!ring && reports.length > 0) this.#record(picture, reports);
     return picture;
