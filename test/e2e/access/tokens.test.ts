@@ -220,7 +220,7 @@ t.test('[AUTH-8] commands, certifiedQuery and the page give each node its own to
   await page.goto(`${base}/#console`);
   for (const [token, words] of [
     [urls[1]!.token, 'refuses the token'],
-    [ops, 'as node-0 reports it'],
+    [ops, 'served by node-0'],
   ] as const) {
     await page.getByLabel('Token').fill(token);
     await page.keyboard.press('Enter');

@@ -55,7 +55,7 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
   const { height } = await client.submit(Buffer.from('ordered by two builds'));
   await net.run('node-3', next);
   await net.together(height);
-  await net.eventually('the reason is gone', async () => !(await get('node-0', '/v1/why')).includes('failures'));
+  await net.eventually('the reason is gone', async () => (await get('node-0', '/v1/why')).includes('"failures":[]'));
   const metrics = await get('node-0', '/metrics');
   for (const code of ['frame-version', 'frame-kind-unknown']) t.match(metrics, `code="${code}"`);
   t.match(metrics, `synod_build_info{version="${ownBuild().version}"`);
