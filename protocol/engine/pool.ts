@@ -135,7 +135,9 @@ export class Pool {
       if (control !== null && controls.push(control) === POOLED_CONTROLS_MAX) break;
     }
     const [oldest] = this.overdue(chainState, now, 1);
-    return { oldestMs: oldest === undefined ? null : now - oldest.since, controls };
+    // [WHY-13] `oldest.since` begins anew with each primary, but a user's wait does not.
+    const entry = oldest && this.#entries.get(hex(oldest.bundle.digest));
+    return { oldestMs: entry ? now - Math.max(entry.arrivedAt, entry.session.advanced?.at ?? 0) : null, controls };
   }
 
   *waiting(): Generator<SignedBundle> {
