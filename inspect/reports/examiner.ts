@@ -67,12 +67,16 @@ export class Examiner {
     const find = (code: string, id: ReplicaId, words: string) =>
       findings.push({ code, who: [members[id]!.name], words: `${members[id]!.name} ${words}` });
     for (const [id, lie] of this.#lies) find('false-picture', id, `lies about its state: it ${lie}`);
+    // If an honest member is in a later epoch, the examiner is the one that is behind.
+    const isLate =
+      [...all.values()].filter((each) => each.explanation.epoch > epoch).length > quorumsOf(this.document).f;
     const before = this.#disputedSince;
     this.#disputedSince = new Map();
     const isDisputed = (id: ReplicaId) => now - ageMs - (this.#disputedSince.get(id) ?? now) >= DISPUTE_MS;
     for (const [id, { explanation }] of all) {
       const others = sound.filter(([other]) => other !== id).map(([, report]) => report.explanation);
-      const dispute = this.#lies.has(id) ? null : this.#dispute(explanation, others);
+      const dispute =
+        this.#lies.has(id) || (isLate && explanation.epoch > epoch) ? null : this.#dispute(explanation, others);
       if (dispute === null) continue;
       this.#disputedSince.set(id, before.get(id) ?? now);
       if (isDisputed(id)) find('disputed-picture', id, `is contradicted by the others: it ${dispute}`);

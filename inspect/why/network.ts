@@ -240,9 +240,8 @@ function connectivityOf({
     causes.push({ code: 'no-quorum', who: down, since: silentSince(down, respondents, quorum - up), ...count });
   } else if (isSplit) {
     const groups = groupsOf(respondents);
-    const largest = groups[0] ?? [];
-    const who = groups.slice(1).flat().sort(byId);
-    causes.push({ code: 'split', who: who.length > 0 ? who : largest, groups, since: lostSince(stranded), ...count });
+    const who = groups.length > 1 ? groups.slice(1).flat() : stranded.map(({ replica }) => replica);
+    causes.push({ code: 'split', who: who.sort(byId), groups, since: lostSince(stranded), ...count });
   } else if (stranded.length > 0) {
     const who = stranded.map(({ replica }) => replica).sort(byId);
     causes.push({ code: 'cut-off', who, since: lostSince(stranded), ...count, have: inQuorum.size + hidden.length });

@@ -122,7 +122,7 @@ class Panel {
     this.#quorum = quorum;
     this.#oneHonest = hearing.doubt ? oneHonest : 1;
     this.#outageMs = outageMs(hearing.timeoutMs);
-    const reported = -this.#most((each) => -quietMsOf(each));
+    const reported = -this.#most((each) => -quietMsOf(each), Number.NEGATIVE_INFINITY);
     this.#quietMs = Math.min(reported, hearing.doubt?.provenMsAgo ?? reported);
   }
 
@@ -130,23 +130,29 @@ class Panel {
   outage(): Outcome | null {
     const { names, doubt, timeoutMs } = this.#hearing;
     if (this.#all.length === 0) return outage('unknown', 'nothing is known of the network');
-    const unable = this.#all.filter((each) => !this.#isAble(each));
-    const isAble = this.#isFact(this.#all.filter((each) => !unable.includes(each)));
+    const able = this.#all.filter((each) => this.#isAble(each));
+    const unable = this.#all.filter((each) => !able.includes(each));
     const { state, causes } = this.#network;
     const isLeaderless = state === 'view-change' && this.#most(leaderlessMs) > this.#outageMs;
     const isStranded = state === 'stopped' || causes.some((said) => this.#weighed(said) !== said);
-    if (isLeaderless || (isStranded && !(doubt && isAble))) {
+    if (isLeaderless || (isStranded && !(doubt && this.#isFact(able)))) {
       const lost = new Set([...unable.map(({ id }) => id), ...(doubt?.down ?? [])]);
       const isFull = causes.some(({ cause }) => isDiskStop(cause));
       if (!doubt || isFull || (lost.size > names.length - this.#quorum && unable.length > 0))
         return outage('stopped', 'nothing is ordered');
-      if (!isAble) return outage('unknown', `${this.#usersOf(unable)} are not served, and the rest is unknown`);
+      if (!this.#isFact(able))
+        return outage('unknown', `${this.#usersOf(unable)} are not served, and the rest is unknown`);
     }
     if (this.#all.length >= this.#quorum && this.#all.every(refusesAll)) return outage('stopped', 'nothing is ordered');
     const waitedMs = Math.min(this.#quietMs, this.#most(unservedMs));
     if (waitedMs > this.#outageMs) return outage('stopped', `nothing has been ordered for ${age(waitedMs)}`);
+    const limitMs = Math.max(UNCERTIFIED_MS_MIN, 3 * timeoutMs);
     const uncertifiedMs = this.#most(({ report }) => report.state?.waitingMs ?? 0);
-    if (uncertifiedMs > Math.max(UNCERTIFIED_MS_MIN, 3 * timeoutMs) && !this.#isSeatAlone())
+    // One honest member whose results are certified shows that a quorum agrees.
+    const certified = able.filter(
+      ({ report: { app, state } }) => !app && state?.certified && state.waitingMs < limitMs / 2,
+    );
+    if (uncertifiedMs > limitMs && certified.length < this.#oneHonest)
       return outage('uncertified', `transactions are ordered, but no result could be proved for ${age(uncertifiedMs)}`);
     return null;
   }
@@ -198,16 +204,11 @@ class Panel {
     const fair = timed.length >= 2 * this.#oneHonest - 1 ? timed : timed.filter(({ id }) => this.#isSeat(id));
     const middle = (key: 'commitMs' | 'usualMs') =>
       median(fair, ({ service }) => service[key] ?? 0)?.service[key] ?? null;
-    const most = (key: 'waitingMs' | 'refused') =>
-      Math.max(
-        0,
-        this.#most(({ service }) => service[key]),
-      );
     return {
       commitMs: middle('commitMs'),
       usualMs: middle('usualMs'),
-      waitingMs: most('waitingMs'),
-      refused: most('refused'),
+      waitingMs: this.#most(({ service }) => service.waitingMs),
+      refused: this.#most(({ service }) => service.refused),
     };
   }
 
@@ -241,19 +242,19 @@ class Panel {
     );
     const limitMs = Math.min(this.#hearing.timeoutMs / 2, Math.max(SLOW_WRITE_MS, Math.min(...delays) / 8));
     const slow = this.#all.filter(
-      ({ service, diagnosis }) => service.writeMs > Math.max(SLOW_WRITE_MS, limitMs) || diagnosis.causes.some(isOfDisk),
+      (each) => each.service.writeMs > Math.max(SLOW_WRITE_MS, limitMs) || diagnosedMs(each) > 0,
     );
     if (slow.length === 0) return [];
     const who = slow.map(({ id }) => id);
-    const ms = Math.max(...slow.map((each) => writeMsOf(each)));
+    const ms = Math.min(...slow.map((each) => Math.max(each.service.writeMs, diagnosedMs(each))));
     return [{ cause: { code: 'disk-slow', who, since: null, ms }, by: who, isClaim: false }];
   }
 
-  /** Returns the highest figure that is a fact. */
-  #most(figure: (witness: Witness) => number): number {
+  /** Returns the highest figure that is a fact, or `none`. */
+  #most(figure: (witness: Witness) => number, none = 0): number {
     const figures = this.#all.map(figure).sort((a, b) => b - a);
     const seat = this.#all.filter(({ id }) => this.#isSeat(id)).map(figure);
-    return Math.max(figures[this.#oneHonest - 1] ?? Number.NEGATIVE_INFINITY, ...seat);
+    return Math.max(figures[this.#oneHonest - 1] ?? none, ...seat);
   }
 
   #isFact(some: readonly Pick<Witness, 'id'>[]): boolean {
@@ -262,14 +263,6 @@ class Panel {
 
   #isSeat(id: ReplicaId): boolean {
     return id === this.#hearing.doubt?.seat;
-  }
-
-  /** True if the seat's state alone is not certified, and so many others say that theirs is. */
-  #isSeatAlone(): boolean {
-    const certified = this.#all.filter(
-      ({ report }) => (report.state?.waitingMs ?? UNCERTIFIED_MS_MIN) < UNCERTIFIED_MS_MIN,
-    );
-    return certified.length >= this.#quorum;
   }
 
   /** True if the member says that it is part of a quorum that can order. */
@@ -307,8 +300,12 @@ function leaderlessMs({ report: { explanation }, diagnosis }: Witness): number {
 const isOfDisk = (cause: Cause): boolean =>
   cause.code === 'disk-slow' || (cause.code === 'stalled' && cause.what === 'disk');
 
-const writeMsOf = ({ service, diagnosis }: Witness): number =>
-  Math.max(service.writeMs, ...diagnosis.causes.map((cause) => (isOfDisk(cause) && 'ms' in cause ? cause.ms : 0)));
+/** Returns the time of a diagnosed slow write, or 0. A replica's own vote may also be late for other reasons, which the meter shows. */
+function diagnosedMs({ report: { service }, diagnosis }: Witness): number {
+  const cause = diagnosis.causes.find(isOfDisk);
+  const ms = cause && 'ms' in cause ? cause.ms : 0;
+  return cause?.code === 'disk-slow' && service && service.writeMs < Math.min(ms / 4, SLOW_WRITE_MS) ? 0 : ms;
+}
 
 function delayWords({ waitingMs, commitMs, usualMs, refusedMs }: ServiceFigures): string {
   const ms = Math.max(waitingMs, commitMs ?? 0);
