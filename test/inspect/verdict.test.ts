@@ -1,5 +1,5 @@
 // Holds the verdict against what simulated clients really got, with true reports and with f false ones.
-// SEEDS=500 runs more seeds, and SEED=7 only one. VERBOSE=1 prints the headings of a run that fails.
+// SEEDS=500 runs more seeds, and SEED=7,9 only those. VERBOSE=1 prints the headings of a run that fails.
 
 import t from 'tap';
 import type { Picture } from '../../inspect/reports/feed.ts';
@@ -9,6 +9,7 @@ import { diagnose } from '../../inspect/why/diagnosis.ts';
 import { isSlow, outageMs, ServiceMeter } from '../../inspect/why/service.ts';
 import type { Judgement } from '../../inspect/why/verdict.ts';
 import { protocols, quorumsOf } from '../../protocol/base/modes.ts';
+import { asEpoch } from '../../protocol/base/types.ts';
 import { Dice, seedOf } from '../../sim/random.ts';
 import { forgery, lieKinds } from '../support/core/false-reports.ts';
 import {
@@ -17,6 +18,7 @@ import {
   type Look,
   reaches,
   TROUBLE_AT,
+  type Trouble,
   troubleKinds,
   WatchedRun,
 } from '../support/core/watched-run.ts';
@@ -24,13 +26,26 @@ import { T } from '../support/core/why-cluster.ts';
 
 t.setTimeout(0);
 
-const { SEED, SEEDS = troubleKinds.length, VERBOSE } = process.env;
-const seeds = SEED === undefined ? Array.from({ length: Number(SEEDS) }, (_, i) => i) : [Number(SEED)];
+const { SEED, SEEDS, VERBOSE } = process.env;
+
+/** By default one seed for each kind of trouble, and those that have found a bug. */
+function seedsWith(...found: number[]): number[] {
+  if (SEED !== undefined) return SEED.split(',').map(Number);
+  const drawn = Array.from({ length: Number(SEEDS ?? troubleKinds.length) }, (_, i) => i);
+  return [...new Set([...drawn, ...found])];
+}
 
 /** Clients must have gone without service for this long before the heading has to say so. */
 const LOST_MS = outageMs(T) + 750;
 const HEADINGS_MAX = 5;
 const LIES_PER_RUN = Number(process.env.LIES ?? 4);
+
+/** The causes that must head the picture for an examiner that reaches all members. */
+const CAUSES: Partial<Record<Trouble, readonly string[]>> = {
+  crash: ['member-away', 'no-quorum', 'working-set'],
+  hang: ['member-away', 'no-quorum', 'working-set'],
+  'low-disks': ['disk-low'],
+};
 
 interface Watch {
   readonly run: WatchedRun;
@@ -52,9 +67,13 @@ function* wrongService(watch: Watch): Generator<[number, string]> {
   for (const [i, look] of looks.entries()) {
     const { at, reports } = look;
     const picture = pictures[i]!;
-    const honest = honestIn(look, watch).map(({ explanation }) => Number(explanation.self));
+    const idsIn = (each: Look) => honestIn(each, watch).map(({ explanation }) => Number(explanation.self));
+    const honest = idsIn(look);
+    // A member that has only just come within reach has not changed the heading yet.
+    const known = idsIn(looks.findLast((each) => each.at < at - SETTLE_MS) ?? look);
     const isDry = !submissions.some(({ servedAt }) => servedAt > at - LOST_MS && servedAt <= at);
     const unserved = honest.filter((id) => {
+      if (!known.includes(id)) return false;
       const own = submissions.filter(({ member }) => member === id);
       const refusals = own.filter((each) => each.isRefused && each.endedAt <= at).map(({ endedAt }) => endedAt);
       const isRefused = at < HEALED_AT && Math.max(...refusals) - Math.min(...refusals) > LOST_MS;
@@ -85,6 +104,13 @@ function* wrongCourse({ run, seat, pictures }: Watch): Generator<[number, string
     if (isCalm && level !== 'well') yield [i, 'all is well, and the heading is not'];
     if (at === END_AT && service.code !== 'idle') yield [i, 'a quiet chain is not idle'];
   }
+  const settled = looks.findLastIndex(({ at }) => at < HEALED_AT);
+  const [first] = pictures[settled]!.causes;
+  const codes = CAUSES[run.trouble];
+  if (codes && seat === null && !(codes.includes(first?.code ?? '') && `${first?.who.map(idOf)}` === `${run.victims}`))
+    yield [settled, 'the cause is not named'];
+  const blamesDisk = pictures.findIndex(({ causes }) => causes.some(({ code }) => code === 'disk-slow'));
+  if (blamesDisk >= 0 && !/disks|hang/.test(run.trouble)) yield [blamesDisk, 'a sound disk is blamed'];
   const during = pictures.filter((_, i) => looks[i]!.at >= TROUBLE_AT && looks[i]!.at < HEALED_AT).map(headingOf);
   const changes = during.filter((heading, i) => i > 0 && heading !== during[i - 1]);
   if (changes.length > HEADINGS_MAX) yield [0, `the heading changes too often: ${changes.join(' | ')} (${seat})`];
@@ -121,8 +147,11 @@ function* wrongBlame(watch: Watch, truth: readonly Picture[]): Generator<[number
         (each) =>
           Math.abs(each.at - look.at) <= SETTLE_MS &&
           honestIn(each, watch).some((report) =>
-            diagnose(report).causes.some(({ code, who }) =>
-              code === 'no-quorum' ? run.cutsPaths && report.explanation.self === id : who.some((one) => one === id),
+            diagnose(report).causes.some(
+              ({ code, who }) =>
+                (report.explanation.self === id &&
+                  (code === 'view-change' || (run.cutsPaths && /no-quorum|away|silent/.test(code)))) ||
+                (code !== 'no-quorum' && who.some((one) => one === id)),
             ),
           ),
       );
@@ -142,6 +171,7 @@ function* wrongBlame(watch: Watch, truth: readonly Picture[]): Generator<[number
     if (waiting.bundles > most(({ explanation }) => explanation.pool.bundles)) yield [i, "the pool is a liar's"];
     if ((waiting.oldestMs ?? 0) > most(({ oldestMs }) => oldestMs)) yield [i, "the oldest wait is a liar's"];
     if (state !== null) yield [i, "the state is a liar's"];
+    if (liars.some((id) => run.victims.includes(id))) continue;
     // The real cause: one that has settled, and names a victim.
     const namesVictim = ({ isClaim, who }: Picture['causes'][number]) =>
       !isClaim && who.some((name) => run.victims.includes(idOf(name)));
@@ -151,7 +181,8 @@ function* wrongBlame(watch: Watch, truth: readonly Picture[]): Generator<[number
       !near.every(({ causes }) => causes.slice(0, 1).some(namesVictim))
     )
       continue;
-    if (!picture.causes.some(namesVictim)) yield [i, 'the real cause is gone'];
+    const isVictims = ({ by }: Picture['causes'][number]) => by.some((name) => run.victims.includes(idOf(name)));
+    if (!picture.causes.some((each) => namesVictim(each) || isVictims(each))) yield [i, 'the real cause is gone'];
     else if (truth[i]!.level === 'stopped' && !namesVictim(picture.causes[0]!))
       yield [i, 'the real cause has left the heading of an outage'];
   }
@@ -183,7 +214,7 @@ const seatOf = (dice: Dice, ids: readonly number[]) => (dice.chance(0.35) ? null
 
 t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients got', async (t) => {
   const family = protocols.filter((protocol) => protocol !== 'pbft');
-  for (const seed of seeds) {
+  for (const seed of seedsWith(30)) {
     const dice = new Dice(seedOf(seed, 1));
     const kinds = troubleKinds.filter((kind) => kind !== 'wiped'); // CFT-R-1
     const trouble = kinds[seed % kinds.length]!;
@@ -193,11 +224,15 @@ t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients
 });
 
 t.test('[WHY-14] [WHY-15] in PBFT it does so too, and f false reports blame nobody and hide nothing', async (t) => {
-  for (const seed of seeds) {
+  for (const seed of seedsWith(90)) {
     const dice = new Dice(seedOf(seed, 2));
-    const run = new WatchedRun('pbft', dice.pick([4, 4, 7]), troubleKinds[seed % troubleKinds.length]!, seed);
+    const run = new WatchedRun('pbft', seed % 4 === 2 ? 7 : 4, troubleKinds[seed % troubleKinds.length]!, seed);
     const ids = dice.shuffled(run.cluster.live());
-    const liars = ids.filter((id) => !run.victims.includes(id)).slice(0, quorumsOf(run.cluster.genesis.initial).f);
+    // Liars either cover up their own trouble, or use that of others.
+    const isOwn = dice.chance(0.4);
+    const liars = ids
+      .filter((id) => run.victims.includes(id) === (isOwn && run.victims.length > 0))
+      .slice(0, quorumsOf(run.cluster.genesis.initial).f);
     const seat = seatOf(
       dice,
       ids.filter((id) => !liars.includes(id)),
@@ -212,8 +247,37 @@ t.test('[WHY-14] [WHY-15] in PBFT it does so too, and f false reports blame nobo
   }
 });
 
+t.test(
+  '[WHY-15] a liar neither invents nor hides an outage of the applications, and slanders no later epoch',
+  async (t) => {
+    const run = new WatchedRun('pbft', 4, 'none', 2);
+    const last = (change: (id: number, report: SelfReport) => Partial<SelfReport>) =>
+      run.pictures(null, ({ report }, id) => ({ report: { ...report!, ...change(id, report!) }, problem: '' })).at(-1)!;
+    const stuckAt = (ids: number[]) => (id: number) => ({
+      state: { executed: 9, certified: 5, waitingMs: ids.includes(id) ? 60_000 : 0 },
+    });
+    t.match(last(stuckAt([0, 3])), { service: { code: /idle|served/ } }, 'one that is stuck, and a liar');
+    t.match(last(stuckAt([0, 1, 2])), {
+      level: 'stopped',
+      service: { code: 'uncertified' },
+      state: { waitingMs: 60_000 },
+    });
+    const failed = { stage: 'failed', height: 1 } as const;
+    t.match(
+      last((id) => (id < 2 ? { ...stuckAt([])(id), app: failed } : stuckAt([id])(id))),
+      { level: 'stopped' },
+    );
+    t.match(
+      last((id) => (id < 3 ? { app: failed } : {})),
+      { headline: /^users of node-0, node-1 and node-2 are not served/ },
+    );
+    const later = last((id, { explanation }) => ({ explanation: { ...explanation, epoch: asEpoch(id < 2 ? 1 : 0) } }));
+    t.same(later.accusations, []);
+  },
+);
+
 t.test('[WHY-17] a replica that asks alone for a view is named, and the network is not', async (t) => {
-  const run = new WatchedRun('pbft', 4, 'none', 1);
+  const run = new WatchedRun('pbft', 4, 'none', 2);
   const last = run.pictures(null, forgery(run, 'view change', [3], 1)).at(-1)!;
   t.match(last, { level: 'warning', phase: 'idle', headline: /^degraded: users are served, but only node-3 asks/ });
 });

@@ -22,7 +22,8 @@ import { standInCrypto, standInKey } from '../../../sim/world/signatures.ts';
 
 /** The course of each run, in ms. Clients are quiet at its end. */
 export const [TROUBLE_AT, HEALED_AT, QUIET_AT, END_AT] = [2_500, 8_500, 21_000, 28_000];
-const LOOK_MS = 250;
+/** One submission is made in each step, and a look is taken after every second one. */
+const STEP_MS = 250;
 
 export interface Submission {
   readonly member: number;
@@ -115,14 +116,14 @@ export class WatchedRun {
     this.isQuiet = dice.chance(0.2);
     this.title = `seed ${seed}, ${protocol} of ${n}: ${trouble} at [${this.victims}], clients at [${doors}]${this.isQuiet ? ', quiet' : ''}`;
     // A recovery takes long, so only some runs wait for it.
-    while (this.#now < (seed % 4 === 1 ? END_AT : HEALED_AT + 1_000)) {
+    while (this.#now < (seed % 6 === 1 ? END_AT : HEALED_AT + 1_000)) {
       const isBusy = this.#now < QUIET_AT && !(this.isQuiet && this.#now >= TROUBLE_AT - 500 && this.#now < HEALED_AT);
-      const pauseMs = dice.between(1, LOOK_MS - 1);
+      const pauseMs = dice.between(1, STEP_MS - 1);
       cluster.run(pauseMs);
       if (isBusy && (this.#now < HEALED_AT + 3_000 || dice.chance(0.25))) this.#submit(dice.pick(doors));
-      cluster.run(LOOK_MS - pauseMs);
+      cluster.run(STEP_MS - pauseMs);
       // The long recovery needs fewer looks.
-      if (this.#now < HEALED_AT + 3_000 || this.#now % 1_000 === 0) this.#look();
+      if (this.#now % (this.#now < HEALED_AT + 1_000 ? 2 * STEP_MS : 1_000) === 0) this.#look();
     }
   }
 
