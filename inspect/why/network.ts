@@ -134,7 +134,7 @@ function saidOf(cause: Cause, respondents: readonly Respondent[], witnesses: num
   const deaf = (pair: readonly ReplicaId[]) => {
     const ends = respondents.filter(({ replica }) => pair.includes(replica));
     return ends.flatMap((end) =>
-      ends.some((other) => !end.hears.has(other.replica) || losesLarge(end, other)) ? end.replica : [],
+      ends.some((other) => !end.hears.has(other.replica)) || pair.some((id) => losesLarge(end, id)) ? end.replica : [],
     );
   };
   return [false, true].flatMap((isClaim) => {
@@ -248,10 +248,11 @@ function connectivityOf({
   }
   if (up >= quorum && down.length > 0)
     causes.push({ code: 'member-away', who: down, since: silentSince(down, respondents, 1), ...count });
-  if (silentEndpoints.length > 0) causes.push({ code: 'door-silent', who: silentEndpoints, since: null });
-  const pairs = up < quorum || isSplit ? [] : brokenPairs(respondents.filter(({ replica }) => inQuorum.has(replica)));
+  const connected = respondents.filter(({ replica }) => inQuorum.has(replica));
+  const pairs = up < quorum || isSplit ? [] : brokenPairs(connected, hidden);
   if (pairs.length > 0)
     causes.push({ code: 'link-down', who: [...new Set(pairs.flat())].sort(byId), since: null, pairs });
+  if (silentEndpoints.length > 0) causes.push({ code: 'door-silent', who: silentEndpoints, since: null });
   const claims = respondents.flatMap((respondent) => respondent.claims);
   const explained = causes.map((cause) => {
     const isOfDown = cause.code === 'no-quorum' || cause.code === 'member-away';
@@ -306,16 +307,16 @@ function groupsOf(respondents: readonly Respondent[]): ReplicaId[][] {
   return groups.sort((a, b) => b.length - a.length);
 }
 
-const losesLarge = (a: Respondent, b: Respondent): boolean =>
-  a.claims.some(({ code, who }) => code === 'small-frames' && who.includes(b.replica));
+const losesLarge = ({ claims }: Respondent, to: ReplicaId): boolean =>
+  claims.some(({ code, who }) => code === 'small-frames' && who.includes(to));
 
-function brokenPairs(respondents: readonly Respondent[]): [ReplicaId, ReplicaId][] {
-  return respondents.flatMap((a, index) =>
-    respondents
-      .slice(index + 1)
-      .filter((b) => !hearEachOther(a, b) || losesLarge(a, b) || losesLarge(b, a))
-      .map((b): [ReplicaId, ReplicaId] => [a.replica, b.replica]),
-  );
+/** [WHY-22] A path that loses large packets also loses the reports, so its other end may be `hidden`. */
+function brokenPairs(respondents: readonly Respondent[], hidden: readonly ReplicaId[]): [ReplicaId, ReplicaId][] {
+  return respondents.flatMap((a, index) => {
+    const isBroken = (b: Respondent) => !hearEachOther(a, b) || losesLarge(a, b.replica) || losesLarge(b, a.replica);
+    const ends = respondents.slice(index + 1).flatMap((b) => (isBroken(b) ? b.replica : []));
+    return [...ends, ...hidden.filter((id) => losesLarge(a, id))].map((id): [ReplicaId, ReplicaId] => [a.replica, id]);
+  });
 }
 
 // ---- what they say of themselves and of each other --------------------------------------------------------------------

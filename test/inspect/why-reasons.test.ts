@@ -118,5 +118,6 @@ t.test('[WHY-22] members that lose large packets are named, and still count as a
     state: 'idle',
     words: /hear each other; the network to west loses large packets, and only small frames pass \| check the MTU/,
   });
+  t.match(network(small, null, null, null).words, /large packets.*\| check the MTU/, 'the reports are lost too');
   t.match(own({ 1: 'small-frames', 2: 'small-frames' }), { ready: true, words: /large packets.*\| check the MTU/ });
 });
