@@ -14,6 +14,8 @@ const TROUBLE_MS_MIN = 3_000;
 export const QUIET_MS = 60_000;
 /** A node that has not looked for this long did not run. */
 const GAP_MS = 5_000;
+/** A cause has its full words after this time. Later ones may describe the recovery. */
+const WORDS_MS = 15_000;
 const CAUSES_MAX = 32;
 const WHO_MAX = 16;
 const WORDS_MAX = 400;
@@ -43,23 +45,23 @@ const told = episodeSchema.extend({
 });
 export const toldEpisodesSchema = episodeListSchema.extend({ episodes: z.array(told) });
 
-export type Episode = z.output<typeof episodeSchema>;
+export type KeptEpisode = z.output<typeof episodeSchema>;
 export type EpisodeList = z.output<typeof episodeListSchema>;
 export type ToldEpisodes = z.output<typeof toldEpisodesSchema>;
 
 const rankOf = (service: ServiceCode | null): number => (service === null ? -1 : serviceCodes.indexOf(service));
 
 /** 2: an outage. 1: users noticed. 0: they were served, or this node does not know. */
-const gravityOf = ({ level, service }: Episode): number =>
+const gravityOf = ({ level, service }: KeptEpisode): number =>
   level === 'stopped' ? 2 : Number(rankOf(service) > rankOf('served'));
 
 /** A trouble that users notice is one episode, whatever its causes. A warning that lasts for days must not hide it. */
-const kindOf = (episode: Episode): string => String(gravityOf(episode) || `${episode.code} ${episode.who}`);
+const kindOf = (episode: KeptEpisode): string => String(gravityOf(episode) || `${episode.code} ${episode.who}`);
 
-const lengthOf = ({ began, ended }: Episode): number => ended - began;
+const lengthOf = ({ began, ended }: KeptEpisode): number => ended - began;
 
 interface Open {
-  readonly episode: Episode;
+  readonly episode: KeptEpisode;
   /** For how long each cause has led. */
   readonly causes: Map<string, number>;
   troubleMs: number;
@@ -68,15 +70,15 @@ interface Open {
 /** [CON-15] */
 export class Episodes {
   readonly #name: string;
-  readonly #log: (event: 'began' | 'ended', episode: Episode) => void;
+  readonly #log: (event: 'began' | 'ended', episode: KeptEpisode) => void;
   readonly #open = new Map<string, Open>();
-  #kept: Episode[];
+  #kept: KeptEpisode[];
   /** The last look, by the wall clock and by the monotonic one. */
   #at: number;
   #mono: number | null = null;
 
   /** `stored.at` is the last time at which the node is known to have run. */
-  constructor(name: string, stored: EpisodeList, log: (event: 'began' | 'ended', episode: Episode) => void) {
+  constructor(name: string, stored: EpisodeList, log: (event: 'began' | 'ended', episode: KeptEpisode) => void) {
     this.#name = name;
     this.#log = log;
     this.#kept = stored.episodes;
@@ -124,18 +126,21 @@ export class Episodes {
     for (const [kind, { episode }] of this.#open) if (at - episode.ended > QUIET_MS) this.#close(kind, episode);
   }
 
-  #extend(seen: Episode, ms: number): void {
+  #extend(seen: KeptEpisode, ms: number): void {
     const kind = kindOf(seen);
     const before = this.#open.get(kind);
     if (before && seen.began - before.episode.ended > QUIET_MS) this.#close(kind, before.episode);
     const open = this.#open.get(kind) ?? { episode: seen, causes: new Map<string, number>(), troubleMs: 0 };
     this.#open.set(kind, open);
     const { episode, causes } = open;
+    // A blip long before, such as at the start of the node, must not date the episode.
+    if (open.troubleMs < TROUBLE_MS_MIN && seen.began - episode.ended > GAP_MS) episode.began = seen.began;
     const { code, who, words } = seen;
     const key = `${code} ${who}`;
     if (code !== 'cause-unknown' && (causes.has(key) || causes.size < CAUSES_MAX))
       causes.set(key, (causes.get(key) ?? 0) + ms);
-    if (causes.get(key) === Math.max(...causes.values())) Object.assign(episode, { code, who, words });
+    const isSettled = key === `${episode.code} ${episode.who}` && (causes.get(key) ?? 0) > WORDS_MS;
+    if (!isSettled && causes.get(key) === Math.max(...causes.values())) Object.assign(episode, { code, who, words });
     if (rankOf(seen.service) > rankOf(episode.service)) episode.service = seen.service;
     episode.ended = seen.ended;
     episode.waitedMs = Math.max(episode.waitedMs, seen.waitedMs);
@@ -145,21 +150,21 @@ export class Episodes {
   }
 
   /** Makes room first. Only a new episode deletes old ones, so a clock that is wrong at a calm start deletes none. */
-  #begin(episode: Episode): void {
+  #begin(episode: KeptEpisode): void {
     const kept = this.#kept.filter(({ ended }) => this.#at - ended <= EPISODE_AGE_MS_MAX);
     const [least] = kept.toSorted((a, b) => gravityOf(a) - gravityOf(b) || a.ended - b.ended);
     this.#kept = [...kept.filter((each) => kept.length < EPISODES_MAX || each !== least), episode];
     this.#log('began', episode);
   }
 
-  #close(kind: string, episode: Episode): void {
+  #close(kind: string, episode: KeptEpisode): void {
     this.#open.delete(kind);
     if (this.#kept.includes(episode)) this.#log('ended', episode);
   }
 }
 
 /** True if the episode is only the beginning or the end of a graver one. */
-function isPartOf(episode: Episode, graver: Episode): boolean {
+function isPartOf(episode: KeptEpisode, graver: KeptEpisode): boolean {
   const isWithin = episode.began >= graver.began - 2 * GAP_MS && episode.ended <= graver.ended + 2 * GAP_MS;
   return isWithin && episode.service !== null && gravityOf(episode) < gravityOf(graver);
 }
@@ -233,7 +238,7 @@ const FELT: Record<ServiceCode, string> = {
   stopped: 'nothing was ordered',
 };
 
-function feltWords(episode: Episode): string {
+function feltWords(episode: KeptEpisode): string {
   const { service, waitedMs, refused } = episode;
   if (service === null) return 'its users were not served';
   const waited = gravityOf(episode) > 0 && waitedMs >= 1_000 ? `, a submission waited at least ${age(waitedMs)}` : '';

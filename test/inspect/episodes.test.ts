@@ -7,10 +7,10 @@ import { openEpisodes } from '../../daemon/telemetry/episode-file.ts';
 import {
   EPISODE_AGE_MS_MAX,
   EPISODES_MAX,
-  type Episode,
   type EpisodeList,
   Episodes,
   episodeListSchema,
+  type KeptEpisode,
   QUIET_MS,
   tellEpisodes,
 } from '../../inspect/reports/episodes.ts';
@@ -71,8 +71,13 @@ t.test('[CON-15] a flapping trouble is one episode, with its worst figures and i
   t.equal(told()[0]!.ended - told()[0]!.began, 240_000);
   see(well, QUIET_S);
   t.same(logged, ['began view-change', 'began cause-unknown', 'ended view-change', 'ended disk-slow']);
-  see(look('stopped', 'disk-slow'), 3);
-  t.match(told(), { length: 2, 0: { isOpen: true } });
+  see(look('stopped', 'blip'), 1);
+  see(well, 20);
+  const stalled = look('stopped', 'disk-slow');
+  see(stalled, 29);
+  see({ ...stalled, headline: 'over', causes: [{ ...stalled.causes[0]!, words: 'over' }] }, 1);
+  const [{ began, ended, ...last }] = told() as [ReturnType<typeof told>[number]];
+  t.match([told().length, ended - began, last], [2, 30_000, { isOpen: true, words: 'disk-slow at b' }]);
 });
 
 t.test('[CON-15] a long warning hides no outage, and many warnings push none out', async (t) => {
@@ -120,11 +125,11 @@ t.test('[CON-15] a death, a pause and a clock that is set', async (t) => {
 
 t.test('[CON-16] an episode is confirmed by f+1 members, and a liar changes nothing in it', async (t) => {
   const now = START + 3_600_000;
-  const real: Episode = {
+  const real: KeptEpisode = {
     ...{ began: START, ended: START + 30_000, level: 'stopped', code: 'member-away', who: ['node-1'] },
     ...{ words: 'node-1 is away for 30.0 s', service: 'stopped', waitedMs: 30_000, refused: 2 },
   };
-  const list = (change: Partial<Episode>, at = now) => ({ at, episodes: [{ ...real, ...change }] });
+  const list = (change: Partial<KeptEpisode>, at = now) => ({ at, episodes: [{ ...real, ...change }] });
   const hour = 3_600_000;
   const honest = {
     a: list({}),
