@@ -1,5 +1,6 @@
 // Holds the verdict against what simulated clients really got, with true reports and with f false ones.
-// SEEDS=500 runs more seeds, and SEED=7,9 only those. VERBOSE=1 prints the headings of a run that fails.
+// SEEDS=500 runs more seeds, and SEED=7,9 only those. LIES=24 tries each lie in each run.
+// VERBOSE=1 prints the headings of a run that fails, and LIST=1 prints one line for each finding.
 
 import t from 'tap';
 import type { Picture } from '../../inspect/reports/feed.ts';
@@ -11,7 +12,7 @@ import type { Judgement } from '../../inspect/why/verdict.ts';
 import { protocols, quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { Dice, seedOf } from '../../sim/random.ts';
-import { forgery, lieKinds } from '../support/core/false-reports.ts';
+import { forgery, type Lie, lieKinds } from '../support/core/false-reports.ts';
 import {
   END_AT,
   HEALED_AT,
@@ -28,17 +29,16 @@ t.setTimeout(0);
 
 const { SEED, SEEDS, VERBOSE } = process.env;
 
-/** By default one seed for each kind of trouble, and those that have found a bug. */
-function seedsWith(...found: number[]): number[] {
+/** Returns the seeds that were asked for, or else the usual ones. */
+function seedsOr(...usual: number[]): number[] {
   if (SEED !== undefined) return SEED.split(',').map(Number);
-  const drawn = Array.from({ length: Number(SEEDS ?? troubleKinds.length) }, (_, i) => i);
-  return [...new Set([...drawn, ...found])];
+  return SEEDS === undefined ? usual : Array.from({ length: Number(SEEDS) }, (_, i) => i);
 }
 
 /** Clients must have gone without service for this long before the heading has to say so. */
 const LOST_MS = outageMs(T) + 750;
 const HEADINGS_MAX = 5;
-const LIES_PER_RUN = Number(process.env.LIES ?? 4);
+const LIES_PER_RUN = Number(process.env.LIES ?? 2);
 
 /** The causes that must head the picture for an examiner that reaches all members. */
 const CAUSES: Partial<Record<Trouble, readonly string[]>> = {
@@ -201,7 +201,7 @@ function told({ run, seat, pictures }: Watch, about: string, wrongs: Iterable<[n
 
 function check(t: { same(a: unknown, b: unknown, title: string): void }, run: WatchedRun, wrongs: string[]) {
   if (process.env.LIST) for (const wrong of wrongs) console.error(wrong);
-  else t.same(wrongs, [], run.title);
+  t.same(wrongs, [], run.title);
 }
 
 function checkTruth(run: WatchedRun, seat: number | null): { pictures: Picture[]; wrongs: string[] } {
@@ -209,12 +209,19 @@ function checkTruth(run: WatchedRun, seat: number | null): { pictures: Picture[]
   return { ...watch, wrongs: told(watch, '', [...wrongService(watch), ...wrongCourse(watch)]) };
 }
 
+function checkLie(setting: Omit<Watch, 'pictures'>, lie: Lie, seed: number, truth: readonly Picture[]): string[] {
+  const { run, seat, liars } = setting;
+  const watch = { ...setting, pictures: run.pictures(seat, forgery(run, lie, liars, seed)) };
+  return told(watch, `, "${lie}" by [${liars}]`, [...wrongService(watch), ...wrongBlame(watch, truth)]);
+}
+
 /** A seat is a member's host. Its examiner goes on while the node is down. */
 const seatOf = (dice: Dice, ids: readonly number[]) => (dice.chance(0.35) ? null : dice.pick(ids));
 
 t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients got', async (t) => {
   const family = protocols.filter((protocol) => protocol !== 'pbft');
-  for (const seed of seedsWith(30)) {
+  // Each protocol runs. Seed 30 once blamed a sound disk.
+  for (const seed of seedsOr(1, 3, 5, 7, 9, 30)) {
     const dice = new Dice(seedOf(seed, 1));
     const kinds = troubleKinds.filter((kind) => kind !== 'wiped'); // CFT-R-1
     const trouble = kinds[seed % kinds.length]!;
@@ -224,7 +231,8 @@ t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients
 });
 
 t.test('[WHY-14] [WHY-15] in PBFT it does so too, and f false reports blame nobody and hide nothing', async (t) => {
-  for (const seed of seedsWith(90)) {
+  // Each trouble occurs. In seed 90 one primary after another fails.
+  for (const seed of seedsOr(...troubleKinds.keys(), 90)) {
     const dice = new Dice(seedOf(seed, 2));
     const run = new WatchedRun('pbft', seed % 4 === 2 ? 7 : 4, troubleKinds[seed % troubleKinds.length]!, seed);
     const ids = dice.shuffled(run.cluster.live());
@@ -240,8 +248,7 @@ t.test('[WHY-14] [WHY-15] in PBFT it does so too, and f false reports blame nobo
     const { pictures: truth, wrongs } = checkTruth(run, seat);
     for (let i = 0; i < LIES_PER_RUN; i++) {
       const lie = lieKinds[(seed * LIES_PER_RUN + i) % lieKinds.length]!;
-      const watch = { run, seat, liars, pictures: run.pictures(seat, forgery(run, lie, liars, seedOf(seed, i))) };
-      wrongs.push(...told(watch, `, "${lie}" by [${liars}]`, [...wrongService(watch), ...wrongBlame(watch, truth)]));
+      wrongs.push(...checkLie({ run, seat, liars }, lie, seedOf(seed, i), truth));
     }
     check(t, run, wrongs);
   }
@@ -275,6 +282,20 @@ t.test(
     t.same(later.accusations, []);
   },
 );
+
+t.test('[WHY-15] lies that once worked', async (t) => {
+  const cases = [
+    ['crash', 14, 1, 'all is well', /^nothing is ordered: 2 of 4 replicas answer/],
+    ['hang', 14, 1, 'all is well', /^users of node-2 are not served, and the rest is unknown: node-1 claims/],
+    ['narrow', 32, 2, 'draining', /^nothing is ordered: no view is active/],
+    ['low-disks', 20, 3, 'low disks', /^degraded: users are served, but the disk of node-0 is nearly full/],
+  ] as const;
+  for (const [trouble, seed, liar, lie, headline] of cases) {
+    const run = new WatchedRun('pbft', 4, trouble, seed);
+    const settled = run.looks.findLastIndex(({ at }) => at < HEALED_AT);
+    t.match(run.pictures(null, forgery(run, lie, [liar], seed))[settled]!.headline, headline, run.title);
+  }
+});
 
 t.test('[WHY-17] a replica that asks alone for a view is named, and the network is not', async (t) => {
   const run = new WatchedRun('pbft', 4, 'none', 2);

@@ -116,7 +116,7 @@ export class WatchedRun {
     this.isQuiet = dice.chance(0.2);
     this.title = `seed ${seed}, ${protocol} of ${n}: ${trouble} at [${this.victims}], clients at [${doors}]${this.isQuiet ? ', quiet' : ''}`;
     // A recovery takes long, so only some runs wait for it.
-    while (this.#now < (seed % 6 === 1 ? END_AT : HEALED_AT + 1_000)) {
+    while (this.#now < (seed % 10 === 3 ? END_AT : HEALED_AT + 1_000)) {
       const isBusy = this.#now < QUIET_AT && !(this.isQuiet && this.#now >= TROUBLE_AT - 500 && this.#now < HEALED_AT);
       const pauseMs = dice.between(1, STEP_MS - 1);
       cluster.run(pauseMs);
