@@ -2,7 +2,7 @@
 
 import { type Judgement, symptomCodes, type ToldCause } from '../why/verdict.ts';
 
-/** A change must last this long, unless it is proven, or an outage begins or ends. A clean handover is over sooner. */
+/** A change must last this long, unless it is proven, an outage begins or ends, or nothing was known. A clean handover is over sooner. */
 export const SETTLE_MS = 1_000;
 /** A cause that returns twice, each time within this time, stays until it has been absent as long. */
 const FLAP_MS = 15_000;
@@ -30,7 +30,8 @@ export class Steady {
     const latest = { ...fresh, causes: this.#withFlapping(fresh.causes, now) };
     const shown = this.#shown;
     const [first] = latest.causes;
-    const isUrgent = latest.isOutage !== shown?.isOutage || provenCodes.includes(first?.code ?? '');
+    const isNews = latest.isOutage !== shown?.isOutage || shown.network.state === 'unreachable';
+    const isUrgent = isNews || provenCodes.includes(first?.code ?? '');
     if (shown !== null && shapeOf(shown) !== shapeOf(latest) && !isUrgent) {
       this.#differsSince ??= now;
       if (now - this.#differsSince < SETTLE_MS) return shown;

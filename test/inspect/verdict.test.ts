@@ -334,7 +334,8 @@ t.test('[WHY-13] a spell of refusals ends with acceptances, or with time', async
 t.test('[CON-8] a heading holds still', async (t) => {
   const judged = (code: string, cause?: string) => {
     const causes = cause ? [{ code: cause, who: ['a'], words: cause, isClaim: false }] : [];
-    return { code, isOutage: code === 'stopped', causes } as unknown as Judgement; // the rest is not read
+    const network = { state: cause === 'unreachable' ? cause : 'idle' };
+    return { code, isOutage: code === 'stopped', causes, network } as unknown as Judgement; // the rest is not read
   };
   const shown = (...steps: [number, string, string?][]) => {
     const steady = new Steady();
@@ -350,6 +351,7 @@ t.test('[CON-8] a heading holds still', async (t) => {
   t.same(shown([0, 'idle'], [1, 'slow'], [900, 'idle'], [1_100, 'slow']), ['idle', 'idle', 'idle', 'idle']);
   t.same(shown([0, 'idle'], [1, 'stopped'], [2, 'served']), ['idle', 'stopped', 'served'], 'an outage shows at once');
   t.same(shown([0, 'stopped', 'split'], [1, 'stopped', 'no-quorum']), ['split', 'split'], 'its cause holds still');
+  t.same(shown([0, 'stopped', 'unreachable'], [1, 'stopped', 'split']), ['unreachable', 'split'], 'the first reports');
   t.same(shown([0, 'idle'], [1, 'idle', 'false-picture']), ['idle', 'false-picture'], 'so does a proof');
   const flaps = [0, 1, 2, 3, 4, 5].map((i): [number, string, string?] =>
     i % 2 === 0 ? [100 * i, 'idle', 'disk-slow'] : [100 * i, 'idle'],
