@@ -127,7 +127,10 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
   return (
     <div class="network">
       <Seats seats={seats} quorum={quorum} words={picture.level === 'well' ? `a decision takes ${quorum}` : caption} />
-      <Findings title="Accusations" tone="bad" findings={accusations} />
+      {/* A screen reader announces an accusation only if the region existed before. */}
+      <section aria-label="Accusations" aria-live="assertive">
+        <Findings title="Accused members" tone="bad" findings={accusations} />
+      </section>
       <Figures {...history} />
       <Hearing {...picture} />
       <Members {...picture} noQuorum={noQuorum} />
