@@ -200,9 +200,9 @@ export const seriesTable = {
 } as const satisfies Readonly<Record<string, SeriesShape>>;
 
 type Table = typeof seriesTable;
-type AlsoInMillis<Name> = Name extends `${infer Stem}_seconds` ? Name | `${Stem}_ms` : Name;
+type InMillis<Name> = Name extends `${infer Stem}_seconds` ? `${Stem}_ms` : Name;
 
-/** The names of the series of one type. A time may be reported in milliseconds, under a name that ends in `_ms`. */
-export type SeriesName<Type extends SeriesShape['type']> = AlsoInMillis<
+/** The names of the series of one type. A time is reported in milliseconds, under a name that ends in `_ms`. */
+export type SeriesName<Type extends SeriesShape['type']> = InMillis<
   { [Name in keyof Table]: Table[Name]['type'] extends Type ? Name : never }[keyof Table]
 >;
