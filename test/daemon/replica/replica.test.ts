@@ -776,8 +776,7 @@ t.test('one turn checks no more votes than a quorum needs (PBFT-P-2)', async (t)
   const replica = stage.replica(t, stage.solo.core as unknown as Core) /* it receives only its own kinds */;
   await turns();
   // On a busy machine a turn would end early, and the next one would take the frames in another order.
-  const now = performance.now();
-  t.capture(performance, 'now', () => now);
+  t.intercept(LOOP_LIMITS, 'turnMsMax', { value: Number.POSITIVE_INFINITY as never });
   const [first, second, third, fourth] = [1, 2, 3, 4].map(() => stage.solo.block());
   const peers = [0, 1, 2, 4, 5, 6];
   const checks = async (frames: readonly (readonly [number, Bytes])[]): Promise<number> => {
