@@ -83,7 +83,7 @@ async function explain(place: string, options: Options): Promise<void> {
     throw new Complaint({
       code: 'no-replica-answers',
       sentence: told.map(({ name, problem }) => `${name}: ${problemWords(problem ?? '')}`).join('; '),
-      remedy: '`synod why` asks the same endpoints.',
+      remedy: '`synod why` says which members run.',
     });
   if (options.json !== true) await print(best, answered, told);
 }

@@ -948,7 +948,7 @@ t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and
     t.equal(exit, 1, code);
     t.match(stdout, new RegExp(`^nothing is known of the network: http://127[ -~]*\\[${code}\\]\\n$`));
     t.equal(explained.code, 4);
-    t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` asks the same endpoints\.\n$/);
+    t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` says which members run\.\n$/);
   }
   const named = await api(() => verdictText().replaceAll('"replica-0"', JSON.stringify(evil)));
   const { stdout } = await synod(['why', '--timeout', '60s', '--http', named]);
