@@ -69,8 +69,8 @@ export class AppService implements AppGate {
   get trouble(): AppTrouble | null {
     const { difference } = this.#agreement;
     if (difference?.isWrong) return { stage: 'diverged', height: difference.height };
-    const { trouble, height } = this.executor;
-    const stage = trouble ?? (this.#isBehind ? 'behind' : null);
+    const { trouble, height, isStuck } = this.executor;
+    const stage = trouble ?? (isStuck ? 'hung' : this.#isBehind ? 'behind' : null);
     return stage === null ? null : { stage, height };
   }
 

@@ -31,6 +31,7 @@ const ENTRY_BYTES = 1_024;
 const RESTART_MS = { min: 100, max: 10_000 };
 /** The log does not announce its writes, so an idle executor looks at it this often. */
 const LOOK_MS = 100;
+const STUCK_MS = 10_000;
 
 export const isForApp = (transaction: Bytes): boolean =>
   !isControl(transaction) && !isFiller(transaction) && !isGrant(transaction);
@@ -65,12 +66,19 @@ export class Executor {
   #restartMs = RESTART_MS.min;
   /** The highest height after which the application has failed. */
   #failedAt = -1;
+  /** Since when the application has been working on its present block. Null if it has none. */
+  #busySince: number | null = null;
 
   constructor(parts: ExecutorParts) {
     this.#parts = parts;
     const { log, crypto } = parts.replica;
     this.#reader = new LogReader({ log, sha256: crypto.sha256 });
     this.ended = this.#supervise();
+  }
+
+  /** [APP-13] True if one block takes so long that users miss their results. */
+  get isStuck(): boolean {
+    return this.#busySince !== null && performance.now() - this.#busySince > STUCK_MS;
   }
 
   /** Resolves when the application runs at this height or above, or when `late` resolves. */
@@ -141,6 +149,7 @@ export class Executor {
       await this.#feed(app);
     } finally {
       this.process = null;
+      this.#busySince = null;
       await app.kill();
     }
     this.trouble = app.has.snapshots ? 'restoring' : 'stranded';
@@ -195,8 +204,10 @@ export class Executor {
       const transactions: Bytes[] = [];
       for (const bundle of block.bundles)
         for (const each of bundle.transactions) if (isForApp(each)) transactions.push(each);
+      this.#busySince ??= performance.now();
       app.executeCompact({ height, hash, time, transactions }, bill).then(
         ({ codes, ...position }) => {
+          this.#busySince = height + 1 < next ? performance.now() : null;
           if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);
           // [APP-12] A restart may repeat earlier blocks, and fail again at the same one.
           if (height > this.#failedAt || height >= replica.head().height) {

@@ -391,7 +391,7 @@ const withoutWords = (who: readonly ReplicaId[], speech: Speech): string =>
 /** These name no height, because each member has its own. */
 const sharedTroubles: Record<AppTrouble['stage'], string> = {
   failed: 'have failed, and are restarted',
-  hung: 'have hung, and are restarted',
+  hung: 'hang, and are restarted if that lasts',
   behind: 'are far behind, so those replicas refuse submissions',
   restoring: 'lack blocks, and wait for snapshots',
   stranded: "lack blocks and have no snapshots, so they need copies of another replica's state",
@@ -401,7 +401,7 @@ const sharedTroubles: Record<AppTrouble['stage'], string> = {
 function troubleWords({ stage, height }: AppTrouble): string {
   return {
     failed: `has failed after height ${height}, and is restarted`,
-    hung: `has hung after height ${height}, and is restarted`,
+    hung: `hangs after height ${height}, and is restarted if that lasts`,
     behind: `is far behind, at height ${height}, so that replica refuses submissions`,
     restoring: `lacks the blocks above height ${height}, and waits for a snapshot`,
     stranded: `lacks the blocks above height ${height} and has no snapshots, so it needs a copy of another replica's state`,

@@ -269,6 +269,12 @@ t.test(
       service: { code: 'uncertified' },
       state: { waitingMs: 60_000 },
     });
+    const hung = { ...stuckAt([])(0), app: { stage: 'hung', height: 1 } } as const;
+    t.match(
+      last((id) => (id < 2 ? hung : stuckAt([id])(id))),
+      { headline: /no result could be proved .*: the applications of node-0 and node-1 hang/ },
+      '[APP-13]',
+    );
     const failed = { stage: 'failed', height: 1 } as const;
     t.match(
       last((id) => (id < 2 ? { ...stuckAt([])(id), app: failed } : stuckAt([id])(id))),

@@ -81,7 +81,7 @@ t.test('the same trouble of several applications is one cause', async (t) => {
   const failed = (height: number) => ({ app: { stage: 'failed', height } }) as const;
   t.strictSame(told(failed(5), failed(6), { app: { stage: 'hung', height: 5 } }, failed(5)), [
     'the applications of a, b and d have failed, and are restarted',
-    'the application of c has hung after height 5, and is restarted',
+    'the application of c hangs after height 5, and is restarted if that lasts',
     'look 0,1,3',
   ]);
 });

@@ -121,8 +121,11 @@ t.test('a network with an application', async (t) => {
 
   writeFileSync(file('node-3/data/app/forget'), '');
   writeFileSync(file('node-3/data/app/fail'), '4');
+  writeFileSync(file('node-3/data/app/stall'), '3');
   for (let i = 0; i < 3; i++) await submit('more');
   await net.isClose('node-3', 'node-0');
+  await inStage('node-3', 'hung'); // APP-13
+  for (const name of ['stall', 'stalled']) rmSync(file(`node-3/data/app/${name}`));
   await inStage('node-3', 'failed');
   writeFileSync(file('node-3/data/app/stall'), '4');
   await net.eventually('block 3 is repeated', async () => existsSync(file('node-3/data/app/stalled')));
