@@ -168,12 +168,13 @@ class Panel {
     // A liar can deny that its application refuses too.
     const refusing = this.#all.filter(refusesAll);
     const waiting = this.#all.filter(
-      (each) => unservedMs(each) > this.#outageMs && (quietMsOf(each) > this.#outageMs || refusesAll(each)),
+      (each) =>
+        (refusesAll(each) && each.service.refused > 0) || Math.min(unservedMs(each), quietMsOf(each)) > this.#outageMs,
     );
     const unserved = refusing.length >= this.#quorum ? refusing : waiting;
     if (unserved.length > 0) {
-      const others = this.#quietMs < this.#outageMs ? 'other users are' : 'nothing else is ordered';
-      return { code: 'partial', words: `${this.#usersOf(unserved)} are not served, and ${others}` };
+      const others = this.#quietMs < this.#outageMs ? ', but others are' : '';
+      return { code: 'partial', words: `${this.#usersOf(unserved)} are not served${this.#source(unserved)}${others}` };
     }
     const late = this.#all.filter(
       ({ service: { waitingMs, commitMs, usualMs, refusedMs } }) =>
@@ -182,7 +183,16 @@ class Panel {
         refusedMs > timeoutMs,
     );
     const worst = median(late, ({ service }) => Math.max(service.waitingMs, service.commitMs ?? 0))?.service;
-    if (worst !== undefined) return { code: 'slow', words: `slow, ${this.#usersOf(late)} ${delayWords(worst)}` };
+    const usualMs =
+      median(
+        late.flatMap(({ service }) => service.usualMs ?? []),
+        (ms) => ms,
+      ) ?? null;
+    if (worst !== undefined)
+      return {
+        code: 'slow',
+        words: `slow, ${this.#usersOf(late)} ${delayWords({ ...worst, usualMs })}${this.#source(late)}`,
+      };
     const primary = this.#lead()?.primary;
     const isAway = causes.some(({ cause }) => awayCodes.includes(cause.code) && cause.who.some((id) => id === primary));
     return !isOrdering && (state === 'view-change' || (isAway && hasLeader({ protocol })))
@@ -270,6 +280,10 @@ class Panel {
     return (
       margin.voting.length >= this.#quorum && !causes.some((each) => isDiskStop(each) || stopCodes.includes(each.code))
     );
+  }
+
+  #source(some: readonly Witness[]): string {
+    return this.#isFact(some) ? '' : ` (by ${some.length === 1 ? 'its own report' : 'their own reports'})`;
   }
 
   #usersOf(some: readonly Witness[]): string {
