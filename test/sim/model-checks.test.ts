@@ -227,6 +227,8 @@ t.test('PBFT-PP-9: a real core that votes for a second chain is caught, though i
     const z = chainState.build([y], content('z'))!;
     // The faulty primary shows x to node 3, and decides y with the others.
     cluster.crash(0);
+    // Otherwise the primary would be convicted first, and its view would end (ACC-5).
+    cluster.tamper = (_, __, message) => (message.kind === 'shown-votes' ? null : message);
     for (const to of [1, 2, 3]) {
       cluster.inject(0, to, { kind: 'pre-prepare', epoch, view, block: (to === 3 ? x : y).block });
       cluster.inject(0, to, { kind: 'commit', epoch, view, height: asHeight(1), hash: y.block.hash });
