@@ -4,6 +4,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import type { Build } from '../../protocol/base/versions.ts';
+import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { GatewayMessage } from '../../protocol/wire/client-messages.ts';
 import { decodeFrame, decodePayload, type Frame, isGatewayKind, isRefusal } from '../../protocol/wire/codec.ts';
@@ -32,6 +33,10 @@ export interface ConversationEvents {
   ended(code: string | null): void;
 }
 
+/** [CON-18] The bytes that a node may send after each query: an answer, and news of an epoch or a view. Small frames count as larger. */
+const ALLOWANCE_BYTES = 2 * FRAME_BYTES_MAX;
+const FRAME_BYTES_MIN = 16 << 10;
+
 export class Conversation {
   /** The build that the node named in the handshake, even if the builds refused each other. */
   build: Build | null = null;
@@ -41,6 +46,7 @@ export class Conversation {
   #caller: Caller | null = null;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #over = false;
+  #allowance = ALLOWANCE_BYTES;
 
   constructor(request: ConversationRequest, events: ConversationEvents) {
     this.#request = request;
@@ -56,6 +62,7 @@ export class Conversation {
   /** Signs and sends a query, and restarts the timeout. */
   ask(question: Query): void {
     this.#restartTimer();
+    this.#allowance = ALLOWANCE_BYTES;
     this.#caller?.send(question);
   }
 
@@ -75,6 +82,8 @@ export class Conversation {
 
   #received(bytes: Bytes): void {
     if (this.#over) return;
+    this.#allowance -= Math.max(bytes.length, FRAME_BYTES_MIN);
+    if (this.#allowance < 0) return this.end('frames-unasked');
     const frame = decodeFrame(bytes);
     if (isRefusal(frame)) return this.end(frame.refused);
     if (this.#caller?.keys === null) {

@@ -15,6 +15,8 @@ export const POLL_MS = 250;
 const FRESH_MS = 1_000;
 const ROUND_TRIP_MS_MAX = 1_500;
 const REDIAL_MS = 1_000;
+/** [CON-18] A large report is costly to parse, so the next query waits longer. */
+const REPORT_BYTES_PER_MS = 64;
 
 export interface PollRequest extends Omit<ConversationRequest, 'url' | 'signer'> {
   readonly url: string | undefined;
@@ -35,6 +37,7 @@ export class Poller {
   readonly #name: string;
   readonly #request: PollRequest;
   #talk: Conversation | null = null;
+  #reportBytes = 0;
   #timer: NodeJS.Timeout | undefined;
   #query: { readonly nonce: Uint8Array; readonly at: number } | null = null;
   #last: { readonly report: SelfReport; readonly at: number; readonly freshMs: number } | null = null;
@@ -70,8 +73,12 @@ export class Poller {
     return this.#request.epochs.last.members.find(({ name }) => name === this.#name)?.publicKey;
   }
 
+  get #pauseMs(): number {
+    return Math.max(this.#request.pauseMs(), this.#reportBytes / REPORT_BYTES_PER_MS);
+  }
+
   #dial(): void {
-    const { url, signer, learnsEpochs, pauseMs } = this.#request;
+    const { url, signer, learnsEpochs } = this.#request;
     if (url === undefined) {
       [this.problem, this.isSettled] = ['no-address', true];
       return;
@@ -92,7 +99,7 @@ export class Poller {
           if (code === 'handshake-unexpected-peer' && learnsEpochs)
             void learnEpochs({ ...this.#request, url, signer: undefined });
           clearTimeout(this.#timer);
-          this.#timer = setTimeout(() => this.#dial(), Math.max(REDIAL_MS, pauseMs()));
+          this.#timer = setTimeout(() => this.#dial(), Math.max(REDIAL_MS, this.#pauseMs));
         },
       },
     );
@@ -107,20 +114,21 @@ export class Poller {
 
   /** [CON-3] Returns why the message is refused, or null. Anybody on the path can cause a refusal, so it accuses nobody. */
   #take(message: GatewayMessage, { kind, payload, signature }: Frame): string | null {
-    const { epochs, crypto, learnsEpochs, pauseMs } = this.#request;
+    const { epochs, crypto, learnsEpochs } = this.#request;
     const { chainId } = epochs.last;
     if (message.kind === 'epochs') return (learnsEpochs && learnProofs(epochs, message.proofs)?.code) || null;
     if (message.kind !== 'explain-here') return 'frame-kind';
     if (this.#query === null || !equalBytes(message.nonce, this.#query.nonce)) return 'report-stale';
     const key = this.#key;
     if (!key || !crypto.verify(key, frameSigningBytes(chainId, kind, payload), signature)) return 'frame-signature';
+    this.#reportBytes = message.report.length;
     const report = decodeReport(message.report);
     if (report === null) return 'report-malformed';
     // A new member briefly remains an observer, which has no peers.
     if (report.explanation.peers.length === 0) return 'still-observer';
     const { at } = this.#query;
     const roundTripMs = performance.now() - at;
-    this.#last = { report, at, freshMs: FRESH_MS + pauseMs() + 3 * Math.min(roundTripMs, ROUND_TRIP_MS_MAX) };
+    this.#last = { report, at, freshMs: FRESH_MS + this.#pauseMs + 3 * Math.min(roundTripMs, ROUND_TRIP_MS_MAX) };
     this.isSettled = true;
     if (report.wallClock !== undefined) {
       const most = Date.now() - report.wallClock;
@@ -128,7 +136,7 @@ export class Poller {
     }
     this.#query = null;
     this.problem = 'silent';
-    this.#timer = setTimeout(() => this.#ask(report.explanation.epoch > epochs.last.epoch), pauseMs());
+    this.#timer = setTimeout(() => this.#ask(report.explanation.epoch > epochs.last.epoch), this.#pauseMs);
     return null;
   }
 }

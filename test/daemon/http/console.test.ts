@@ -21,6 +21,7 @@ import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
+import { asEpoch } from '../../../protocol/base/types.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import { controlSigningBytes } from '../../../protocol/epoch/control.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
@@ -179,6 +180,26 @@ t.test('[CON-14] one liar decides neither the stage, nor the height, nor the wor
   t.match(agreed(say('unknown', null, 'paid'), unknown, unknown), { words: 'unknown' });
   t.match(agreed(lie, say('pooled')), { stage: 'pooled', confirmedBy: { length: 0 }, claims });
   t.equal(agreed(), undefined);
+});
+
+t.test('[CON-18] a member cannot keep its examiner busy with frames that nobody asked for', async (t) => {
+  const { gateway, transport } = await world(t);
+  const poller = new Poller(names[1]!, {
+    url: `ws://127.0.0.1:${transport.port}`,
+    epochs,
+    crypto: native,
+    timeoutMs: 60_000,
+    signer: () => clientSigner(SecretKey.generate(), fx.chainId),
+    openSocket: openWebSocket,
+    pauseMs: () => 60_000,
+    learnsEpochs: false,
+  });
+  t.teardown(() => poller.close());
+  while (!poller.isSettled) await sleep(10);
+  t.ok(poller.report);
+  for (let i = 0; i < 128; i++) gateway.enter(asEpoch(1));
+  while (poller.problem === 'silent') await sleep(10);
+  t.equal(poller.problem, 'frames-unasked');
 });
 
 t.test('[CON-6] only valid signatures of this epoch count', async (t) => {
