@@ -363,7 +363,8 @@ function toldOf(said: NamedCause, all: readonly NamedCause[], speech: Speech): T
   const { cause, by, isClaim = false } = said;
   const facts = all.flatMap((each) => (each.isClaim ? [] : [each.cause]));
   const proposed = actionOf([cause, ...facts]);
-  const isNamed = (id: ReplicaId) => facts.some(({ who }) => who.includes(id));
+  // A remedy may also concern the member that gives the reason for it.
+  const isNamed = (id: ReplicaId) => facts.some(({ who }) => who.includes(id)) || cause.reasons?.[0]?.by.includes(id);
   const isFounded = !isClaim && (proposed?.who.every(isNamed) ?? true);
   const who = by.length > 0 ? by : cause.who;
   // A path has two ends, so the source can check the MTU at its own.
