@@ -26,6 +26,7 @@ import { examineNetwork } from '../shared/examine.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import {
   announceDefault,
+  type Endpoint,
   findEndpoints,
   findGenesis,
   type Network,
@@ -257,28 +258,33 @@ const notTaken = (last: string): Complaint =>
 /** The time between the two samples. */
 const APART_MS = 1_000;
 
-/** [CON-7] Members count by their signed reports, and future members by their HTTP APIs. Omits those that cannot be asked, because they may not be down. */
+/**
+ * [CON-7] Members count by their signed reports. Future members, and those that cannot be asked for one, count by their HTTP APIs.
+ * So do all members if no report arrives, because this host may reach only those APIs.
+ * Omits those without any address, because they may not be down.
+ */
 async function askStandings(network: Network): Promise<readonly ReportedHeight[]> {
   const { members, head } = (await examineNetwork(network, SecretKey.generate(), askMs, true)).picture;
-  const isMember = (name: string | null) => members.some((member) => member.name === name);
-  const others = network.endpoints.map(async ({ name, http }): Promise<ReportedHeight[]> => {
-    if (http === null || isMember(name)) return [];
-    const status = await fetchStatus(http, askMs);
-    const isOurs =
-      status?.chain.chainId === toHex(network.genesis.chainId) && (name ?? status.node.name) === status.node.name;
-    if (!isOurs) note(`${http}: ${status === null ? 'no' : 'another'} replica answers there`);
-    // A replica that was given by address reports its own name.
-    if (isOurs) return isMember(status.node.name) ? [] : [{ name: status.node.name, height: status.height }];
-    return name === null ? [] : [{ name, height: null }];
-  });
-  const asked = members.filter(({ problem }) => problem !== 'no-address' && problem !== 'read-refused');
   // A liar's height would make the change expire at once, or never begin.
-  const proven = (height: number | null) =>
-    isByzantine(network.epochs.last.protocol) ? Math.min(height ?? 0, head.height) : height;
-  return [
-    ...asked.map(({ name, own, height }) => ({ name, height: own && proven(height) })),
-    ...(await Promise.all(others)).flat(),
-  ];
+  const heightMax = isByzantine(network.epochs.last.protocol) ? head.height : Number.POSITIVE_INFINITY;
+  const signed = (members.some(({ own }) => own !== null) ? members : [])
+    .filter(({ problem }) => problem !== 'no-address' && problem !== 'read-refused')
+    .map(({ name, own, height }) => ({ name, height: own && Math.min(height ?? 0, heightMax) }));
+  const isSigned = ({ name }: Endpoint | ReportedHeight) => signed.some((each) => each.name === name);
+  const others = network.endpoints.filter((each) => !isSigned(each)).map((each) => askHttp(each, network.genesis));
+  return [...signed, ...(await Promise.all(others)).flat().filter((each) => !isSigned(each))];
+}
+
+async function askHttp({ name, http }: Endpoint, { chainId }: Genesis): Promise<ReportedHeight[]> {
+  if (http === null) return [];
+  const status = await fetchStatus(http, askMs);
+  const isOurs = status?.chain.chainId === toHex(chainId);
+  // A replica that was given by address reports its own name.
+  if (isOurs && (name === null || name === status.node.name))
+    return [{ name: status.node.name, height: status.height }];
+  if (status !== null) note(`${http}: ${isOurs ? 'another replica' : 'a replica of another network'} answers there`);
+  else if (name === null) note(`${http}: no replica answers there`);
+  return name === null ? [] : [{ name, height: null }];
 }
 
 /** `later` is a second sample if the holder of a new key answers, otherwise null. */

@@ -278,6 +278,7 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
     let height = from - step;
     const server = createServer(({ url }, response) => {
       if (url === '/v1/epochs') return response.end(encodeEpochsFile(chain, world.links));
+      if (url !== '/v1/status') return response.writeHead(404).end();
       height += step;
       const status = {
         node: { ...named, version: '0', startedAt: 0 },
