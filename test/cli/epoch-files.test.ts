@@ -54,7 +54,10 @@ interface Run {
   readonly stderr: string;
 }
 
-function synod(...args: readonly string[]) {
+function synod(...given: readonly string[]) {
+  // A plan that asks anybody also dials the members, whose own addresses are not on this host.
+  const local = given.includes('--http') ? ['a', 'b', 'c', 'd'] : [];
+  const args = [...given, ...local.flatMap((name) => ['--replica', `${name}=ws://127.0.0.1:1`])];
   return new Promise<Run>((resolve) => {
     const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
     let stdout = '';
