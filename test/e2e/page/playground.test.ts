@@ -58,8 +58,9 @@ t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
   await page.goto(base);
   await page.evaluate(axe.source);
   for (let step = 1; step < 5; step++) await button('Next').click();
-  await button(/^node-1, .*prepares 2/).waitFor();
+  await sees('The same trick fails');
   await page.getByRole('slider').fill('840');
+  await button(/^node-1, .*prepares 2/).waitFor();
   await inspect('guide');
   await button('Play').click();
   await button(/^node-2, decided block 2/).waitFor();
