@@ -45,7 +45,7 @@ export interface ToldCause {
 
 export interface Judgement {
   readonly code: ServiceCode;
-  /** What users get, as the first part of the headline. If they are served, the rest of a healthy headline. */
+  /** The first part of the headline, which says what users get. If they are served, the rest of a healthy headline. */
   readonly words: string;
   /** True if somebody must act now. */
   readonly isOutage: boolean;
