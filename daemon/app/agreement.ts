@@ -1,22 +1,20 @@
 // Compares this node's application hash with the statements of the members: how far the state is certified, and who differs.
 
-import { existsSync, readFileSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { AppProgress } from '../../inspect/why/diagnosis.ts';
 import { groupsOf, sampledHeights } from '../../inspect/why/states.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { reasonOf } from '../../storage/errors.ts';
-import { writeWhole } from '../../storage/files.ts';
 import { deferred } from '../deferred.ts';
-import { appDirectory, type Executor, type ExecutorParts, STATES_MAX } from './executor.ts';
+import { type Executor, type ExecutorParts, STATES_MAX } from './executor.ts';
 import { Recent } from './recent.ts';
 
 const COMPARE_MS = 1_000;
+/** [APP-10] The mark lies with the state, so a copy of the state has it, and a replaced state does not. */
+const MARK = 'synod-diverged';
 
-interface Parts extends Pick<ExecutorParts, 'config' | 'replica' | 'peers' | 'logger' | 'signal'> {
+interface Parts extends Pick<ExecutorParts, 'host' | 'config' | 'replica' | 'peers' | 'logger' | 'signal'> {
   readonly executor: Executor;
   /** True while this node executes old blocks, for which the others may have no statements. */
   isLate(): boolean;
@@ -37,8 +35,6 @@ export class Agreement {
   /** [APP-7] The first height at which this node differs, and whether a quorum has signed another state. Null while it agrees. */
   difference: { readonly height: number; readonly isWrong: boolean } | null = null;
   readonly #parts: Parts;
-  /** [APP-10] The mark lies with the state, so a copy of the state has it, and a replaced state does not. */
-  readonly #mark: string;
   readonly #reachedAt = new Recent<number>(STATES_MAX);
   #certified: number | null = null;
   /** The highest height at which a quorum has signed this node's hash. */
@@ -49,10 +45,13 @@ export class Agreement {
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.#mark = join(appDirectory(parts.config), 'synod-diverged');
-    if (existsSync(this.#mark))
-      this.difference = { height: Number(/^\d{1,15}/.exec(readFileSync(this.#mark, 'utf8'))), isWrong: true };
     this.ended = this.#run();
+  }
+
+  async readMark(): Promise<void> {
+    const mark = await this.#parts.host.readNote(MARK);
+    if (mark !== null)
+      this.difference = { height: Number(/^\d{1,15}/.exec(Buffer.from(mark).toString())), isWrong: true };
   }
 
   /** [APP-9] */
@@ -139,13 +138,13 @@ export class Agreement {
   }
 
   async #note(difference: Agreement['difference']): Promise<void> {
-    const { logger } = this.#parts;
+    const { host, logger } = this.#parts;
     const before = this.difference;
     if (difference?.isWrong === before?.isWrong) return;
     const mark = difference?.isWrong ? Buffer.from(`${difference.height}\n`) : null;
-    await (mark === null ? rm(this.#mark, { force: true }) : writeWhole(this.#mark, mark)).catch((error) =>
-      logger.warn({ path: this.#mark, error: reasonOf(error) }, 'the mark of a diverged state is not updated'),
-    );
+    await host
+      .writeNote(MARK, mark)
+      .catch((error) => logger.warn({ error: reasonOf(error) }, 'the mark of a diverged state is not updated'));
     this.difference = difference;
     if (difference === null) logger.info({ height: this.#agreed }, 'the application agrees with a quorum again');
     else logger.error({ code: 'app-diverged', ...difference }, 'the application differs from those of other members');

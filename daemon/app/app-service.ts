@@ -27,7 +27,7 @@ const MEASURE_MS = 1_000;
 const BACKLOG_MAX = 512;
 const JUDGED_BYTES_MAX = 16 << 20;
 
-type Parts = Omit<ExecutorParts, 'peers' | 'signal' | 'reached'> &
+type Parts = Omit<ExecutorParts, 'peers' | 'signal' | 'opened' | 'reached'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
     readonly epochs: EpochChain;
     readonly readingKey: () => SecretKey;
@@ -51,7 +51,13 @@ export class AppService implements AppGate {
     this.#parts = parts;
     const peers = new Peers(parts.config, parts.epochs, parts.readingKey, signal);
     this.statements = new Statements(parts);
-    this.executor = new Executor({ ...parts, peers, signal, reached: (state) => this.#reached(state) });
+    this.executor = new Executor({
+      ...parts,
+      peers,
+      signal,
+      opened: () => this.#agreement.readMark(),
+      reached: (state) => this.#reached(state),
+    });
     const isLate = () => this.#isBehind || parts.replica.explain().phase === 'catching-up';
     this.#agreement = new Agreement({ ...parts, peers, signal, executor: this.executor, isLate });
   }

@@ -1,7 +1,5 @@
 // [APP-2] Feeds the decided blocks to the application, and restarts it after a failure. The replica never waits for this file.
 
-import { mkdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Position } from '../../client/ledger/application.ts';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
@@ -17,7 +15,8 @@ import { reasonOf } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
 import { LogReader } from '../gateway/log-reader.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
-import { AppError, AppProcess, type AppProcessOptions } from './app-process.ts';
+import { AppError, type AppProcess } from './app-process.ts';
+import type { AppHost, StartOptions } from './host.ts';
 import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { restoreSnapshot } from './snapshots.ts';
@@ -35,17 +34,18 @@ const STUCK_MS = 10_000;
 
 export const isForApp = (transaction: Bytes): boolean =>
   !isControl(transaction) && !isFiller(transaction) && !isGrant(transaction);
-export const appDirectory = ({ dataDir }: NodeConfig): string => join(dataDir, 'app');
 export const hex = (bytes: Bytes): string => Buffer.from(bytes).toString('hex');
 
 export interface ExecutorParts {
-  readonly module: string;
+  readonly host: AppHost;
   readonly config: NodeConfig;
   readonly replica: ReplicaPort;
   readonly peers: Peers;
   readonly meter: Meter;
   readonly logger: Logger;
   readonly signal: AbortSignal;
+  /** Runs after each start, before the first block. */
+  readonly opened: () => Promise<void>;
   readonly reached: (state: StateAtHeight) => void;
 }
 
@@ -134,18 +134,17 @@ export class Executor {
   }
 
   async #run(): Promise<void> {
-    const { module, config, replica, peers, logger, signal } = this.#parts;
+    const { host, config, replica, peers, logger, signal } = this.#parts;
     const { chainId, name } = replica.genesis;
-    const options: AppProcessOptions = {
-      module,
+    const options: StartOptions = {
       signal,
-      chain: { chainId, name, directory: appDirectory(config) },
+      chain: { chainId, name },
       callMsMax: config.limits.appCallMsMax,
       output: (text) => logger.info({ text: text.trimEnd().slice(0, 4_096) }, 'output of the application'),
     };
-    await mkdir(options.chain.directory, { recursive: true, mode: 0o700 });
-    const app = await AppProcess.start(options);
+    const app = await host.start('state', options);
     try {
+      await this.#parts.opened();
       await this.#feed(app);
     } finally {
       this.process = null;
@@ -159,7 +158,7 @@ export class Executor {
     this.results.clear();
     // The missing blocks may still arrive (LOG-18).
     while (!signal.aborted && this.height + 1 < contiguousFrom(replica.log)) {
-      if (app.has.snapshots && (await restoreSnapshot({ options, peers, replica, logger }))) return;
+      if (app.has.snapshots && (await restoreSnapshot({ host, options, peers, replica, logger }))) return;
       await this.#pause();
     }
   }

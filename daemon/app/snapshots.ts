@@ -1,7 +1,6 @@
 // Snapshots of the application's state: how a node offers them, and how another node restores and checks one.
 
 import { randomInt } from 'node:crypto';
-import { mkdir, rename, rm, statfs } from 'node:fs/promises';
 import { z } from 'zod';
 import type { Snapshot } from '../../client/ledger/application.ts';
 import { bytesOf } from '../../client/ledger/state-statement.ts';
@@ -10,7 +9,8 @@ import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
-import { AppProcess, type AppProcessOptions, type Bill } from './app-process.ts';
+import type { AppProcess, Bill } from './app-process.ts';
+import type { AppHost, StartOptions } from './host.ts';
 import { type Ask, decodeAs, type Peers } from './peers.ts';
 
 const offerSchema = z.object({
@@ -66,7 +66,8 @@ export class Offers {
 }
 
 interface Restoring {
-  readonly options: AppProcessOptions;
+  readonly host: AppHost;
+  readonly options: StartOptions;
   readonly peers: Pick<Peers, 'urls' | 'talk' | 'stateAt'>;
   readonly replica: { readonly log: Pick<ReplicaPort['log'], 'lowest' | 'gaps' | 'head' | 'retainFrom'> };
   readonly logger: Pick<Logger, 'info' | 'warn'>;
@@ -74,50 +75,40 @@ interface Restoring {
 
 /** [APP-8] Tries each node once. Returns true when a checked snapshot has replaced the application's directory. */
 export async function restoreSnapshot(restoring: Restoring): Promise<boolean> {
-  const { options, peers, replica, logger } = restoring;
-  const { directory } = options.chain;
-  const [fresh, old] = [`${directory}.restoring`, `${directory}.old`];
-  const clean = () => Promise.all([fresh, old].map((path) => rm(path, { recursive: true, force: true })));
+  const { host, options, peers, replica, logger } = restoring;
   for (const urls = [...peers.urls]; urls.length > 0 && options.signal?.aborted !== true; ) {
     const url = urls.splice(randomInt(urls.length), 1)[0]!; // not empty
     try {
-      await clean();
-      await mkdir(fresh, { mode: 0o700 });
+      await host.clearDraft();
       replica.log.retainFrom(contiguousFrom(replica.log));
-      const height = await peers.talk(url, ANSWER_MS_MAX, (ask) => restoreInto(fresh, ask, restoring));
-      // A crash between these two leaves no state, and the next start restores again.
-      await rename(directory, old);
-      await rename(fresh, directory);
+      const height = await peers.talk(url, ANSWER_MS_MAX, (ask) => restoreDraft(ask, restoring));
+      await host.adoptDraft();
       logger.info({ url, height }, 'the application was restored from a snapshot');
       return true;
     } catch (error) {
       replica.log.retainFrom(Number.POSITIVE_INFINITY);
       logger.warn({ url, error: reasonOf(error) }, 'no snapshot from this node');
     } finally {
-      await clean();
+      await host.clearDraft();
     }
   }
   return false;
 }
 
-async function restoreInto(
-  directory: string,
-  ask: Ask,
-  { options, peers, replica: { log } }: Restoring,
-): Promise<number> {
+async function restoreDraft(ask: Ask, { host, options, peers, replica: { log } }: Restoring): Promise<number> {
   // Ask for a recent one: a member that has restarted has no statements for earlier heights.
   const offer = decodeAs(offerSchema, await ask('snapshot', log.head));
   if (offer === null || offer.height + 1 < contiguousFrom(log)) throw new Error('it offers none that reaches this log');
   const state = await peers.stateAt(offer.height);
   if (state === null) throw new Error(`too few members confirm a state at height ${offer.height}`);
   const snapshot = { ...offer, hash: bytesOf(state.hash) };
-  const { bavail, bsize } = await statfs(directory);
+  const freeBytes = await host.freeBytes();
   // The second run checks that the state was stored.
   for (const isFirst of [true, false]) {
-    const app = await AppProcess.start({ ...options, chain: { ...options.chain, directory } });
+    const app = await host.start('draft', options);
     try {
       const { height, hash } = isFirst
-        ? await app.restore(snapshot, download(ask, snapshot, (bavail * bsize) / 4))
+        ? await app.restore(snapshot, download(ask, snapshot, freeBytes / 4))
         : app.position;
       if (height !== snapshot.height || !equalBytes(hash, snapshot.hash))
         throw new Error('the restored state is not the confirmed one');

@@ -18,6 +18,7 @@ import { Observer } from '../../protocol/engine/observer.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { bulkBytesMin } from '../../storage/bulk.ts';
+import { hasApp } from '../app/host.ts';
 import { expectedKey, type NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 import { SpentBytes } from '../transport/minor-gc.ts';
@@ -326,8 +327,7 @@ async function follow(following: Following): Promise<boolean> {
     const least = observer.document.parameters.retainBlocksMin;
     const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
     // Skip blocks that would be pruned at once, unless an application needs them.
-    if (config.app === undefined && client.head().height - observer.height > retain)
-      await takeCheckpoint(following, client);
+    if (!hasApp(config) && client.head().height - observer.height > retain) await takeCheckpoint(following, client);
     for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({
       from: observer.height + 1,
       after: observer.head,

@@ -12,6 +12,7 @@ import { isRefusal } from '../../protocol/wire/codec.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore } from '../../storage/open.ts';
+import { hasApp } from '../app/host.ts';
 import type { NodeConfig } from '../config.ts';
 import type { Logger } from '../ports.ts';
 import { blocksUpTo } from './accepted-chain.ts';
@@ -54,7 +55,7 @@ export async function openOwnLog(
     floor: floor?.sequence === 0 ? null : floor,
     retainBlocks: config.retainBlocks,
     // [APP-2] The application's height is not known yet.
-    ...(config.app === undefined ? {} : { retainFrom: 0 }),
+    ...(hasApp(config) ? { retainFrom: 0 } : {}),
     recentBytesMax: RECENT_BYTES_MAX,
   });
   return recoverEpoch(opened, { config, genesis, logger });

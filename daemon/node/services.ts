@@ -14,6 +14,7 @@ import { rulesOf, rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
 import { AppService } from '../app/app-service.ts';
+import { appHostOf } from '../app/host.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
@@ -111,14 +112,15 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   });
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
   const limits = socketLimits(config, replica.document.members.length, logger);
+  const host = appHostOf(config);
   const app =
-    config.app === undefined
+    host === null
       ? undefined
       : resources.use(
           new AppService({
             ...role.gateway,
             readingKey: role.readingKey,
-            module: config.app,
+            host,
             config,
             replica,
             epochs,

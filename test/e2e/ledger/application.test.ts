@@ -10,6 +10,7 @@ import t from 'tap';
 import { orComplain } from '../../../cli/shared/errors.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
+import { appHostOf } from '../../../daemon/app/host.ts';
 import { restoreSnapshot } from '../../../daemon/app/snapshots.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { loadKeys } from '../../../daemon/node/node-keys.ts';
@@ -66,6 +67,7 @@ t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
   const directory = join(testdir(t, { app: { old: '' } }), 'app');
   const restore = (count: number) =>
     restoreSnapshot({
+      host: appHostOf({ app: module, dataDir: join(directory, '..') })!,
       options: optionsIn(directory),
       replica: { log: { lowest: asHeight(5), head: asHeight(9), gaps: [], retainFrom: () => {} } },
       logger,
