@@ -1,6 +1,8 @@
-// Code that both disk stores share: directories, translation of engine errors, and waiting for pending calls.
+// Files and folders that are written as a whole, and code that both disk stores share: translation of engine errors, and pending calls.
 
-import { mkdir, open, readdir, rename, stat } from 'node:fs/promises';
+import { randomUUID } from 'node:crypto';
+import { existsSync, readdirSync } from 'node:fs';
+import { lchown, mkdir, open, readdir, rename, rm, rmdir, stat, unlink, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { reasonOf, StorageError } from './errors.ts';
 
@@ -52,6 +54,120 @@ async function replaceFile(path: string, content: Uint8Array, modified?: Date): 
   }
   await rename(draft, path);
   await syncDirectory(dirname(path));
+}
+
+// [OPS-11] The one way to fill a folder. The folder itself is never renamed, and nothing is written beside it: it may be a mount point or a
+// link, and its parent may be read-only. So the draft is inside the folder, and one rename decides that the draft counts.
+
+const OWN = '.synod-';
+const DRAFT = `${OWN}draft-`;
+/** A complete draft. The old content is being deleted. */
+const NEXT = `${OWN}next`;
+/** A complete draft. Its entries are moving into the folder. */
+const ARRIVING = `${OWN}arriving`;
+/** The content is moving into this folder, to be kept. */
+const LEAVING = `${OWN}leaving`;
+/** Every reader needs one of these, so a folder in which they have not arrived is never taken for complete. */
+const arriveLast = ['party.json', 'genesis.json', 'config.json'];
+
+/** Returns the names in a folder, without drafts, content that was set aside, and `lost+found`. A missing folder has none. */
+export const contentOf = (folder: string): string[] =>
+  existsSync(folder) ? readdirSync(folder).filter((name) => name !== 'lost+found' && !name.startsWith(OWN)) : [];
+
+/** Fills a missing or empty folder, completely or not at all. Rejects with ENOTEMPTY if it has content. `mode` is for a missing one. */
+export async function fillFolder(folder: string, fill: (draft: string) => Promise<void>, mode = 0o700): Promise<void> {
+  const isNew = !existsSync(folder);
+  const draft = await newDraft(folder, mode);
+  try {
+    // A second process that fills this folder deletes our draft, and `fill` might create a part of it again.
+    const witness = join(draft, `${OWN}witness`);
+    await writeFile(witness, '');
+    await fill(draft);
+    await unlink(witness);
+    await finish(draft, folder);
+    if (contentOf(folder).length > 0)
+      throw Object.assign(new Error(`${folder} is not empty`), { code: 'ENOTEMPTY', syscall: 'rename', path: folder });
+    await rename(draft, join(folder, ARRIVING));
+  } catch (error) {
+    await rm(draft, { recursive: true, force: true });
+    if (isNew) await rmdir(folder).catch(() => undefined);
+    throw error;
+  }
+  await settleFolder(folder);
+}
+
+/** Returns an empty draft for the folder, and deletes earlier drafts. Creates the folder if it is missing. */
+export async function newDraft(folder: string, mode = 0o700): Promise<string> {
+  const first = await mkdir(folder, { recursive: true, mode });
+  if (first !== undefined) await syncDirectory(dirname(first));
+  await settleFolder(folder);
+  await dropDrafts(folder);
+  const draft = join(folder, `${DRAFT}${randomUUID().slice(0, 8)}`);
+  await mkdir(draft, { mode: 0o700 });
+  return draft;
+}
+
+export async function dropDrafts(folder: string): Promise<void> {
+  for (const name of await readdir(folder))
+    if (name.startsWith(DRAFT)) await rm(join(folder, name), { recursive: true, force: true });
+}
+
+/** Replaces the folder's content by that of a draft from `newDraft`. */
+export async function adoptDraft(folder: string, draft: string): Promise<void> {
+  await finish(draft, folder);
+  await rename(draft, join(folder, NEXT));
+  await settleFolder(folder);
+}
+
+/** Empties the folder. Returns the hidden folder in it that keeps the old content. */
+export async function setContentAside(folder: string): Promise<string> {
+  await settleFolder(folder);
+  await mkdir(join(folder, LEAVING), { mode: 0o700 });
+  return leave(folder);
+}
+
+/** Completes what a crash has interrupted. Call this before you read a folder whose content is ever replaced or set aside. */
+export async function settleFolder(folder: string): Promise<void> {
+  const [next, arriving] = [join(folder, NEXT), join(folder, ARRIVING)];
+  if (existsSync(join(folder, LEAVING))) await leave(folder);
+  if (existsSync(next)) {
+    await syncDirectory(folder);
+    for (const name of contentOf(folder)) await rm(join(folder, name), { recursive: true });
+    await syncDirectory(folder);
+    await rename(next, arriving);
+  }
+  if (!existsSync(arriving)) return;
+  const names = (await readdir(arriving)).sort((a, b) => arriveLast.indexOf(a) - arriveLast.indexOf(b));
+  await move(names, arriving, folder);
+  await rmdir(arriving);
+}
+
+async function leave(folder: string): Promise<string> {
+  const aside = join(folder, `${OWN}aside-${new Date().toISOString().replaceAll(':', '')}`);
+  await move(contentOf(folder), folder, join(folder, LEAVING));
+  await rename(join(folder, LEAVING), aside);
+  await syncDirectory(folder);
+  return aside;
+}
+
+async function move(names: readonly string[], from: string, to: string): Promise<void> {
+  for (const path of [from, to]) await syncDirectory(path);
+  for (const name of names) await rename(join(from, name), join(to, name));
+  for (const path of [to, from]) await syncDirectory(path);
+}
+
+/** Makes a draft durable. If root wrote it, the folder's owner gets it. */
+async function finish(draft: string, folder: string): Promise<void> {
+  const { uid, gid } = await stat(folder);
+  const visit = async (at: string, kind: { isDirectory(): boolean; isFile(): boolean }): Promise<void> => {
+    if (kind.isDirectory())
+      for (const entry of await readdir(at, { withFileTypes: true })) await visit(join(at, entry.name), entry);
+    if (process.getuid?.() === 0 && uid !== 0) await lchown(at, uid, gid);
+    if (!kind.isDirectory() && !kind.isFile()) return;
+    const handle = await open(at, 'r');
+    await handle.sync().finally(() => handle.close());
+  };
+  await visit(draft, await stat(draft));
 }
 
 export async function directoryBytes(directory: string): Promise<number> {

@@ -1,28 +1,21 @@
 // A founder's directory, and the signed file that the founder sends to the assembler (docs/how-to/found-a-network.md).
 
 import { mkdirSync, writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { dataPaths } from '../../daemon/config.ts';
-import { syncDirectory } from '../../keys/first-file.ts';
 import { createUnbound } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Party, partySigningBytes, signParty } from '../../keys/party.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { ADDRESS_PATTERN, type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
+import { fillFolder } from '../../storage/files.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
-import {
-  CLIENT_KEY_FILE,
-  createWhole,
-  DATA_DIRECTORY,
-  json,
-  REPLICA_KEY_FILE,
-  refuseToOverwrite,
-} from '../shared/network-files.ts';
+import { CLIENT_KEY_FILE, DATA_DIRECTORY, json, REPLICA_KEY_FILE, refuseToOverwrite } from '../shared/network-files.ts';
 
 const PARTY_FILE = 'party.json';
 const fileBytesMax = 4096;
@@ -57,18 +50,17 @@ export async function createParty(
       `--address ${address}: not an address`,
       'Give a WebSocket URL with its port, such as ws://10.0.0.1:7000.',
     );
-  refuseToOverwrite(directory);
+  await refuseToOverwrite(directory);
   const secret = SecretKey.generate();
   const party = { name, publicKey: toHex(secret.publicKey), operatorKey: toHex(operator.publicKey), address };
   const signatures = { publicKey: signParty(secret, party), operatorKey: signParty(operator, party) };
-  await createWhole(resolve(directory), async (draft) => {
+  await fillFolder(resolve(directory), async (draft) => {
     mkdirSync(join(draft, DATA_DIRECTORY), { mode: 0o700 });
-    writeFileSync(join(draft, PARTY_FILE), json({ 'synod-party': 1, party, signatures }), { flush: true });
+    writeFileSync(join(draft, PARTY_FILE), json({ 'synod-party': 1, party, signatures }));
     await writeKeyFile(join(draft, REPLICA_KEY_FILE), secret, passphrase);
     await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), passphrase);
     await createUnbound(signStateIn(draft), secret.publicKey);
   });
-  await syncDirectory(dirname(resolve(directory)));
   return join(directory, PARTY_FILE);
 }
 

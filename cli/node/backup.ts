@@ -18,11 +18,11 @@ import { dataPaths, type NodeConfig, type NodeConfigDocument, recoveriesFile } f
 import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-book.ts';
 import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
+import { fillFolder } from '../../storage/files.ts';
 import { nodeArgument } from '../shared/network.ts';
 import {
   CLIENT_KEY_FILE,
   CONFIG_FILE,
-  createWhole,
   DATA_DIRECTORY,
   GENESIS_FILE,
   REPLICA_KEY_FILE,
@@ -68,8 +68,8 @@ async function backup(node: string | undefined, { out, withLog }: Options): Prom
   const files = await ownFilesOf(node);
   const { config, keys } = files;
   const directory = resolve(out);
-  refuseToOverwrite(directory);
-  await createWhole(directory, async (draft) => {
+  await refuseToOverwrite(directory);
+  await fillFolder(directory, async (draft) => {
     const data = dataPaths(join(draft, DATA_DIRECTORY));
     mkdirSync(join(draft, DATA_DIRECTORY), { recursive: true, mode: 0o700 });
     copyFileSync(config.genesis, join(draft, GENESIS_FILE));

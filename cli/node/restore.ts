@@ -5,6 +5,7 @@ import {
   chmodSync,
   cpSync,
   existsSync,
+  lstatSync,
   readdirSync,
   readFileSync,
   realpathSync,
@@ -21,9 +22,10 @@ import type { NodeConfig } from '../../daemon/config.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
+import { contentOf, fillFolder } from '../../storage/files.ts';
 import { Complaint } from '../shared/errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
-import { CONFIG_FILE, createSignState, createWhole, refuseToOverwrite } from '../shared/network-files.ts';
+import { CONFIG_FILE, createSignState, refuseToOverwrite } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
@@ -88,7 +90,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
   const named = given === undefined ? config.passphraseFile : resolve(given);
   const passphraseFile = named !== null && existsSync(named) ? named : null;
   const directory = resolve(to);
-  refuseToOverwrite(directory);
+  await refuseToOverwrite(directory);
   const problem = force === true || newKey === true ? null : await votesProblem(files);
   if (problem !== null) throw problem;
   const isSealed = newKey === true && inspectKeyFile(config.key).sealed;
@@ -96,9 +98,10 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
     ? await needPassphrase({ file: passphraseFile ?? undefined, purpose: 'the new key', isNew: true })
     : null;
   const secret = newKey === true ? SecretKey.generate() : null;
-  await createWhole(directory, async (draft) => {
+  await fillFolder(directory, async (draft) => {
     const filter = (path: string) => !path.endsWith(HOME_SUFFIX);
-    cpSync(realpathSync(from), draft, { recursive: true, preserveTimestamps: true, filter });
+    for (const name of contentOf(from))
+      cpSync(join(from, name), join(draft, name), { recursive: true, preserveTimestamps: true, filter });
     makePrivate(draft);
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
     writeFileSync(join(draft, CONFIG_FILE), configOf(from, { ...config, key, passphraseFile }));
@@ -115,7 +118,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
     await writeLine(
       `first: change ${remote.host} in ${file}, which is not an address of this host, and see \`synod member address\``,
     );
-  if (process.getuid?.() === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
+  if (statSync(file).uid === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
   if (secret !== null) {
     await writeLine(`${to}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
     return writeLine(
@@ -130,8 +133,9 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
 
 /** A backup holds files and directories only. A link could lead to any file of this host. */
 function refuseLinksIn(directory: string): void {
-  for (const entry of readdirSync(directory, { withFileTypes: true })) {
-    const path = join(directory, entry.name);
+  for (const name of contentOf(directory)) {
+    const path = join(directory, name);
+    const entry = lstatSync(path);
     if (entry.isDirectory()) refuseLinksIn(path);
     else if (!entry.isFile()) throw refused(`${path} is a link, or not a regular file`);
   }

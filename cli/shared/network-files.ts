@@ -1,8 +1,8 @@
 // The files of a network: genesis document, one directory per replica with everything its host needs, a client key. Written
 // into a new directory as a whole or not at all.
 
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join, relative, resolve } from 'node:path';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join, relative, resolve } from 'node:path';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';
@@ -14,6 +14,7 @@ import { asEpoch } from '../../protocol/base/types.ts';
 import { thisBuild } from '../../protocol/base/versions.ts';
 import { ADDRESS_PATTERN, type Genesis, type GenesisDocument, parseGenesis } from '../../protocol/chain/genesis.ts';
 import { foundingProblem } from '../../protocol/epoch/successor.ts';
+import { contentOf, fillFolder, settleFolder } from '../../storage/files.ts';
 import { Complaint, usageError } from './errors.ts';
 import { writeKeyFile } from './key-files.ts';
 import { type HostAndPort, urlHost } from './options.ts';
@@ -88,7 +89,7 @@ export interface CreatedNetwork {
 
 export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> {
   const directory = resolve(plan.directory);
-  refuseToOverwrite(directory);
+  await refuseToOverwrite(directory);
   if (plan.replicas.some(({ name }) => name === OPERATORS_DIRECTORY))
     throw usageError(`no replica can be named ${OPERATORS_DIRECTORY}: that directory is for the operators' keys`);
   const secrets = plan.replicas.map(() => SecretKey.generate());
@@ -105,7 +106,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
       ? 'Change the --param; docs/reference/wire.md lists the protocol parameters.'
       : 'Names come from --name, --hosts and --replicas.',
   );
-  await createWhole(directory, async (draft) => {
+  await fillFolder(directory, async (draft) => {
     writeFileSync(join(draft, GENESIS_FILE), document);
     await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), plan.passphrase);
     mkdirSync(join(draft, OPERATORS_DIRECTORY), { mode: 0o700 });
@@ -137,19 +138,6 @@ export async function createLocalNetwork(
 ): Promise<CreatedNetwork> {
   const replicas = localReplicas(count, '127.0.0.1', basePort ?? (await freePortRange('127.0.0.1', 2 * count)));
   return createNetwork({ ...plan, replicas, passphrase: null, passphraseFile: null });
-}
-
-/** Fills a draft beside the directory, then renames the draft. So the directory appears complete or not at all. */
-export async function createWhole(directory: string, fill: (draft: string) => Promise<void>): Promise<void> {
-  const draft = join(dirname(directory), `.${basename(directory)}.${process.pid}.partial`);
-  mkdirSync(draft, { recursive: true, mode: 0o700 });
-  try {
-    await fill(draft);
-    renameSync(draft, directory);
-  } catch (error) {
-    rmSync(draft, { recursive: true, force: true });
-    throw error;
-  }
 }
 
 function configOf({ replicas, passphraseFile }: NetworkPlan, replica: PlannedReplica, directory: string): Bytes {
@@ -201,9 +189,9 @@ export function newGenesis(
   return { genesis: checked, document };
 }
 
-export function refuseToOverwrite(directory: string): void {
-  if (!existsSync(directory)) return;
-  if (readdirSync(directory).length === 0) return;
+export async function refuseToOverwrite(directory: string): Promise<void> {
+  await settleFolder(directory);
+  if (contentOf(directory).length === 0) return;
   throw new Complaint({
     code: 'directory-not-empty',
     sentence: `${directory} exists and is not empty`,

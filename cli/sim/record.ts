@@ -1,6 +1,6 @@
 // `synod sim --record`: records the inputs of each simulated core for `synod replay`. Each replica gets a folder, and each start a segment.
 
-import { closeSync, mkdirSync, openSync, readdirSync, writevSync } from 'node:fs';
+import { closeSync, mkdirSync, openSync, writevSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -22,6 +22,7 @@ import { drawPlan } from '../../sim/plan.ts';
 import type { SimulationOptions } from '../../sim/run.ts';
 import { type InterruptedWrites, SimReplica } from '../../sim/world/replica.ts';
 import { settingOf } from '../../sim/world/setting.ts';
+import { contentOf } from '../../storage/files.ts';
 import { usageError } from '../shared/errors.ts';
 
 /** The size limit of a segment, which a replay reads into memory. */
@@ -36,7 +37,7 @@ interface Recorded {
 /** Returns recording replicas for this run. @throws Complaint if the directory is not empty, or a system error */
 export function recordTo(directory: string, life: SimulationOptions): Recorded {
   mkdirSync(directory, { recursive: true });
-  if (readdirSync(directory).length > 0) throw usageError(`--record: ${directory} is not empty`, 'Give a new folder.');
+  if (contentOf(directory).length > 0) throw usageError(`--record: ${directory} is not empty`, 'Give a new folder.');
   const { n, parameters, realSignatures, operators, issuers, faults } = drawPlan(life);
   const small = faults.findIndex(({ kind }) => kind === 'small-table');
   if (small >= 0 && life.only?.includes(small) !== false)

@@ -1,9 +1,10 @@
 // `synod playground`: serves the page without a network, or writes its files.
 
-import { copyFile, mkdir, readdir } from 'node:fs/promises';
+import { copyFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { PAGE_FOLDER, pageFiles } from '../../daemon/http/page.ts';
+import { contentOf, fillFolder } from '../../storage/files.ts';
 import { usageError } from '../shared/errors.ts';
 import { writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
@@ -24,8 +25,10 @@ async function playground({ port, out }: { readonly port: number; readonly out?:
     await writeLine(`The playground is at ${await servePage(port)}#playground (Ctrl-C ends it).`);
     return await new Promise(() => undefined);
   }
-  await mkdir(out, { recursive: true });
-  if ((await readdir(out)).length > 0) throw usageError(`${out} is not empty`, 'Give a new or empty directory.');
-  for (const name of files) await copyFile(join(PAGE_FOLDER, name), join(out, name));
+  if (contentOf(out).length > 0) throw usageError(`${out} is not empty`, 'Give a new or empty directory.');
+  const copy = async (draft: string) => {
+    for (const name of files) await copyFile(join(PAGE_FOLDER, name), join(draft, name));
+  };
+  await fillFolder(out, copy, 0o755);
   await writeLine(`Serve ${out} with any web server, and open index.html#playground.`);
 }

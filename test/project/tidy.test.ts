@@ -82,6 +82,31 @@ t.test('only keys/ can sign', async (t) => {
   t.strictSame(broken, [], 'signing outside keys/: ask the guard or the client signer');
 });
 
+t.test('[OPS-11] folders are filled in one way', async (t) => {
+  // These rename single files, never a folder.
+  const renamers = [
+    'keys/first-file.ts',
+    'cli/shared/key-files.ts',
+    'cli/shared/chain-file.ts',
+    'cli/node/repair.ts',
+    'cli/log/follow.ts',
+    'cli/audit/verify.ts',
+    'daemon/app/snapshots.ts',
+  ];
+  const otherWays = ({ path, text }: Pick<Source, 'path' | 'text'>) => [
+    ...(renamers.includes(path) ? [] : linesWith(text, /\brename(Sync)?\(|\brename(Sync)? as /)),
+    ...linesWith(text, /\breaddir(Sync)?\([^()]*\)\)?\.length/),
+  ];
+  const product = sources.filter(({ path, folder }) => path !== 'storage/files.ts' && folder !== 'bench');
+  t.strictSame(
+    product.flatMap((source) => otherWays(source).map((line) => `${source.path}:${line}`)),
+    [],
+    'a mount point cannot be renamed, and an empty one holds lost+found: use storage/files.ts, or `writeWhole` for a file',
+  );
+  for (const text of ['await fs.rename(draft, to);', 'if ((await readdir(to)).length > 0) return;'])
+    t.equal(otherWays({ path: 'cli/a.ts', text }).length, 1, text);
+});
+
 t.test('no test is left out', async (t) => {
   // The one exception: promtool is no npm package, and .ci/run fetches it.
   const checked = tests.filter(({ path }) => path !== 'test/support/hosts/promtool.ts');

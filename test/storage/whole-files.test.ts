@@ -1,9 +1,27 @@
-// Files that are replaced as a whole, such as a replica's epoch proofs.
+// Files and folders that are replaced as a whole, such as a replica's epoch proofs, or a backup.
 
-import { readdirSync, readFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  promises,
+  readdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { join, relative } from 'node:path';
 import t from 'tap';
-import { writeWhole } from '../../storage/files.ts';
+import {
+  adoptDraft,
+  contentOf,
+  fillFolder,
+  newDraft,
+  setContentAside,
+  settleFolder,
+  writeWhole,
+} from '../../storage/files.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.test('[EPO-11] writes of one file may overlap, and the last one stays', async (t) => {
@@ -23,4 +41,83 @@ t.test('a failed write does not fail the next one', async (t) => {
   const writes = [writeWhole(path, 1 as never), writeWhole(path, Buffer.from('next'))];
   t.match(await Promise.allSettled(writes), [{ status: 'rejected' }, { status: 'fulfilled' }]);
   t.equal(readFileSync(path, 'utf8'), 'next');
+});
+
+const NAMES = ['config.json', 'data', 'z'];
+const fillWith = (text: string) => async (folder: string) => {
+  mkdirSync(join(folder, 'data'), { recursive: true });
+  for (const name of ['config.json', 'data/file', 'z']) writeFileSync(join(folder, name), text);
+};
+const textsIn = (folder: string) =>
+  contentOf(folder)
+    .map((name) => readFileSync(join(folder, name, name === 'data' ? 'file' : ''), 'utf8'))
+    .join(' ');
+
+t.test('[OPS-11] a folder is filled in its place, behind a link and beside lost+found', async (t) => {
+  const dir = testdir(t);
+  const [volume, link] = [join(dir, 'volume'), join(dir, 'link')];
+  mkdirSync(join(volume, 'lost+found'), { recursive: true });
+  symlinkSync(volume, link);
+  const identity = () => [statSync(volume).ino, statSync(dir).mtimeMs];
+  const before = identity();
+  await fillFolder(link, fillWith('new'));
+  t.strictSame(readdirSync(volume), [...NAMES, 'lost+found'].sort());
+  t.strictSame(identity(), before, 'neither the folder nor its parent was touched');
+  await t.rejects(fillFolder(link, fillWith('newer')), { code: 'ENOTEMPTY' });
+  t.equal(textsIn(volume), 'new new new');
+  await t.rejects(fillFolder(join(dir, 'missing'), () => Promise.reject(new Error('disk full'))));
+  t.notOk(existsSync(join(dir, 'missing')));
+});
+
+t.test('[OPS-11] of two that fill one folder, only the second succeeds', async (t) => {
+  const folder = testdir(t);
+  const first = fillFolder(folder, async (draft) => {
+    await newDraft(folder);
+    await fillWith('the rest')(draft);
+  });
+  await t.rejects(first, { code: 'ENOENT' });
+  t.strictSame(contentOf(folder), []);
+});
+
+t.test('[OPS-11] a crash at any step leaves the old content or the new one', async (t) => {
+  const dir = testdir(t);
+  const replace = async (folder: string) => {
+    const draft = await newDraft(folder);
+    await fillWith('new')(draft);
+    await adoptDraft(folder, draft);
+  };
+  /** Returns false if the work ended in fewer steps. Otherwise the work hangs for ever before this step. */
+  const crashes = (step: number, work: () => Promise<unknown>) => {
+    const real = { rename: promises.rename, rm: promises.rm, rmdir: promises.rmdir };
+    return new Promise<boolean>((resolve, reject) => {
+      let left = step;
+      for (const [name, call] of Object.entries(real))
+        Reflect.set(promises, name, (...args: unknown[]) =>
+          left-- > 0 ? Reflect.apply(call, promises, args) : new Promise(() => resolve(true)),
+        );
+      syncBuiltinESMExports();
+      work().then(() => resolve(false), reject);
+    }).finally(() => {
+      Object.assign(promises, real);
+      syncBuiltinESMExports();
+    });
+  };
+  for (const [name, before, work, after] of [
+    ['fill', '', (folder: string) => fillFolder(folder, fillWith('new')), 'new new new'],
+    ['replace', 'old old old', replace, 'new new new'],
+    ['aside', 'old old old', setContentAside, ''],
+  ] as const) {
+    const seen: string[] = [];
+    for (let crashed = true; crashed; ) {
+      const folder = join(dir, `${name}-${seen.length}`);
+      if (before !== '') await fillWith('old')(folder);
+      crashed = await crashes(seen.length, () => work(folder));
+      if (name === 'fill' && contentOf(folder).includes('config.json')) t.strictSame(contentOf(folder), NAMES);
+      await settleFolder(folder);
+      seen.push(textsIn(folder));
+      if (name === 'aside') t.equal(textsIn(join(folder, readdirSync(folder)[0]!)), before);
+    }
+    t.ok(seen.length > 4, `${name} has steps`);
+    t.strictSame([...new Set([before, ...seen])], [before, after], name);
+  }
 });
