@@ -1,7 +1,17 @@
 // Builds the tarballs `synod` and `synod-client` from dist/. Usage: `npm run pack [-- FOLDER]`; the default folder is dist-packages/.
 
 import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative, resolve } from 'node:path';
 
@@ -39,6 +49,7 @@ try {
       'README.md',
       'CHANGELOG.md',
       'SECURITY.md',
+      ...['dist/commit'].filter(existsSync),
       // The scripts and the Dockerfile work only at the top of a release folder.
       ...filesIn('deploy').filter((path) => !/(\.sh|\.mjs|Dockerfile)$/.test(path)),
       ...['dist/www', 'docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
@@ -63,6 +74,8 @@ function pack({ manifest, readme, dependencies, modules = [], files = [] }) {
     else pinned[name] = lock[`node_modules/${name}`].version;
   }
   writeManifest(folder, { ...manifest, version, license, type, engines, exports, browser, dependencies: pinned });
+  // The modes of copied files follow the umask of the clone.
+  for (const file of filesIn(folder)) chmodSync(file, 0o644);
   run('npm', ['pack', '--loglevel=error', '--pack-destination', destination], folder);
 }
 

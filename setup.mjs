@@ -47,6 +47,7 @@ if (!process.argv.includes('--build-only')) {
   probeDatabase();
 }
 build();
+noteCommit();
 
 function requireNode() {
   const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
@@ -153,6 +154,17 @@ function build() {
   // Date the stamp at the start of the build, so that files edited meanwhile count as newer.
   writeFileSync(builtStamp, `built by setup.mjs with Node ${process.versions.node}\n`);
   utimesSync(builtStamp, startedAt, startedAt);
+}
+
+/** Writes the commit that `synod --version` names. It ends in `.changed` if files differ from that commit. */
+function noteCommit() {
+  const git = (...args) => spawnSync('git', args, { cwd: root, encoding: 'utf8' }).stdout ?? '';
+  // A copy without its own history may lie inside another repository.
+  const commit = existsSync(join(root, '.git')) ? git('rev-parse', 'HEAD').slice(0, 12) : '';
+  const file = join(root, 'dist', 'commit');
+  if (commit === '') return rmSync(file, { force: true });
+  const text = `${commit}${git('status', '--porcelain') === '' ? '' : '.changed'}\n`;
+  if (!existsSync(file) || readFileSync(file, 'utf8') !== text) writeFileSync(file, text);
 }
 
 function run([command, ...first], args, what) {

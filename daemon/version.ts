@@ -1,17 +1,19 @@
-// The version of this program, as package.json has it, and the formats that it knows.
+// The version of this program, and the formats that it knows.
 
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { z } from 'zod';
 import { type Build, thisBuild } from '../protocol/base/versions.ts';
 import { FORMAT_VERSION } from '../storage/layout.ts';
 import { projectPath } from './own-files.ts';
 
-const file = projectPath('package.json');
-
 let known: string | undefined;
 
+/** Returns the version of package.json and the commit that setup.mjs has noted, such as `0.2.0+55c11eb20aa9`. */
 export function version(): string {
-  known ??= z.object({ version: z.string() }).parse(JSON.parse(readFileSync(file, 'utf8'))).version;
+  if (known !== undefined) return known;
+  const read = (path: string) => readFileSync(projectPath(path), 'utf8');
+  const release = z.object({ version: z.string() }).parse(JSON.parse(read('package.json'))).version;
+  known = existsSync(projectPath('dist/commit')) ? `${release}+${read('dist/commit').trim()}` : release;
   return known;
 }
 

@@ -87,7 +87,7 @@ tap.test('help, version, usage', async (t) => {
     t.equal(page.stderr, '');
   }
   const version = await synod(['--version']);
-  t.match(version, { code: 0, stdout: /^\d+\.\d+\.\d+ \(wire [\d-]+, log \d+, rules \d+\)\n$/, stderr: '' });
+  t.match(version, { code: 0, stdout: /^\d+\.\d+\.\d+\S* \(wire [\d-]+, log \d+, rules \d+\)\n$/, stderr: '' });
   complains(t, await synod(['inti']), 'usage', 2, /unknown command 'inti'.*init/);
   complains(t, await synod(['init', 'net', '--replicas', '3']), 'usage', 2, /pbft needs at least 4/);
   complains(t, await synod(['init', 'net', '--hosts', 'a:1', '--replicas', '5']), 'usage', 2, /cannot be used with/);

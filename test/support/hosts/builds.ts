@@ -20,13 +20,12 @@ export function findRelease(version: string): string | null {
   const given = process.env.SYNOD_RELEASE;
   if (given) return git('rev-parse', '--verify', `${given}^{commit}`);
   if (!existsSync(join(root, '.git'))) return null;
-  if (git('tag', '--list', `v${version}`) !== '') return git('rev-parse', `refs/tags/v${version}^{commit}`);
   const line = git('log', '--format=%H%x09%s')
     .split('\n')
     .findLast((each) => each.endsWith(`\trelease: ${version}`));
   if (line !== undefined) return line.slice(0, line.indexOf('\t'));
   if (git('rev-parse', '--is-shallow-repository') === 'true') return null;
-  throw new Error(`no tag v${version} and no commit "release: ${version}": name the release in SYNOD_RELEASE`);
+  throw new Error(`no commit "release: ${version}": name the release in SYNOD_RELEASE`);
 }
 
 /** Builds a commit in a new directory, and returns its main module. */
