@@ -1,0 +1,113 @@
+// [APP-33] The states from which this node's later states must descend. The file is outside the state's folder, and outlives every state.
+
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { confirming, parseAs, statementSchema, stateSchema } from '../../client/ledger/state-statement.ts';
+import { native } from '../../crypto/native.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { writeWhole } from '../../storage/files.ts';
+
+export const CERTIFIED_FILE = 'app-certified.json';
+
+const anchorSchema = stateSchema.extend({ epoch: z.int().min(0) });
+export const certifiedSchema = anchorSchema.extend({ statements: z.array(statementSchema).max(128) });
+const fileSchema = z.object({ certified: certifiedSchema.nullable(), signed: anchorSchema.nullable() });
+
+export type Anchor = z.output<typeof anchorSchema>;
+/** A state with the statements of a quorum of `epoch`. */
+export type Certified = z.output<typeof certifiedSchema>;
+type Content = z.output<typeof fileSchema>;
+
+/** Returns null if the file is damaged. */
+function read(dataDir: string): Content | null {
+  const path = join(dataDir, CERTIFIED_FILE);
+  return existsSync(path) ? parseAs(fileSchema, readFileSync(path, 'utf8')) : { certified: null, signed: null };
+}
+
+export const readCertified = (dataDir: string): Certified | null => read(dataDir)?.certified ?? null;
+
+/** True if the statements are valid, and those of a quorum. */
+export function isCertified(state: Certified, { documents }: Pick<EpochChain, 'documents'>): boolean {
+  const document = documents[state.epoch];
+  return (
+    document !== undefined && confirming(native, document, state, state.statements).length >= quorumsOf(document).quorum
+  );
+}
+
+/** The highest state that this node knows to be certified, and the highest above it that this node has signed. */
+export class Anchors {
+  readonly isDamaged: boolean;
+  readonly #path: string;
+  readonly #epochs: Pick<EpochChain, 'documents'>;
+  readonly #atStart: Content;
+  #content: Content;
+  /** The write that holds `#content`. Null if none has been asked for, or it has failed. */
+  #write: Promise<void> | null = Promise.resolve();
+  #isWaiting = false;
+
+  constructor(dataDir: string, epochs: Pick<EpochChain, 'documents'>) {
+    const content = read(dataDir);
+    this.isDamaged = content === null;
+    this.#path = join(dataDir, CERTIFIED_FILE);
+    this.#epochs = epochs;
+    this.#content = this.#atStart = content ?? { certified: null, signed: null };
+  }
+
+  get certified(): Certified | null {
+    return this.#kept(this.#content.certified);
+  }
+
+  /** A quorum may have signed this state too, without this node's knowledge. */
+  get signed(): Anchor | null {
+    const signed = this.#kept(this.#content.signed);
+    return signed !== null && signed.height > (this.certified?.height ?? -1) ? signed : null;
+  }
+
+  get all(): Anchor[] {
+    return [this.certified, this.signed].filter((anchor) => anchor !== null);
+  }
+
+  /** An earlier run of this node may have signed any state below this height, and its hashes are forgotten. */
+  get floor(): number {
+    return Math.max(...Object.values(this.#atStart).map((anchor) => this.#kept(anchor)?.height ?? 0));
+  }
+
+  /** Like the two methods below, resolves when the file is durable. */
+  noteCertified(certified: Certified): Promise<void> {
+    return this.#store(certified.height > (this.certified?.height ?? -1) ? { certified } : null);
+  }
+
+  noteSigned({ height, blockHash, hash, epoch }: Anchor): Promise<void> {
+    const isHighest = this.all.every((anchor) => anchor.height < height);
+    return this.#store(isHighest ? { signed: { height, blockHash, hash, epoch } } : null);
+  }
+
+  forgetSigned(): Promise<void> {
+    return this.#store(this.signed && { signed: null });
+  }
+
+  /** Returns null if a recovery has dropped the anchor's block. */
+  #kept<Kept extends Anchor>(anchor: Kept | null): Kept | null {
+    const next = anchor && this.#epochs.documents[anchor.epoch + 1];
+    return next && next.start.height < anchor.height ? null : anchor;
+  }
+
+  /** All changes that arrive during one write share the next. */
+  #store(change: Partial<Content> | null): Promise<void> {
+    this.#content = { ...this.#content, ...change };
+    if (this.#write !== null && (change === null || this.#isWaiting)) return this.#write;
+    const run = async () => {
+      this.#isWaiting = false;
+      await writeWhole(this.#path, Buffer.from(JSON.stringify(this.#content))).catch((error) => {
+        if (this.#write === write) this.#write = null;
+        throw error;
+      });
+    };
+    this.#isWaiting = true;
+    const write: Promise<void> = (this.#write ?? Promise.resolve()).then(run, run);
+    this.#write = write;
+    return write;
+  }
+}
