@@ -25,6 +25,11 @@ export function changeInWords(change: Change): string {
       return change.issuers.length === 0
         ? 'no issuers: anybody may write, and all grants end'
         : `issuers ${change.issuers.map(toHex).join(', ')}: only their clients may write, and all other grants end`;
+    case 'set-app': {
+      const { name, version, code, settings } = change.app;
+      const when = change.from === null ? 'from the next block' : `as a repair, from block ${change.from}`;
+      return `application ${name}, version ${version}, ${when}; code ${code}, settings ${settings}`;
+    }
     case 'set-parameter':
       return `parameter ${change.parameter} = ${change.value}`;
     case 'set-policy':

@@ -2,7 +2,7 @@
 
 const WIRE_MIN = 1;
 const WIRE_MAX = 3;
-const RULES_MAX = 2;
+const RULES_MAX = 3;
 
 /** The first wire format in which a client can bind its connection. */
 export const WIRE_BOUND = 2;

@@ -9,6 +9,7 @@ import { domainTag } from '../base/layout.ts';
 import { membersMin, type Protocol, protocols } from '../base/modes.ts';
 import { asHash, asMillis, asReplicaId, type Hash, type Member, type Millis, type Policy } from '../base/types.ts';
 import { thisBuild } from '../base/versions.ts';
+import { APP_RULES, appField, CODE_PATTERN, type NamedApp, SETTINGS_PATTERN } from './app.ts';
 
 /** Limits and timing of an epoch. All replicas must agree on them, so they are in the genesis document, not in a config file. */
 export interface Parameters {
@@ -46,6 +47,8 @@ export interface EpochSettings {
   readonly members: readonly Member[];
   /** [GRANT-1] The keys that may grant clients. Absent on an open chain, and never empty. */
   readonly issuers?: readonly Bytes[];
+  /** [APP-28] Absent if the chain has never named one. */
+  readonly app?: NamedApp;
   readonly parameters: Parameters;
   /** Without operator keys there is nobody to sign, and the epoch is the last one. */
   readonly policy: Policy;
@@ -118,6 +121,14 @@ const documentSchema = z.strictObject({
     .min(MEMBERS_MIN)
     .max(128),
   issuers: z.array(key).min(1).max(ISSUERS_MAX).optional(),
+  app: z
+    .strictObject({
+      name,
+      version: z.int().min(1),
+      code: z.string().regex(CODE_PATTERN, '64 characters of lower-case hex'),
+      settings: z.string().regex(SETTINGS_PATTERN, '1 to 4,096 printable ASCII characters'),
+    })
+    .optional(),
   parameters: parametersSchema.prefault({}),
   policy: z.strictObject({ signatures: integer(1, 128) }).optional(),
 });
@@ -150,7 +161,8 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
     const issue = parsed.error.issues[0];
     return refuse(issue?.path.join('.') || '(document)', issue?.message ?? 'invalid');
   }
-  const { name, protocol, rules, createdAt, members, parameters, policy } = parsed.data;
+  const { name, protocol, rules, createdAt, members, app, parameters, policy } = parsed.data;
+  if (app !== undefined && (rules ?? 1) < APP_RULES) return refuse('app', `needs rules ${APP_RULES}`);
   if (members.length < membersMin(protocol))
     return refuse('members', `${protocol} needs at least ${membersMin(protocol)} of them`);
   const names = new Set<string>();
@@ -201,6 +213,7 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
       protocol,
       members: list,
       ...issuersField(issuers),
+      ...appField(app && { ...app, from: 1 }),
       parameters,
       policy: policy ?? { signatures: 'quorum' },
     },

@@ -7,6 +7,7 @@ import { assert } from '../base/assert.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { encodeMsgpack, type WireValue } from '../base/msgpack.ts';
 import { asHash, type Epoch, type Hash, type Height, type Policy } from '../base/types.ts';
+import { type AppVersion, appValues } from '../chain/app.ts';
 import { HEADER_BYTES } from '../chain/block.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, type Parameters, parameterNames } from '../chain/genesis.ts';
 import { own } from '../wire/bytes.ts';
@@ -16,6 +17,7 @@ import { frameSigningBytes } from '../wire/frame.ts';
 import { CHANGES_MAX, CONTROL_BYTES_MAX, CONTROL_PAYLOAD_BYTES_MAX } from '../wire/limits.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
 import { decodeFields } from '../wire/table.ts';
+import { readApp } from './document.ts';
 import { type RulesStatement, rulesPayload } from './rules.ts';
 
 export type Change =
@@ -42,6 +44,8 @@ export type Change =
   | { readonly change: 'change-address'; readonly name: string; readonly address: string | null }
   /** [GRANT-1] An empty list opens the chain. */
   | { readonly change: 'set-issuers'; readonly issuers: readonly Bytes[] }
+  /** [APP-28] With `from`, the change is a *repair*, which also applies to blocks that are already decided. */
+  | { readonly change: 'set-app'; readonly app: AppVersion; readonly from: Height | null }
   | { readonly change: 'set-parameter'; readonly parameter: keyof Parameters; readonly value: number }
   | { readonly change: 'set-policy'; readonly policy: Policy }
   /** Any name decodes. successor.ts refuses a protocol that this program does not have. */
@@ -133,6 +137,8 @@ function changeValue(change: Change): readonly WireValue[] {
       return [change.change, change.name, change.address];
     case 'set-issuers':
       return [change.change, concat(...change.issuers)];
+    case 'set-app':
+      return [change.change, ...appValues(change.app), change.from];
     case 'set-parameter':
       return [change.change, change.parameter, change.value];
     case 'set-policy':
@@ -146,7 +152,7 @@ function changeValue(change: Change): readonly WireValue[] {
 
 /** [WIRE-33] Decodes untrusted bytes. Never throws. */
 export function decodeControlBody(payload: Bytes): ControlBody | WireRefusal {
-  const limits = { bytesMax: CONTROL_PAYLOAD_BYTES_MAX, depthMax: 5, valuesMax: 8 + 6 * CHANGES_MAX + 4 * MEMBERS_MAX };
+  const limits = { bytesMax: CONTROL_PAYLOAD_BYTES_MAX, depthMax: 5, valuesMax: 8 + 7 * CHANGES_MAX + 4 * MEMBERS_MAX };
   return decodeFields('control', payload, limits, 6, (fields) => {
     fields.uint('version', VERSION, VERSION);
     return {
@@ -166,6 +172,7 @@ const changeWords = [
   'replace-operator-key',
   'change-address',
   'set-issuers',
+  'set-app',
   'set-parameter',
   'set-rules',
   'set-policy',
@@ -211,6 +218,8 @@ function readChange(fields: Fields): Change {
       if (keys.length % 32 !== 0) fields.problem.note('field-out-of-range', 'changes.issuers');
       return { change, issuers: Array.from({ length: keys.length >> 5 }, (_, i) => keys.slice(32 * i, 32 * i + 32)) };
     }
+    case 'set-app':
+      return { change, app: readApp(fields), from: fields.nullable((item) => item.height('from', 1)) };
     case 'set-parameter': {
       const [first, ...rest] = parameterNames;
       assert(first !== undefined, 'there are parameters');

@@ -10,6 +10,7 @@ import { protocols, quorumsOf } from '../base/modes.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import type { Epoch, Hash, Height, Member } from '../base/types.ts';
 import { asEpoch, asHash, asHeight, asReplicaId } from '../base/types.ts';
+import { type AppVersion, appField, appValues, CODE_PATTERN, SETTINGS_PATTERN } from '../chain/app.ts';
 import { memberSetHash } from '../chain/block.ts';
 import {
   ADDRESS_PATTERN,
@@ -88,6 +89,7 @@ function encodeFields({
   protocol,
   members,
   issuers,
+  app,
   parameters,
   policy,
   ownChanges,
@@ -103,6 +105,7 @@ function encodeFields({
     parameterValues(parameters),
     policy.signatures === 'quorum' ? 0 : policy.signatures,
     ...(issuers === undefined ? [] : [issuers]),
+    ...(app === undefined ? [] : [[...appValues(app), app.from]]),
     ...(ownChanges === undefined ? [] : [encodeOwnChanges(ownChanges)]),
   ]);
 }
@@ -134,14 +137,16 @@ function parameterValues(parameters: Parameters): number[] {
 
 /** Decodes a document and checks only its form. Only an epoch proof shows that it belongs to a chain (verify/epoch-chain.ts). */
 export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireRefusal {
-  const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 34 + ISSUERS_MAX + 5 * MEMBERS_MAX };
+  const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 40 + ISSUERS_MAX + 5 * MEMBERS_MAX };
   const decoded = decodeMsgpack(bytes, limits);
   if ('refused' in decoded) return refuse('payload-malformed', 'epoch', '', decoded.refused);
   const problem = new FirstError();
   const optional = Array.isArray(decoded.value) ? decoded.value.slice(DOCUMENT_FIELDS) : [];
-  const isClosed = Array.isArray(optional[0]);
+  const hasApp = optional.some((field) => Array.isArray(field) && typeof field[0] === 'string');
+  const isClosed = Array.isArray(optional[Number(hasApp)]);
   const hasOwnChanges = optional.at(-1) instanceof Uint8Array;
-  const fields = Fields.of(decoded.value, DOCUMENT_FIELDS + Number(isClosed) + Number(hasOwnChanges), '', problem);
+  const count = DOCUMENT_FIELDS + Number(isClosed) + Number(hasApp) + Number(hasOwnChanges);
+  const fields = Fields.of(decoded.value, count, '', problem);
   const rules = fields.uint('rules', Number.MAX_SAFE_INTEGER, 1);
   const chainId = fields.hash('chainId');
   const epoch = asEpoch(fields.uint('epoch', Number.MAX_SAFE_INTEGER, 1));
@@ -157,6 +162,8 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const issuers = isClosed
     ? fields.values('issuers', { min: 1, max: ISSUERS_MAX }, (item) => item.owned('issuers', 32))
     : [];
+  const named = hasApp ? fields.tuple('app', 5) : undefined;
+  const app = named && { ...readApp(named), from: named.height('from', 1) };
   const ownChanges =
     hasOwnChanges && problem.found === undefined ? { ownChanges: readOwnChanges(fields, members) } : {};
   if (problem.found !== undefined) return refuse(problem.found.code, 'epoch', problem.found.field);
@@ -172,6 +179,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
     protocol,
     members,
     ...issuersField(issuers),
+    ...appField(app),
     parameters,
     policy: { signatures: policy === 0 ? 'quorum' : policy },
     ...ownChanges,
@@ -179,6 +187,13 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   };
   return document;
 }
+
+export const readApp = (fields: Fields): AppVersion => ({
+  name: fields.text('name', NAME_PATTERN),
+  version: fields.uint('version', Number.MAX_SAFE_INTEGER, 1),
+  code: fields.text('code', CODE_PATTERN),
+  settings: fields.text('settings', SETTINGS_PATTERN),
+});
 
 function readMember(fields: Fields, index: number): Member {
   const name = fields.text('name', NAME_PATTERN);

@@ -6,6 +6,7 @@ import type { Sha256 } from '../../crypto/provider.ts';
 import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
 import { asEpoch, asReplicaId, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
+import { APP_RULES, appField, appValues } from '../chain/app.ts';
 import { decodeHeader } from '../chain/block.ts';
 import { type Genesis, type GenesisProblem, issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
@@ -58,7 +59,7 @@ export const JOIN_INTERVALS_MAX = 16;
 /** The next epoch, without its starting block. */
 export type Successor = Pick<
   EpochDocument,
-  'protocol' | 'members' | 'issuers' | 'parameters' | 'policy' | 'rules' | 'ownChanges'
+  'protocol' | 'members' | 'issuers' | 'app' | 'parameters' | 'policy' | 'rules' | 'ownChanges'
 >;
 
 /**
@@ -104,7 +105,7 @@ export function judgeAuthority(epoch: EpochDocument, control: Control, height: H
 export function nextEpoch(
   sha256: Sha256,
   epoch: EpochDocument,
-  { protocol, members, issuers, parameters, policy, rules, ownChanges }: Successor,
+  { protocol, members, issuers, app, parameters, policy, rules, ownChanges }: Successor,
   start: { readonly height: Height; readonly hash: Hash },
 ): EpochDocument {
   const { chainId } = epoch;
@@ -116,6 +117,7 @@ export function nextEpoch(
     protocol,
     members,
     ...issuersField(issuers),
+    ...appField(app && { ...app, from: Math.min(app.from, start.height + 1) }),
     parameters,
     policy,
     ...(ownChanges === undefined ? {} : { ownChanges }),
@@ -219,6 +221,7 @@ function successorOf(epoch: EpochDocument, control: Control, height: Height | nu
     protocol: epoch.protocol,
     members: [...epoch.members],
     ...issuersField(epoch.issuers),
+    ...appField(epoch.app),
     parameters: epoch.parameters,
     policy: epoch.policy,
   };
@@ -272,6 +275,14 @@ function apply(draft: Draft, change: Exclude<Change, { change: 'set-rules' }>, a
         return refuse('control-key-taken', `${at}.issuers`, 'an issuer appears twice');
       draft.issuers = change.issuers;
       return null;
+    case 'set-app': {
+      if (rulesOf(draft) < APP_RULES)
+        return refuse('control-rules', at, `needs rules ${APP_RULES}: first \`synod param rules ${APP_RULES}\``);
+      const isSame = draft.app && appValues(draft.app).join() === appValues(change.app).join();
+      // [APP-28] `nextEpoch` lowers the height to the epoch's first block.
+      if (change.from !== null || !isSame) draft.app = { ...change.app, from: change.from ?? Number.POSITIVE_INFINITY };
+      return null;
+    }
     case 'set-parameter':
       draft.parameters = { ...draft.parameters, [change.parameter]: change.value };
       return null;
@@ -399,7 +410,7 @@ function discontinuous(
 }
 
 function same(epoch: EpochDocument, draft: Draft): boolean {
-  const shape = ({ protocol, members, issuers, parameters, policy }: Successor) =>
+  const shape = ({ protocol, members, issuers, app, parameters, policy }: Successor) =>
     JSON.stringify([
       protocol,
       members.map(({ name, publicKey, operatorKey, address }) => [
@@ -409,6 +420,7 @@ function same(epoch: EpochDocument, draft: Draft): boolean {
         address ?? null,
       ]),
       (issuers ?? []).map(toHex).sort(),
+      app && [...appValues(app), app.from],
       Object.entries(parameters).sort(),
       policy.signatures,
     ]);

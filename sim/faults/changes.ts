@@ -3,8 +3,11 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { isByzantine, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../../protocol/base/modes.ts';
+import { asHeight } from '../../protocol/base/types.ts';
+import { APP_RULES } from '../../protocol/chain/app.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { parameterNames } from '../../protocol/chain/genesis.ts';
+import { rulesOf } from '../../protocol/epoch/rules.ts';
 import { type Change, signaturesNeeded } from '../../protocol/verify/verify.ts';
 import { nodeOf } from '../membership.ts';
 import { Dice } from '../random.ts';
@@ -151,7 +154,7 @@ export class Changes {
         return node === undefined ? null : operators.rekey(node, this.#signers(dice, node));
       }
       case 'parameter': {
-        const change = (pick % 2 === 0 ? this.#protocol(pick / 2) : null) ?? this.#setting(pick);
+        const change = (pick % 2 === 0 ? this.#protocol(pick / 2) : this.#app(dice)) ?? this.#setting(pick);
         return operators.bundle([change], [], this.#signers(dice));
       }
       case 'operator-key': {
@@ -234,6 +237,20 @@ export class Changes {
     );
     const protocol = others[pick % others.length];
     return protocol === undefined ? null : { change: 'set-protocol', protocol };
+  }
+
+  /** [APP-28] Returns the next version of the application, as a repair or from the next block. Null in half of the calls. */
+  #app(dice: Dice): Change | null {
+    const { epoch } = this.#operators;
+    if (rulesOf(epoch) < APP_RULES || dice.chance(0.5)) return null;
+    const app = {
+      name: 'app',
+      version: 1 + epoch.epoch,
+      code: 'c0de'.repeat(16),
+      settings: `{"fee":${dice.between(0, 9)}}`,
+    };
+    const from = dice.chance(0.5) ? asHeight(dice.between(1, this.#cluster.chain.size + 8)) : null;
+    return { change: 'set-app', app, from };
   }
 
   #setting(pick: number): Change {

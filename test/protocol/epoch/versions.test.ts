@@ -4,8 +4,9 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
-import { asEpoch } from '../../../protocol/base/types.ts';
+import { asEpoch, asHeight } from '../../../protocol/base/types.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
+import { appAt } from '../../../protocol/chain/app.ts';
 import { type Change, controlFlaw } from '../../../protocol/epoch/control.ts';
 import { controlVerdict } from '../../../protocol/epoch/control-verdict.ts';
 import { decodeEpoch, encodeEpoch } from '../../../protocol/epoch/document.ts';
@@ -88,11 +89,44 @@ t.test('VER-8: a verifier stops at unknown rules, but only if they are proved', 
   t.has(chain.add(world.links[0]!), { refused: 'rules-unknown' });
 });
 
-t.test('VER-7 GRANT-1: rules and issuers survive a recovery, in one document', async (t) => {
+const app = { name: 'bank', version: 1, code: 'ab'.repeat(32), settings: '{}' };
+const switchTo = (version: number, from: number | null = null): Change => ({
+  change: 'set-app',
+  app: { ...app, version },
+  from: from === null ? null : asHeight(from),
+});
+
+t.test('APP-28: an application is named from rules 3 on, and only by a change that changes it', async (t) => {
+  const verdict = ({ epoch }: EpochWorld, change: Change) =>
+    judgeControl(epoch, opened(controlFor(epoch, { changes: [change], by })), null);
+  t.has(verdict(new EpochWorld(undefined, { rules: 2 }), switchTo(1)), { refused: 'control-rules' });
+  t.throws(() => new EpochWorld(undefined, { rules: 2, app }), /app: needs rules 3/);
+  const world = new EpochWorld(undefined, { rules: 3, app });
+  for (const from of [null, 1]) t.has(verdict(world, switchTo(1, from)), { refused: 'control-nothing' });
+  t.has(verdict(world, { change: 'set-app', app: { ...app, code: 'cd'.repeat(32) }, from: null }), {
+    app: { version: 1 },
+  });
+});
+
+t.test('APP-28 APP-29: the latest epoch that reaches down to a block names its version', async (t) => {
+  const world = new EpochWorld(undefined, { rules: 3 });
+  const versions = (...changes: Change[]) => {
+    world.end({ changes, by });
+    t.strictSame(decodeEpoch(sha256, encodeEpoch(world.epoch)), world.epoch);
+    return [1, 2, 3, 4, 5, 6].map((height) => appAt(world.documents, height)?.version ?? '-').join('');
+  };
+  t.equal(versions(switchTo(1)), '-11111');
+  t.equal(versions({ change: 'change-address', name: 'a', address: 'ws://a:1' }), '-11111');
+  t.equal(versions(switchTo(2, 99)), '-11222', 'no change begins later than its epoch');
+  t.equal(versions(switchTo(3, 3)), '-13333', 'a repair');
+  t.equal(versions(switchTo(1, 3)), '-11111', 'the repair is undone');
+});
+
+t.test('VER-7 GRANT-1 APP-28: rules, issuers and the application survive a recovery, in one document', async (t) => {
   const world = new EpochWorld();
   const issuers = [replicaKey('issuer').publicKey];
   world.end({ changes: [raise([c, d])], by });
-  world.end({ changes: [{ change: 'set-issuers', issuers }], by });
+  world.end({ changes: [{ change: 'set-issuers', issuers }, switchTo(2, 1)], by });
   const closed = world.epoch;
   world.end({ changes: [other], by });
   const { block, certificate } = world.blocks.at(-1)!;
@@ -100,7 +134,12 @@ t.test('VER-7 GRANT-1: rules and issuers survive a recovery, in one document', a
   const successor = judgeRecovery(closed, opened(controlFor(closed, { changes: [recover], by })));
   if ('refused' in successor) throw new Error(successor.problem);
   const next = nextEpoch(sha256, closed, successor, world.epoch.start);
-  t.has(decodeEpoch(sha256, encodeEpoch(next)), { rules: later, issuers, hash: next.hash });
+  t.has(decodeEpoch(sha256, encodeEpoch(next)), {
+    rules: later,
+    issuers,
+    app: { version: 2, from: 1 },
+    hash: next.hash,
+  });
 });
 
 t.test('VER-5: a log of a later format is refused, and no file changes', async (t) => {

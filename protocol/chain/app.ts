@@ -1,0 +1,38 @@
+// The application that an epoch names (ADR 33).
+
+import type { WireValue } from '../base/msgpack.ts';
+
+/** The first rules under which an epoch can name an application. */
+export const APP_RULES = 3;
+export const CODE_PATTERN = /^[0-9a-f]{64}$/;
+export const SETTINGS_PATTERN = /^[ -~]{1,4096}$/;
+
+export interface AppVersion {
+  readonly name: string;
+  readonly version: number;
+  /** The hash of the code, in hex. */
+  readonly code: string;
+  /** Only the application reads this text. The tools write JSON. */
+  readonly settings: string;
+}
+
+export interface NamedApp extends AppVersion {
+  /** The first block to which this applies. It is in an earlier epoch after a repair, and after any other change. */
+  readonly from: number;
+}
+
+export const appField = (app: NamedApp | undefined) => (app === undefined ? {} : { app });
+
+export const appValues = ({ name, version, code, settings }: AppVersion): WireValue[] => [
+  name,
+  version,
+  code,
+  settings,
+];
+
+/** The version and settings of blocks for which no epoch names any. */
+export const UNNAMED = { version: 1, settings: '{}' } as const;
+
+/** [APP-29] Returns the application of a block, given the documents from epoch 0 on. Undefined if none names one for it. */
+export const appAt = (documents: readonly { readonly app?: NamedApp }[], height: number): NamedApp | undefined =>
+  documents.findLast(({ app }) => app !== undefined && app.from <= height)?.app;
