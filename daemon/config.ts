@@ -120,6 +120,12 @@ const configSchema = z.strictObject({
   retainMiB: count(64, 2 ** 32)
     .optional()
     .describe('Old blocks are dropped beyond this size, down to `retainBlocksMin`. Default: no limit.'),
+  pruneWithoutSnapshots: z
+    .boolean()
+    .optional()
+    .describe(
+      'Drop old blocks although the application has no snapshots and no export. No backup then holds its state.',
+    ),
   diskReserveMiB: count(0, 2 ** 32)
     .optional()
     .describe(

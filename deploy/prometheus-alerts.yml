@@ -214,7 +214,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.member }} is nearly full"
-          description: "Enlarge the volume, or lower retainMiB."
+          description: "Enlarge the volume, or lower retainMiB. If an application holds the log, synod why says so."
 
       - alert: SynodDiskFilling
         expr: >-
@@ -225,7 +225,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.member }} will be full within a week"
-          description: "Enlarge the volume, or set retainMiB."
+          description: "Enlarge the volume, or set retainMiB. An application without snapshots or export keeps the whole log."
 
       - alert: SynodApplicationDown
         expr: >-

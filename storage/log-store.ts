@@ -215,15 +215,23 @@ class Log implements LogStore {
     this.#holds.set(owner, height, this.#state);
   }
 
-  get #retain(): number {
+  get wantedFrom(): number {
+    return lowestWanted(this.#state, this.#retainByLimits);
+  }
+
+  get #retainByLimits(): number {
     const { retainBlocks } = this.#options;
     const { head } = this.#state;
     const held = head - Math.min(...this.#holds.heights(head));
     return Math.max(
       this.#retainMin,
-      head - (this.#retainFrom ?? this.#options.retainFrom ?? Number.POSITIVE_INFINITY),
       retainBlocks === 'all' ? this.#retainMax : Math.min(Math.max(retainBlocks, held), this.#retainMax),
     );
+  }
+
+  get #retain(): number {
+    const from = this.#retainFrom ?? this.#options.retainFrom ?? Number.POSITIVE_INFINITY;
+    return Math.max(this.#retainByLimits, this.#state.head - from);
   }
 
   async recover(): Promise<RecoveredLog> {

@@ -66,6 +66,8 @@ export interface LogStore {
   retainAtMost(blocks: number): void;
   /** Keeps the blocks from this height on, regardless of all limits. */
   retainFrom(height: number): void;
+  /** Without `retainFrom`, the log would keep the blocks from this height on. */
+  readonly wantedFrom: number;
   /** [LOG-20] Keeps the state of this stable checkpoint, and the blocks above it, while `owner` fetches them. `retainAtMost` still binds. */
   hold(owner: HoldOwner, height: Height): void;
   /**

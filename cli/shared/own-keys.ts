@@ -90,7 +90,8 @@ export async function withOwnLog<Result>(
 ): Promise<Result> {
   const kv = await openStore(logDir);
   try {
-    const own = await openLogStore(kv, { sha256: native.sha256, chainId, floor, retainBlocks });
+    // [APP-21] Only the running node knows which blocks its application needs.
+    const own = await openLogStore(kv, { sha256: native.sha256, chainId, floor, retainBlocks, retainFrom: 0 });
     return await Promise.resolve(own)
       .then(use)
       .finally(() => own.log.close());

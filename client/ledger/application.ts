@@ -10,7 +10,7 @@ type Eventually<Value> = Value | Promise<Value>;
  */
 export interface Application {
   /** Opens the durable state, and returns its position. A new state has height 0. */
-  open(chain: ChainFacts): Eventually<Position>;
+  open(chain: ChainFacts): Eventually<OpenedState>;
   /**
    * Executes the block above the current position, and stores its effects and its height atomically.
    * An invalid transaction must have no effect, and must not throw. If this method throws, synod restarts the application.
@@ -22,6 +22,13 @@ export interface Application {
   query?(path: string, data: Uint8Array): Eventually<Answer | Refusal>;
   /** With snapshots, a new member starts from a certified state instead of the first block. */
   readonly snapshots?: Snapshots;
+  /**
+   * Instead of `snapshots`: writes the current state into one new file. Without either, synod keeps the whole log.
+   * The file is in the state's directory. Names that begin with `.synod-` are no part of the state.
+   */
+  export?(file: string): Eventually<void>;
+  /** Fills a new, empty state from such a file. The file is untrusted: compute the returned hash from its content. */
+  import?(file: string): Eventually<Position>;
 }
 
 export interface ChainFacts {
@@ -38,6 +45,13 @@ export interface Position {
   readonly hash: Uint8Array;
 }
 
+/** synod refuses a state whose chain or last block is not that of its log. Store both with the height, if you can. */
+export interface OpenedState extends Position {
+  readonly chainId?: Uint8Array | undefined;
+  /** The hash of the block at `height`. */
+  readonly blockHash?: Uint8Array | undefined;
+}
+
 export interface OrderedBlock {
   readonly height: number;
   readonly hash: Uint8Array;
@@ -50,6 +64,8 @@ export interface OrderedBlock {
 export interface Executed extends Position {
   /** One for each transaction of the block. */
   readonly results?: readonly Result[];
+  /** `open` returns at least this height after a power failure. synod keeps the blocks above it. Default: `height`. */
+  readonly durable?: number;
 }
 
 export type Result = 'applied' | Refusal;

@@ -2,12 +2,13 @@
 // All entries are in a Merkle map in memory. SQLite gets the changes and the height of each block in one transaction.
 
 import { join } from 'node:path';
-import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { ClientError } from '../errors.ts';
 import type {
   Answer,
   ChainFacts,
   Executed,
+  OpenedState,
   OrderedBlock,
   Position,
   Refusal,
@@ -20,21 +21,25 @@ import { type Database, openSqlite, type SqlStatement } from './sqlite.ts';
 
 const CHUNK_BYTES = 1 << 20;
 const ROWS_AT_ONCE = 4_096;
+const SYNC = { ms: 1_000, blocks: 64 };
 
-// Commits do not wait for the disk. A power failure may undo the last blocks as a whole, and synod then executes them again.
+// Only a few commits wait for the disk. A power failure may undo the last blocks as a whole, and synod then executes them again.
 const schema = `
   PRAGMA busy_timeout = 5000;
   PRAGMA journal_mode = WAL;
   PRAGMA synchronous = NORMAL;
   CREATE TABLE IF NOT EXISTS entries (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
-  CREATE TABLE IF NOT EXISTS position (id INTEGER PRIMARY KEY, height INTEGER NOT NULL, hash TEXT NOT NULL);`;
+  CREATE TABLE IF NOT EXISTS position (id INTEGER PRIMARY KEY, height INTEGER NOT NULL, hash TEXT NOT NULL);
+  CREATE TABLE IF NOT EXISTS tie (id INTEGER PRIMARY KEY, height INTEGER NOT NULL, chain TEXT NOT NULL, block TEXT NOT NULL);
+  PRAGMA wal_checkpoint;`;
 
 /** Maps strings to JSON values. */
 export class State<Value = unknown> {
   #map = new MerkleMap();
   #height = 0;
+  #durable = { height: 0, at: Number.NEGATIVE_INFINITY };
   #opened:
-    | { chain: ChainFacts; database: Database; put: SqlStatement; remove: SqlStatement; move: SqlStatement }
+    | ({ chain: ChainFacts; database: Database } & Record<'put' | 'remove' | 'move' | 'tie', SqlStatement>)
     | undefined;
   /** The previous values of the keys that the current transaction has changed. Null outside a transaction. */
   #undo: [key: string, text: string | undefined][] | null = null;
@@ -51,7 +56,7 @@ export class State<Value = unknown> {
     restore: (snapshot, chunks) => this.#restore(snapshot, chunks),
   };
 
-  open(chain: ChainFacts): Position {
+  open(chain: ChainFacts): OpenedState {
     const path = join(chain.directory, 'state.sqlite');
     const database = openSqlite(path);
     database.exec(schema);
@@ -71,8 +76,12 @@ export class State<Value = unknown> {
       put: database.prepare('INSERT OR REPLACE INTO entries SELECT key, value FROM json_each(?)'),
       remove: database.prepare('DELETE FROM entries WHERE key = ?'),
       move: database.prepare('INSERT OR REPLACE INTO position VALUES (1, ?, ?)'),
+      tie: database.prepare('INSERT OR REPLACE INTO tie VALUES (1, ?, ?, ?)'),
     };
-    return { height: this.#height, hash };
+    const [tie] = database.prepare('SELECT * FROM tie').all() as { height: number; chain: string; block: string }[];
+    // Release 0.1.0 moves the position without the tie.
+    const blockHash = tie?.height === this.#height ? fromHex(tie.block) : undefined;
+    return { height: this.#height, hash, ...(tie && { chainId: fromHex(tie.chain), blockHash }) };
   }
 
   get chainId(): Bytes {
@@ -109,7 +118,7 @@ export class State<Value = unknown> {
       this.#undo = null;
       return result;
     });
-    return { ...this.#commit(block.height, [...changed]), results };
+    return { ...this.#commit(block.height, [...changed], block.hash), results, durable: this.#durable.height };
   }
 
   /** Answers the query that `proveValue` sends: the path is `state`, and the data is a key in UTF-8. */
@@ -138,9 +147,12 @@ export class State<Value = unknown> {
   }
 
   /** Stores keys as JSON, because the drivers change text with a NUL or an unpaired surrogate. */
-  #commit(height: number, keys: readonly string[]): Position {
-    const { database, put, remove, move } = this.#store;
+  #commit(height: number, keys: readonly string[], blockHash?: Bytes): Position {
+    const { chain, database, put, remove, move, tie } = this.#store;
     const hash = this.#map.root();
+    const at = performance.now();
+    const isSynced = at - this.#durable.at >= SYNC.ms || height - this.#durable.height >= SYNC.blocks;
+    if (isSynced) database.exec('PRAGMA synchronous = FULL');
     database.exec('BEGIN');
     for (let start = 0; start < keys.length; start += ROWS_AT_ONCE) {
       const rows: Record<string, string> = Object.create(null);
@@ -152,7 +164,12 @@ export class State<Value = unknown> {
       put.run(JSON.stringify(rows));
     }
     move.run(height, toHex(hash));
+    if (blockHash !== undefined) tie.run(height, toHex(chain.chainId), toHex(blockHash));
     database.exec('COMMIT');
+    if (isSynced) {
+      database.exec('PRAGMA synchronous = NORMAL');
+      this.#durable = { height, at };
+    }
     this.#height = height;
     return { height, hash };
   }

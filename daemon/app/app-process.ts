@@ -43,7 +43,7 @@ export class AppError extends Error {
 /** Receives the time that the application spent on a call. */
 export type Bill = (micros: number) => void;
 /** `codes` holds the results as one text, which `resultsOf` decodes. */
-export type CompactExecuted = Position & { readonly codes: string | undefined };
+export type CompactExecuted = Position & { readonly codes: string | undefined; readonly durable: number };
 
 export const resultsOf = (codes: string): Result[] =>
   JSON.parse(codes).map((code: 0 | string) => (code === 0 ? 'applied' : { refused: code }));
@@ -51,6 +51,8 @@ export const resultsOf = (codes: string): Result[] =>
 export class AppProcess {
   /** After the last call that has returned. */
   position!: Position;
+  /** What the state said of its chain when it was opened, in hex. */
+  tie!: { readonly chainId?: string | undefined; readonly blockHash?: string | undefined };
   /** The optional parts that the application implements. */
   has!: Readonly<Record<'admit' | 'query' | 'snapshots', boolean>>;
   /** Resolves to the reason when the process is gone. */
@@ -130,7 +132,7 @@ export class AppProcess {
     );
     // The copy frees the buffer of the whole message.
     this.position = { height, hash: new Uint8Array(done.hash) };
-    return { ...this.position, codes: done.codes };
+    return { ...this.position, codes: done.codes, durable: done.durable };
   }
 
   /** Returns the first refusal, if there is one. */

@@ -69,15 +69,15 @@ export class AppService implements AppGate {
   }
 
   get progress(): AppProgress {
-    return this.#agreement.progress;
+    return { ...this.#agreement.progress, holdsLog: this.executor.holdsLog };
   }
 
   get trouble(): AppTrouble | null {
     const { difference } = this.#agreement;
     if (difference?.isWrong) return { stage: 'diverged', height: difference.height };
-    const { trouble, height, isStuck } = this.executor;
+    const { trouble, height, isStuck, mismatch } = this.executor;
     const stage = trouble ?? (isStuck ? 'hung' : this.#isBehind ? 'behind' : null);
-    return stage === null ? null : { stage, height };
+    return stage === null ? null : { stage, height, ...(mismatch && { mismatch }) };
   }
 
   get #isBehind(): boolean {

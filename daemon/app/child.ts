@@ -4,8 +4,10 @@ import { PassThrough } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import type { Application, Position, Refusal, Snapshots } from '../../client/ledger/application.ts';
+import { toHex } from '../../crypto/bytes.ts';
 import { takeSignals } from '../signals.ts';
 import { type Call, CHUNK_BYTES_MAX, type Return, unpack } from './calls.ts';
+import { snapshotsByExport } from './exports.ts';
 
 type CallOf<Method> = Extract<Call, { method: Method }>;
 
@@ -13,6 +15,7 @@ takeSignals({ hold: false });
 
 let app: Application;
 let position: Position;
+let copier: Snapshots | undefined;
 let restoring: { readonly chunks: PassThrough; readonly done: Promise<Position> } | undefined;
 
 function demand(condition: unknown, rule: string): asserts condition {
@@ -29,17 +32,26 @@ function checked(found: Position, height = found?.height): Position {
 const isSmall = (bytes: unknown): boolean => bytes instanceof Uint8Array && bytes.length <= CHUNK_BYTES_MAX;
 const codeOf = ({ refused }: Refusal): string => String(refused).slice(0, 64);
 
+function tieOf(hash: Uint8Array | undefined): string | undefined {
+  demand(hash === undefined || hash?.length === 32, 'return a `chainId` and a `blockHash` of 32 bytes, or none');
+  return hash && toHex(hash);
+}
+
 function snapshots(): Snapshots {
-  demand(app.snapshots, 'the application has no snapshots');
-  return app.snapshots;
+  demand(copier, 'the application has no snapshots');
+  return copier;
 }
 
 async function open({ module, chain }: CallOf<'open'>) {
   const { default: Ledger } = await import(pathToFileURL(module).href);
   demand(typeof Ledger === 'function', 'make the class of the application the default export');
   app = new Ledger();
-  position = checked(await app.open(chain));
-  return { position, has: { admit: !!app.admit, query: !!app.query, snapshots: !!app.snapshots } };
+  const opened = await app.open(chain);
+  position = checked(opened);
+  demand(!app.export === !app.import, 'implement both `export` and `import`, or neither');
+  copier = app.snapshots ?? snapshotsByExport(app, chain.directory, () => position);
+  const tie = { chainId: tieOf(opened.chainId), blockHash: tieOf(opened.blockHash) };
+  return { position, tie, has: { admit: !!app.admit, query: !!app.query, snapshots: !!copier } };
 }
 
 async function execute({ height, hash, time, packed }: CallOf<'execute'>) {
@@ -48,10 +60,12 @@ async function execute({ height, hash, time, packed }: CallOf<'execute'>) {
   const { length } = transactions;
   const executed = await app.execute({ height, hash, time, transactions });
   position = checked(executed, height);
-  const { results } = executed;
+  const { results, durable = height } = executed;
+  demand(Number.isSafeInteger(durable) && durable >= 0 && durable <= height, 'return a `durable` from 0 to the height');
   demand(results === undefined || results.length === length, 'return one result for each transaction');
   return {
     ...position,
+    durable,
     codes: results && JSON.stringify(results.map((each) => (each === 'applied' ? 0 : codeOf(each)))),
   };
 }

@@ -4,7 +4,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Position } from '../../client/ledger/application.ts';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { AppTrouble } from '../../inspect/why/diagnosis.ts';
+import type { AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { type Block, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
@@ -20,6 +20,7 @@ import type { AppHost, StartOptions } from './host.ts';
 import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { restoreSnapshot } from './snapshots.ts';
+import { checkTie, ForeignState, noteTie } from './tie.ts';
 
 const BLOCKS_IN_FLIGHT_MAX = 8;
 /** Blocks that wait in memory. The log supplies the others. */
@@ -31,6 +32,7 @@ const RESTART_MS = { min: 100, max: 10_000 };
 /** The log does not announce its writes, so an idle executor looks at it this often. */
 const LOOK_MS = 100;
 const STUCK_MS = 10_000;
+const NOTE_MS = 10_000;
 
 export const isForApp = (transaction: Bytes): boolean =>
   !isControl(transaction) && !isFiller(transaction) && !isGrant(transaction);
@@ -58,6 +60,8 @@ export class Executor {
   process: AppProcess | null = null;
   height = 0;
   trouble: AppTrouble['stage'] | null = null;
+  /** [APP-20] Why the state does not run on this log. */
+  mismatch: AppTrouble['mismatch'];
   readonly #parts: ExecutorParts;
   readonly #reader: LogReader;
   readonly #waiting = new Recent<Block>(WAITING_BYTES_MAX);
@@ -68,6 +72,11 @@ export class Executor {
   #failedAt = -1;
   /** Since when the application has been working on its present block. Null if it has none. */
   #busySince: number | null = null;
+  /** The log keeps the blocks from this height on. */
+  #durable = 0;
+  /** [APP-22] True if only the whole log can rebuild the state. */
+  #needsWholeLog = false;
+  #noted = { height: 0, at: 0 };
 
   constructor(parts: ExecutorParts) {
     this.#parts = parts;
@@ -79,6 +88,20 @@ export class Executor {
   /** [APP-13] True if one block takes so long that users miss their results. */
   get isStuck(): boolean {
     return this.#busySince !== null && performance.now() - this.#busySince > STUCK_MS;
+  }
+
+  /** [APP-24] */
+  get holdsLog(): AppProgress['holdsLog'] {
+    const from = this.#needsWholeLog ? 0 : this.#durable;
+    const { wantedFrom, lowest } = this.#parts.replica.log;
+    const isBeyondLimits = Math.max(from, lowest) < wantedFrom;
+    return isBeyondLimits || this.#needsWholeLog ? { from, isWhole: this.#needsWholeLog, isBeyondLimits } : undefined;
+  }
+
+  /** [APP-21] [APP-22] */
+  #keepFrom(durable: number): void {
+    this.#durable = durable;
+    this.#parts.replica.log.retainFrom(this.#needsWholeLog ? 0 : durable);
   }
 
   /** Resolves when the application runs at this height or above, or when `late` resolves. */
@@ -118,6 +141,7 @@ export class Executor {
       } catch (error) {
         if (signal.aborted) break;
         this.trouble = error instanceof AppError && error.code === 'app-hung' ? 'hung' : 'failed';
+        this.mismatch = error instanceof ForeignState ? 'foreign' : undefined;
         this.#failedAt = Math.max(this.#failedAt, this.height);
         meter.count('synod_app_restarts_total');
         logger.error({ height: this.height, error: reasonOf(error) }, 'the application is restarted');
@@ -143,6 +167,7 @@ export class Executor {
       output: (text) => logger.info({ text: text.trimEnd().slice(0, 4_096) }, 'output of the application'),
     };
     const app = await host.start('state', options);
+    this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
       await this.#parts.opened();
       await this.#feed(app);
@@ -153,7 +178,7 @@ export class Executor {
     }
     this.trouble = app.has.snapshots ? 'restoring' : 'stranded';
     // Without the blocks in between, the remaining ones are useless.
-    replica.log.retainFrom(Number.POSITIVE_INFINITY);
+    this.#keepFrom(Number.POSITIVE_INFINITY);
     this.states.clear();
     this.results.clear();
     // The missing blocks may still arrive (LOG-18).
@@ -165,7 +190,7 @@ export class Executor {
 
   /** Returns if the log lacks a block that the application needs. Throws when the process ends. */
   async #feed(app: AppProcess): Promise<void> {
-    const { replica, meter } = this.#parts;
+    const { host, replica, meter } = this.#parts;
     const opened = app.position;
     let failure: AppError | null = null;
     void app.ended.then((error) => {
@@ -173,8 +198,11 @@ export class Executor {
       this.#wake();
     });
     this.height = opened.height;
-    // A restart may have lost effects that were not durable.
-    replica.log.retainFrom(opened.height);
+    // The state may be refused, or a restart may have lost effects that were not durable.
+    this.#keepFrom(0);
+    const chain = { chainId: replica.genesis.chainId, hashAt: (height: number) => this.#hashAt(height) };
+    await checkTie(host, app, chain);
+    this.mismatch = undefined;
     const bill = (micros: number) => meter.count('synod_app_execute_seconds_total', {}, micros / 1e6);
     for (let next = opened.height + 1; failure === null; ) {
       let block = this.#waiting.get(next);
@@ -182,11 +210,18 @@ export class Executor {
       if (this.process === null) {
         const hash = await this.#hashAt(opened.height);
         if (hash !== undefined) {
+          // The log may have got the state's last block only now.
+          await checkTie(host, app, chain);
           this.process = app;
-          this.#reached(opened, hash);
+          this.mismatch = undefined;
+          this.#reached(opened, hash, opened.height);
           if (opened.height >= replica.head().height) this.trouble = null;
-        }
+          await this.#note();
+        } else if (opened.height > replica.head().height) [this.trouble, this.mismatch] = ['failed', 'ahead'];
       }
+      const { height: noted, at } = this.#noted;
+      if (this.process !== null && this.height > noted && (noted === 0 || performance.now() - at > NOTE_MS))
+        await this.#note();
       const hasRoom = this.process !== null && next - this.height <= BLOCKS_IN_FLIGHT_MAX;
       if (hasRoom && next <= replica.log.head) block ??= (await this.#reader.certifiedChain(asHeight(next)))?.block;
       if (!hasRoom || block === undefined) {
@@ -205,7 +240,7 @@ export class Executor {
         for (const each of bundle.transactions) if (isForApp(each)) transactions.push(each);
       this.#busySince ??= performance.now();
       app.executeCompact({ height, hash, time, transactions }, bill).then(
-        ({ codes, ...position }) => {
+        ({ codes, durable, ...position }) => {
           this.#busySince = height + 1 < next ? performance.now() : null;
           if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);
           // [APP-12] A restart may repeat earlier blocks, and fail again at the same one.
@@ -213,7 +248,7 @@ export class Executor {
             this.trouble = null;
             this.#restartMs = RESTART_MS.min;
           }
-          this.#reached(position, hash);
+          this.#reached(position, hash, Math.max(durable, this.#durable));
         },
         () => undefined, // `ended` reports the failure
       );
@@ -221,12 +256,22 @@ export class Executor {
     throw failure;
   }
 
-  #reached({ height, hash }: Position, block: Bytes): void {
+  /** [APP-20] A full disk must not stop the application here. */
+  async #note(): Promise<void> {
+    const { host, replica, logger } = this.#parts;
+    this.#noted = { height: this.height, at: performance.now() };
+    const state = this.states.get(this.height)!; // set by #reached
+    await noteTie(host, replica.genesis.chainId, state).catch((error) =>
+      logger.warn({ error: reasonOf(error) }, "the note of the state's chain is not updated"),
+    );
+  }
+
+  #reached({ height, hash }: Position, block: Bytes, durable: number): void {
     this.height = height;
     const state = { height, blockHash: hex(block), hash: hex(hash) };
     this.states.set(height, state);
     this.#parts.reached(state);
-    this.#parts.replica.log.retainFrom(height);
+    this.#keepFrom(durable);
     this.#parts.meter.gauge('synod_app_height', height);
     for (const look of this.#watchers) look();
     this.#wake();

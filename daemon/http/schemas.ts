@@ -215,6 +215,7 @@ export const status = z.object({
 const causeCodes = [
   ...notReadyCodes,
   'app-split',
+  'log-held',
   'disk-slow',
   'disk-low',
   'clock-off',

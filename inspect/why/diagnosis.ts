@@ -15,6 +15,8 @@ export const appStages = ['failed', 'hung', 'behind', 'restoring', 'stranded', '
 export interface AppTrouble {
   readonly stage: (typeof appStages)[number];
   readonly height: number;
+  /** [APP-20] With `failed`: the state is of another history, or the log lacks its last block so far. */
+  readonly mismatch?: 'foreign' | 'ahead' | undefined;
 }
 
 /** [APP-9] How far a node's application has come, and how far a quorum has signed the same state. */
@@ -28,6 +30,8 @@ export interface AppProgress {
   readonly hashes?: { height: number; hash: string }[] | undefined;
   /** [APP-7] The first height at which this node's hash can get no quorum. */
   readonly differsAt?: number | undefined;
+  /** [APP-24] The log keeps the blocks from this height on for the application. `isWhole`: it has no snapshots. */
+  readonly holdsLog?: { from: number; isWhole: boolean; isBeyondLimits: boolean } | undefined;
   /** If the last verified statements differ: their signers by hash, and the first height with a difference. Others get only a claim. */
   readonly split?: { height: number; groups: number[][] } | undefined;
 }
@@ -64,6 +68,8 @@ export type ReplicaCause =
   /** [WHY-12] The uplinks of these members stay full. This limits the rate, and is no fault. */
   | About<'uplink-full'>
   | (About<'application'> & AppTrouble)
+  /** [APP-24] The log outgrows its limits, because the application needs all blocks, or those above its durable `height`. */
+  | (About<'log-held'> & { readonly stage: 'whole' | 'durable'; readonly height: number })
   /**
    * [APP-11] The application hashes differ, first seen at `height`. `groups`: the members with equal hashes, the largest first. `who`: the
    * members outside the largest group, or all if there is a tie. `without`: the members that run no application.
@@ -194,6 +200,9 @@ export const actionCodes = [
   'stop',
   'widen',
   'rebuild',
+  'set-aside',
+  'export',
+  'store',
   'compare',
   'run',
   'wait',
@@ -256,7 +265,7 @@ export function diagnose(report: Report): Diagnosis {
   const held = explanation.peers.flatMap(({ replica }) => (report.heldBack?.includes(replica) ? replica : []));
   if (held.length > 0) causes.push({ code: 'held-back', who: held, since: null });
   if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
-  causes.push(...splitOf(report));
+  causes.push(...splitOf(report), ...logHeldOf(report));
   // A replica cannot know the uplinks of other backups.
   const full = [...new Set([explanation.self, explanation.primary])].filter((id) => report.fullUplinks?.includes(id));
   if (full.length > 0) causes.push({ code: 'uplink-full', who: full.sort((a, b) => a - b), since: null });
@@ -295,6 +304,13 @@ function stateOf({ phase }: Explanation, causes: readonly Cause[]): ReplicaState
   if (has('catching-up') || has('behind')) return 'catching-up';
   // A checkpoint that is being fetched although nobody is believed to be ahead: no reason for an alarm.
   return phase === 'catching-up' ? 'ordering' : phase;
+}
+
+/** [APP-24] If the whole log is kept, a low disk is reason enough, since no limit would free it. */
+function logHeldOf({ state, explanation: { self, disks } }: Report): ReplicaCause[] {
+  const held = state?.holdsLog;
+  if (held === undefined || !(held.isBeyondLimits || disks.low.includes(self))) return [];
+  return [{ code: 'log-held', who: [self], since: null, stage: held.isWhole ? 'whole' : 'durable', height: held.from }];
 }
 
 const drainingOf = ({ self }: Explanation): ReplicaCause => ({ code: 'draining', who: [self], since: null });
@@ -545,6 +561,9 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
 export function actionOf(causes: readonly Cause[]): Action | null {
   const [first, ...others] = causes;
   if (first === undefined) return null;
+  // [APP-24] A lower limit would free nothing there.
+  const held = others.find(({ code, who }) => code === 'log-held' && who.some((id) => first.who.includes(id)));
+  if (first.code === 'disk-low' && held !== undefined) return actionFor(held);
   const isWaiting = first.code === 'quarantine' && first.stage === 'standing';
   const away = others.find(({ code }) => code === 'no-quorum' || code === 'member-away');
   return actionFor(isWaiting && away !== undefined ? away : first);
@@ -606,7 +625,10 @@ function plainActionFor(cause: Cause): Action | null {
       };
     case 'app-missing':
       return { code: 'run', who, count: cause.need - cause.have };
+    case 'log-held':
+      return { code: cause.stage === 'whole' ? 'export' : 'store', who, count: who.length };
     case 'application':
+      if (cause.mismatch !== undefined) return { code: 'set-aside', who, count: who.length };
       return { code: cause.stage === 'diverged' ? 'rebuild' : 'look', who, count: who.length };
     case 'held-back':
     case 'not-voting':

@@ -117,7 +117,9 @@ export const reportSchema = z.object({
     .optional()
     .describe("What this node's users get."),
   writingMs: count.describe('How long the current synced write has taken, or 0 if there is none.'),
-  app: z.object({ stage: z.enum(appStages), height: count }).optional(),
+  app: z
+    .object({ stage: z.enum(appStages), height: count, mismatch: z.enum(['foreign', 'ahead']).optional() })
+    .optional(),
   state: z
     .object({
       executed: count,
@@ -128,6 +130,7 @@ export const reportSchema = z.object({
         .max(HASHES_MAX)
         .optional(),
       differsAt: count.optional(),
+      holdsLog: z.object({ from: count, isWhole: z.boolean(), isBeyondLimits: z.boolean() }).optional(),
       split: z
         .object({
           height: count,

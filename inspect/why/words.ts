@@ -175,7 +175,12 @@ function plainWords(cause: Cause, speech: Speech): string {
       const signed = cause.from.length === 0 ? '' : `; ${named(cause.from, speech)} signed for it`;
       return `${who()} lacks the certified block ${cause.height}${lasting}${signed}`;
     }
+    case 'log-held':
+      return cause.stage === 'whole'
+        ? `the whole log of ${who()} is kept, whatever its limits say, because the application has no snapshots and no export`
+        : `the log of ${who()} exceeds its limits, because the application has not stored the blocks${cause.who.length === 1 ? ` above height ${cause.height}` : ''}`;
     case 'application':
+      if (cause.mismatch !== undefined) return `the application's state at ${who()} ${mismatchWords[cause.mismatch]}`;
       return cause.who.length === 1
         ? `the application of ${who()} ${troubleWords(cause)}`
         : `the applications of ${who()} ${sharedTroubles[cause.stage]}`;
@@ -294,9 +299,15 @@ export function actionWords({ code, who, count, reason }: Action, speech: Speech
     case 'widen':
       return `nothing is broken; for a higher rate, give ${all} more bandwidth, or submit through other members`;
     case 'rebuild':
-      return `give ${all} the same deterministic application as the others (\`synod app check\`); then stop ${who.length === 1 ? 'that node' : 'those nodes'}, delete the folder \`app\`, and start again`;
+      return `give ${all} the same deterministic application as the others (\`synod app check\`); then stop ${who.length === 1 ? 'that node' : 'those nodes'}, run \`synod app set-aside\`, and start again`;
     case 'compare':
-      return `compare the versions of the application, and run \`synod app check\`; then stop each member whose state is wrong, and move its folder \`app\` aside`;
+      return `compare the versions of the application, and run \`synod app check\`; then stop each member whose state is wrong, and run \`synod app set-aside\` there`;
+    case 'set-aside':
+      return `unless ${all} still ${who.length === 1 ? 'catches' : 'catch'} up: stop the node, run \`synod app set-aside\`, and start again`;
+    case 'export':
+      return `enlarge the volume of ${all} and set \`retainBlocks\` to "all" without \`retainMiB\`, or give the application \`export\` and \`import\`; \`pruneWithoutSnapshots\` frees space too, but then no backup holds the state`;
+    case 'store':
+      return `enlarge the volume of ${all}, or get the application going (see the node's log); lower limits free nothing until then`;
     case 'run':
       return `start ${anyOf} with the application (\`--app\`)`;
     case 'submit':
@@ -388,13 +399,18 @@ const groupWords = (groups: readonly (readonly ReplicaId[])[], speech: Speech): 
 const withoutWords = (who: readonly ReplicaId[], speech: Speech): string =>
   `${named(who, speech)} ${who.length === 1 ? 'runs' : 'run'} no application`;
 
+const mismatchWords = {
+  foreign: 'is of another chain or history, so it is refused (`app-state-foreign`)',
+  ahead: 'is ahead of the log, so submissions are refused there',
+};
+
 /** These name no height, because each member has its own. */
 const sharedTroubles: Record<AppTrouble['stage'], string> = {
   failed: 'have failed, and are restarted',
   hung: 'hang, and are restarted if that lasts',
   behind: 'are far behind, so those replicas refuse submissions',
   restoring: 'lack blocks, and wait for snapshots',
-  stranded: "lack blocks and have no snapshots, so they need copies of another replica's state",
+  stranded: 'lack blocks and have no snapshots, so they need a node or a backup that has those blocks',
   diverged: 'differ from the others',
 };
 
@@ -404,7 +420,7 @@ function troubleWords({ stage, height }: AppTrouble): string {
     hung: `hangs after height ${height}, and is restarted if that lasts`,
     behind: `is far behind, at height ${height}, so that replica refuses submissions`,
     restoring: `lacks the blocks above height ${height}, and waits for a snapshot`,
-    stranded: `lacks the blocks above height ${height} and has no snapshots, so it needs a copy of another replica's state`,
+    stranded: `lacks the blocks above height ${height} and has no snapshots, so it needs a node or a backup that has those blocks`,
     diverged: `differs from the others, first seen at height ${height}`,
   }[stage];
 }

@@ -85,3 +85,16 @@ t.test('the same trouble of several applications is one cause', async (t) => {
     'look 0,1,3',
   ]);
 });
+
+t.test('APP-22 APP-24: what holds the log is named, and changes the remedy for a low disk', async (t) => {
+  const whole = (isBeyondLimits: boolean) => runs('x', { holdsLog: { from: 0, isWhole: true, isBeyondLimits } });
+  t.strictSame(told(whole(false), whole(false), whole(false), whole(false)), []);
+  t.match(told(whole(true), whole(true), whole(false), whole(false)), [/^the whole log of a and b/, 'export 0,1']);
+  const withLowDisks = (more: Partial<Report>) =>
+    [0, 1, 2, 3].map((id) => ({
+      ...more,
+      explanation: { ...calm(asReplicaId(id), at), disks: { low: [asReplicaId(0), asReplicaId(1)], lowMax: 1 } },
+    }));
+  t.equal(told(...withLowDisks(runs('x'))).at(-1), 'free 0,1');
+  t.equal(told(...withLowDisks(whole(false))).at(-1), 'export 0,1');
+});

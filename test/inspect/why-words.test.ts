@@ -297,6 +297,10 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'held-back', who: ids(2), since: null },
     "the messages of east cost more than a member's share, and are held back",
   ],
+  [
+    { code: 'log-held', who: ids(2), since: null, stage: 'durable', height: 7 },
+    'the log of east exceeds its limits, because the application has not stored the blocks above height 7',
+  ],
   [{ code: 'uplink-full', who: ids(2), since: null }, 'the uplink of east is full'],
   [{ code: 'uplink-full', who: ids(1, 2), since: null }, 'the uplinks of south and east are full'],
   [{ code: 'not-voting', who: ids(2), since: ago(90_000) }, 'east answers and does not vote for 90.0 s'],
@@ -379,6 +383,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'asks-alone': 'look',
     'disk-low': 'free',
     application: 'rebuild',
+    'log-held': 'store',
     'app-split': 'rebuild',
     'app-missing': 'run',
     'clock-off': 'clock',

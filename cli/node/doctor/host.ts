@@ -50,7 +50,8 @@ export function checkSync(times: readonly number[], viewTimeoutMs: number): Doct
 export async function checkSpace(config: NodeConfig): Promise<DoctorFinding> {
   const { free, reserve } = await spaceOf({ ...config, dataDir: existing(config.dataDir) });
   const found = `${Math.floor(free / 2 ** 20)} MiB are free, and the reserve is ${Math.floor(reserve / 2 ** 20)} MiB`;
-  const remedy = 'enlarge the volume, delete other files, or lower retainMiB';
+  const remedy =
+    'enlarge the volume, delete other files, or lower retainMiB, unless `synod why` says that an application holds the log';
   if (free < reserve) return fail(found, remedy);
   return free < 4 * reserve ? warn(found, remedy) : ok(found);
 }

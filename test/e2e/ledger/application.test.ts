@@ -9,9 +9,11 @@ import { join } from 'node:path';
 import t from 'tap';
 import { orComplain } from '../../../cli/shared/errors.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
+import { toHex } from '../../../crypto/bytes.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
 import { appHostOf } from '../../../daemon/app/host.ts';
 import { restoreSnapshot } from '../../../daemon/app/snapshots.ts';
+import { checkTie, noteTie } from '../../../daemon/app/tie.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { loadKeys } from '../../../daemon/node/node-keys.ts';
 import { observe } from '../../../daemon/node/observer.ts';
@@ -80,6 +82,41 @@ t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
     });
   t.same([await restore(8), existsSync(join(directory, 'old'))], [false, true]);
   t.same([await restore(7), existsSync(join(directory, 'old'))], [true, false]);
+});
+
+t.test('APP-20 APP-21: a state is tied to its chain and to its last block, and says what is durable', async (t) => {
+  const hashes = [0, 1, 2].map(hashOf);
+  const chain = { chainId: hashes[0]!, name: 'test' };
+  const own = { ...chain, hashAt: async (height: number) => hashes[height] };
+  const foreign = { name: 'ForeignState' };
+  for (const path of [modulePath('examples/audit-log/ledger.ts'), module]) {
+    const host = appHostOf({ app: path, dataDir: testdir(t) })!;
+    const first = await host.start('state', { chain });
+    const block = { height: 1, hash: hashes[1]!, time: 0, transactions: [] };
+    t.match(await first.executeCompact(block), { durable: 1 });
+    await first.kill();
+    // The counter stores no tie, so it depends on the note.
+    if (path === module) await noteTie(host, chain.chainId, { height: 1, blockHash: toHex(block.hash), hash: '' });
+    const app = await host.start('state', { chain });
+    await app.kill();
+    await checkTie(host, app, own);
+    await t.rejects(checkTie(host, app, { ...own, chainId: hashes[2]! }), foreign);
+    await t.rejects(checkTie(host, app, { ...own, hashAt: async () => hashes[2] }), foreign);
+  }
+});
+
+t.test('APP-23: an export of several chunks is imported', async (t) => {
+  const start = () => AppProcess.start({ ...optionsIn(testdir(t)), module: modulePath('test/support/export-app.ts') });
+  const [from, to] = await Promise.all([start(), start()]);
+  t.teardown(() => Promise.all([from.kill(), to.kill()]));
+  const execute = (height: number) => from.execute({ height, hash: hashOf(0), time: 0, transactions: [hashOf(0)] });
+  await execute(1);
+  const snapshot = await from.take();
+  await execute(2);
+  await from.take();
+  const chunks = await Promise.all([0, 1].map((index) => from.chunk(snapshot, index)));
+  t.equal(snapshot.chunks, 2);
+  t.same(Buffer.from((await to.restore(snapshot, chunks)).hash), hashOf(1));
 });
 
 t.test('a network with an application', async (t) => {

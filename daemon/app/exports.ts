@@ -1,0 +1,37 @@
+// [APP-23] Makes snapshots from an application's `export` and `import`, inside its process.
+
+import { closeSync, fstatSync, openSync, readSync, rmSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Application, Position, Snapshots } from '../../client/ledger/application.ts';
+import { CHUNK_BYTES_MAX } from './calls.ts';
+
+/** Returns undefined unless the application has both methods. */
+export function snapshotsByExport(app: Application, directory: string, now: () => Position): Snapshots | undefined {
+  const [write, read] = [app.export?.bind(app), app.import?.bind(app)];
+  if (write === undefined || read === undefined) return undefined;
+  const file = join(directory, '.synod-export');
+  const remove = () => rmSync(file, { force: true });
+  /** The last two exports. They are open and have no name, so they vanish with this process. */
+  const kept: { readonly height: number; readonly fd: number }[] = [];
+  remove();
+  return {
+    async take() {
+      for (const { fd } of kept.splice(1)) closeSync(fd);
+      await write(file);
+      const fd = openSync(file, 'r');
+      remove();
+      kept.unshift({ height: now().height, fd });
+      return { ...now(), chunks: Math.ceil(fstatSync(fd).size / CHUNK_BYTES_MAX) };
+    },
+    chunk({ height }, index) {
+      const { fd } = kept.find((each) => each.height === height)!; // the daemon asks only for the last two
+      const chunk = Buffer.alloc(CHUNK_BYTES_MAX);
+      return chunk.subarray(0, readSync(fd, chunk, 0, chunk.length, index * CHUNK_BYTES_MAX));
+    },
+    async restore(_snapshot, chunks) {
+      await writeFile(file, chunks);
+      return Promise.resolve(read(file)).finally(remove);
+    },
+  };
+}

@@ -1,0 +1,45 @@
+// [APP-20] Ties a state to its chain. An application may store the block hash with its position; for all others, a note names a recent block.
+
+import { z } from 'zod';
+import { hexSchema, type StateAtHeight } from '../../client/ledger/state-statement.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import type { AppProcess } from './app-process.ts';
+import type { AppHost, Slot } from './host.ts';
+import { decodeAs } from './peers.ts';
+
+const NOTE = 'synod-chain';
+const hash = hexSchema.length(64).optional();
+const tieSchema = z.object({ chainId: hash, height: z.int().min(0), blockHash: hash });
+type Tie = z.output<typeof tieSchema>;
+
+export class ForeignState extends Error {
+  override readonly name = 'ForeignState';
+
+  constructor(problem: string) {
+    super(`app-state-foreign: ${problem}; stop the node, and run \`synod app set-aside\``);
+  }
+}
+
+export const noteTie = (host: AppHost, chainId: Bytes, { height, blockHash }: StateAtHeight, slot?: Slot) =>
+  host.writeNote(NOTE, Buffer.from(JSON.stringify({ chainId: toHex(chainId), height, blockHash })), slot);
+
+/**
+ * @param hashAt returns undefined for a block that the log lacks
+ * @throws ForeignState if the state that has just been opened is of another chain, or has executed another block
+ */
+export async function checkTie(
+  host: AppHost,
+  { position, tie }: AppProcess,
+  { chainId, hashAt }: { readonly chainId: Bytes; hashAt(height: number): Promise<Bytes | undefined> },
+): Promise<void> {
+  const noted = decodeAs(tieSchema, await host.readNote(NOTE));
+  const stored: Tie = { ...tie, height: position.height };
+  for (const each of noted === null ? [stored] : [stored, noted]) {
+    if (each.chainId !== undefined && each.chainId !== toHex(chainId))
+      throw new ForeignState(`the state is of the chain ${each.chainId}`);
+    // A crash may have undone the noted block.
+    const own = each.height <= position.height ? await hashAt(each.height) : undefined;
+    if (own !== undefined && each.blockHash !== undefined && each.blockHash !== toHex(own))
+      throw new ForeignState(`the state has executed another block ${each.height}, ${each.blockHash}`);
+  }
+}
