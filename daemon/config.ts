@@ -62,7 +62,7 @@ const limitsSchema = z.strictObject({
     .describe('Submissions are refused while the application is more blocks behind.'),
   appCallMsMax: count(100, 3_600_000)
     .default(30_000)
-    .describe('The application is restarted if one call takes longer, including `open`.'),
+    .describe('The application is restarted if one call takes longer. A long `open` can report progress.'),
 });
 
 const httpSchema = z.strictObject({
@@ -95,7 +95,10 @@ const configSchema = z.strictObject({
   nextKey: path.optional().describe('The key file that replaces `key` when an epoch change names it.'),
   passphraseFile: path.optional().describe('Its first line opens `key` and `nextKey`. Default: `SYNOD_PASSPHRASE`.'),
   dataDir: path.describe('Log, sign-state, evidence and recordings, on a disk that keeps synced writes.'),
-  app: path.optional().describe('The module of the application, if the node runs one.'),
+  app: path
+    .optional()
+    .describe("An application's module, for development: it runs as this user, and can read the key."),
+  appSocket: path.optional().describe('The socket of `synod app serve`, which runs the application as another user.'),
   listen: z.strictObject({
     host: host.describe('The address for peers and clients.'),
     port: port.describe('The port for peers and clients.'),
@@ -199,10 +202,13 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
   if (!parsed.success) return refuse(...firstIssue(parsed.error));
   const { $schema, genesis, key, nextKey, passphraseFile, dataDir, peers, sources, member, ...rest } = parsed.data;
   if (Object.hasOwn(peers, member)) return refuse(`peers.${member}`, 'this replica itself: leave it out');
+  if (rest.app !== undefined && rest.appSocket !== undefined)
+    return refuse('app', 'leave it out, since `appSocket` is set');
   const at = (path: string) => resolve(dirname(where), path);
   return {
     ...rest,
     ...(rest.app === undefined ? {} : { app: at(rest.app) }),
+    ...(rest.appSocket === undefined ? {} : { appSocket: at(rest.appSocket) }),
     file: where,
     member,
     genesis: at(genesis),

@@ -114,6 +114,8 @@ export interface Logger {
   info(fields: object, message: string): void;
   warn(fields: object, message: string): void;
   error(fields: object, message: string): void;
+  /** Returns a logger with a level of its own. */
+  child?(fields: object, options: { level: 'error' }): Logger;
 }
 
 export type ReadPoint = { readonly height: Height } | { readonly refused: ReadRefusal };

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs the release folder that contains this script, on a host or in an image. It starts nothing and needs no network.
-# Usage, as root: sh install.sh [ID]. ID is the number of the user and group `synod`, if they are new.
+# Usage, as root: sh install.sh [ID]. ID is the number of the user and group `synod`, if they are new; `synod-app` gets the next.
 set -eu
 umask 022
 cd "$(dirname "$0")"
@@ -26,11 +26,17 @@ chmod -R u+w,go=rX "$draft"
 target=/opt/synod-$(sha256sum <"$draft/SHA256SUMS" | cut -c 1-12)
 [ -d "$target" ] || mv "$draft" "$target"
 
-getent group synod >/dev/null || groupadd --system ${1:+--gid "$1"} synod
-getent passwd synod >/dev/null ||
-  useradd --system ${1:+--uid "$1"} --gid synod --home-dir /var/lib/synod --shell /usr/sbin/nologin synod
-install -d -o synod -g synod -m 0700 /var/lib/synod
-install -D -m 0644 "$target/synod.service" /etc/systemd/system/synod.service
+id=${1:-}
+for user in synod synod-app; do
+  getent group $user >/dev/null || groupadd --system ${id:+--gid "$id"} $user
+  getent passwd $user >/dev/null ||
+    useradd --system ${id:+--uid "$id"} --gid $user --home-dir /var/lib/$user --shell /usr/sbin/nologin $user
+  install -d -o $user -g $user -m 0700 /var/lib/$user
+  install -D -m 0644 "$target/$user.service" /etc/systemd/system/$user.service
+  id=${id:+$((id + 1))}
+done
+# For an image: a new volume gets this owner and mode. On a host the unit makes the folder again.
+install -d -o synod-app -g synod -m 2750 /run/synod-app
 ln -sfn "$target" /opt/synod
 ln -sfn /opt/synod/bin/synod /usr/local/bin/synod
 echo "installed in $target; the next steps are in /opt/synod/lib/docs/how-to/install.md"

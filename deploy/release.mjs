@@ -36,6 +36,7 @@ for (const [to, from] of Object.entries({
   'bin/synod': 'deploy/synod.sh',
   'install.sh': 'deploy/install.sh',
   'synod.service': 'deploy/synod.service',
+  'synod-app.service': 'deploy/synod-app.service',
   Dockerfile: 'deploy/Dockerfile',
 }))
   fs.cpSync(from, join(folder, to), { dereference: true });

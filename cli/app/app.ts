@@ -8,6 +8,7 @@ import { pathToFileURL } from 'node:url';
 import { Command } from 'commander';
 import type { OrderedBlock, SampleContext } from '../../client/ledger/application.ts';
 import { isForApp } from '../../daemon/app/executor.ts';
+import { offerOwnPackage } from '../../daemon/app/own-package.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { readChainFile } from '../shared/chain-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
@@ -15,6 +16,7 @@ import { findGenesis, offlineCommand } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { blocksOf, seeded } from './blocks.ts';
+import { serveCommand } from './serve.ts';
 import { Twins } from './twins.ts';
 
 const examples = `
@@ -34,9 +36,10 @@ const define = () =>
 
 export const appCommand = () =>
   new Command('app')
-    .description('test an application before you deploy it')
+    .description('test an application, and run it apart from the node')
     .addHelpText('after', examples)
-    .addCommand(define().action(check));
+    .addCommand(define().action(check))
+    .addCommand(serveCommand());
 
 async function check(file: string, options: OptionsOf<typeof define>): Promise<void> {
   const { blocks: count, killEvery, replay, seed = randomInt(2 ** 32) } = options;
@@ -69,6 +72,7 @@ async function check(file: string, options: OptionsOf<typeof define>): Promise<v
 }
 
 async function samplesOf(module: string, context: SampleContext): Promise<Iterator<Uint8Array> | undefined> {
+  offerOwnPackage();
   try {
     return (await import(pathToFileURL(module).href)).samples?.(context);
   } catch (error) {

@@ -13,6 +13,7 @@ import { announceDefault, findNode, nodeArgument } from '../shared/network.ts';
 
 interface Options {
   readonly app?: string;
+  readonly appSocket?: string;
   readonly observe?: true;
   readonly passphraseFile?: string;
   readonly withParent?: true;
@@ -23,7 +24,8 @@ export function startCommand() {
     .description('run one replica until SIGTERM or SIGINT')
     .addArgument(nodeArgument())
     .option('--observe', 'if the node is not a member, follow the chain until an epoch change adds it')
-    .option('--app <module>', 'run this application on the decided blocks (default: `app` in the config)')
+    .option('--app <module>', 'run this application as a child, which can read the key (default: `app` in the config)')
+    .option('--app-socket <path>', 'use the application of `synod app serve` (default: `appSocket` in the config)')
     .option('--passphrase-file <file>', 'its first line opens the keys (default: `passphraseFile` in the config)')
     .addOption(
       // For `dev` and `demo`: a replica must never outlive its parent process.
@@ -49,6 +51,11 @@ async function start(
   const config = { ...findNode(path), ...overrides };
   // The first start binds a founder's key to the chain.
   announceDefault({ network: path });
+  if (config.app !== undefined && config.appSocket !== undefined)
+    throw usageError(
+      'both a module and a socket are given for the application',
+      'Remove `--app`, or `app` from the config.',
+    );
   if (config.app !== undefined && !existsSync(config.app))
     throw usageError(`the application ${config.app} does not exist`, 'Give the path of its JavaScript module.');
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
@@ -57,6 +64,8 @@ async function start(
     existsSync(config.epochsFile) || asObserver === true ? undefined : checkAgainstGenesis(config, genesis);
   if (problem !== undefined) orComplain(problem);
   const { logger, flush } = createLogs({ ...config.log, member: config.member });
+  if (config.app !== undefined && withParent !== true)
+    logger.warn('the application can read the key; outside development, run it with `synod app serve`');
   const end = (code: number): never => {
     flush();
     // Not exitCode: nothing that is still open may keep a stopped replica alive.

@@ -20,6 +20,8 @@ export interface Application {
   admit?(transaction: Uint8Array): Eventually<'sound' | Refusal>;
   /** Answers `GET /v1/query/PATH` from the current state. `path` has no leading slash. */
   query?(path: string, data: Uint8Array): Eventually<Answer | Refusal>;
+  /** Runs last in a clean stop, for up to 15 seconds. Then synod kills every process that the application has started. A crash skips this. */
+  close?(): Eventually<void>;
   /** With snapshots, a new member starts from a certified state instead of the first block. */
   readonly snapshots?: Snapshots;
   /**
@@ -35,8 +37,10 @@ export interface ChainFacts {
   /** 32 bytes. Make it a part of everything that users sign. */
   readonly chainId: Uint8Array;
   readonly name: string;
-  /** An existing directory that only this copy of the application uses. */
+  /** An existing directory that only this copy of the application uses. Leave alone the names in it that begin with `synod-` or `.synod-`. */
   readonly directory: string;
+  /** Call this often during long work, such as a migration in `open`: it starts the time limit anew. `execute`, `admit` and `query` get no more time. */
+  progress?(): void;
 }
 
 export interface Position {

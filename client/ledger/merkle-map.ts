@@ -25,6 +25,8 @@ type Node = Leaf | Branch;
 
 const LEAF_BYTES = 64;
 const STEP_BYTES = 33;
+/** A large map has 1,024 branches at this bit. */
+const PROGRESS_BIT = 10;
 const { sha256 } = native;
 const encoder = new TextEncoder();
 const leafInput = new Uint8Array(65);
@@ -55,8 +57,8 @@ export class MerkleMap {
   }
 
   /** Returns the hash of the content. Only hashes the paths that have changed since the last call. */
-  root(): Bytes {
-    return this.#top === null ? new Uint8Array(32) : Uint8Array.from(hashOf(this.#top));
+  root(progress?: () => void): Bytes {
+    return this.#top === null ? new Uint8Array(32) : Uint8Array.from(hashOf(this.#top, progress));
   }
 
   /** Returns a proof of the key's value, or of its absence. */
@@ -143,10 +145,11 @@ function invalidate(from: Node | null): void {
   for (let node = from; node !== null && node.hash !== null; node = node.parent) node.hash = null;
 }
 
-function hashOf(node: Node): Bytes {
+function hashOf(node: Node, progress?: () => void): Bytes {
+  if ('bit' in node && node.bit === PROGRESS_BIT) progress?.();
   node.hash ??=
     'bit' in node
-      ? branchHash(node.bit, hashOf(node.children[0]), hashOf(node.children[1]))
+      ? branchHash(node.bit, hashOf(node.children[0], progress), hashOf(node.children[1], progress))
       : leafHash(node.path, textHash(node.value));
   return node.hash;
 }

@@ -65,9 +65,10 @@ export class State<Value = unknown> {
       const rows = page.all(last) as { key: string; value: string }[];
       for (const { key, value } of rows) this.#map.set(JSON.parse(key), value);
       last = rows.at(-1)?.key;
+      chain.progress?.();
     }
     const [stored] = database.prepare('SELECT height, hash FROM position').all() as { height: number; hash: string }[];
-    const hash = this.#map.root();
+    const hash = this.#map.root(chain.progress);
     if (toHex(hash) !== (stored?.hash ?? '00'.repeat(32))) throw new ClientError('state-damaged', { path });
     this.#height = stored?.height ?? 0;
     this.#opened = {
@@ -162,6 +163,7 @@ export class State<Value = unknown> {
         else rows[JSON.stringify(key)] = text;
       }
       put.run(JSON.stringify(rows));
+      chain.progress?.();
     }
     move.run(height, toHex(hash));
     if (blockHash !== undefined) tie.run(height, toHex(chain.chainId), toHex(blockHash));
@@ -197,7 +199,7 @@ export class State<Value = unknown> {
         map.set(String(JSON.parse(key)), text);
       }
     }
-    if (!equalBytes(map.root(), hash)) return { height, hash: map.root() };
+    if (!equalBytes(map.root(this.#store.chain.progress), hash)) return { height, hash: map.root() };
     this.#map = map;
     return this.#commit(
       height,

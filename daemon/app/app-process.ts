@@ -1,6 +1,5 @@
 // [APP-1] One run of an application in a child process. Calls may be pipelined. The first failure ends the process and rejects all calls.
 
-import { type ChildProcess, fork } from 'node:child_process';
 import { resolve } from 'node:path';
 import type {
   Answer,
@@ -13,10 +12,9 @@ import type {
   Snapshot,
 } from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { deferred } from '../deferred.ts';
-import { modulePath } from '../own-files.ts';
-import { NO_DEBUGGER } from '../signals.ts';
-import { type Call, pack, type Return } from './calls.ts';
+import { type Call, pack } from './calls.ts';
+import { type AppRun, launchChild } from './launch.ts';
+import { areCodes, returnSchema, returns, words } from './returns.ts';
 
 export interface AppProcessOptions {
   /** The path of the application's module. */
@@ -26,7 +24,9 @@ export interface AppProcessOptions {
   readonly callMsMax?: number | undefined;
   /** Receives the application's output. Default: standard error. */
   readonly output?: (text: string) => void;
-  /** Kills the process. */
+  /** Called when a long call, such as `open`, reports progress. */
+  readonly progress?: () => void;
+  /** Ends the process. */
   readonly signal?: AbortSignal;
 }
 
@@ -48,6 +48,16 @@ export type CompactExecuted = Position & { readonly codes: string | undefined; r
 export const resultsOf = (codes: string): Result[] =>
   JSON.parse(codes).map((code: 0 | string) => (code === 0 ? 'applied' : { refused: code }));
 
+interface Pending {
+  readonly method: Call['method'];
+  done(value: unknown, micros: number): void;
+  reject(error: AppError): void;
+}
+
+const CLOSED = 'the application was closed';
+/** [APP-18] Users wait for these calls, so no progress extends their time. */
+const isUrgent = (method: Call['method']): boolean => method === 'execute' || method === 'admit' || method === 'query';
+
 export class AppProcess {
   /** After the last call that has returned. */
   position!: Position;
@@ -57,16 +67,17 @@ export class AppProcess {
   has!: Readonly<Record<'admit' | 'query' | 'snapshots', boolean>>;
   /** Resolves to the reason when the process is gone. */
   readonly ended: Promise<AppError>;
-  readonly #child: ChildProcess;
-  readonly #calls: { done(value: unknown, micros: number): void; reject(error: AppError): void }[] = [];
+  readonly #run: AppRun;
+  readonly #calls: Pending[] = [];
   #failure: AppError | null = null;
+  #isClosing = false;
   /** Tenths of the timeout that the oldest call has used. A stall of the daemon counts as one. */
   #ticks = 0;
 
   /** @throws AppError */
-  static async start(options: AppProcessOptions): Promise<AppProcess> {
+  static async start(options: AppProcessOptions, launch = launchChild): Promise<AppProcess> {
     options.signal?.throwIfAborted();
-    const app = new AppProcess(options);
+    const app = new AppProcess(options, launch);
     try {
       return Object.assign(
         app,
@@ -77,41 +88,24 @@ export class AppProcess {
     }
   }
 
-  private constructor({
-    callMsMax = 30_000,
-    output = (text) => process.stderr.write(text),
-    signal,
-  }: AppProcessOptions) {
-    const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^SYNOD_|PASSPHRASE/i.test(name)));
-    const child = fork(modulePath('daemon/app/child.ts'), [String(process.pid)], {
-      env,
-      execArgv: [NO_DEBUGGER],
-      serialization: 'advanced',
-      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
-    });
-    this.#child = child;
-    for (const stream of [child.stdout, child.stderr]) stream?.setEncoding('utf8').on('data', output);
+  private constructor(
+    { callMsMax = 30_000, output = (text) => process.stderr.write(text), progress, signal }: AppProcessOptions,
+    launch: typeof launchChild,
+  ) {
+    this.#run = launch({ output, message: (message) => this.#receive(message, progress) });
     const timer = setInterval(() => {
-      if (this.#calls.length > 0 && ++this.#ticks > 10) this.#fail(`no answer within ${callMsMax} ms`, 'app-hung');
+      const method = this.#calls[0]?.method;
+      if (method === undefined || ++this.#ticks <= 10) return;
+      const remedy = `raise limits.appCallMsMax${isUrgent(method) ? '' : ', or call chain.progress()'}`;
+      this.#fail(`${method}: no answer within ${callMsMax} ms; if it is only slow, ${remedy}`, 'app-hung');
     }, callMsMax / 10);
-    const abort = () => void this.kill();
+    // An application that has not opened has nothing to close.
+    const abort = () => void (this.position === undefined ? this.kill() : this.close());
     signal?.addEventListener('abort', abort);
-    const ended = deferred<AppError>();
-    this.ended = ended.promise;
-    const end = (reason: string) => {
+    this.ended = this.#run.ended.then((reason) => {
       clearInterval(timer);
       signal?.removeEventListener('abort', abort);
-      ended.resolve(this.#fail(reason));
-    };
-    child.on('exit', (code, signal) => end(`the process ended with ${signal ?? code}`));
-    child.on('error', ({ message }) => (child.pid === undefined ? end(message) : this.#fail(message)));
-    child.on('message', (result: Return) => {
-      // Some libraries send messages of their own to a parent.
-      if (typeof result !== 'object' || result === null) return;
-      if ('error' in result) this.#fail(result.error);
-      if (!('micros' in result)) return;
-      this.#ticks = 0;
-      this.#calls.shift()?.done(result.value, result.micros);
+      return this.#reject(new AppError('app-failed', words.parse(reason ?? CLOSED)));
     });
   }
 
@@ -130,9 +124,10 @@ export class AppProcess {
       { method: 'execute', height, hash, time, packed: pack(transactions) },
       bill,
     );
-    // The copy frees the buffer of the whole message.
-    this.position = { height, hash: new Uint8Array(done.hash) };
-    return { ...this.position, codes: done.codes, durable: done.durable };
+    if (done.codes !== undefined && !areCodes(done.codes, transactions.length))
+      throw this.#fail('execute: the results are malformed');
+    this.position = { height, hash: done.hash };
+    return { ...this.position, codes: done.codes, durable: Math.min(done.durable, height) };
   }
 
   /** Returns the first refusal, if there is one. */
@@ -155,7 +150,9 @@ export class AppProcess {
   /** Make no other call until this one has returned. */
   async restore(snapshot: Snapshot, chunks: AsyncIterable<Bytes> | Iterable<Bytes>): Promise<Position> {
     for await (const chunk of chunks) await this.#call({ method: 'restore', snapshot, chunk });
-    this.position = await this.#call({ method: 'restore', snapshot, chunk: null });
+    const position = await this.#call<Position | undefined>({ method: 'restore', snapshot, chunk: null });
+    if (position === undefined) throw this.#fail('restore: the answer is malformed');
+    this.position = position;
     return this.position;
   }
 
@@ -164,29 +161,53 @@ export class AppProcess {
     await this.ended;
   }
 
-  /** Lets the process exit, and kills it after a second. */
-  async close(): Promise<void> {
-    if (this.#child.connected) this.#child.disconnect();
-    const timer = setTimeout(() => void this.kill(), 1_000);
-    await this.ended;
-    clearTimeout(timer);
+  /** [APP-16] Lets the application close. Returns the reason if it has failed, then or earlier. */
+  async close(): Promise<AppError | null> {
+    if (!this.#isClosing && this.#failure === null) this.#run.close();
+    this.#isClosing = true;
+    const error = await this.ended;
+    return error.message.endsWith(CLOSED) ? null : error;
   }
 
   #call<Value>(call: Call, bill?: Bill): Promise<Value> {
     return new Promise((resolve, reject) => {
-      if (this.#failure !== null) return reject(this.#failure);
-      const done = (value: Value, micros: number) => {
-        bill?.(micros);
-        resolve(value);
+      if (this.#failure !== null || this.#isClosing) return reject(this.#failure ?? new AppError('app-failed', CLOSED));
+      const sentAt = performance.now();
+      const done = (value: unknown, micros: number) => {
+        // The application's word must not put a client into a debt that it cannot have caused.
+        bill?.(Math.min(micros, 1_000 * (performance.now() - sentAt)));
+        resolve(value as Value); // checked by `returns`
       };
-      this.#calls.push({ done, reject });
-      this.#child.send(call);
+      this.#calls.push({ method: call.method, done, reject });
+      this.#run.send(call);
     });
   }
 
+  #receive(message: unknown, progress: AppProcessOptions['progress']): void {
+    if (this.#failure !== null) return;
+    const { data: result } = returnSchema.safeParse(message);
+    const [call] = this.#calls;
+    if (result !== undefined && 'error' in result) return void this.#fail(result.error);
+    if (result !== undefined && 'progress' in result) {
+      if (call === undefined || isUrgent(call.method)) return;
+      this.#ticks = 0;
+      return progress?.();
+    }
+    if (result === undefined || call === undefined) return void this.#fail('a message answers no call');
+    const { success, data } = returns[call.method].safeParse(result.value);
+    if (!success) return void this.#fail(`${call.method}: the answer is malformed`);
+    this.#ticks = 0;
+    this.#calls.shift();
+    call.done(data, result.micros);
+  }
+
   #fail(reason: string, code: AppError['code'] = 'app-failed'): AppError {
-    this.#failure ??= new AppError(code, reason);
-    this.#child.kill('SIGKILL');
+    if (this.#failure === null) this.#run.kill();
+    return this.#reject(new AppError(code, reason));
+  }
+
+  #reject(error: AppError): AppError {
+    this.#failure ??= error;
     for (const { reject } of this.#calls.splice(0)) reject(this.#failure);
     return this.#failure;
   }

@@ -15,7 +15,10 @@ export type Call =
   /** One call for each chunk, and then one with null. */
   | { readonly method: 'restore'; readonly snapshot: Snapshot; readonly chunk: Bytes | null };
 
-export type Return = { readonly value: unknown; readonly micros: number } | { readonly error: string };
+export type Return =
+  | { readonly value: unknown; readonly micros: number }
+  | { readonly error: string }
+  | { readonly progress: true };
 
 /** Returns one buffer with each transaction after its length. Serializing many small buffers is much slower. */
 export function pack(transactions: readonly Bytes[]): Bytes {

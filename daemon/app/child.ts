@@ -1,17 +1,24 @@
 // The process of an application: loads the module, answers the daemon's calls, and checks the form of each result.
 
+import { Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import type { Application, Position, Refusal, Snapshots } from '../../client/ledger/application.ts';
 import { toHex } from '../../crypto/bytes.ts';
+import { moduleUrl } from '../own-files.ts';
 import { takeSignals } from '../signals.ts';
 import { type Call, CHUNK_BYTES_MAX, type Return, unpack } from './calls.ts';
 import { snapshotsByExport } from './exports.ts';
+import { CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
+import { offerOwnPackage } from './own-package.ts';
 
 type CallOf<Method> = Extract<Call, { method: Method }>;
 
+const PROGRESS_MS = 20;
+
 takeSignals({ hold: false });
+offerOwnPackage();
 
 let app: Application;
 let position: Position;
@@ -46,7 +53,7 @@ async function open({ module, chain }: CallOf<'open'>) {
   const { default: Ledger } = await import(pathToFileURL(module).href);
   demand(typeof Ledger === 'function', 'make the class of the application the default export');
   app = new Ledger();
-  const opened = await app.open(chain);
+  const opened = await app.open({ ...chain, progress });
   position = checked(opened);
   demand(!app.export === !app.import, 'implement both `export` and `import`, or neither');
   copier = app.snapshots ?? snapshotsByExport(app, chain.directory, () => position);
@@ -99,6 +106,7 @@ async function restore({ snapshot, chunk }: CallOf<'restore'>) {
   if (chunk !== null) return void (await Promise.race([done, new Promise((taken) => chunks.write(chunk, taken))]));
   chunks.end();
   position = checked(await done, snapshot.height);
+  restoring = undefined;
   return position;
 }
 
@@ -132,25 +140,43 @@ async function answer(call: Call): Promise<unknown> {
   }
 }
 
-const send = (result: Return) => process.send?.(result);
+const channel = new Socket({ fd: 3, allowHalfOpen: true }).on('error', () => undefined);
+const send = (result: Return, sent?: (error?: Error | null) => void) => sendFrame(channel, result, sent);
 let last = Promise.resolve();
 let hasFailed = false;
-process.on('message', (call: Call) => {
+
+function inTurn(method: string, work: () => Promise<void>): void {
   last = last.then(async () => {
     if (hasFailed) return;
-    const began = performance.now();
-    try {
-      send({ value: await answer(call), micros: 1_000 * (performance.now() - began) });
-    } catch (error) {
+    await work().catch((error) => {
       hasFailed = true;
-      send({ error: `${call.method}: ${error instanceof Error ? error.stack : String(error)}` });
-    }
+      send({ error: `${method}: ${error instanceof Error ? error.stack : String(error)}` });
+    });
+  });
+}
+
+let reportedAt = Number.NEGATIVE_INFINITY;
+/** [APP-18] The write is synchronous, so this also works in a call that never yields. */
+function progress(): void {
+  if (performance.now() < reportedAt + PROGRESS_MS) return;
+  reportedAt = performance.now();
+  send({ progress: true });
+}
+
+readFrames(channel, CALL_JSON_MAX, (message) => {
+  const call = message as Call; // the application trusts its node
+  inTurn(call.method, async () => {
+    const began = performance.now();
+    send({ value: await answer(call), micros: 1_000 * (performance.now() - began) });
   });
 });
-process.on('disconnect', () => process.exit(0));
-// A signal to the whole process group is for the daemon, which ends this process after draining.
+// [APP-16] If the write fails, the parent is dead. Then the watching thread ends this process together with its children.
+channel.on('end', () =>
+  inTurn('close', async () => {
+    if (restoring === undefined) await app?.close?.();
+    send({ progress: true }, (error) => error ?? process.exit(0));
+  }),
+);
+// A signal to all processes of a service is for the parent, which then closes this one.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => undefined);
-// [APP-1] A looping application never sees the disconnect, so another thread watches the parent.
-// The parent passes its id, because it may have died before this line runs.
-const watch = `setInterval(() => process.ppid === ${Number(process.argv[2])} || process.kill(process.pid, 'SIGKILL'), 200)`;
-new Worker(watch, { eval: true }).unref();
+new Worker(moduleUrl('daemon/app/family.ts'), { workerData: { appParent: Number(process.argv[2]) } });

@@ -144,7 +144,9 @@ export class Executor {
         this.mismatch = error instanceof ForeignState ? 'foreign' : undefined;
         this.#failedAt = Math.max(this.#failedAt, this.height);
         meter.count('synod_app_restarts_total');
-        logger.error({ height: this.height, error: reasonOf(error) }, 'the application is restarted');
+        // [APP-18] `synod why` sends the operator to this line, whatever `log.level` is.
+        const loud = logger.child?.({}, { level: 'error' }) ?? logger;
+        loud.error({ height: this.height, error: reasonOf(error) }, 'the application is restarted');
         await this.#pause();
       }
     }
@@ -160,10 +162,14 @@ export class Executor {
   async #run(): Promise<void> {
     const { host, config, replica, peers, logger, signal } = this.#parts;
     const { chainId, name } = replica.genesis;
+    const began = performance.now();
     const options: StartOptions = {
       signal,
       chain: { chainId, name },
       callMsMax: config.limits.appCallMsMax,
+      progress: () => {
+        if (this.process === null && performance.now() - began > STUCK_MS) this.trouble ??= 'behind';
+      },
       output: (text) => logger.info({ text: text.trimEnd().slice(0, 4_096) }, 'output of the application'),
     };
     const app = await host.start('state', options);
@@ -174,7 +180,8 @@ export class Executor {
     } finally {
       this.process = null;
       this.#busySince = null;
-      await app.kill();
+      const error = await app.close();
+      if (error !== null && signal.aborted) logger.warn({ error: error.message }, 'the application has not closed');
     }
     this.trouble = app.has.snapshots ? 'restoring' : 'stranded';
     // Without the blocks in between, the remaining ones are useless.

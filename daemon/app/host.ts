@@ -1,11 +1,16 @@
 // The place where an application runs and keeps its state. Only a host touches the state's folder, which may belong to another user.
 
+import { readFile, rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import type { ChainFacts } from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { adoptDraft, makeDirectory, setContentAside, settleFolder, writeWhole } from '../../storage/files.ts';
 import type { NodeConfig } from '../config.ts';
-import { AppProcess, type AppProcessOptions } from './app-process.ts';
-import { StateFolder } from './state-folder.ts';
+import { deferred } from '../deferred.ts';
+import { AppError, AppProcess, type AppProcessOptions } from './app-process.ts';
+import { CLOSE_MS_MAX } from './launch.ts';
+import { SocketHost } from './supervisor.ts';
 
 /** A `draft` may replace the state. A `trial` never does, so a check cannot disturb a running node. */
 export type Slot = 'state' | 'draft' | 'trial';
@@ -21,29 +26,99 @@ export interface AppHost {
   adoptDraft(): Promise<void>;
   /** Leaves an empty state, and returns the folder that keeps the old one. */
   setAside(): Promise<string>;
-  /** Reads a small file that travels with a state, such as `synod-diverged`. The application can change it. */
+  /** Reads a small file that travels with a state, such as `synod-diverged`. The application can change it. Call `start` first. */
   readNote(name: `synod-${string}`, slot?: Slot): Promise<Bytes | null>;
   writeNote(name: `synod-${string}`, bytes: Bytes | null, slot?: Slot): Promise<void>;
   freeBytes(): Promise<number>;
 }
 
-export const hasApp = ({ app }: Pick<NodeConfig, 'app'>): boolean => app !== undefined;
+export const hasApp = ({ app, appSocket }: Pick<NodeConfig, 'app' | 'appSocket'>): boolean =>
+  (app ?? appSocket) !== undefined;
 
-export function appHostOf({ app, dataDir }: Pick<NodeConfig, 'app' | 'dataDir'>): AppHost | null {
+export function appHostOf({
+  app,
+  appSocket,
+  dataDir,
+}: Pick<NodeConfig, 'app' | 'appSocket' | 'dataDir'>): AppHost | null {
+  if (appSocket !== undefined) return new SocketHost(appSocket);
   return app === undefined ? null : new ChildHost(app, join(dataDir, 'app'));
 }
 
-/** Runs the application as a child of this process. */
-class ChildHost extends StateFolder implements AppHost {
-  readonly #module: string;
+/** Runs the application as a child of this process. The state's folder may be a mount point or a link, so drafts lie inside it. */
+export class ChildHost implements AppHost {
+  readonly module: string;
+  readonly #folder: string;
+  /** Each promise resolves when the slot's user has ended. */
+  readonly #users = new Map<Slot, Promise<void>>();
 
-  constructor(module: string, directory: string) {
-    super(directory);
-    this.#module = module;
+  constructor(module: string, folder: string) {
+    this.module = module;
+    this.#folder = folder;
   }
 
-  async start(slot: Slot, options: StartOptions): Promise<AppProcess> {
-    const directory = await this.prepare(slot);
-    return AppProcess.start({ ...options, module: this.#module, chain: { ...options.chain, directory } });
+  start(slot: Slot, options: StartOptions): Promise<AppProcess> {
+    return new Promise((resolve, reject) => {
+      this.using([slot], async (directory) => {
+        const app = await AppProcess.start({ ...options, module: this.module, chain: { ...options.chain, directory } });
+        resolve(app);
+        await app.ended;
+      }).catch(reject);
+    });
+  }
+
+  clearDraft(slot: Exclude<Slot, 'state'> = 'draft'): Promise<void> {
+    return this.using([slot], (directory) => rm(directory, { recursive: true }));
+  }
+
+  adoptDraft(): Promise<void> {
+    return this.using(['state', 'draft'], (directory) => adoptDraft(directory, this.#path('draft')));
+  }
+
+  setAside(): Promise<string> {
+    return this.using(['state'], setContentAside);
+  }
+
+  readNote(name: string, slot: Slot = 'state'): Promise<Bytes | null> {
+    return readFile(join(this.#path(slot), name)).catch((error) => {
+      if (error.code === 'ENOENT') return null;
+      throw error;
+    });
+  }
+
+  async writeNote(name: string, bytes: Bytes | null, slot: Slot = 'state'): Promise<void> {
+    const path = join(await this.#made(slot), name);
+    await (bytes === null ? rm(path, { force: true }) : writeWhole(path, bytes));
+  }
+
+  async freeBytes(): Promise<number> {
+    const { bavail, bsize } = await statfs(await this.#made('state'));
+    return bavail * bsize;
+  }
+
+  /** [APP-16] Makes `work` the only user of the slots, and gives it the first one's folder. Waits for a user that may be closing. */
+  async using<Value>(slots: readonly [Slot, ...Slot[]], work: (directory: string) => Promise<Value>): Promise<Value> {
+    const late = pause(CLOSE_MS_MAX + 2_000, true, { ref: false });
+    const userOf = () => slots.map((slot) => this.#users.get(slot)).find((user) => user !== undefined);
+    for (let user = userOf(); user !== undefined; user = userOf())
+      if (await Promise.race([user, late]))
+        throw new AppError('app-failed', `the ${slots[0]} is in use: stop the node or the command that uses it`);
+    const done = deferred<void>();
+    for (const slot of slots) this.#users.set(slot, done.promise);
+    try {
+      if (slots[0] === 'state') await settleFolder(this.#folder);
+      return await work(await this.#made(slots[0]));
+    } finally {
+      for (const slot of slots) this.#users.delete(slot);
+      done.resolve();
+    }
+  }
+
+  async #made(slot: Slot): Promise<string> {
+    await makeDirectory(this.#path(slot));
+    return this.#path(slot);
+  }
+
+  #path(slot: Slot): string {
+    return slot === 'state' ? this.#folder : join(this.#folder, `.synod-${slot}`);
   }
 }

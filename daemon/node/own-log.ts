@@ -24,7 +24,7 @@ import type { NodeContext } from './services.ts';
 const RECENT_BYTES_MAX = 16 << 20;
 
 export interface OwnLogOptions {
-  readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks' | 'app'>;
+  readonly config: Pick<NodeConfig, 'epochsFile' | 'retainBlocks' | 'app' | 'appSocket'>;
   readonly genesis: Genesis;
   /** The position that the log must have reached. Null or sequence 0 allows any. */
   readonly floor: LogPosition | null;

@@ -91,7 +91,6 @@ t.test('[OPS-11] folders are filled in one way', async (t) => {
     'cli/node/repair.ts',
     'cli/log/follow.ts',
     'cli/audit/verify.ts',
-    'daemon/app/snapshots.ts',
   ];
   const otherWays = ({ path, text }: Pick<Source, 'path' | 'text'>) => [
     ...(renamers.includes(path) ? [] : linesWith(text, /\brename(Sync)?\(|\brename(Sync)? as /)),

@@ -1,0 +1,65 @@
+// `synod app serve`: runs an application for a node that belongs to another user (ADR 31).
+
+import { once } from 'node:events';
+import { accessSync, chmodSync, constants, lstatSync, rmSync } from 'node:fs';
+import { createConnection } from 'node:net';
+import { resolve } from 'node:path';
+import { Command } from 'commander';
+import { ChildHost } from '../../daemon/app/host.ts';
+import { Supervisor } from '../../daemon/app/supervisor.ts';
+import { reasonOf } from '../../storage/errors.ts';
+import { makeDirectory } from '../../storage/files.ts';
+import { usageError } from '../shared/errors.ts';
+
+/** Some versions of Node silently cut a longer path. */
+const SOCKET_PATH_BYTES_MAX = 103;
+
+export const serveCommand = () =>
+  new Command('serve')
+    .description('run an application for a node, as a user that cannot read the key')
+    .argument('<module>', "the application's module")
+    .requiredOption('--state <folder>', "the application's folder")
+    .requiredOption('--socket <path>', "the node's `appSocket`; this user and the socket's group may open it")
+    .addHelpText(
+      'after',
+      '\nExamples:\n  $ synod app serve ledger.js --state /var/lib/synod-app --socket /run/synod-app/app.sock',
+    )
+    .action(serve);
+
+async function serve(module: string, { state, socket }: { state: string; socket: string }): Promise<void> {
+  const host = new ChildHost(resolve(module), resolve(state));
+  const supervisor = new Supervisor(host, (text) => process.stdout.write(text));
+  const stopped = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
+  await orRefuse('the module', 'Give a file that this user can read; the unit takes it from SYNOD_APP.', () =>
+    accessSync(host.module, constants.R_OK),
+  );
+  await orRefuse('--state', 'Give a folder that this user owns.', () =>
+    makeDirectory(state).then(() => accessSync(state, constants.W_OK)),
+  );
+  await orRefuse('--socket', 'Give a short, unused path in a folder that this user owns.', async () => {
+    if (Buffer.byteLength(socket) > SOCKET_PATH_BYTES_MAX) throw new Error('the path is too long');
+    await removeIfStale(socket);
+    await once(supervisor.server.listen({ path: socket }), 'listening');
+    chmodSync(socket, 0o660);
+  });
+  process.stdout.write(`serving ${host.module} at ${socket}\n`);
+  await stopped;
+  await supervisor.close();
+  // A client may keep its connection open.
+  process.exit(0);
+}
+
+async function removeIfStale(path: string): Promise<void> {
+  if (lstatSync(path, { throwIfNoEntry: false })?.isSocket() !== true) return;
+  const probe = createConnection(path);
+  await once(probe, 'connect').catch(({ code }) => code === 'ECONNREFUSED' && rmSync(path));
+  probe.destroy();
+}
+
+async function orRefuse(what: string, remedy: string, work: () => unknown): Promise<void> {
+  try {
+    await work();
+  } catch (error) {
+    throw usageError(`${what} cannot be used: ${reasonOf(error)}`, remedy);
+  }
+}

@@ -1,0 +1,43 @@
+// [APP-17] Ends an application's process together with all that it has started. As a thread of that process, this file watches the parent.
+
+import { readdir, readFile } from 'node:fs/promises';
+import { setTimeout as pause } from 'node:timers/promises';
+import { workerData } from 'node:worker_threads';
+
+/** Descendants inherit this variable, so it also finds those that have left the process group. */
+export const FAMILY = 'SYNOD_APP_FAMILY';
+const ROUNDS_MAX = 50;
+
+function kill(pid: number): void {
+  try {
+    process.kill(pid, 'SIGKILL');
+  } catch {
+    // It has ended.
+  }
+}
+
+/** Kills the other processes that have the mark, and waits for their end. Only Linux shows marks. */
+async function endMarked(mark: string): Promise<void> {
+  const killIfMarked = async (pid: number) => {
+    const isMarked = (await readFile(`/proc/${pid}/environ`, 'latin1').catch(() => '')).includes(`${FAMILY}=${mark}`);
+    if (isMarked) kill(pid);
+    return isMarked;
+  };
+  for (let round = 0; round < ROUNDS_MAX; round++) {
+    const pids = (await readdir('/proc').catch(() => [])).map(Number).filter((pid) => pid > 0 && pid !== process.pid);
+    if (!(await Promise.all(pids.map(killIfMarked))).includes(true)) return;
+    await pause(20);
+  }
+}
+
+export async function endFamily(leader: number, mark: string): Promise<void> {
+  kill(-leader);
+  await endMarked(mark);
+}
+
+// [APP-1] A looping application notices nothing. The parent passes its id, because it may have died before this runs.
+if (workerData?.appParent !== undefined) {
+  while (process.ppid === workerData.appParent) await pause(200);
+  await endMarked(process.env[FAMILY]!); // the parent has set it
+  kill(-process.pid);
+}

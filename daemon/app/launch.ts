@@ -1,0 +1,81 @@
+// Starts the process of an application, as a child of a node, of a command or of a supervisor.
+
+import { spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import type { Duplex } from 'node:stream';
+import { modulePath } from '../own-files.ts';
+import { NO_DEBUGGER } from '../signals.ts';
+import type { Call } from './calls.ts';
+import { endFamily, FAMILY } from './family.ts';
+import { ANSWER_JSON_MAX, readFrames, sendFrame } from './frames.ts';
+
+/** The time for the calls that wait, and for the application's `close`. */
+export const CLOSE_MS_MAX = 15_000;
+const TAIL_CHARS = 4_096;
+const DRAIN_MS = 1_000;
+
+/** One run of an application, here or behind a socket. */
+export interface AppRun {
+  send(call: Call): void;
+  /** Lets the application finish its calls and close. Kills it if that takes too long. */
+  close(): void;
+  kill(): void;
+  /** Resolves to the reason when all processes are gone, or to null after a clean stop. */
+  readonly ended: Promise<string | null>;
+}
+
+export interface AppListener {
+  message(untrusted: unknown): void;
+  output(text: string): void;
+}
+
+export function launchChild(listener: AppListener): AppRun {
+  const mark = randomUUID();
+  const env = Object.entries(process.env).filter(([name]) => !/^SYNOD_|PASSPHRASE|^CREDENTIALS_/i.test(name));
+  const child = spawn(process.execPath, [NO_DEBUGGER, modulePath('daemon/app/child.ts'), String(process.pid)], {
+    env: { ...Object.fromEntries(env), [FAMILY]: mark },
+    // It leads a process group, and gets no signals from the terminal.
+    detached: true,
+    stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
+  });
+  // Without free file descriptors there are no pipes, and `once` rejects.
+  const channel = child.stdio?.[3] as Duplex | undefined;
+  let [tail, isClosing] = ['', false];
+  let reason: string | undefined;
+  let timer: NodeJS.Timeout | undefined;
+  const kill = (why?: string) => {
+    reason ??= why;
+    child.kill('SIGKILL');
+  };
+  for (const stream of [child.stdout, child.stderr]) stream?.setEncoding('utf8').on('data', listener.output);
+  child.stderr?.on('data', (text) => {
+    tail = (tail + text).slice(-TAIL_CHARS);
+  });
+  // The exit tells more than the error of a system call.
+  channel?.on('error', (error) => 'syscall' in error || kill(error.message));
+  if (channel) readFrames(channel, ANSWER_JSON_MAX, listener.message);
+  const drained = new Promise((resolve) => child.on('close', resolve));
+  const exited = async ([code, signal]: unknown[]) => {
+    await endFamily(child.pid!, mark); // it has run
+    // [APP-18] The last words may still be in the pipe. A process that has escaped may keep that open.
+    clearTimeout(timer);
+    timer = setTimeout(() => {
+      for (const stream of child.stdio) stream?.destroy();
+    }, DRAIN_MS);
+    await drained;
+    clearTimeout(timer);
+    if (isClosing && code === 0) return null;
+    return `${reason ?? `the process ended with ${signal ?? code}`}${tail && `; its last words: ${tail.trim()}`}`;
+  };
+  return {
+    send: (call) => channel?.writable && sendFrame(channel, call),
+    close: () => {
+      isClosing = true;
+      channel?.end();
+      timer ??= setTimeout(() => kill(`close: no end within ${CLOSE_MS_MAX} ms`), CLOSE_MS_MAX);
+    },
+    kill,
+    ended: once(child, 'exit').then(exited, ({ message }) => message),
+  };
+}

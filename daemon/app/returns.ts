@@ -1,0 +1,48 @@
+// [APP-15] What a node accepts from an application. The checks in child.ts only help the author, since the application can bypass them.
+
+import { z } from 'zod';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { printableUpTo } from '../../protocol/base/printable.ts';
+import { type Call, CHUNK_BYTES_MAX } from './calls.ts';
+
+const CODE_CHARS_MAX = 64;
+/** A code in JSON, if each character is escaped. */
+const QUOTED_CHARS_MAX = 6 * CODE_CHARS_MAX + 3;
+
+export const bytesUpTo = (max: number) =>
+  z.custom<Bytes>((bytes) => bytes instanceof Uint8Array && bytes.length <= max);
+/** Text for a log or a terminal. */
+export const words = z.string().transform((text) => printableUpTo(5_000)(text.slice(0, 9_000).replace(/\s+/g, ' ')));
+const count = z.int().min(0);
+const hash = bytesUpTo(32).refine(({ length }) => length === 32);
+const hex = z.string().regex(/^[0-9a-f]{64}$/);
+const position = z.object({ height: count, hash });
+const refusal = z.object({ refused: z.string().transform(printableUpTo(CODE_CHARS_MAX)), index: count.optional() });
+const small = bytesUpTo(CHUNK_BYTES_MAX);
+
+export const returnSchema = z.union([
+  z.object({ value: z.unknown().optional(), micros: z.number().min(0) }),
+  z.object({ error: words }),
+  z.object({ progress: z.literal(true) }),
+]);
+
+/** Fields that are not named here are dropped. */
+export const returns = {
+  open: z.object({
+    position,
+    tie: z.object({ chainId: hex.optional(), blockHash: hex.optional() }),
+    has: z.object({ admit: z.boolean(), query: z.boolean(), snapshots: z.boolean() }),
+  }),
+  execute: position.extend({ codes: z.string().optional(), durable: count }),
+  admit: z.union([z.literal('sound'), refusal]),
+  query: z.union([refusal, position.extend({ value: small.nullable(), proof: small.optional() })]),
+  take: position.extend({ chunks: count.max(1 << 20) }),
+  chunk: small,
+  restore: position.optional(),
+} satisfies Record<Call['method'], z.ZodType>;
+
+/** Returns true if the text is a list of so many results, so that `resultsOf` can parse it safely. */
+export const areCodes = (codes: string, count: number): boolean =>
+  codes.length <= 2 + count * QUOTED_CHARS_MAX &&
+  codes.replace(/"(?:[ !#-[\]-\uffff]|\\["\\bfnrt]|\\u[0-9a-f]{4}){0,64}"/g, '0') ===
+    `[${'0,'.repeat(count).slice(0, -1)}]`;

@@ -1,0 +1,213 @@
+// [APP-14] An application under another user (ADR 31): the server of `synod app serve`, and the host that calls it. One connection carries
+// one request, or one run. The application can take the server's place, so the caller believes nothing, and is never asked for anything.
+
+import { createConnection, createServer, type Server, type Socket } from 'node:net';
+import { PassThrough } from 'node:stream';
+import { setTimeout as pause } from 'node:timers/promises';
+import { z } from 'zod';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { reasonOf } from '../../storage/errors.ts';
+import { deferred } from '../deferred.ts';
+import { AppError, AppProcess } from './app-process.ts';
+import type { Call } from './calls.ts';
+import { ANSWER_JSON_MAX, CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
+import type { AppHost, ChildHost, Slot, StartOptions } from './host.ts';
+import { type AppListener, type AppRun, CLOSE_MS_MAX, launchChild } from './launch.ts';
+import { bytesUpTo, words } from './returns.ts';
+
+/** Raise this if a node and a supervisor of different releases would misunderstand each other. */
+const PROTOCOL = 1;
+const NOTE_BYTES_MAX = 64 << 10;
+/** More than the calls that can wait at one time. */
+const UNREAD_BYTES_MAX = 64 << 20;
+const GREETING_MS_MAX = 5_000;
+/** Adopting a draft deletes the old state, which may be large. */
+const REQUEST_MS_MAX = 600_000;
+const NOTE_MS_MAX = 30_000;
+
+const slot = z.enum(['state', 'draft', 'trial']);
+const name = z.templateLiteral(['synod-', z.string().regex(/[a-z-]{1,64}/)]);
+const note = bytesUpTo(NOTE_BYTES_MAX).nullable();
+const requestSchema = z.discriminatedUnion('request', [
+  z.object({ request: z.literal('start'), slot }),
+  z.object({ request: z.literal('clearDraft'), slot: slot.exclude(['state']) }),
+  z.object({ request: z.literal(['adoptDraft', 'setAside', 'freeBytes']) }),
+  z.object({ request: z.literal('readNote'), name, slot }),
+  z.object({ request: z.literal('writeNote'), name, slot, note }),
+]);
+type HostRequest = z.output<typeof requestSchema>;
+/** The last message of a connection. */
+const endSchema = z.object({ ended: words.nullable(), value: z.unknown().optional() });
+
+export class SocketHost implements AppHost {
+  readonly #path: string;
+
+  constructor(path: string) {
+    this.#path = path;
+  }
+
+  start(slot: Slot, options: StartOptions): Promise<AppProcess> {
+    // The supervisor decides the module and the folder.
+    const blank = { ...options, module: '', chain: { ...options.chain, directory: '' } };
+    return AppProcess.start(blank, ({ message }) => this.#connect({ request: 'start', slot }, message));
+  }
+
+  clearDraft = (slot: Exclude<Slot, 'state'> = 'draft') => this.#ask({ request: 'clearDraft', slot }, z.void());
+  adoptDraft = () => this.#ask({ request: 'adoptDraft' }, z.void());
+  setAside = () => this.#ask({ request: 'setAside' }, words);
+  freeBytes = () => this.#ask({ request: 'freeBytes' }, z.number().min(0), NOTE_MS_MAX);
+  readNote = (name: `synod-${string}`, slot: Slot = 'state') =>
+    this.#ask({ request: 'readNote', name, slot }, note, NOTE_MS_MAX);
+  writeNote = (name: `synod-${string}`, note: Bytes | null, slot: Slot = 'state') =>
+    this.#ask({ request: 'writeNote', name, slot, note }, z.void(), NOTE_MS_MAX);
+
+  async #ask<Value>(request: HostRequest, schema: z.ZodType<Value>, msMax = REQUEST_MS_MAX): Promise<Value> {
+    const run = this.#connect(request, () => run.kill());
+    const timer = setTimeout(run.kill, msMax);
+    const problem = await run.ended;
+    clearTimeout(timer);
+    const { success, data } = schema.safeParse(run.value());
+    if (problem === null && success) return data;
+    throw new AppError('app-failed', `${request.request}: ${problem ?? 'the answer is malformed'}`);
+  }
+
+  /** Sends nothing before the greeting, because the socket's owner could link it to any other service. */
+  #connect(request: HostRequest, receive: AppListener['message']): AppRun & { value(): unknown } {
+    const ended = deferred<string | null>();
+    const givingUp = new AbortController();
+    let last: z.output<typeof endSchema> | undefined;
+    let socket: Socket | undefined;
+    let waiting: object[] | null = [request];
+    const end = (reason: string | null) => {
+      ended.resolve(reason);
+      givingUp.abort();
+      socket?.destroy();
+    };
+    const endAfter = (ms: number, reason: () => string | false) =>
+      pause(ms, null, { signal: givingUp.signal }).then(
+        () => reason() && end(String(reason())),
+        () => undefined,
+      );
+    const send = (message: object) => {
+      if (socket === undefined || waiting !== null) return waiting?.push(message);
+      sendFrame(socket, message);
+      if (socket.writableLength > UNREAD_BYTES_MAX) end('the supervisor does not read its calls');
+    };
+    const onMessage = (message: unknown) => {
+      if (waiting !== null) {
+        if (Object(message).supervisor !== PROTOCOL)
+          return end(`the supervisor at ${this.#path} is of another release: restart it and the node`);
+        const first = waiting;
+        waiting = null;
+        first.forEach(send);
+      } else if ('ended' in Object(message)) {
+        last = endSchema.parse(message);
+        end(last.ended);
+      } else receive(message);
+    };
+    let problem = 'no greeting';
+    const dial = () => {
+      if (givingUp.signal.aborted) return;
+      socket = createConnection(this.#path);
+      readFrames(socket, ANSWER_JSON_MAX, onMessage);
+      socket.on('end', () => end('the supervisor has closed the connection'));
+      socket.on('error', (error: NodeJS.ErrnoException) => {
+        problem = error.code ?? words.parse(error.message);
+        // The supervisor may be starting.
+        if (error.syscall === 'connect') setTimeout(dial, 250).unref();
+        else end(`the connection to the supervisor has failed: ${problem}`);
+      });
+    };
+    dial();
+    const remedy = () =>
+      problem === 'EACCES' ? "run this as the node's user" : 'start `synod app serve`, or the unit synod-app';
+    void endAfter(
+      GREETING_MS_MAX,
+      () => waiting !== null && `no supervisor at ${this.#path} (${problem}): ${remedy()}`,
+    );
+    const stop = (how: 'close' | 'kill', ms: number) => {
+      if (waiting !== null) return end('the supervisor has not answered');
+      send({ stop: how });
+      void endAfter(ms, () => 'the supervisor has not answered');
+    };
+    return {
+      send,
+      close: () => stop('close', CLOSE_MS_MAX + 2_000),
+      kill: () => stop('kill', 2_000),
+      ended: ended.promise,
+      value: () => last?.value,
+    };
+  }
+}
+
+/** Serves a host to those who may open the socket. */
+export class Supervisor {
+  readonly server: Server = createServer((socket) => this.#serve(socket));
+  readonly #runs = new Set<AppRun>();
+  readonly #host: ChildHost;
+  readonly #log: (text: string) => void;
+
+  constructor(host: ChildHost, log: (text: string) => void) {
+    this.#host = host;
+    this.#log = log;
+  }
+
+  /** Resolves when every application has closed. */
+  async close(): Promise<void> {
+    this.server.close();
+    for (const run of this.#runs) run.close();
+    await Promise.all([...this.#runs].map(({ ended }) => ended));
+  }
+
+  #serve(socket: Socket): void {
+    const finish = (ended: string | null, value?: unknown) => {
+      if (ended !== null) this.#log(`synod: ${ended}\n`);
+      sendFrame(socket, { ended, value }, () => socket.end());
+    };
+    // The calls wait here until the run has begun.
+    const calls = new PassThrough({ objectMode: true });
+    let isFirst = true;
+    socket.on('error', () => undefined).on('close', () => calls.end());
+    readFrames(socket, CALL_JSON_MAX, (message) => {
+      if (!isFirst) return void calls.write(message);
+      isFirst = false;
+      const request = requestSchema.parse(message);
+      const done =
+        request.request === 'start'
+          ? this.#run(request.slot, socket, calls).then(finish)
+          : this.#answer(request).then((value) => finish(null, value));
+      done.catch((error) => finish(reasonOf(error)));
+    });
+    sendFrame(socket, { supervisor: PROTOCOL });
+  }
+
+  async #answer(request: Exclude<HostRequest, { request: 'start' }>): Promise<unknown> {
+    switch (request.request) {
+      case 'clearDraft':
+        return this.#host.clearDraft(request.slot);
+      case 'readNote':
+        return this.#host.readNote(request.name, request.slot);
+      case 'writeNote':
+        return this.#host.writeNote(request.name, request.note, request.slot);
+      default:
+        return this.#host[request.request]();
+    }
+  }
+
+  #run(slot: Slot, socket: Socket, calls: PassThrough): Promise<string | null> {
+    return this.#host.using([slot], async (directory) => {
+      if (!this.server.listening || socket.destroyed) return 'the supervisor stops';
+      const run = launchChild({ message: (message) => sendFrame(socket, Object(message)), output: this.#log });
+      this.#runs.add(run);
+      // [APP-16] If the node is gone, the application still gets its clean stop.
+      calls.on('end', run.close).on('data', (call: Call | { readonly stop: 'close' | 'kill' }) => {
+        if ('stop' in call) return call.stop === 'kill' ? run.kill() : run.close();
+        const { module } = this.#host;
+        run.send(call.method === 'open' ? { ...call, module, chain: { ...call.chain, directory } } : call);
+      });
+      const ended = await run.ended;
+      this.#runs.delete(run);
+      return ended ?? (this.server.listening ? null : 'the supervisor stops');
+    });
+  }
+}
