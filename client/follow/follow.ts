@@ -275,10 +275,12 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       this.#ask();
       return;
     }
-    const room = this.#room();
-    if (room < this.#world.settings.followBlocksMax / 2) return;
-    this.#credit += room;
-    this.#source.send({ kind: 'credit', blocks: room });
+    // Many blocks may wait for one certificate. Then no consumer can make room, and only more blocks help.
+    const isStarved = this.#credit === 0 && this.#buffer.length === 0;
+    if (!isStarved && this.#room() < this.#world.settings.followBlocksMax / 2) return;
+    const blocks = Math.max(1, this.#room());
+    this.#credit += blocks;
+    this.#source.send({ kind: 'credit', blocks });
   }
 
   #message(message: GatewayMessage): void {
@@ -327,11 +329,6 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       return;
     }
     this.#world.certified();
-    // A full buffer of blocks may wait for one certificate. Then allow a few more blocks.
-    if (this.#credit === 0 && this.#buffer.length === 0 && this.#chain.unproved > 0) {
-      this.#credit = 1;
-      this.#source?.send({ kind: 'credit', blocks: 1 });
-    }
     this.#grant();
   }
 

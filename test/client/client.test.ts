@@ -693,6 +693,18 @@ t.test('blocks without a certificate wait for a later certificate, even beyond t
   t.same(heights(await take(client.follow({ from: 'oldest', to: 12 }))), range(1, 12));
 });
 
+t.test('a consumer that comes back gets the blocks that waited for a far certificate', async (t) => {
+  const { log, replicas, connect } = await cluster(t);
+  log.uncertified = (height) => height > 2 && height < 20;
+  log.grow(20);
+  const client = await connect({ followBlocksMax: 16 });
+  const stream = client.follow({ from: 1, to: 20 });
+  await until(() => replicas.some(({ apis }) => [...apis].some(({ follow }) => follow?.sent === 16)));
+  const asked = replicas.map(({ heard }) => heard.length);
+  await until(() => replicas.every(({ heard }, i) => heard.length >= asked[i]! + 3));
+  t.same(heights(await take(stream)), range(1, 20));
+});
+
 t.test('a consumer that stops is not sent more than it granted', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.grow(100);
