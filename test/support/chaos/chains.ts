@@ -28,26 +28,31 @@ function isStuck(error: unknown): null {
   throw error;
 }
 
-/** Reads from the oldest stored block. Begins again if the node prunes meanwhile, as it does when a hold has ended (LOG-20). */
+/**
+ * Reads from the oldest stored block. Begins again if the node prunes meanwhile, as it does when a hold has ended (LOG-20). A node may
+ * still fill a gap (LOG-18), so only a reading that gets no further fails.
+ */
 export async function readChain(network: Network, name: string, to: number): Promise<ReadChain> {
   const client = await connectTo(network, name);
-  const read = async (): Promise<ReadChain> => {
-    const chain: ReadChain = { from: 0, digests: [], places: new Map(), twice: [], gaps: [] };
-    const sequences = new Map<string, number>();
-    const stream = client.follow({ from: 'oldest', to });
-    for (;;) {
-      const next = stream.next();
-      const step = await (chain.from === 0 ? next : within(stuckMs, next, 'a block').catch(isStuck));
-      if (step === null) break;
-      if (step.done) return chain;
-      if (chain.from === 0) chain.from = step.value.header.height;
-      addBlock(chain, step.value, sequences);
-    }
-    await stream.return?.();
-    return read();
-  };
+  let reached = { height: 0, at: performance.now() };
   try {
-    return await within(settleMsMax, read(), `all blocks of ${name} up to ${to}`);
+    while (performance.now() - reached.at < settleMsMax) {
+      const chain: ReadChain = { from: 0, digests: [], places: new Map(), twice: [], gaps: [] };
+      const sequences = new Map<string, number>();
+      const stream = client.follow({ from: 'oldest', to });
+      for (;;) {
+        const step = await within(chain.from === 0 ? settleMsMax : stuckMs, stream.next(), 'a block').catch(isStuck);
+        if (step === null) break;
+        if (step.done) return chain;
+        const { height } = step.value.header;
+        if (height > reached.height) reached = { height, at: performance.now() };
+        if (chain.from === 0) chain.from = height;
+        addBlock(chain, step.value, sequences);
+      }
+      await stream.return?.();
+    }
+    const status = JSON.stringify(client.status().find((each) => each.name === name));
+    throw new Error(`${name} serves no block above ${reached.height} of ${to}: ${status}`);
   } finally {
     await client.close();
   }
