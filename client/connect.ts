@@ -14,7 +14,7 @@ import { EpochChain } from '../protocol/verify/verify.ts';
 import { Client } from './client.ts';
 import { ClientError } from './errors.ts';
 import { accepting, readGenesis } from './genesis.ts';
-import { learnEpochs, learnTimeoutMs } from './net/epochs.ts';
+import { isRecovered, learnEpochs, learnTimeoutMs } from './net/epochs.ts';
 import { type ClientOptions, refuseUnknown, type Settings, settingsOf } from './options.ts';
 
 const seen = new SeenSignatures(1_024);
@@ -99,7 +99,9 @@ export async function connect(request: ConnectRequest): Promise<Client> {
     if (epochs.beyond !== null) throw new ClientError('rules-unknown');
     // A fork of the epochs may be the reason that too few replicas answered.
     if (epochs.last.epoch > given) await compareEpochs(known, given);
-    if (unready !== undefined && (await isRecovered(known))) throw new ClientError('recovery-unknown');
+    const talk = { epochs, crypto, openSocket: settings.openSocket, timeoutMs: settings.connectTimeoutMs / 8 };
+    const urls = known.replicas.map(({ url }) => url);
+    if (unready !== undefined && (await isRecovered(urls, talk))) throw new ClientError('recovery-unknown');
     if (unready !== undefined) throw unready;
   } catch (error) {
     await client.close();
@@ -164,14 +166,6 @@ async function compareEpochs({ epochs, replicas, settings, crypto }: Knowing, gi
     if (fork !== null && fork > given) throw new ClientError('epoch-fork', { epoch: fork, replica: name });
   };
   await Promise.all(replicas.map(ask));
-}
-
-/** [REC-23] True if a node's epoch comes from a recovery that the caller has not accepted. */
-async function isRecovered({ epochs, replicas, settings, crypto }: Knowing): Promise<boolean> {
-  const timeoutMs = settings.connectTimeoutMs / 8;
-  const talk = { epochs, crypto, openSocket: settings.openSocket, timeoutMs };
-  const answers = await Promise.all(replicas.map(({ url }) => learnEpochs({ ...talk, url })));
-  return answers.some(({ code }) => code === 'recovery-unknown');
 }
 
 const isKnown = (epochs: EpochChain, name: string): boolean =>

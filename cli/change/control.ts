@@ -20,9 +20,17 @@ import {
   type EpochDocument,
   encodeControl,
 } from '../../protocol/verify/verify.ts';
-import { combineControls, inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
+import {
+  type ControlFile,
+  combineControls,
+  inOrder,
+  readControlFile,
+  writeControlFile,
+} from '../shared/control-file.ts';
+import { learnFrom, loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { examineNetwork } from '../shared/examine.ts';
+import { bytesOf } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import {
   announceDefault,
@@ -65,6 +73,15 @@ export const epochCommand = (name: string) =>
   );
 
 export type EpochOptions = OptionsOf<typeof epochCommand> & { readonly json?: true };
+
+/** [REC-32] A recovery is judged for the epoch that its own file proves. The members cannot be asked, because they are stopped. */
+async function epochFor(file: string, { body, annex }: ControlFile, options: EpochOptions): Promise<EpochAtHand> {
+  if (annex === undefined) return epochAtHand(options, body.changes);
+  const { genesis } = findGenesis(options);
+  const epochs = loadEpochs(genesis, undefined);
+  learnFrom(file, annex.links.map(bytesOf), epochs);
+  return { genesis, epoch: epochs.last, standings: null, later: null };
+}
 
 /** Returns the current epoch, from the files at hand and from the members. */
 export async function epochAtHand(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochAtHand> {
@@ -121,7 +138,7 @@ Examples:
 
 async function show(file: string, options: EpochOptions): Promise<void> {
   const control = readControlFile(file);
-  const atHand = await epochAtHand(options, control.body.changes);
+  const atHand = await epochFor(file, control, options);
   await showPlan(control, atHand, options);
 }
 
@@ -144,7 +161,7 @@ const defineSign = () =>
 async function sign(file: string, options: OptionsOf<typeof defineSign>): Promise<void> {
   const control = readControlFile(file);
   announceDefault(options);
-  const atHand = await epochAtHand(options, control.body.changes);
+  const atHand = await epochFor(file, control, options);
   const { epoch } = atHand;
   const plan = planOf(epoch, control, heightOf(atHand, options), atHand.standings, atHand.later);
   for (const line of planInWords(plan)) note(line);

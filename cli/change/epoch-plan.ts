@@ -134,7 +134,9 @@ function judge(epoch: EpochDocument, control: Control, height: Height) {
 }
 
 const judgeAny = (epoch: EpochDocument, control: Control, height: Height) =>
-  recoveryIn(control.body) === null ? judgeControl(epoch, control, height) : judgeRecovery(epoch, control);
+  recoveryIn(control.body) === null
+    ? judgeControl(epoch, control, height)
+    : judgeRecovery(native.sha256, epoch, control);
 
 /** Adds an all-zero signature for every operator and new key. Only for the judge, which verifies no signature. */
 function complete(epoch: EpochDocument, control: Control, height: Height): Control {

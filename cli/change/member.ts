@@ -12,7 +12,7 @@ import { asHeight } from '../../protocol/base/types.ts';
 import { ADDRESS_PATTERN, ISSUERS_MAX, NAME_PATTERN, parameterNames } from '../../protocol/chain/genesis.ts';
 import { isStated } from '../../protocol/epoch/control.ts';
 import { agreedOf, type EpochDocument } from '../../protocol/epoch/document.ts';
-import { type Change, type Control, encodeControlBody } from '../../protocol/verify/verify.ts';
+import { type Change, encodeControlBody } from '../../protocol/verify/verify.ts';
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile, refuseExisting } from '../shared/input-files.ts';
@@ -211,7 +211,7 @@ async function promote(file: string, { key, at, passphraseFile }: OptionsOf<type
   const height = asHeight(at);
   const signature = signJoin(secret, { chainId: control.body.chainId, digest: control.digest, height });
   const others = control.joins.filter((join) => !equalBytes(join.publicKey, publicKey));
-  const joined: Control = inOrder({ ...control, joins: [...others, { publicKey, height, signature }] });
+  const joined = inOrder({ ...control, joins: [...others, { publicKey, height, signature }] });
   await writeControlFile(file, joined, true);
   await writeLine(`${toHex(publicKey)} has signed ${file} at height ${at}`);
 }
@@ -221,7 +221,7 @@ export function nameOf(name: string): string {
   throw usageError(`${JSON.stringify(name)}: a name of 1 to 32 characters out of a-z, 0-9 and -`);
 }
 
-function addressOf(url: string): string {
+export function addressOf(url: string): string {
   if (ADDRESS_PATTERN.test(url)) return url;
   throw usageError(`--address ${JSON.stringify(url)}: such as ws://10.0.0.5:7000 or wss://host:7000`);
 }

@@ -5,14 +5,17 @@
 import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
 import { blocksUpTo } from '../../daemon/node/accepted-chain.ts';
 import { certificateIn } from '../../keys/guard/recovery.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHeight } from '../../protocol/base/types.ts';
+import { blockHash } from '../../protocol/chain/block.ts';
 import { NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { FILE_BYTES_MAX, hexBytes as hex } from '../shared/control-file.ts';
 import { Complaint } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 
@@ -24,24 +27,29 @@ export interface Found {
 
 export interface Memory {
   readonly chainId: string;
-  /** The encoded epoch proofs up to the epoch of the log. */
+  /** The encoded epoch proofs up to the latest epoch that the member knows. */
   readonly proofs: readonly Bytes[];
   readonly member: string;
   /** True if the member knows its votes in this epoch, and signs no more. False for an observer, or after a lost sign-state. */
   readonly isSealed: boolean;
   readonly found: readonly Found[];
+  /** [REC-33] True if the log lacks early blocks. */
+  readonly isPruned: boolean;
+  /** The newest stable checkpoint of a pruned log. */
+  readonly state: Bytes | null;
 }
 
 /** The part of a log that this file reads. The simulator has its own implementation. */
 export interface LogAtHand {
   readonly log: Pick<LogStore, 'head' | 'lowest' | 'readDecided'>;
-  readonly recovered: Pick<RecoveredLog, 'accepted'>;
+  readonly recovered: Pick<RecoveredLog, 'accepted'> & Partial<Pick<RecoveredLog, 'checkpoint'>>;
 }
 
-/** [REC-21] The certificate that the guard holds (`lock`), and the last one among the decided blocks. */
-export async function certifiedIn(own: LogAtHand, lock: Bytes | null): Promise<Found[]> {
+/** [REC-21] The certificate that the guard holds (`lock`), the last one among the decided blocks, and that of the epoch's `start`. */
+export async function certifiedIn(own: LogAtHand, lock: Bytes | null, start?: Certificate): Promise<Found[]> {
   const { log } = own;
   const certificates = lock === null ? [] : [certificateIn(lock)];
+  if (start !== undefined) certificates.push(start);
   // The last of the blocks may be covered by a certificate that was still to come.
   for (let { head } = log; head >= log.lowest && head > 0; head = asHeight(head - 1)) {
     const bytes = (await log.readDecided(head))?.certificate ?? null;
@@ -56,15 +64,13 @@ export async function certifiedIn(own: LogAtHand, lock: Bytes | null): Promise<F
 
 /** Null: the log does not lead to this block. */
 async function headerOf(own: LogAtHand, { height, hash }: Certificate): Promise<Bytes | null> {
-  const { log } = own;
+  const { log, recovered } = own;
   if (height > log.head) return blocksUpTo({ height, hash }, own)?.at(-1)?.headerBytes ?? null;
-  const decided = await log.readDecided(height);
-  return decided !== undefined && equalBytes(decided.hash, hash) ? decided.bytes.header : null;
+  // A log that begins at a checkpoint has only the header of that block.
+  const header = (await log.readDecided(height))?.bytes.header ?? recovered.checkpoint?.header;
+  return header !== undefined && equalBytes(blockHash(native.sha256, header), hash) ? header : null;
 }
 
-const FILE_BYTES_MAX = 64 << 20;
-
-const hex = z.string().regex(/^(?:[0-9a-f]{2})+$/, 'lower-case hex');
 const schema = z.strictObject({
   synod: z.literal('memory'),
   version: z.literal(1),
@@ -73,9 +79,11 @@ const schema = z.strictObject({
   isSealed: z.boolean(),
   found: z.array(z.strictObject({ certificate: hex, header: hex.nullable() })).max(8),
   links: z.array(hex),
+  isPruned: z.boolean().default(false),
+  state: hex.nullable().default(null),
 });
 
-export async function writeMemory(file: string, { found, proofs, ...memory }: Memory): Promise<void> {
+export async function writeMemory(file: string, { found, proofs, state, ...memory }: Memory): Promise<void> {
   const json: z.input<typeof schema> = {
     synod: 'memory',
     version: 1,
@@ -85,6 +93,7 @@ export async function writeMemory(file: string, { found, proofs, ...memory }: Me
       header: header === null ? null : toHex(header),
     })),
     links: proofs.map(toHex),
+    state: state && toHex(state),
   };
   await writeFile(file, `${JSON.stringify(json, null, 2)}\n`, { flag: 'wx' });
 }
@@ -96,11 +105,10 @@ export function readMemory(file: string): Memory {
       sentence: `${file}: ${problem}`,
       remedy: 'Give files that `synod recover seal` wrote, unchanged.',
     });
-  const { chainId, member, isSealed, found, links } = readJsonFile(file, schema, FILE_BYTES_MAX, malformed);
+  const { found, links, state, ...memory } = readJsonFile(file, schema, FILE_BYTES_MAX, malformed);
   return {
-    chainId,
-    member,
-    isSealed,
+    ...memory,
+    state: state === null ? null : bytesOf(state),
     proofs: links.map(bytesOf),
     found: found.map(({ certificate, header }) => {
       const decoded = decodeCertificate(bytesOf(certificate));

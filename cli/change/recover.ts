@@ -4,23 +4,26 @@
 import { readFileSync } from 'node:fs';
 import { appendFile, mkdir } from 'node:fs/promises';
 import { Command } from 'commander';
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { recoveriesFile } from '../../daemon/config.ts';
 import { writeEpochs } from '../../daemon/node/epoch-files.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
-import { LeadingProofs } from '../../inspect/proofs/file-proofs.ts';
+import { openState, stateFile } from '../../daemon/node/recovery-state.ts';
 import { changeInWords } from '../../inspect/why/change.ts';
-import { GuardError } from '../../keys/errors.ts';
-import { bindSignState, inspectSignState, sealEpoch } from '../../keys/guard/sign-state-file.ts';
+import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
-import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import { asEpoch, type Hash } from '../../protocol/base/types.ts';
+import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { epochOf } from '../../protocol/engine/begin-epoch.ts';
+import { Observer } from '../../protocol/engine/observer.ts';
 import {
   type Change,
   type Control,
   certificateOf,
+  decodeControl,
+  decodeEpochProof,
   type EpochChain,
   type EpochDocument,
   encodeControl,
@@ -30,20 +33,22 @@ import {
   recoveryIn,
 } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
+import { writeWhole } from '../../storage/files.ts';
 import { isChainFile, readChainFile } from '../shared/chain-file.ts';
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
-import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
+import { learnFrom, loadEpochs, notProved, ownEpochsFile } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
 import { bytesOf, firstBytes, refuseExisting } from '../shared/input-files.ts';
-import { announceDefault, findGenesis, locate, nodeArgument, offlineCommand, type Where } from '../shared/network.ts';
+import { announceDefault, findGenesis, locate, offlineCommand, type Where } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
-import { epochsOf, votesProblem } from '../shared/votes.ts';
+import { refused } from './control.ts';
 import { planInWords, planOf } from './epoch-plan.ts';
-import { keyOf, nameOf } from './member.ts';
-import { certifiedIn, readMemory, writeMemory } from './memory-file.ts';
-import { type FileCertificates, planRecovery, type RecoveryPlan } from './recovery-plan.ts';
+import { addressOf, keyOf, nameOf } from './member.ts';
+import { readMemory } from './memory-file.ts';
+import { defineSeal, seal } from './recover-seal.ts';
+import { type FileCertificates, holds, planLatest, type RecoveryBase, type RecoveryPlan } from './recovery-plan.ts';
 
 export function recoverCommand() {
   const recover = new Command('recover')
@@ -53,10 +58,11 @@ export function recoverCommand() {
       `
 Use it only if the network cannot go on otherwise: \`synod repair --readmit\` brings back one member at a time without it. The steps:
 
-  1. At each member that has its sign-state, and at each observer: stop it, and \`recover seal\`. It never votes in this epoch again.
-  2. Each member that has lost its sign-state gets a new key: \`synod restore BACKUP --to DIR --new-key\`. Without a backup: a config as before, and a key by
+  0. Make sure that a quorum of the operators still has its keys: \`recover seal --plan\` names them, and changes nothing.
+  1. Each member that has lost its sign-state gets a new key: \`synod restore BACKUP --to DIR --new-key\`. Without a backup: a config as before, and a key by
      \`synod keys generate FILE --sign-state GENESIS\`.
-  3. With all files from step 1 in one place: \`recover draft --plan\` shows what would be lost, \`--out\` writes the recovery.
+  2. At each member and each observer, restored ones too: stop it, and \`recover seal\`. It never votes in this epoch again.
+  3. With all files from step 2 in one place: \`recover draft --plan\` shows what would be lost, \`--out\` writes the recovery.
   4. A quorum of the operators signs it (\`synod control sign\`), and each new key (\`synod member promote --at 0\`).
   5. At each member: \`recover accept\`, then \`synod start\`.
 
@@ -65,69 +71,15 @@ Examples:
   $ synod recover draft node-0.memory node-1.memory --key node-2=new-2.key --key node-3=new-3.key --network net/genesis.json --plan
   $ synod recover accept recovery.json --network net/node-0`,
     );
-  recover
-    .command('seal')
-    .description('end the epoch for this member, which is stopped, and write down what it knows')
-    .addArgument(nodeArgument())
-    .requiredOption('--out <file>', 'a new file')
-    .action(seal);
+  recover.addCommand(defineSeal().action(seal));
   recover.addCommand(defineDraft().action(draft));
   recover.addCommand(
     offlineCommand('accept')
       .description('trust a recovery: in a stopped node, or else in the genesis file that clients and verifiers use')
-      .argument('<file>', 'the recovery, signed')
+      .argument('<file>', 'the recovery, signed; for clients and verifiers its hash is enough')
       .action(accept),
   );
   return recover;
-}
-
-/** [REC-20] Seals before writing the file, so that no later vote can make the file outdated. */
-async function seal(node: string | undefined, { out }: { readonly out: string }): Promise<void> {
-  refuseExisting(out);
-  const files = await ownFilesOf(node);
-  announceDefault({ network: node });
-  const { config, genesis } = files;
-  const epochs = epochsOf(files);
-  const isMember = epochs.last.members.some(({ name }) => name === config.member);
-  if (isMember && (await votesProblem(files)) === null)
-    throw new Complaint({
-      code: 'recovery-unneeded',
-      sentence: 'a quorum of the other members vote: this network goes on without a recovery',
-      remedy: 'A seal cannot be broken. `synod repair CONFIG` says what this member needs.',
-    });
-  const hadLog = hasRun(config);
-  await withOwnLog(files, null, async (own) => {
-    const document = epochOf(native.sha256, genesis, own.recovered);
-    if (!isByzantine(document.protocol)) throw new GuardError('guard-memory-lost', { member: config.member });
-    const proofs = epochs.proofs.slice(0, document.epoch);
-    if (proofs.length < document.epoch)
-      throw usageError(
-        `${config.epochsFile} does not lead to epoch ${document.epoch}`,
-        'Copy that file of another member here.',
-      );
-    const lock = await sealOwn(files, document, hadLog);
-    const found = await certifiedIn(own, lock?.certificate ?? null);
-    const isSealed = lock !== null;
-    await writeMemory(out, { chainId: toHex(genesis.chainId), member: config.member, proofs, isSealed, found });
-    await writeLine(
-      `${config.member}: ${isSealed ? `votes no more in epoch ${document.epoch}` : 'has no memory of its votes'}; blocks up to ${own.log.head} are decided; see ${out}`,
-    );
-  });
-}
-
-/** Returns null if this replica has no vote in the epoch, or has forgotten its votes. */
-async function sealOwn(
-  { config, keys }: OwnFiles,
-  { epoch, members }: EpochDocument,
-  hadLog: boolean,
-): Promise<{ readonly certificate: Uint8Array | null } | null> {
-  const self = members.find(({ name }) => name === config.member);
-  const key = keys.find(({ owner }) => self !== undefined && equalBytes(owner.publicKey, self.publicKey));
-  if (key === undefined) return null;
-  // [FND-4] Refuses a file that was put back. A founder that never started could not bind later, because it has a log now.
-  await bindSignState({ path: key.signState, owner: key.owner }, hadLog);
-  const lock = await sealEpoch({ path: key.signState, owner: key.owner }, epoch);
-  return lock === 'forgotten' ? null : { certificate: lock };
 }
 
 const defineDraft = () =>
@@ -144,6 +96,7 @@ const defineDraft = () =>
       'a new replica key for a member: key file, or public key in hex; may be repeated',
       collected,
     )
+    .option('--address <name=url>', 'a new address for a member; may be repeated', collected)
     .option('--plan', 'write nothing: show what would be lost, and what comes next')
     .option('--out <file>', 'a new file')
     .option('--force', 'write it even if something would be lost');
@@ -157,25 +110,34 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
   const epochs = loadEpochs(genesis, undefined);
   const evidence: FileCertificates[] = [];
   for (const file of files) evidence.push(await evidenceIn(file, genesis, epochs));
-  const { last: epoch } = epochs;
-  const plan = planRecovery(epoch, evidence);
-  for (const line of inWords(plan, epoch)) await writeLine(line);
-  const { base, sealed, sealedMin, lost } = plan;
-  if (base === null)
+  const plan = planLatest(epochs, evidence);
+  if (plan === null)
     throw new Complaint({
       code: 'recovery-without-base',
-      sentence: `no block of epoch ${epoch.epoch} is certified in these files and stored in a log`,
-      remedy: 'If the first epoch has no block, create a new network. Otherwise find a log that has one.',
+      sentence: 'no block is certified in these files and stored in a log',
+      remedy:
+        'Give the file of `synod recover seal` from a node or a restored backup that has a log. If the chain has no block, create a new network.',
     });
+  const { epoch, base, sealed, sealedMin, lost } = plan;
+  const supply = supplyOf(base, epoch, epochs, evidence);
+  for (const line of [...inWords(plan, epoch, evidence), ...supply.lines]) await writeLine(line);
   const changes: Change[] = [
     { change: 'recover', header: base.header, certificate: encodeCertificate(base.certificate) },
-    ...(options.key ?? []).map(newKey),
+    ...pairsOf('key', options.key).map(
+      ([name, key]): Change => ({ change: 'replace-replica-key', name, publicKey: keyOf(key) }),
+    ),
+    ...pairsOf('address', options.address).map(
+      ([name, url]): Change => ({ change: 'change-address', name, address: addressOf(url) }),
+    ),
   ];
   const { chainId, hash: epochHash } = epoch;
   const validUntil = base.certificate.height;
   const payload = encodeControlBody({ chainId, epoch: epoch.epoch, epochHash, validUntil, changes });
-  const recovery = inOrder({ payload, signatures: [], joins: [] });
-  for (const line of planInWords(planOf(epoch, recovery, validUntil, null))) await writeLine(line);
+  const annex = { links: epochs.proofs.slice(0, epoch.epoch).map(toHex), state: supply.state && toHex(supply.state) };
+  const recovery = inOrder({ payload, signatures: [], joins: [], annex });
+  const change = planOf(epoch, recovery, validUntil, null);
+  for (const line of planInWords(change)) await writeLine(line);
+  if (change.after === null) throw refused(change.refusals[0]);
   const { quorum } = quorumsOf(epoch);
   const voting = epoch.members.filter(
     ({ name }) => sealed.includes(name) || changes.some((change) => 'publicKey' in change && change.name === name),
@@ -204,27 +166,52 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
   await writeLine(`last, at each member: synod recover accept ${out} --network NODE, and synod start NODE`);
 }
 
-function newKey(text: string): Change {
-  const [, name, key] = /^([^=]+)=(.+)$/.exec(text) ?? [];
-  if (name === undefined || key === undefined) throw usageError(`--key ${text}: name=key is required`);
-  return { change: 'replace-replica-key', name: nameOf(name), publicKey: keyOf(key) };
+function pairsOf(flag: string, texts: readonly string[] = []): [string, string][] {
+  return texts.map((text) => {
+    const [, name, value] = /^([^=]+)=(.+)$/.exec(text) ?? [];
+    if (name === undefined || value === undefined) throw usageError(`--${flag} ${text}: name=${flag} is required`);
+    return [nameOf(name), value];
+  });
+}
+
+/** [REC-33] Returns the checkpoint with which a member without a log reaches the base, and the steps that remain for operators. */
+function supplyOf(base: RecoveryBase, epoch: EpochDocument, epochs: EpochChain, evidence: readonly FileCertificates[]) {
+  const holders = evidence.flatMap((file) => (holds(file, base.certificate.hash) && file.memory) || []);
+  const members = holders.filter(({ member }) => epoch.members.some(({ name }) => name === member));
+  const suppliers = members.length > 0 ? members : holders;
+  const name = suppliers[0]?.member;
+  const state = suppliers.find((each) => openState(each.state, epochs, epoch.epoch) !== null)?.state ?? undefined;
+  const lines = [];
+  if (members.length === 0)
+    lines.push(`first: name ${name} in \`sources\` of each member: only it has the last blocks`);
+  if (state === undefined && suppliers.every(({ isPruned }) => isPruned))
+    lines.push(`first: copy data/log of ${name} to each member with a new key: no file has a certified checkpoint`);
+  return { state, lines };
 }
 
 function inWords(
-  { base, refused, sealed, sealedMin, lost }: RecoveryPlan,
+  { base, refused, sealed, sealedMin, lost }: RecoveryPlan & { readonly base: RecoveryBase },
   { epoch, members }: EpochDocument,
+  evidence: readonly FileCertificates[],
 ): string[] {
   const forgotten = members.filter(({ name }) => !sealed.includes(name)).map(({ name }) => name);
+  const { height, hash } = base.certificate;
+  const time = new Date(decodeHeader(base.header)?.time ?? 0).toJSON();
+  const ahead = evidence.find(({ memory }) => memory?.proofs.length === epoch)?.memory?.member;
+  const behind = evidence.flatMap(({ sealed: at }) =>
+    at && at.epoch < epoch && forgotten.includes(at.member) ? at : [],
+  );
   return [
     ...refused.map(({ file, code }) => `ignored: a certificate in ${file} is invalid [${code}]`),
     `sealed in epoch ${epoch}: ${sealed.join(', ') || 'nobody'}; not sealed: ${forgotten.join(', ') || 'nobody'}`,
-    ...(base === null
-      ? []
-      : [`the history goes on from block ${base.certificate.height}, ${toHex(base.certificate.hash)}`]),
+    ...behind.map(
+      (at) => `${at.member} knew only epoch ${at.epoch}: copy data/epochs of ${ahead} there, and seal it again`,
+    ),
+    `the history goes on from block ${height} of ${time}, ${toHex(hash)}`,
     ...lost.map(({ file, height, hash }) => `LOST: block ${height}, ${hash}, certified in ${file}, and in no log`),
     ...(sealed.length < sealedMin
       ? [
-          `beware: with fewer than ${sealedMin} members sealed, blocks may be lost that only the others know, and those might go on without you`,
+          `beware: with fewer than ${sealedMin} members sealed, any blocks above ${height} are lost, and the members that know them might go on without you`,
         ]
       : lost.length === 0
         ? ['no decided block is lost, if the sealed members have told the truth']
@@ -246,60 +233,92 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
   }
   const receipt = parseReceipt(readFileSync(file, 'utf8'));
   if (!('refused' in receipt)) {
-    learn(file, (receipt.epochs ?? []).map(bytesOf), epochs);
+    learnFrom(file, (receipt.epochs ?? []).map(bytesOf), epochs);
     // Only the last epoch's certificates count, so any other may be read by its protocol.
     return { file, sealed: null, found: [{ certificate: certificateOf(receipt, epochs.last), header: null }] };
   }
   const memory = readMemory(file);
   if (memory.chainId !== toHex(genesis.chainId)) throw notProved(file, 'chain-mismatch');
-  learn(file, memory.proofs, epochs);
+  learnFrom(file, memory.proofs, epochs);
   return {
     file,
     sealed: memory.isSealed ? { member: memory.member, epoch: memory.proofs.length } : null,
     found: memory.found,
+    memory,
   };
 }
 
-function learn(file: string, proofs: readonly Uint8Array[], epochs: EpochChain): void {
-  const leading = new LeadingProofs(epochs);
-  for (const proof of proofs) {
-    const problem = leading.take(proof);
-    if (problem !== null) throw notProved(file, problem.refused);
-  }
-}
-
-const notProved = (file: string, code: string): Complaint =>
-  new Complaint({
-    refused: code,
-    sentence: `not proved: ${file}`,
-    remedy: 'Is it of this network? If it rests on an earlier recovery, accept that first (`synod recover accept`).',
-  });
-
-/** [REC-23] Makes a replica or verifier on this host trust the recovery. */
+/** [REC-23] Makes a replica or verifier on this host trust the recovery. [REC-35] Writes nothing unless the node can start afterwards. */
 async function accept(file: string, where: Where): Promise<void> {
-  const control = readControlFile(file);
   announceDefault(where);
-  const { config, genesisFile: path } = locate(where);
+  const { config, genesisFile } = locate(where);
+  const { genesis } = findGenesis(where);
+  const trust = async (hashes: readonly Bytes[]) => {
+    const known = (genesis.recoveries ?? []).map(toHex);
+    for (const hash of hashes.map(toHex).reverse()) {
+      if (!known.includes(hash)) await appendFile(recoveriesFile(genesisFile), `${hash}\n`);
+      await writeLine(`accepted: recovery ${hash}`);
+    }
+  };
+  if (/^[0-9a-f]{64}$/.test(file)) return trust([bytesOf(file)]);
+  const control = readControlFile(file);
   const files = config && (await ownFilesOf(config.file));
   // A running replica would overwrite these files.
   for (const { signState, owner } of files?.keys ?? []) await inspectSignState(signState, owner);
-  const { genesis } = findGenesis(where);
-  const known = genesis.recoveries ?? [];
-  const accepting = { ...genesis, recoveries: [...known, control.digest] };
-  const epochs = loadEpochs(accepting, config === null ? undefined : ownEpochsFile(config));
-  const next = epochs.add(proofOf(file, control));
-  // The recovery ends an epoch that is unknown here. The peers will prove that epoch, and then the recovery.
-  const isLater = 'refused' in next && next.refused === 'certificate-epoch' && next.field === 'header.epoch';
-  if ('refused' in next && !isLater) throw notSigned(file, next.refused, next.field);
-  if (!known.some((hash) => equalBytes(hash, control.digest)))
-    await appendFile(recoveriesFile(path), `${toHex(control.digest)}\n`);
-  if (files !== null && !isLater) {
-    await mkdir(files.config.dataDir, { recursive: true, mode: 0o700 });
-    await writeEpochs(files.config.epochsFile, epochs, genesis);
+  const links = control.annex?.links.map(bytesOf) ?? [];
+  // [REC-32] The recovery names the hash of its epoch, so it vouches for the earlier recoveries that lead there.
+  const recoveries = [...(genesis.recoveries ?? []), ...links.flatMap(recoveryHashIn), control.digest];
+  const epochs = loadEpochs({ ...genesis, recoveries }, config === null ? undefined : ownEpochsFile(config));
+  const isForked = (code: string) => config !== null && code === 'epoch-fork';
+  for (const proof of [...links, proofOf(file, control)]) {
+    const added = epochs.add(proof);
+    if ('refused' in added) throw isForked(added.refused) ? leftOut(file) : notSigned(file, added.refused, added.field);
   }
-  await writeLine(`accepted: recovery ${toHex(control.digest)}`);
+  let isMember = false;
+  if (files !== null) {
+    isMember = await checkNode(file, files, epochs);
+    await mkdir(files.config.dataDir, { recursive: true, mode: 0o700 });
+    if (control.annex?.state !== undefined) await writeWhole(stateFile(files.config), bytesOf(control.annex.state));
+  }
+  await trust(epochs.recoveriesUpTo(asEpoch(control.body.epoch + 1)));
+  if (config !== null) await writeEpochs(config.epochsFile, epochs, genesis);
   for (const change of control.body.changes) await writeLine(`  ${changeInWords(change)}`);
-  if (config !== null) await writeLine(`next: synod start ${where.network ?? where.config ?? ''}`.trimEnd());
+  const node = where.network ?? where.config ?? [];
+  if (config !== null) await writeLine(['next: synod start', node, isMember ? [] : '--observe'].flat().join(' '));
+}
+
+/** Returns true if the node is a member after the recovery. Throws if its key or its log would keep it from starting. */
+async function checkNode(file: string, files: OwnFiles, epochs: EpochChain): Promise<boolean> {
+  const { config, genesis, keys } = files;
+  const self = epochs.last.members.find(({ name }) => name === config.member);
+  if (self !== undefined && !keys.some(({ owner }) => equalBytes(owner.publicKey, self.publicKey)))
+    throw new Complaint({
+      code: 'recovery-other-key',
+      sentence: `${file} gives ${self.name} the key ${toHex(self.publicKey)}, and ${config.file} names another`,
+      remedy: `Name that key's file as \`key\` there. If it is lost, accept only the hash of the recovery; \`synod member rotate\` replaces the key once the others run.`,
+    });
+  if (hasRun(config))
+    await withOwnLog(files, null, ({ recovered }) => {
+      const { document, height, hash } = new Observer({ sha256: native.sha256, genesis }, recovered);
+      const known = epochs.at(document.epoch) ?? document;
+      if (!equalBytes(known.hash, document.hash) || epochs.rulesOut({ epoch: document.epoch, height, hash }))
+        throw leftOut(file);
+    });
+  return self !== undefined;
+}
+
+const leftOut = (file: string): Complaint =>
+  new Complaint({
+    code: 'recovery-loses',
+    sentence: `this node knows blocks or epochs that ${file} leaves out`,
+    remedy:
+      'If no member has accepted it yet, run `synod recover seal` here, and draft again with that file. To give them up, move data/epochs, data/log and the state of the application aside, and run this again.',
+  });
+
+function recoveryHashIn(link: Bytes): Hash[] {
+  const proof = decodeEpochProof(link);
+  const control = 'refused' in proof ? proof : decodeControl(native.sha256, proof.control);
+  return 'refused' in control || recoveryIn(control.body) === null ? [] : [control.digest];
 }
 
 function proofOf(file: string, control: Control): Uint8Array {

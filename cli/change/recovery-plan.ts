@@ -6,9 +6,9 @@ import type { Crypto } from '../../crypto/provider.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { blockHash } from '../../protocol/chain/block.ts';
-import { signersOf } from '../../protocol/verify/epoch-chain.ts';
+import { decodeEpochProof, type EpochChain, signersOf } from '../../protocol/verify/epoch-chain.ts';
 import { type EpochDocument, verifyCertificate } from '../../protocol/verify/verify.ts';
-import type { Found } from './memory-file.ts';
+import type { Found, Memory } from './memory-file.ts';
 
 /** The certificates in one file. */
 export interface FileCertificates {
@@ -16,6 +16,8 @@ export interface FileCertificates {
   /** The member that wrote this file and the epoch that it sealed, if any. */
   readonly sealed: { readonly member: string; readonly epoch: number } | null;
   readonly found: readonly Found[];
+  /** Absent for a receipt or a chain file. */
+  readonly memory?: Memory;
 }
 
 export interface RecoveryBase {
@@ -36,18 +38,21 @@ export interface RecoveryPlan {
   readonly lost: readonly { readonly file: string; readonly height: number; readonly hash: string }[];
 }
 
-/** [REC-21] The base is the latest certificate, by view and then height, whose block is available. */
+/**
+ * [REC-21] The base is the latest certificate, by view and then height, whose block is available.
+ * [REC-31] If there is none, it is the block that began the epoch (`start`).
+ */
 export function planRecovery(
   epoch: EpochDocument,
   evidence: readonly FileCertificates[],
   crypto: Crypto = native,
+  start: RecoveryBase | null = null,
 ): RecoveryPlan {
   const signers = signersOf(epoch, crypto);
   const refused: { file: string; code: string }[] = [];
   const valid = evidence.flatMap(({ file, found }) =>
     found.flatMap(({ certificate, header }) => {
-      // Older epochs are in the history already.
-      if (certificate.epoch < epoch.epoch) return [];
+      if (certificate.epoch !== epoch.epoch) return [];
       const problem = verifyCertificate(certificate, signers);
       if (problem !== null) refused.push({ file, code: problem.refused });
       const isHeader = header !== null && equalBytes(blockHash(native.sha256, header), certificate.hash);
@@ -56,18 +61,41 @@ export function planRecovery(
   );
   valid.sort((a, b) => later(b.certificate, a.certificate));
   const base = valid.find(({ header }) => header !== null);
+  const isStartHeld = evidence.some((file) => holds(file, epoch.start.hash));
   const { n, quorum } = quorumsOf(epoch);
   const isLost = ({ certificate }: { readonly certificate: Certificate }) =>
     base === undefined ||
     (later(certificate, base.certificate) > 0 && !equalBytes(certificate.hash, base.certificate.hash)) ||
     (certificate.phase === 'commit' && certificate.height > base.certificate.height);
   return {
-    base: base?.header ? { certificate: base.certificate, header: base.header } : null,
+    base: base?.header ? { certificate: base.certificate, header: base.header } : isStartHeld ? start : null,
     refused,
     sealed: [...new Set(evidence.flatMap(({ sealed }) => (sealed?.epoch === epoch.epoch ? sealed.member : [])))],
     sealedMin: n - quorum + 1,
     lost: valid.filter(isLost).map(({ file, certificate: { height, hash } }) => ({ file, height, hash: toHex(hash) })),
   };
+}
+
+/** True if the log behind this file leads to the block. */
+export const holds = ({ found }: FileCertificates, hash: Uint8Array): boolean =>
+  found.some(({ header }) => header !== null && equalBytes(blockHash(native.sha256, header), hash));
+
+/** Returns the block that began this epoch, from the epoch's proof. Null for the first epoch. */
+export function startOf({ proofs }: EpochChain, epoch: number): RecoveryBase | null {
+  const proof = decodeEpochProof(proofs[epoch - 1] ?? new Uint8Array(0));
+  return 'refused' in proof ? null : { certificate: proof.certificate, header: proof.headerBytes };
+}
+
+/** [REC-35] Plans for the latest epoch that a log reaches. The changes that began later epochs are lost. */
+export function planLatest(epochs: EpochChain, evidence: readonly FileCertificates[]) {
+  const lost: RecoveryPlan['lost'][number][] = [];
+  for (const epoch of epochs.documents.toReversed()) {
+    const plan = planRecovery(epoch, evidence, native, startOf(epochs, epoch.epoch));
+    lost.push(...plan.lost);
+    if (plan.base !== null) return { ...plan, base: plan.base, lost, epoch };
+    lost.push({ file: `the proof of epoch ${epoch.epoch}`, height: epoch.start.height, hash: toHex(epoch.start.hash) });
+  }
+  return null;
 }
 
 const later = (a: Certificate, b: Certificate): number => a.view - b.view || a.height - b.height;

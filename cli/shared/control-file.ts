@@ -5,13 +5,24 @@ import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { STATE_BYTES_MAX } from '../../daemon/node/recovery-state.ts';
+import { EPOCHS_FILE_BYTES_MAX } from '../../inspect/proofs/epochs-file.ts';
 import { changeInWords } from '../../inspect/why/change.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
 import { Complaint } from './errors.ts';
 import { bytesOf, readJsonFile } from './input-files.ts';
 
-/** More than the largest control transaction in hex, with what surrounds it. */
-const fileBytesMax = 256 << 10;
+/** More than the largest control transaction and its annex in hex, with what surrounds them. */
+export const FILE_BYTES_MAX = (256 << 10) + 2 * (STATE_BYTES_MAX + EPOCHS_FILE_BYTES_MAX);
+
+export const hexBytes = z
+  .string()
+  .refine((text) => text.length % 2 === 0 && /^[0-9a-f]+$/.test(text), 'lower-case hex');
+
+/** [REC-32] [REC-33] The epoch proofs and the checkpoint that a member with an old backup needs. Nobody signs them: they prove themselves. */
+const annex = z.strictObject({ links: z.array(hexBytes), state: hexBytes.optional() });
+
+export type ControlFile = Control & { readonly annex?: z.output<typeof annex> | undefined };
 
 const hex = (bytes: number) =>
   z.string().regex(new RegExp(`^[0-9a-f]{${2 * bytes}}$`), `${2 * bytes} characters of lower-case hex`);
@@ -24,13 +35,15 @@ const schema = z.strictObject({
   chainId: hex(32),
   epoch: count,
   changes: z.array(z.string()),
-  payload: z.string().regex(/^(?:[0-9a-f]{2})+$/, 'lower-case hex'),
+  payload: hexBytes,
   signatures: z.array(z.strictObject({ operatorKey: hex(32), signature: hex(64) })),
   joins: z.array(z.strictObject({ publicKey: hex(32), height: count, signature: hex(64) })),
+  /** Only in a recovery. */
+  annex: annex.optional(),
 });
 
-export function readControlFile(file: string): Control {
-  const { payload, signatures, joins, chainId, epoch } = readJsonFile(file, schema, fileBytesMax, (problem) =>
+export function readControlFile(file: string): ControlFile {
+  const { payload, signatures, joins, chainId, epoch, annex } = readJsonFile(file, schema, FILE_BYTES_MAX, (problem) =>
     malformed(file, problem),
   );
   const control = decodeControl(
@@ -53,11 +66,11 @@ export function readControlFile(file: string): Control {
   // The readable fields must not mislead a person who does not decode the payload.
   if (toHex(control.body.chainId) !== chainId || control.body.epoch !== epoch)
     throw malformed(file, 'chainId and epoch are not those of the payload');
-  return control;
+  return annex === undefined ? control : { ...control, annex };
 }
 
-export async function writeControlFile(file: string, control: Control, replace: boolean): Promise<void> {
-  const { payload, body, signatures, joins } = control;
+export async function writeControlFile(file: string, control: ControlFile, replace: boolean): Promise<void> {
+  const { payload, body, signatures, joins, annex } = control;
   const json: z.input<typeof schema> = {
     synod: 'control',
     version: 1,
@@ -74,12 +87,13 @@ export async function writeControlFile(file: string, control: Control, replace: 
       height: each.height,
       signature: toHex(each.signature),
     })),
+    annex,
   };
   await writeFile(file, `${JSON.stringify(json, null, 2)}\n`, { flag: replace ? 'w' : 'wx' });
 }
 
 /** Merges the signatures and joins of several copies of one change. If a key has two joins, keeps the later. */
-export function combineControls(controls: readonly Control[]): Control | { readonly differs: number } {
+export function combineControls(controls: readonly ControlFile[]): ControlFile | { readonly differs: number } {
   const [first, ...rest] = controls;
   if (first === undefined) return { differs: 0 };
   const signatures = new Map(first.signatures.map((each) => [toHex(each.operatorKey), each]));
@@ -94,10 +108,10 @@ export function combineControls(controls: readonly Control[]): Control | { reado
 }
 
 /** Returns the change with its signatures and joins in wire order. */
-export function inOrder(control: Pick<Control, 'payload' | 'signatures' | 'joins'>): Control {
+export function inOrder(control: Pick<ControlFile, 'payload' | 'signatures' | 'joins' | 'annex'>): ControlFile {
   const ordered = decodeControl(native.sha256, encodeControl(control));
   if ('refused' in ordered) throw new Error(`control: ${ordered.refused} ${ordered.field}`);
-  return ordered;
+  return control.annex === undefined ? ordered : { ...ordered, annex: control.annex };
 }
 
 function malformed(file: string, problem: string): Complaint {

@@ -1,10 +1,12 @@
 // The file of epochs as the commands read it, beside a genesis document.
 
 import { existsSync, readFileSync, statSync } from 'node:fs';
+import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { unknownRules } from '../../daemon/node/history-error.ts';
 import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../../inspect/proofs/epochs-file.ts';
+import { LeadingProofs } from '../../inspect/proofs/file-proofs.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { Complaint } from './errors.ts';
@@ -30,3 +32,22 @@ export function loadEpochs(genesis: Genesis, file: string | undefined): EpochCha
       'Take the epochs of a replica of this network (GET /v1/epochs at its HTTP API), and the right genesis document.',
   });
 }
+
+/** Adds the epoch proofs that came in this file, from the first on. */
+export function learnFrom(file: string, proofs: readonly Bytes[], epochs: EpochChain): void {
+  const leading = new LeadingProofs(epochs);
+  for (const proof of proofs) {
+    const problem = leading.take(proof);
+    if (problem !== null) throw notProved(file, problem.refused);
+  }
+}
+
+export const notProved = (file: string, code: string): Complaint =>
+  new Complaint({
+    refused: code,
+    sentence: `not proved: ${file}`,
+    remedy:
+      code === 'recovery-unknown'
+        ? 'It rests on an earlier recovery. Accept that first: `synod recover accept HASH --network GENESIS.json`.'
+        : 'Is it of this network?',
+  });

@@ -66,7 +66,9 @@ export const complaints = {
   'nothing-to-undo': [failure, 'the quarantine has ended, or the earlier sign-state is not here'],
   'memory-file-malformed': [usage, 'give the files of `synod recover seal`, as they were written'],
   'recovery-unneeded': [failure, 'a quorum still votes; use `synod repair`'],
-  'recovery-without-base': [notProved, 'no given log holds a certified block of the epoch; find one'],
+  'recovery-without-base': [notProved, 'no given log holds a certified block; find one'],
+  'recovery-impossible': [failure, 'nothing was sealed; too few members have an operator, or the chain has no block'],
+  'recovery-other-key': [failure, 'the config names a key that the recovery does not give to this member'],
   'recovery-loses': [notProved, 'decided blocks may be lost; look for more logs, receipts and exports'],
   'recording-missing': [usage, 'give `data/recorder`, or one of its `.flight` files'],
   'recording-malformed': [usage, 'the file is no recording'],
@@ -195,6 +197,10 @@ const clientExits: Readonly<Partial<Record<ClientErrorCode, number>>> = {
   'receipt-invalid': EXIT.notProved,
 };
 
+const clientAdvice: Readonly<Partial<Record<ClientErrorCode, string>>> = {
+  'recovery-unknown': 'On this host: `synod recover accept HASH`, with the same --network.',
+};
+
 /** Returns the text for standard error, and the exit code. */
 export function explainError(error: unknown): { readonly text: string; readonly exit: number } {
   const told = (sentence: string, code: string, exit: number, remedy = '') => ({
@@ -210,7 +216,12 @@ export function explainError(error: unknown): { readonly text: string; readonly 
     return told(withFacts(storageSentences[error.code], error.fields), error.code, failure, storageAdvice[error.code]);
   if (error instanceof HistoryError) return told(error.message, error.code, usage, error.remedy);
   if (error instanceof ClientError)
-    return told(error.message.replace(/^[a-z-]+: /, ''), error.code, clientExits[error.code] ?? failure);
+    return told(
+      error.message.replace(/^[a-z-]+: /, ''),
+      error.code,
+      clientExits[error.code] ?? failure,
+      clientAdvice[error.code],
+    );
   if (error instanceof CommanderError) {
     // Help and version are already printed.
     if (error.exitCode === 0) return { text: '', exit: EXIT.ok };

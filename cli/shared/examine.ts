@@ -1,6 +1,10 @@
 // Gets the verdict on a network for a command: from the members' signed reports, or else from a node that the user names.
 
+import { ClientError } from '../../client/errors.ts';
+import { isRecovered } from '../../client/net/epochs.ts';
+import { openWebSocket } from '../../client/net/socket.ts';
 import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
 import type { Poller } from '../../daemon/telemetry/poller.ts';
 import { NetworkWatch } from '../../daemon/telemetry/watch.ts';
 import { type Picture, pictureSchema } from '../../inspect/reports/feed.ts';
@@ -20,6 +24,7 @@ export interface Examined extends Pick<Network, 'seat' | 'endpoints'> {
 
 /** A node may take this long for its own examination. */
 const NODE_MS = 8_000;
+const ASK_MS = 1_000;
 
 export const watchOf = ({ genesis, epochs, replicas, seat }: Network, key: SecretKey, timeoutMs = 5_000) =>
   new NetworkWatch({
@@ -59,6 +64,14 @@ export async function examineNetwork(
   const { seat, endpoints } = network;
   const examined = { picture, answers: new Map(answers), seat, endpoints, reader: { network, key } };
   watch.close();
+  // [REC-36] Members with new keys give no report that this host believes.
+  if (picture.level !== 'well') {
+    const urls = answers.flatMap(([, { report, url }]) => (report === null && url) || []);
+    if (
+      await isRecovered(urls, { epochs: network.epochs, crypto: native, openSocket: openWebSocket, timeoutMs: ASK_MS })
+    )
+      throw new ClientError('recovery-unknown');
+  }
   const isClosed = picture.causes[0]?.code === 'read-refused';
   if (!isClosed && picture.phase !== 'unreachable') return examined;
   const told = await askNodes(network.endpoints, toHex(network.genesis.chainId), timeoutMs);

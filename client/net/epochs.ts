@@ -2,8 +2,9 @@
 // any key, and trusts only the proofs.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
 import { asEpoch, type Epoch } from '../../protocol/base/types.ts';
-import { decodeHeader } from '../../protocol/chain/block.ts';
+import { epochEndedBy } from '../../protocol/verify/epoch-chain.ts';
 import { decodeEpochProof, type EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import type { Settings } from '../options.ts';
@@ -59,6 +60,12 @@ export function learnEpochs(request: LearnRequest): Promise<Learnt> {
   });
 }
 
+/** [REC-23] True if a node's epoch comes from a recovery that the caller has not accepted. */
+export async function isRecovered(urls: readonly string[], talk: Omit<LearnRequest, 'url'>): Promise<boolean> {
+  const answers = await Promise.all(urls.map((url) => learnEpochs({ ...talk, url })));
+  return answers.some(({ code }) => code === 'recovery-unknown');
+}
+
 export interface RefusedProof {
   readonly code: string;
   /** The epoch that the proof would lead to. */
@@ -72,8 +79,8 @@ export function learnProofs(epochs: EpochChain, proofs: readonly Bytes[]): Refus
     const known = epochs.add(bytes);
     if (!('refused' in known)) continue;
     const proof = decodeEpochProof(bytes);
-    const header = 'refused' in proof ? undefined : decodeHeader(proof.headerBytes);
-    return { code: known.refused, epoch: header === undefined ? null : asEpoch(header.epoch + 1) };
+    const ended = 'refused' in proof ? undefined : epochEndedBy(native.sha256, proof);
+    return { code: known.refused, epoch: ended === undefined ? null : asEpoch(ended + 1) };
   }
   return null;
 }

@@ -36,7 +36,8 @@ export async function keepEpochs({ path, genesis, log, document, logger }: Epoch
   // The file is written after the log, so it may be several epochs behind.
   while (chain.last.epoch < document.epoch) {
     const proof = await proofOutOf(log, chain.last.epoch);
-    if (proof === null || 'refused' in chain.add(proof)) {
+    // [REC-31] For an epoch without blocks the log gives the proof of the epoch before.
+    if (proof === null || chain.knows(proof) || 'refused' in chain.add(proof)) {
       logger.warn(
         { epoch: chain.last.epoch, path },
         'the proof of the end of this epoch is missing: no later proofs are served',

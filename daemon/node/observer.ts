@@ -2,7 +2,7 @@
 // as a client does, and stores and serves them. If an epoch change makes the node a member, it starts from that log.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, ClientError, connect, type ReplicaAddress } from '../../client/index.ts';
+import { type Client, ClientError, connect, type ReplicaAddress, type SourceAddress } from '../../client/index.ts';
 import { fetchCheckpoint } from '../../client/net/checkpoint.ts';
 import { learnEpochs } from '../../client/net/epochs.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
@@ -14,7 +14,7 @@ import { type Goal, hasArrived, mayGiveUp } from '../../loop/role.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
-import { Observer } from '../../protocol/engine/observer.ts';
+import { type FetchedState, Observer } from '../../protocol/engine/observer.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { bulkBytesMin } from '../../storage/bulk.ts';
@@ -29,6 +29,7 @@ import { forkedHistory, unknownHistory, unknownRules } from './history-error.ts'
 import { hasGuard, listingIn, type OwnKey, readingKey } from './node-keys.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { openNodeLog } from './own-log.ts';
+import { acceptedState, openState } from './recovery-state.ts';
 import { type NodeContext, openContext, openServices } from './services.ts';
 
 /** The interval between progress messages. */
@@ -94,6 +95,12 @@ export async function observe(options: ObserveOptions): Promise<boolean> {
     };
     while (!signal.aborted && !isThere()) {
       const { height } = observer;
+      // The base of a recovery may have come as a checkpoint, or before the recovery was known.
+      const records = observer.recover(epochs);
+      if (records.length > 0) {
+        await following.write(records);
+        continue;
+      }
       const isIdle = await follow(following);
       if (isIdle && observer.height === height) return false;
     }
@@ -175,27 +182,35 @@ export function startBackfill(
   parts: NodeContext & Pick<BackfillParts, 'log' | 'epochs' | 'disk'> & { readonly keys: readonly OwnKey[] },
 ): Backfill {
   const { config, epochs, keys } = parts;
-  const members = () =>
-    addressesOf(config, epochs).map(({ name, url }) => {
-      const member = epochs.last.members.find((each) => each.name === name);
-      return { name, url, publicKey: member && toHex(member.publicKey) };
-    });
-  const nodes = () => [...members(), ...config.sources];
-  return new Backfill({ ...parts, nodes, key: () => readingKey(keys, epochs.last) });
+  return new Backfill({ ...parts, nodes: () => allNodes(config, epochs), key: () => readingKey(keys, epochs.last) });
 }
+
+/** Returns the members and the configured sources, all as sources. */
+function allNodes(config: NodeConfig, epochs: EpochChain): SourceAddress[] {
+  const members = addressesOf(config, epochs).map(({ name, url }) => {
+    const member = epochs.last.members.find((each) => each.name === name);
+    return { name, url, publicKey: member && toHex(member.publicKey) };
+  });
+  return [...members, ...config.sources];
+}
+
+/** [REC-34] True if a recovery has begun the latest epoch, and this log is not there yet. Perhaps only one node has the base. */
+const isRecovering = ({ observer, epochs }: Following): boolean =>
+  epochs.lastRecovered === epochs.last.epoch && observer.document.epoch < epochs.last.epoch;
 
 /**
  * Connects to the members and the sources. If fewer than f+1 members answer at the configured addresses, tries the epoch's addresses, and
  * then only the sources.
  */
-async function reach({ keys, config, genesis, epochs, logger }: Following): Promise<Client | null> {
-  const { sources } = config;
+async function reach(following: Following): Promise<Client | null> {
+  const { keys, config, genesis, epochs, logger } = following;
+  const sources = isRecovering(following) ? allNodes(config, epochs) : config.sources;
   const given = addressesOf(config, epochs);
   const named = addressesOf({ peers: new Map(), member: config.member }, epochs);
   const choices = [given];
   if (!named.every(({ url }) => given.some((each) => each.url === url))) choices.push(named);
   if (sources.length > 0) choices.push([]);
-  for (const replicas of choices) {
+  for (const replicas of isRecovering(following) ? [[]] : choices) {
     if (replicas.length + sources.length === 0) continue;
     try {
       return await connect({ genesis, epochs, replicas, sources, key: readingKey(keys, epochs.last) });
@@ -265,7 +280,8 @@ function reachUnlessStopped(following: Following): Promise<Client | null> {
  */
 async function follow(following: Following): Promise<boolean> {
   const { observer, port, write, learnt, isThere, until, config, epochs, logger, signal } = following;
-  const givesUp = mayGiveUp(until);
+  // [REC-34] No member can decide anything in an epoch that a recovery has left behind.
+  const givesUp = mayGiveUp(until) && epochs.lastRecovered <= observer.document.epoch;
   const client = await reachUnlessStopped(following);
   if (client === null) {
     await later(pauseMs, signal);
@@ -327,7 +343,8 @@ async function follow(following: Following): Promise<boolean> {
     const least = observer.document.parameters.retainBlocksMin;
     const retain = config.retainBlocks === 'all' ? Number.POSITIVE_INFINITY : Math.max(config.retainBlocks, least);
     // Skip blocks that would be pruned at once, unless an application needs them.
-    if (!hasApp(config) && client.head().height - observer.height > retain) await takeCheckpoint(following, client);
+    const isFar = !hasApp(config) && client.head().height - observer.height > retain;
+    if (isFar && (await takeCheckpoint(following, client)) && isRecovering(following)) return false;
     for await (const { header, headerBytes, hash, bundles, certificate } of client.follow({
       from: observer.height + 1,
       after: observer.head,
@@ -336,6 +353,7 @@ async function follow(following: Following): Promise<boolean> {
       const block: Block = { header, headerBytes, hash, bundles };
       const { epoch } = observer.document;
       held.push(...observer.take(block, certificate, epochs.recoveredAt(epoch, { height: header.height, hash })));
+      held.push(...observer.recover(epochs));
       bytes += header.payloadBytes;
       // The frame arrived in chunks, which are garbage now.
       spent.add(header.payloadBytes);
@@ -378,9 +396,9 @@ async function follow(following: Following): Promise<boolean> {
   return isIdle;
 }
 
-/** [EPO-20] Installs a checkpoint above the head, from any node. False if no node has one. */
+/** [EPO-20] Installs a checkpoint above the head, from any node or else from a recovery (REC-33). False if there is none. */
 async function takeCheckpoint(following: Following, client: Client): Promise<boolean> {
-  const { observer, port, write, learnt, config, genesis, epochs, keys, logger } = following;
+  const { observer, config, genesis, epochs, keys, logger } = following;
   const signer = clientSigner(readingKey(keys, epochs.last), genesis.chainId);
   for (const { name, url } of client.status()) {
     const state = await fetchCheckpoint({
@@ -397,15 +415,20 @@ async function takeCheckpoint(following: Following, client: Client): Promise<boo
       logger.debug({ name, code: state.refused }, 'no checkpoint from this node');
       continue;
     }
-    // Store the earlier epoch proofs first, because this log will not have their blocks.
-    await learnt();
-    const { height, epoch } = state.certificate;
-    await write(observer.install(state));
-    port.installed(height);
-    logger.info({ name, height, epoch }, 'a certified checkpoint was taken');
-    return true;
+    return install(following, name, state);
   }
-  return false;
+  const state = isRecovering(following) ? openState(await acceptedState(config), epochs, epochs.last.epoch - 1) : null;
+  return state !== null && state.certificate.height > observer.height && install(following, 'the recovery', state);
+}
+
+async function install({ observer, port, write, learnt, logger }: Following, name: string, state: FetchedState) {
+  // Store the earlier epoch proofs first, because this log will not have their blocks.
+  await learnt();
+  const { height, epoch } = state.certificate;
+  await write(observer.install(state));
+  port.installed(height);
+  logger.info({ name, height, epoch }, 'a certified checkpoint was taken');
+  return true;
 }
 
 const later = (ms: number, signal: AbortSignal): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {});

@@ -62,7 +62,7 @@ export async function openOwnLog(
 }
 
 /**
- * [REC-24] If an accepted recovery has ended this log's epoch, decides the blocks up to the end and writes the next epoch's state. If a
+ * [REC-24] If an accepted recovery has ended this log's epoch or a later one, decides the blocks up to the end and writes the next epoch's state. If a
  * block is missing, the log stays unchanged, and the node fetches the blocks from others (EPO-19). A crash is harmless, because the next
  * start repeats this.
  */
@@ -72,23 +72,26 @@ async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLo
   const document = epochOf(sha256, genesis, recovered);
   if (!knowsRules(document)) throw unknownRules(document);
   log.retainAtLeast(document.parameters.retainBlocksMin);
-  const { epoch } = document;
   const epochs = await readEpochs(config.epochsFile, genesis, logger);
-  const end = epochs?.endOf(epoch);
-  if (epochs === null || end?.recovery === undefined) return own;
+  if (epochs === null || epochs.lastRecovered <= document.epoch) return own;
   const observer = new Observer({ sha256, genesis }, recovered);
   const { height, hash } = observer;
+  const { epoch } = document;
   if (epochs.rulesOut({ epoch, height, hash })) throw forkedHistory(epoch, height);
-  const blocks = blocksUpTo(end, own);
-  const proof = decodeEpochProof(epochs.proofs[epoch]!); // `end` came from this proof
+  // A later epoch is known, so this one has an end and a proof.
+  const blocks = blocksUpTo(epochs.endOf(epoch)!, own);
+  const proof = decodeEpochProof(epochs.proofs[epoch]!);
   if (blocks === null || isRefusal(proof)) return own;
   for (const block of blocks) {
     const next = epochs.recoveredAt(epoch, { height: block.header.height, hash: block.hash });
-    await log.write(observer.take(block, next === null ? null : proof.certificate, next));
+    await log.write(observer.take(block, block === blocks.at(-1) ? proof.certificate : null, next));
   }
-  const next = epochs.recoveredAt(epoch, { height, hash });
-  if (next !== null) await log.write(observer.recover(next));
+  const records = observer.recover(epochs);
+  if (records.length > 0) await log.write(records);
   log.retainAtLeast(observer.document.parameters.retainBlocksMin);
-  logger.warn({ epoch: observer.document.epoch, height: end.height }, 'a recovery has ended the epoch of this log');
+  logger.warn(
+    { epoch: observer.document.epoch, height: observer.height },
+    'a recovery has ended the epoch of this log',
+  );
   return { log, recovered: await log.recover() };
 }

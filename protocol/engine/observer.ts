@@ -6,11 +6,12 @@ import type { Sha256 } from '../../crypto/provider.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
-import { asEpoch, type Hash, type Height } from '../base/types.ts';
+import type { Hash, Height } from '../base/types.ts';
 import { type Block, blockHash, decodeHeader } from '../chain/block.ts';
 import { type Genesis, storedParameters } from '../chain/genesis.ts';
 import type { LogRecord, RecoveredLog } from '../chain/log-records.ts';
 import { type EpochDocument, genesisEpoch } from '../epoch/document.ts';
+import type { EpochChain } from '../verify/epoch-chain.ts';
 import type { TrustedHead } from '../verify/verify-chain.ts';
 import {
   bodyOf,
@@ -60,9 +61,7 @@ export class Observer {
 
   /** The last applied block, with its epoch. */
   get head(): TrustedHead {
-    const { epoch, start } = this.document;
-    const isEnd = epoch > 0 && start.height === this.height;
-    return { height: this.height, hash: this.hash, epoch: asEpoch(isEnd ? epoch - 1 : epoch) };
+    return { height: this.height, hash: this.hash, epoch: this.#chainState.head.header.epoch };
   }
 
   /** The epoch of the next block. */
@@ -116,10 +115,12 @@ export class Observer {
     return next !== null || isCheckpoint ? [...records, ...checkpointOf(this.#chainState)] : records;
   }
 
-  /** [REC-24] Ends the epoch at the last block, if the recovery became known after that block was applied. Returns the records to write. */
-  recover(next: EpochDocument): LogRecord[] {
+  /** [REC-24] [REC-31] Passes every recovery whose base is the last applied block. Returns the records to write. */
+  recover(epochs: Pick<EpochChain, 'recoveredAt'>): LogRecord[] {
+    const next = epochs.recoveredAt(this.document.epoch, this);
+    if (next === null) return [];
     this.#chainState = this.#chainState.succeed(next);
-    return checkpointOf(this.#chainState);
+    return [...checkpointOf(this.#chainState), ...this.recover(epochs)];
   }
 
   /** [EPO-20] Installs a certified checkpoint above the head, from any epoch. Returns the records for one synced write. */

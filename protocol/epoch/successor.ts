@@ -7,7 +7,7 @@ import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
 import { asEpoch, asReplicaId, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
 import { APP_RULES, appField, appValues } from '../chain/app.ts';
-import { decodeHeader } from '../chain/block.ts';
+import { blockHash, decodeHeader } from '../chain/block.ts';
 import { type Genesis, type GenesisProblem, issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
 import { type Change, type Control, type ControlBody, recoveryIn } from './control.ts';
@@ -78,13 +78,15 @@ export function judgeControl(
  * [REC-21] Returns the next epoch if this recovery may end the epoch at its base, otherwise a refusal. A quorum of operators must sign,
  * regardless of the policy. Any number of members may leave or change keys, and a new key's replica may still be empty.
  */
-export function judgeRecovery(epoch: EpochDocument, control: Control): Successor | ControlRefusal {
+export function judgeRecovery(sha256: Sha256, epoch: EpochDocument, control: Control): Successor | ControlRefusal {
   const recovery = recoveryIn(control.body);
   const base = recovery === null ? undefined : decodeHeader(recovery.header);
-  if (base === undefined || !isByzantine(epoch.protocol))
+  if (recovery === null || base === undefined || !isByzantine(epoch.protocol))
     return refuse('control-recovery', 'changes.0', 'not a recovery of an epoch in Byzantine mode');
   const isOfEpoch = base.epoch === epoch.epoch && equalBytes(base.memberSetHash, epoch.hash);
-  if (!isOfEpoch || !equalBytes(base.chainId, epoch.chainId) || base.height <= epoch.start.height)
+  // [REC-31] No quorum has certified the genesis block.
+  const isStart = epoch.epoch > 0 && equalBytes(blockHash(sha256, recovery.header), epoch.start.hash);
+  if (!isStart && (!isOfEpoch || !equalBytes(base.chainId, epoch.chainId) || base.height <= epoch.start.height))
     return refuse('control-recovery', 'changes.0.header', `not a block of epoch ${epoch.epoch}`);
   const misplaced = outOfPlace(epoch, control, base.height);
   if (misplaced !== null) return misplaced;

@@ -5,7 +5,7 @@ import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
-import { isByzantine, proofOf, quorumsOf, type Trust } from '../base/modes.ts';
+import { isByzantine, quorumsOf, type Trust } from '../base/modes.ts';
 import { encodeMsgpack } from '../base/msgpack.ts';
 import type { Seen } from '../base/seen.ts';
 import { asEpoch, type Epoch, type Hash } from '../base/types.ts';
@@ -23,6 +23,7 @@ import type { WireRefusal } from '../wire/refusal.ts';
 import { decodeFields } from '../wire/table.ts';
 import type { EndBlock } from './place.ts';
 import {
+  canDecide,
   headerMarks,
   refuseVerify,
   type SignerSet,
@@ -54,6 +55,11 @@ export function decodeEpochProof(bytes: Bytes): EpochProof | WireRefusal {
     certificate: certificateField.read(f, 'certificate'),
     control: own(f.bytes('control', 1, CONTROL_BYTES_MAX)),
   }));
+}
+
+/** Returns the epoch that a proof claims to end. [REC-31] A recovery names its epoch, because its base may belong to an earlier one. */
+export function epochEndedBy(sha256: Sha256, { headerBytes, control }: EpochProof): Epoch | undefined {
+  return recoveryOf(sha256, control)?.control.body.epoch ?? decodeHeader(headerBytes)?.epoch;
 }
 
 /** [EPO-8] Returns the control transaction if it is the only transaction of the only bundle. Otherwise null. */
@@ -170,7 +176,7 @@ export class EpochChain {
     if ('refused' in proof) return proof;
     const header = decodeHeader(proof.headerBytes);
     if (header === undefined) return refuseVerify('payload-malformed', 'epoch-link', 'header');
-    const epoch = this.#documents[header.epoch];
+    const epoch = this.#documents[epochEndedBy(this.#crypto.sha256, proof) ?? header.epoch];
     if (epoch === undefined) return refuseVerify('certificate-epoch', 'epoch-link', 'header.epoch');
     const next = this.#verify(epoch, header, proof);
     if ('refused' in next) return next;
@@ -194,8 +200,8 @@ export class EpochChain {
   knows(bytes: Bytes): boolean {
     const proof = decodeEpochProof(bytes);
     if ('refused' in proof) return false;
-    const header = decodeHeader(proof.headerBytes);
-    const next = header === undefined ? undefined : this.#documents[header.epoch + 1];
+    const ended = epochEndedBy(this.#crypto.sha256, proof);
+    const next = ended === undefined ? undefined : this.#documents[ended + 1];
     return next !== undefined && equalBytes(next.start.hash, blockHash(this.#crypto.sha256, proof.headerBytes));
   }
 
@@ -221,12 +227,15 @@ export class EpochChain {
   #verify(epoch: EpochDocument, header: BlockHeader, proof: EpochProof): EpochDocument | VerifyRefusal {
     const { sha256 } = this.#crypto;
     const { headerBytes, certificate, control } = proof;
-    const signers = signersOf(epoch, this.#crypto, this.#seen);
-    const foreign = verifyMarks(header, headerMarks(signers), 'epoch-link');
-    if (foreign !== null) return foreign;
     const hash = blockHash(sha256, headerBytes);
     const recovery = recoveryOf(sha256, control);
-    if (certificate.phase !== proofOf(epoch).phase && (recovery === null || certificate.phase !== 'prepare'))
+    // [REC-31] The members of an earlier epoch have certified the block that began this one.
+    const earlier = recovery !== null && equalBytes(hash, epoch.start.hash) ? this.signersOf(header.epoch) : undefined;
+    const signers = earlier ?? signersOf(epoch, this.#crypto, this.#seen);
+    const foreign = verifyMarks(header, headerMarks(signers), 'epoch-link');
+    if (foreign !== null) return foreign;
+    const isPreparedBase = recovery !== null && earlier === undefined && certificate.phase === 'prepare';
+    if (!canDecide(certificate, signers) && !isPreparedBase)
       return refuseVerify('certificate-phase', 'epoch-link', 'certificate.phase');
     if (certificate.height !== header.height || !equalBytes(certificate.hash, hash))
       return refuseVerify('certificate-place', 'epoch-link', 'certificate');
@@ -256,7 +265,7 @@ function epochRecovered(
   recovery: Control,
   base: EpochDocument['start'],
 ): EpochDocument | VerifyRefusal {
-  const successor = judgeRecovery(epoch, recovery);
+  const successor = judgeRecovery(crypto.sha256, epoch, recovery);
   if ('refused' in successor) return refuseVerify('epoch-control', 'epoch-link', `control.${successor.field}`);
   const flaw = controlFlaw(crypto, epoch.chainId, recovery);
   if (flaw !== null) return refuseVerify('epoch-control', 'epoch-link', `control.${flaw.field}`);

@@ -1,9 +1,14 @@
 // Two of four memories lost for good: the operators recover the network (docs/explain/adr/0013-recovery.md). Real processes.
-// Suite: long, 70 s.
+// Suite: long, 90 s.
 
-import { cpSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { loadEpochs } from '../../../cli/shared/epochs-file.ts';
+import { readGenesis } from '../../../client/genesis.ts';
+import { connect } from '../../../client/index.ts';
+import { native } from '../../../crypto/native.ts';
+import { openState } from '../../../daemon/node/recovery-state.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -15,25 +20,38 @@ t.test(
   async (t) => {
     const net = new EpochNet(t, testdir(t));
     const { ok, synod, start, stop, inEpoch, eventually } = net;
-    const small = ['viewTimeoutMs=1500', 'window=2', 'checkpointInterval=4'].flatMap((each) => ['--param', each]);
+    const small = ['viewTimeoutMs=1500', 'blockBundlesMax=1'].flatMap((each) => ['--param', each]);
     await ok('init', 'net', '--unsealed', ...small);
+    const config = (name: string) => `net/${name}/config.json`;
+    const read = (file: string) => readFileSync(join(net.dir, file));
+    for (const name of four)
+      writeFileSync(join(net.dir, config(name)), JSON.stringify({ ...net.config(name), retainBlocks: 1024 }));
+    const early = await synod('recover', 'seal', config('node-0'), '--out', 'x');
+    t.match(early, { stderr: /\[recovery-impossible\]/ }, 'a chain without a block has no base');
     for (const name of four) start(name);
     await inEpoch(0, four);
+    await Promise.all(four.slice(1).map((name) => ok('backup', config(name), '--out', `backup/${name}`)));
     for (const text of ['one', 'two']) await ok('submit', '--network', 'net', text, '--receipt', `${text}.receipt`);
+    // The chain outgrows the retention, and a change is its last block.
+    const replicas = four.map((name) => ({ name, url: `ws://127.0.0.1:${net.config(name).listen.port}` }));
+    const client = await connect({ genesis: read('net/genesis.json'), replicas, key: read('net/client.key') });
+    await Promise.all(Array.from({ length: 1_100 }, () => client.submitBundle([Uint8Array.of(1)])));
+    await client.close();
+    const operators = four.slice(0, 3).map((name) => `net/operators/${name}.key`);
+    await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=3']));
+    await inEpoch(1, four);
+    t.ok((await net.status('node-0'))!.lowest > 1);
     await stop('node-0');
-    // On a busy machine the others may not answer in time. Sealing twice is harmless.
-    let asked = 0;
+    // On a busy machine the others may not answer in time.
     await eventually('no seal while a quorum of the others vote', async () => {
-      const { stderr } = await synod('recover', 'seal', 'net/node-0/config.json', '--out', `early-${++asked}`);
+      const { stderr } = await synod('recover', 'seal', 'net/node-0/config.json', '--plan');
       return stderr.includes('[recovery-unneeded]');
     });
     await Promise.all(four.map(stop));
 
-    const config = (name: string) => `net/${name}/config.json`;
-    // Two hosts are destroyed, but backups exist.
+    // [REC-32] [REC-33] Two hosts are destroyed. Their backups are older than the change.
     const lost = ['node-2', 'node-3'];
     const burn = async (name: string) => {
-      await ok('backup', config(name), '--out', `backup/${name}`);
       renameSync(join(net.dir, 'net', name), join(net.dir, `burnt-${name}`));
       t.match(await synod('restore', `backup/${name}`, '--to', `net/${name}`), { stderr: /`synod recover --help`/ });
       const restored = await ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key');
@@ -41,7 +59,7 @@ t.test(
     };
     const seal = async (name: string) => {
       const sealed = await ok('recover', 'seal', config(name), '--out', `${name}.memory`);
-      t.match(sealed, { stdout: /votes no more in epoch 0/ });
+      t.match(sealed, { stdout: /votes no more in epoch 1/ });
     };
     await Promise.all([...lost.map(burn), ...['node-0', 'node-1'].map(seal)]);
     t.match(
@@ -49,9 +67,6 @@ t.test(
       { stderr: /\[guard-sealed\]/ },
       'a survivor does not go on in the old epoch',
     );
-
-    // As if the chain were longer than what members keep: a new log could not begin at the first block.
-    cpSync(join(net.dir, 'net/node-1/data/log'), join(net.dir, 'net/node-3/data/log'), { recursive: true });
 
     const memories = ['node-0.memory', 'node-1.memory'];
     const keys = lost.flatMap((name) => ['--key', `${name}=net/${name}/new.key`]);
@@ -67,6 +82,12 @@ t.test(
     });
     await ok(...draft, '--out', 'recovery.json');
 
+    const state = Buffer.from(JSON.parse(read('recovery.json').toString()).annex.state, 'hex');
+    const epochs = loadEpochs(readGenesis(native, read('net/genesis.json')), join(net.dir, 'net/node-0/data/epochs'));
+    t.not(openState(state, epochs, 1), null);
+    t.equal(openState(state, epochs, 3), null, 'old keys vouch for no state');
+    for (const at of [150, state.indexOf('pbft')]) t.equal(openState(state.with(at, state[at]! ^ 1), epochs, 1), null);
+
     const accept = (name: string) => synod('recover', 'accept', 'recovery.json', '--config', config(name));
     for (const name of lost)
       await ok('member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
@@ -76,11 +97,16 @@ t.test(
     await ok('control', 'sign', 'recovery.json', '--key', 'net/operators/node-2.key', ...GENESIS);
     const hash = /accepted: recovery ([0-9a-f]{64})/.exec((await accept('node-0')).stdout)?.[1] ?? '';
     await Promise.all(['node-1', ...lost].map(accept));
+    const wrong = await synod('recover', 'accept', 'recovery.json', '--config', 'burnt-node-2/config.json');
+    t.match(wrong, { stderr: /\[recovery-other-key\]/ });
+    t.match(await synod('recover', 'seal', config('node-0'), '--out', 'x'), { stderr: /has accepted a recovery/ });
 
     for (const name of four) start(name);
-    await inEpoch(1, four);
-    t.match(await synod('submit', '--network', 'net', 'seven'), { code: 1, stderr: /\[recovery-unknown\]/ });
-    await ok('recover', 'accept', 'recovery.json', '--genesis', 'net/genesis.json');
+    await inEpoch(2, four);
+    // [REC-36]
+    for (const command of [['submit', 'seven'], ['status'], ['why']])
+      t.match(await synod(...command, '--network', 'net'), { code: 1, stderr: /\[recovery-unknown\]\n.*accept HASH/ });
+    await ok('recover', 'accept', hash, '--genesis', 'net/genesis.json');
     await ok('submit', '--network', 'net', 'seven', '--receipt', 'seven.receipt');
 
     // [WHY-20] A lost host turns up, and knows nothing of the recovery.
@@ -103,5 +129,23 @@ t.test(
       t.match(told, { stdout: new RegExp(`the word of operators: recovery ${hash}`) }, file);
     }
     t.match(await ok('verify', 'one.receipt', ...stranger), { stdout: /^proved/ });
+
+    // [REC-34] Only node-0 survives. The backups know nothing of the first recovery.
+    renameSync(join(net.dir, 'recoveries'), join(net.dir, 'net/recoveries'));
+    await Promise.all(four.map(stop));
+    const others = four.slice(1);
+    await ok('recover', 'seal', config('node-0'), '--out', 'second.memory');
+    for (const name of others) rmSync(join(net.dir, 'net', name), { recursive: true });
+    await Promise.all(others.map((name) => ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key')));
+    const fresh = others.flatMap((name) => ['--key', `${name}=net/${name}/new.key`]);
+    const forced = await synod('recover', 'draft', 'second.memory', ...fresh, ...GENESIS, '--force', '--out', 'second');
+    t.match(forced, { stdout: /any blocks above \d+ are lost/ });
+    for (const name of others) await ok('member', 'promote', 'second', '--key', `net/${name}/new.key`, '--at', '0');
+    for (const key of operators) await ok('control', 'sign', 'second', '--key', key, ...GENESIS);
+    await Promise.all(four.map((name) => ok('recover', 'accept', 'second', '--config', config(name))));
+    for (const name of four) start(name);
+    await inEpoch(3, four);
+    await ok('recover', 'accept', 'second', ...GENESIS);
+    await ok('submit', '--network', 'net', 'eight');
   },
 );

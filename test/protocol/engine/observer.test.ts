@@ -94,6 +94,6 @@ t.test('[EPO-20] an observer installs the state of a later epoch, and goes on th
 t.test('[REC-24] an observer at the base enters the next epoch when it learns of the recovery', async (t) => {
   const observer = new Observer({ sha256, genesis }, null);
   for (const height of [1, 2]) observer.take(block(height), null);
-  t.strictSame(heightsOf(observer.recover(chainOf(recoveryProof).last), 'checkpoint'), [2]);
+  t.strictSame(heightsOf(observer.recover(chainOf(recoveryProof)), 'checkpoint'), [2]);
   t.equal(observer.document.epoch, 1);
 });

@@ -580,7 +580,7 @@ t.test('any signed change has a single verdict, and every resulting epoch can ru
 });
 
 t.test('[REC-21] the base of a recovery is a block of this epoch, in Byzantine mode', async (t) => {
-  const code = (control: Bytes, epoch = epoch0) => codeOf(judgeRecovery(epoch, opened(control)));
+  const code = (control: Bytes, epoch = epoch0) => codeOf(judgeRecovery(native.sha256, epoch, opened(control)));
   t.equal(code(recovery), 'ok', 'no other change is needed');
   t.equal(code(ending), 'control-recovery');
   t.equal(code(recovery, { ...epoch0, protocol: 'raft' }), 'control-recovery');

@@ -108,8 +108,13 @@ t.test('EPO-34: a recovery names exactly its epoch', async (t) => {
   const changes: Change[] = [
     { change: 'recover', header: block.headerBytes, certificate: encodeCertificate(certificate) },
   ];
-  t.has(judgeRecovery(w.epoch, opened(controlFor(w.documents[0]!, { changes, by }))), { refused: 'control-epoch' });
-  t.match(judgeRecovery(w.epoch, opened(w.signed(...changes))), { members: { length: 5 }, ownChanges: undefined });
+  t.has(judgeRecovery(native.sha256, w.epoch, opened(controlFor(w.documents[0]!, { changes, by }))), {
+    refused: 'control-epoch',
+  });
+  t.match(judgeRecovery(native.sha256, w.epoch, opened(w.signed(...changes))), {
+    members: { length: 5 },
+    ownChanges: undefined,
+  });
 });
 
 t.test('EPO-34 GRANT-3 GRANT-8: a revocation outlives own changes, and no grant runs twice', async (t) => {

@@ -3,12 +3,12 @@
 import { join } from 'node:path';
 import t from 'tap';
 import { certifiedIn } from '../../../cli/change/memory-file.ts';
-import { planRecovery } from '../../../cli/change/recovery-plan.ts';
+import { planLatest, planRecovery } from '../../../cli/change/recovery-plan.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { ReceiptMaker } from '../../../daemon/gateway/block-source.ts';
 import { transactionReceipts } from '../../../daemon/http/forms.ts';
-import { writeEpochs } from '../../../daemon/node/epoch-files.ts';
+import { keepEpochs, writeEpochs } from '../../../daemon/node/epoch-files.ts';
 import { openOwnLog } from '../../../daemon/node/own-log.ts';
 import { openGuard } from '../../../keys/guard/guard.ts';
 import { sealEpoch } from '../../../keys/guard/sign-state-file.ts';
@@ -60,8 +60,13 @@ interface Recovered {
 }
 
 /** At this block; c and d have lost their memories, and get these keys. */
-function recover(world: EpochWorld, base: Entry, draft: Partial<Draft> = {}, [c, d] = ['c2', 'd2']): Recovered {
-  const certificate = prepared(world, base);
+function recover(
+  world: EpochWorld,
+  base: Entry,
+  draft: Partial<Draft> = {},
+  [c, d] = ['c2', 'd2'],
+  certificate = prepared(world, base),
+): Recovered {
   const { headerBytes, header } = base.block;
   const changes: Change[] = [
     { change: 'recover', header: headerBytes, certificate: encodeCertificate(certificate) },
@@ -100,7 +105,7 @@ t.test('[REC-21] [REC-22] [REC-23] operators end an epoch at a prepared block, f
   t.equal(refused({ by: ['a', 'b'] }), 'epoch-control', 'two of four operators');
   t.equal(refused({ by: [...abc, 'x'] }), 'epoch-control', 'somebody who is no operator');
   t.equal(refused({ joins: { c2: 0 } }), 'epoch-control', 'a new key that nobody holds');
-  t.equal(refused({ body: { epoch: asEpoch(1) } }), 'epoch-control', 'for another epoch');
+  t.equal(refused({ body: { epoch: asEpoch(1) } }), 'certificate-epoch', 'for another epoch');
   const alone = new EpochWorld(['a', 'b', 'c', 'd'], { policy: { signatures: 1 } }).idle(2);
   const lonely = recover(alone, alone.blocks[1]!, { by: ['a'] });
   t.strictSame(chainOf(accepting(alone.genesis, lonely.hash), lonely.link).codes, ['epoch-control'], 'policy: 1');
@@ -119,7 +124,11 @@ t.test('[REC-21] [REC-22] [REC-23] operators end an epoch at a prepared block, f
   t.match(world.chainState.controlProblem(world.bundle(control), base.block.header.height), {
     refused: 'control-recovery',
   });
-  t.match(judgeRecovery(epochs.last, opened(control)), { refused: 'control-recovery' }, 'in the epoch that it began');
+  t.match(
+    judgeRecovery(native.sha256, epochs.last, opened(control)),
+    { refused: 'control-epoch' },
+    'in the epoch that it began',
+  );
   const other = recover(world, world.blocks[4]!);
   t.strictSame(chainOf(accepting(world.genesis, hash, other.hash), link, other.link).codes, ['ok', 'epoch-fork']);
 });
@@ -182,6 +191,57 @@ t.test('[REC-22] [REC-23] what a verifier believes on either side of a recovery'
     t.equal(codeOf(verified(file, world.genesis)), 'recovery-unknown');
     t.equal(codeOf(verified({ ...file, recoveries: undefined }, genesis)), 'receipt-trust', 'and cannot hide it');
   }
+});
+
+t.test('[REC-31] [REC-35] the block that began an epoch is a base, also twice in a row', async (t) => {
+  const world = new EpochWorld();
+  world.idle(3).end({ changes: [rekey('a', 'a2')], by: abc, joins: { a2: 0 } });
+  const [first, last] = [world.links[0]!, world.blocks[3]!];
+  const { genesis, epoch } = world;
+  const once = recover(world, { ...last, epoch }, {}, ['c2', 'd2'], last.certificate);
+  const { epochs, codes } = chainOf(accepting(genesis, once.hash), first);
+  t.notOk(epochs.knows(once.link), 'its block is known as an end, but of another epoch');
+  t.strictSame([...codes, codeOf(epochs.add(once.link))], ['ok', 'ok']);
+  t.match(epochs.last, { epoch: 2, start: epoch.start });
+  t.ok(epochs.knows(once.link));
+  const twice = recover(world, { ...last, epoch: epochs.last }, {}, ['c3', 'd3'], last.certificate);
+  const told = accepting(genesis, once.hash, twice.hash);
+  const all = chainOf(told, first, once.link, twice.link);
+  t.strictSame(all.codes, ['ok', 'ok', 'ok']);
+
+  const refused = (entry: Entry, certificate: Certificate) => {
+    const bad = recover(world, { ...entry, epoch }, {}, ['c2', 'd2'], certificate);
+    return chainOf(accepting(genesis, bad.hash), first, bad.link).codes[1];
+  };
+  t.equal(refused(world.blocks[2]!, world.blocks[2]!.certificate), 'certificate-epoch', 'no block below the start');
+  t.equal(refused(last, prepared(world, last)), 'certificate-phase');
+  const weak = { ...last.certificate, signatures: last.certificate.signatures.slice(1) };
+  t.equal(refused(last, weak), 'certificate-below-quorum');
+
+  // One write takes a log through both recoveries.
+  const dir = testdir(t);
+  const config = { epochsFile: join(dir, 'epochs'), retainBlocks: 'all' } as const;
+  const kv = await openStore(join(dir, 'log'));
+  const own = await openOwnLog(kv, { config, genesis: told, floor: null, logger: quiet });
+  const observer = new Observer({ sha256, genesis }, null);
+  for (const { block, certificate } of world.blocks) await own.log.write(observer.take(block, certificate));
+  await own.log.write(observer.recover(all.epochs));
+  const document = epochOf(sha256, genesis, await own.log.recover());
+  t.same([document.hash, observer.head.epoch], [all.epochs.last.hash, 0]);
+  const kept = await keepEpochs({ path: config.epochsFile, genesis: told, log: own.log, document, logger: quiet });
+  t.equal(kept.last.epoch, 1, 'without the file, the log proves what it can');
+  await own.log.close();
+
+  const file = ({ block, certificate }: Entry) => ({
+    file: 'a',
+    sealed: null,
+    found: [{ certificate, header: block.headerBytes }],
+  });
+  const atStart = { epoch: { epoch: 3 }, base: { certificate: { height: 4 } } };
+  t.match(planLatest(all.epochs, [file(last)]), { ...atStart, lost: { length: 0 } });
+  const older = { epoch: { epoch: 0 }, base: { certificate: { height: 3 } }, lost: { length: 3 } };
+  t.match(planLatest(all.epochs, [file(world.blocks[2]!)]), older, 'no log reaches the later epochs');
+  t.equal(planLatest(all.epochs, []), null);
 });
 
 t.test('[REC-20] a sealed key signs nothing more in its epoch, and anything in the next', async (t) => {

@@ -131,7 +131,7 @@ t.test('VER-7 GRANT-1 APP-28: rules, issuers and the application survive a recov
   world.end({ changes: [other], by });
   const { block, certificate } = world.blocks.at(-1)!;
   const recover: Change = { change: 'recover', header: block.headerBytes, certificate: encodeCertificate(certificate) };
-  const successor = judgeRecovery(closed, opened(controlFor(closed, { changes: [recover], by })));
+  const successor = judgeRecovery(native.sha256, closed, opened(controlFor(closed, { changes: [recover], by })));
   if ('refused' in successor) throw new Error(successor.problem);
   const next = nextEpoch(sha256, closed, successor, world.epoch.start);
   t.has(decodeEpoch(sha256, encodeEpoch(next)), {

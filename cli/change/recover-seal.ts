@@ -1,0 +1,115 @@
+// `synod recover seal`: the only step of a recovery that cannot be undone. It ends the epoch for one member, and writes down what the
+// member knows.
+
+import { Command } from 'commander';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { keepEpochs } from '../../daemon/node/epoch-files.ts';
+import { hasRun } from '../../daemon/node/node-keys.ts';
+import { acceptedState, openState, packState } from '../../daemon/node/recovery-state.ts';
+import { GuardError } from '../../keys/errors.ts';
+import { bindSignState, openSignState, sealEpoch } from '../../keys/guard/sign-state-file.ts';
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import { epochOf } from '../../protocol/engine/begin-epoch.ts';
+import type { EpochDocument } from '../../protocol/verify/verify.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
+import { refuseExisting } from '../shared/input-files.ts';
+import { announceDefault, nodeArgument } from '../shared/network.ts';
+import type { OptionsOf } from '../shared/options.ts';
+import { writeLine } from '../shared/output.ts';
+import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
+import { epochsOf, votesProblem } from '../shared/votes.ts';
+import { certifiedIn, writeMemory } from './memory-file.ts';
+import { startOf } from './recovery-plan.ts';
+
+export const defineSeal = () =>
+  new Command('seal')
+    .description('end the epoch for this member, which is stopped, and write down what it knows')
+    .addArgument(nodeArgument())
+    .option('--plan', 'seal nothing: check that a recovery is possible, and show who must sign it')
+    .option('--out <file>', 'a new file');
+
+const quiet = { debug() {}, info() {}, warn() {}, error() {} };
+
+/** [REC-20] Seals before writing the file, so that no later vote can make the file outdated. */
+export async function seal(node: string | undefined, { out, plan }: OptionsOf<typeof defineSeal>): Promise<void> {
+  if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
+  refuseExisting(out);
+  const files = await ownFilesOf(node);
+  announceDefault({ network: node });
+  const { config, genesis } = files;
+  const isMember = epochsOf(files).last.members.some(({ name }) => name === config.member);
+  if (isMember && (await votesProblem(files)) === null)
+    throw unneeded('a quorum of the other members vote', '`synod repair CONFIG` says what this member needs.');
+  const hadLog = hasRun(config);
+  await withOwnLog(files, null, async (own) => {
+    const { log } = own;
+    const document = epochOf(native.sha256, genesis, own.recovered);
+    const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document, logger: quiet });
+    // The key could vote in the latest known epoch, even if the log is not there yet.
+    const { last } = epochs;
+    if (last.epoch < document.epoch)
+      throw usageError(
+        `${config.epochsFile} does not lead to epoch ${document.epoch}`,
+        'Copy that file of another member here.',
+      );
+    if (!isByzantine(last.protocol)) throw new GuardError('guard-memory-lost', { member: config.member });
+    const signers = signersIn(last);
+    const key = await votingKey(files, last);
+    if (key !== null && document.epoch < epochs.lastRecovered)
+      throw unneeded('this member has accepted a recovery, and has not begun its epoch', 'Run `synod start`.');
+    if (key !== null && last.epoch === 0 && log.head === 0 && !key.hasLock)
+      throw impossible(
+        'this log has no block',
+        'If another log has one, give this member a new key instead. If none has, create a new network.',
+      );
+    if (out === undefined) return writeLine(`nothing is sealed; a recovery of epoch ${last.epoch} needs ${signers}`);
+    // [FND-4] Refuses a file that was put back. A founder that never started could not bind later, because it has a log now.
+    if (key !== null) await bindSignState(key, hadLog);
+    const lock = key === null ? 'forgotten' : await sealEpoch(key, last.epoch);
+    const isSealed = lock !== 'forgotten';
+    const found = await certifiedIn(own, isSealed ? lock : null, startOf(epochs, last.epoch)?.certificate);
+    const isPruned = contiguousFrom(log) > 1;
+    // An earlier recovery may have overwritten the log's checkpoint, at the same height.
+    const states = isPruned ? [await packState(log), await acceptedState(config)] : [];
+    const state = states.find((each) => openState(each, epochs, last.epoch) !== null) ?? null;
+    const { member } = config;
+    const chainId = toHex(genesis.chainId);
+    await writeMemory(out, { chainId, member, proofs: epochs.proofs, isSealed, found, isPruned, state });
+    await writeLine(
+      `${member}: ${isSealed ? `votes no more in epoch ${last.epoch}` : 'has no memory of its votes'}; blocks up to ${log.head} are decided; see ${out}`,
+    );
+  });
+}
+
+/** [REC-35] Returns in words who must sign a recovery of this epoch. Throws if too few can. */
+function signersIn(epoch: EpochDocument): string {
+  const { quorum } = quorumsOf(epoch);
+  const operators = epoch.members.flatMap(({ name, operatorKey }) => (operatorKey === undefined ? [] : name));
+  if (operators.length >= quorum) return `the operator keys of ${quorum} among ${operators.join(', ')}`;
+  throw impossible(
+    `${quorum} operators must sign, and epoch ${epoch.epoch} has ${operators.length}`,
+    'Only the lost sign-states can bring this network back.',
+  );
+}
+
+/** Returns null if this replica has no vote in the epoch, or has forgotten its votes. */
+async function votingKey({ config, keys }: OwnFiles, { members }: EpochDocument) {
+  const self = members.find(({ name }) => name === config.member);
+  const key = keys.find(({ owner }) => self !== undefined && equalBytes(owner.publicKey, self.publicKey));
+  const opened = key && (await openSignState(key.signState, key.owner));
+  await opened?.file.close();
+  if (key === undefined || opened === undefined || opened.state.quarantined) return null;
+  return { path: key.signState, owner: key.owner, hasLock: opened.state.lock !== null };
+}
+
+const unneeded = (reason: string, remedy: string) =>
+  new Complaint({
+    code: 'recovery-unneeded',
+    sentence: `${reason}: this network goes on without a seal`,
+    remedy: `A seal cannot be broken. ${remedy}`,
+  });
+
+const impossible = (reason: string, remedy: string) =>
+  new Complaint({ code: 'recovery-impossible', sentence: `nothing was sealed: ${reason}`, remedy });
