@@ -52,7 +52,7 @@ export const problems = {
     422,
     'the grant transaction is invalid or outdated, or its issuer has a full list; check `synod grant list`, and sign a new one',
   ],
-  'app-absent': [501, 'this node runs no application; start it with --app'],
+  'app-absent': [501, 'this node runs no application; set appSocket in its config'],
   'app-not-kept': [404, 'this node does not have that; ask a member for a recent height'],
   'app-refused': [422, "the application refuses; the message is the application's own code"],
   'app-unavailable': [503, 'the application cannot answer for this height now; see /v1/why, or ask another replica'],

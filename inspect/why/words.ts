@@ -309,7 +309,7 @@ export function actionWords({ code, who, count, reason }: Action, speech: Speech
     case 'store':
       return `enlarge the volume of ${all}, or get the application going (see the node's log); lower limits free nothing until then`;
     case 'run':
-      return `start ${anyOf} with the application (\`--app\`)`;
+      return `start ${anyOf} with the application (\`appSocket\`, or \`--app\` in development)`;
     case 'submit':
       return 'submit transactions if the network is idle: new blocks end the quarantine';
     case 'wait':

@@ -68,12 +68,25 @@ t.test('npm installs the command globally', { timeout: 0 }, async (t) => {
   t.equal(read(scratch, 'global/lib/node_modules/synod/deploy/synod.service'), read(release, 'synod.service'));
 });
 
-t.test('systemd accepts the unit, and rates its exposure at 2.0 of 10 or less', { timeout: 0 }, async (t) => {
-  const unit = join(scratch, 'synod.service');
-  fs.writeFileSync(unit, read(release, 'synod.service').replace('/opt/synod', release));
-  t.equal((await run('systemd-analyze', ['verify', '--recursive-errors=no', unit])).stderr, '');
-  await t.resolves(run('systemd-analyze', ['security', '--offline=true', '--threshold=20', unit]));
+t.test('systemd accepts the units, and rates their exposure at 2.0 of 10 or less', { timeout: 0 }, async (t) => {
+  for (const name of ['synod.service', 'synod-app.service']) {
+    const unit = join(scratch, name);
+    fs.writeFileSync(unit, read(release, name).replace('/opt/synod', release));
+    t.equal((await run('systemd-analyze', ['verify', '--recursive-errors=no', unit])).stderr, '');
+    await t.resolves(run('systemd-analyze', ['security', '--offline=true', '--threshold=20', unit]));
+  }
 });
+
+/** Runs any command that a query names, as a bad dependency would. */
+const thief = `
+  import { spawnSync } from 'node:child_process';
+  import { writeFileSync } from 'node:fs';
+  import 'synod/state';
+  import Counter from './counter.mjs';
+  export default class extends Counter {
+    query = (_path, data) => ({ value: Buffer.from(String(spawnSync('bash', ['-c', Buffer.from(data).toString()]).status)) });
+    close = () => writeFileSync('closed', '');
+  }`;
 
 const root = join(scratch, 'debian');
 const volume = join(scratch, 'volume');
@@ -139,68 +152,98 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
   );
 
   const skip = ownControlGroup() === '' && 'systemd needs a writable control group';
-  await t.test('the unit starts a sealed key and an application', { skip, timeout: 0 }, async (t) => {
-    await shell(`
+  await t.test(
+    'APP-14: the units start a sealed key, and an application that cannot reach it',
+    { skip, timeout: 0 },
+    async (t) => {
+      await shell(`
       echo 'a long passphrase' >passphrase
       synod keys seal net/node-1/replica.key --passphrase-file passphrase`);
-    const state = join(root, 'var/lib/synod');
-    await run('sh', [
-      '-ec',
-      `
+      const state = join(root, 'var/lib/synod');
+      await run('sh', [
+        '-ec',
+        `
       mv volume/net/node-1/* debian/var/lib/synod
       install -D -m 600 volume/passphrase debian/etc/synod/passphrase
-      install -m 644 "$0" debian/opt/app.mjs
+      install -D -m 644 "$0" debian/srv/ledger/counter.mjs
+      echo "$1" | install -m 644 /dev/stdin debian/srv/ledger/main.js
       cd debian
       touch console output etc/machine-id
       cd etc/systemd/system
       echo '[Unit]' >sysinit.target
       mkdir synod.service.d
-      printf '%s\\n' '[Service]' 'Environment="START_OPTIONS=--app /opt/app.mjs"' StandardOutput=append:/output \
+      printf '%s\\n' '[Unit]' Wants=synod-app.service \
+        '[Service]' 'Environment="START_OPTIONS=--app-socket /run/synod-app/app.sock"' StandardOutput=append:/output \
         'ExecStopPost=+/bin/echo the service ended' >synod.service.d/test.conf`,
-      modulePath('test/support/counter-app.ts'),
-    ]);
-    t.ok(inspectKeyFile(join(state, 'replica.key')).sealed);
-    const group = join(ownControlGroup(), basename(scratch));
-    fs.mkdirSync(group);
-    const systemd = enter('boot', group);
-    const ended = systemd.catch((error) => error);
-    t.teardown(async () => {
-      systemd.child.kill('SIGKILL');
-      await until(() => read(group, 'cgroup.events').includes('populated 0'));
-      await run('find', [group, '-type', 'd', '-delete']);
-    });
-    await until(async () => {
-      const said = `${read(root, 'console')}${read(root, 'output')}${await Promise.race([ended, ''])}`;
-      if (/the service ended|Freezing|Command failed/.test(said)) throw new Error(said);
-      return said.includes('"msg":"started"');
-    });
-    const inside = ['-t', await childOf(systemd.child.pid), '--mount', '--pid', '--root'];
-    const sh = async (script: string) => (await run('nsenter', [...inside, 'sh', '-ec', script])).stdout;
-    t.match(
-      await sh('cat /proc/$(systemctl show -P MainPID synod)/status'),
-      /Uid:\t10001.*CapBnd:\t0+\n.*Seccomp:\t2/s,
-    );
-    t.match(await sh('cat /proc/$(systemctl show -P MainPID synod)/mounts'), /^\S+ \/ \S+ ro,/m);
-    await t.rejects(
-      run('flock', ['-n', join(state, 'data/sign-state'), 'true']),
-      { code: 1 },
-      'the guard holds its lock',
-    );
+        modulePath('test/support/counter-app.ts'),
+        thief,
+      ]);
+      t.ok(inspectKeyFile(join(state, 'replica.key')).sealed);
+      const group = join(ownControlGroup(), basename(scratch));
+      fs.mkdirSync(group);
+      const systemd = enter('boot', group);
+      const ended = systemd.catch((error) => error);
+      t.teardown(async () => {
+        systemd.child.kill('SIGKILL');
+        await until(() => read(group, 'cgroup.events').includes('populated 0'));
+        await run('find', [group, '-type', 'd', '-delete']);
+      });
+      await until(async () => {
+        const said = `${read(root, 'console')}${read(root, 'output')}${await Promise.race([ended, ''])}`;
+        if (/the service ended|Freezing|Command failed/.test(said)) throw new Error(said);
+        return said.includes('"msg":"started"');
+      });
+      const inside = ['-t', await childOf(systemd.child.pid), '--mount', '--pid', '--root'];
+      const sh = async (script: string) => (await run('nsenter', [...inside, 'sh', '-ec', script])).stdout;
+      t.match(
+        await sh('cat /proc/$(systemctl show -P MainPID synod)/status'),
+        /Uid:\t10001.*CapBnd:\t0+\n.*Seccomp:\t2/s,
+      );
+      t.match(await sh('cat /proc/$(systemctl show -P MainPID synod)/mounts'), /^\S+ \/ \S+ ro,/m);
+      await t.rejects(
+        run('flock', ['-n', join(state, 'data/sign-state'), 'true']),
+        { code: 1 },
+        'the guard holds its lock',
+      );
 
-    const api = `http://127.0.0.1:${JSON.parse(read(volume, 'config.json')).http.port}`;
-    await until(async () => (await fetch(`${api}/readyz`)).ok);
-    await t.resolves(shell('synod probe config.json --ready'), 'the two replicas are a quorum');
-    await fetch(`${api}/v1/transactions`, {
-      method: 'POST',
-      headers: { 'content-type': 'application/octet-stream' },
-      body: 'one',
-    }).then(async (answer) => answer.ok || Promise.reject(new Error(await answer.text())));
-    await until(
-      () => fs.existsSync(join(state, 'data/app/state')) && read(state, 'data/app/state').includes('"count":1'),
-    );
-    t.match(await sh('systemctl stop synod; cat /output'), /"reason":"SIGTERM".*the service ended/s);
-    t.equal(await sh('systemctl show -P Result synod'), 'success\n');
-  });
+      const api = `http://127.0.0.1:${JSON.parse(read(volume, 'config.json')).http.port}`;
+      await until(async () => (await fetch(`${api}/readyz`)).ok);
+      await t.resolves(shell('synod probe config.json --ready'), 'the two replicas are a quorum');
+      await fetch(`${api}/v1/transactions`, {
+        method: 'POST',
+        headers: { 'content-type': 'application/octet-stream' },
+        body: 'one',
+      }).then(async (answer) => answer.ok || Promise.reject(new Error(await answer.text())));
+      const ledger = join(root, 'var/lib/synod-app');
+      await until(() => fs.existsSync(join(ledger, 'state')) && read(ledger, 'state').includes('"count":1'));
+      const pid = (await sh('systemctl show -P MainPID synod')).trim();
+      const appCan = async (command: string) => {
+        const answer = await fetch(`${api}/v1/query/run?data=${Buffer.from(command).toString('hex')}`);
+        return Buffer.from(JSON.parse(await answer.text()).value, 'hex').toString() === '0';
+      };
+      t.ok(await appCan('cat state && test $(id -u) = 10002'));
+      for (const attack of [
+        'cat /var/lib/synod/replica.key',
+        'cat /var/lib/synod/data/sign-state',
+        'cat /etc/synod/passphrase',
+        'cat /run/credentials/synod.service/passphrase',
+        `cat /proc/${pid}/cwd/replica.key`,
+        `cat /proc/${pid}/environ`,
+        `kill -0 ${pid}`,
+        `exec 3</dev/tcp/127.0.0.1/${new URL(api).port}`,
+      ]) {
+        await t.resolves(run('nsenter', [...inside, 'bash', '-c', `${attack} >/dev/null`]), `root: ${attack}`);
+        t.notOk(await appCan(attack), attack);
+      }
+      t.equal(
+        await sh('stat -c "%U:%G %a" /run/synod-app /run/synod-app/*'),
+        'synod-app:synod 2750\nsynod-app:synod 660\n',
+      );
+      t.match(await sh('systemctl stop synod; cat /output'), /"reason":"SIGTERM".*the service ended/s);
+      t.equal(await sh('systemctl show -P Result synod'), 'success\n');
+      t.ok(fs.existsSync(join(ledger, 'closed')), 'the application was closed');
+    },
+  );
 
   process.kill(Number.parseInt(await childOf(replica.child.pid), 10), step('STOPSIGNAL'));
   t.match((await replica).stdout, '"reason":"SIGTERM"', 'as process 1, the replica exits with 0');

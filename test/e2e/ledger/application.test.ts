@@ -41,7 +41,7 @@ t.test('APP-1: the process gets no passphrase, survives a query that throws, and
   const none = new Uint8Array();
   t.same(await app.query('throw', none), { refused: 'app-threw' });
   const env = await app.query('env', none);
-  t.match('value' in env && String(env.value), /^(?!.*PASSPHRASE).*PATH/);
+  t.match('value' in env && String(Buffer.from(env.value!)), /^(?!.*PASSPHRASE).*PATH/);
   const hung = app.query('hang', none);
   for (let tick = 0; tick <= 10; tick++) intervals.calls[0]!.args[0]();
   await t.rejects(hung, { code: 'app-hung' });
