@@ -206,7 +206,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
         'the guard holds its lock',
       );
 
-      const api = `http://127.0.0.1:${JSON.parse(read(volume, 'config.json')).http.port}`;
+      const api = `http://127.0.0.1:${JSON.parse(read(state, 'config.json')).http.port}`;
       await until(async () => (await fetch(`${api}/readyz`)).ok);
       await t.resolves(shell('synod probe config.json --ready'), 'the two replicas are a quorum');
       await fetch(`${api}/v1/transactions`, {
