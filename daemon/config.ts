@@ -2,6 +2,8 @@
 // document. The JSON file is read once and checked as a whole. An unknown field is an error, so that a misspelt limit is not silently
 // ignored.
 
+import { isUtf8 } from 'node:buffer';
+import { textOf } from '../keys/text-file.ts';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
@@ -253,7 +255,7 @@ export const recoveriesFile = (genesis: string): string => join(dirname(genesis)
 function readRecoveries(file: string): readonly Hash[] | ConfigProblem {
   if (!existsSync(file)) return [];
   const read = readText(file);
-  const hashes = 'problem' in read ? [] : read.text.split('\n').filter((line) => line !== '');
+  const hashes = 'problem' in read ? [] : (read.text.match(/\S+/g) ?? []);
   const bytes = hashes.map((line) => fromHex(line));
   if ('problem' in read || bytes.some((each) => each?.length !== 32))
     return { refused: 'genesis-invalid', file, field: '(file)', problem: 'one hash on each line, in hex' };
@@ -268,7 +270,7 @@ export interface LoadedGenesis {
 
 export function loadGenesis(crypto: Crypto, file: string): LoadedGenesis | ConfigProblem {
   const where = resolve(file);
-  const read = readText(where);
+  const read = readText(where, false);
   if ('problem' in read) return { refused: 'genesis-unreadable', file: where, field: '(file)', problem: read.problem };
   const genesis = parseGenesis(crypto, read.bytes, read.text);
   if ('refused' in genesis) return { ...genesis, file: where };
@@ -317,7 +319,7 @@ function firstIssue(error: z.ZodError): [field: string, problem: string] {
   return [field === '' ? '(file)' : field, issue.message.replace(/^Invalid input: /, '')];
 }
 
-function readText(file: string): { readonly bytes: Bytes; readonly text: string } | { readonly problem: string } {
+function readText(file: string, mayBeUtf16 = true): { readonly bytes: Bytes; readonly text: string } | { readonly problem: string } {
   let bytes: Bytes;
   try {
     bytes = readFileSync(file);
@@ -325,9 +327,6 @@ function readText(file: string): { readonly bytes: Bytes; readonly text: string 
     return { problem: reasonOf(error) };
   }
   if (bytes.length > fileBytesMax) return { problem: `larger than ${fileBytesMax} bytes` };
-  try {
-    return { bytes, text: new TextDecoder('utf-8', { fatal: true }).decode(bytes) };
-  } catch {
-    return { problem: 'not UTF-8' };
-  }
+  const text = textOf(bytes);
+  return isUtf8(bytes) || (mayBeUtf16 && !text.includes('\uFFFD')) ? { bytes, text } : { problem: 'not UTF-8' };
 }

@@ -20,7 +20,8 @@ export interface LoadedKey {
   readonly sealed: boolean;
 }
 
-type AskPassphrase = () => Promise<string>;
+/** Returns the passphrase, or several to try in turn. */
+export type AskPassphrase = () => Promise<string | readonly string[]>;
 
 /** [KEY-3] Returns the key if its halves match. Otherwise throws a KeyError that names `path`. */
 export async function openKeyFile(text: string, path: string, passphrase?: AskPassphrase): Promise<LoadedKey> {
@@ -43,13 +44,13 @@ async function unseal(
   source: AskPassphrase | undefined,
 ): Promise<Uint8Array> {
   if (source === undefined) throw new KeyError('key-passphrase-missing', { path });
-  const opened = await open(file.sealed, {
-    passphrase: await source(),
-    context: contextOf(file.publicKey),
-  });
-  if ('secret' in opened) return opened.secret;
-  const code = opened.refused === 'seal-wrong-passphrase-or-damaged' ? 'key-passphrase' : 'key-file-invalid';
-  throw new KeyError(code, { path, refused: opened.refused });
+  const refused = 'seal-wrong-passphrase-or-damaged';
+  for (const passphrase of [await source()].flat()) {
+    const opened = await open(file.sealed, { passphrase, context: contextOf(file.publicKey) });
+    if ('secret' in opened) return opened.secret;
+    if (opened.refused !== refused) throw new KeyError('key-file-invalid', { path, refused: opened.refused });
+  }
+  throw new KeyError('key-passphrase', { path, refused });
 }
 
 export function contextOf(publicKey: string): string {
@@ -60,7 +61,7 @@ export function contextOf(publicKey: string): string {
 function parseKeyFile(text: string, path: string): KeyFile {
   let value: unknown;
   try {
-    value = JSON.parse(text);
+    value = JSON.parse(text.trim());
   } catch {
     throw new KeyError('key-file-invalid', { path });
   }

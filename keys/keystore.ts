@@ -5,6 +5,7 @@
 //
 // The envelope is bound to the public key beside it. A file is never overwritten, since a lost key cannot be recovered.
 
+import { textOf } from './text-file.ts';
 import { constants } from 'node:fs';
 import { type FileHandle, open as openFile } from 'node:fs/promises';
 import { toHex } from '../crypto/bytes.ts';
@@ -13,7 +14,7 @@ import { errnoOf, KeyError } from './errors.ts';
 import { createFirst } from './first-file.ts';
 import { contextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
 import { exportSeed, type SecretKey } from './keypair.ts';
-import { type PassphraseSource, readPassphrase } from './passphrase.ts';
+import { type PassphraseSource, readingsOf, readPassphrase } from './passphrase.ts';
 
 /** A key file has about 500 bytes. */
 const fileBytesMax = 8192;
@@ -63,7 +64,7 @@ export async function loadKey({ path, passphrase }: LoadKeyOptions): Promise<Loa
   return openKeyFile(
     await readKeyFile(path),
     path,
-    passphrase === undefined ? undefined : () => readPassphrase(passphrase),
+    passphrase === undefined ? undefined : () => readingsOf(passphrase),
   );
 }
 
@@ -106,7 +107,7 @@ async function readKeyFile(path: string): Promise<string> {
     const self = process.geteuid?.();
     if (self !== undefined && uid !== self && !(isSecret && uid === 0))
       throw new KeyError('key-file-owner', { path, owner: uid, self });
-    return await file.readFile('utf8');
+    return textOf(await file.readFile());
   } finally {
     await file.close();
   }

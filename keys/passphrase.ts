@@ -3,6 +3,8 @@
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { errnoOf, KeyError } from './errors.ts';
+import type { AskPassphrase } from './key-file.ts';
+import { textOf } from './text-file.ts';
 
 export type PassphraseSource =
   /**
@@ -13,34 +15,39 @@ export type PassphraseSource =
   /** Erased from the environment when it is read, so that no child process inherits it: read it once. */
   | { readonly from: 'environment'; readonly name: string }
   /** A prompt, or a secret manager. */
-  | { readonly from: 'ask'; readonly ask: () => Promise<string> };
+  | { readonly from: 'ask'; readonly ask: AskPassphrase };
 
 const passphraseBytesMax = 4096;
 
 /** @throws KeyError key-passphrase-missing, key-file-io */
-export async function readPassphrase(source: PassphraseSource): Promise<string> {
-  const passphrase = await read(source);
-  if (passphrase === undefined || passphrase === '' || passphrase.length > passphraseBytesMax) {
+export const readPassphrase = async (source: PassphraseSource): Promise<string> => (await readingsOf(source))[0]!;
+
+/** [OPS-12] Returns the passphrase, and then its raw form if that differs. Release 0.1.0 sealed keys under the raw form. */
+export async function readingsOf(source: PassphraseSource): Promise<readonly string[]> {
+  const readings = [...new Set([await read(source)].flat())];
+  if (!readings[0] || readings[0].length > passphraseBytesMax)
     throw new KeyError('key-passphrase-missing', { from: source.from });
-  }
-  return passphrase;
+  return readings;
 }
 
 /** The same passphrase for several keys. The source is read when the first sealed key needs it, and never again. */
 export function readOnce(source: PassphraseSource): PassphraseSource {
-  let passphrase: Promise<string> | undefined;
-  return { from: 'ask', ask: () => (passphrase ??= readPassphrase(source)) };
+  let readings: Promise<readonly string[]> | undefined;
+  return { from: 'ask', ask: () => (readings ??= readingsOf(source)) };
 }
 
-async function read(source: PassphraseSource): Promise<string | undefined> {
+async function read(source: PassphraseSource): Promise<string | readonly string[]> {
   switch (source.from) {
-    case 'file':
-      return (await readText(source.path)).split(/\r?\n/, 1)[0];
+    case 'file': {
+      const bytes = await readBytes(source.path);
+      return [textOf(bytes), bytes.toString()].map((text) => text.split(/\r?\n/, 1)[0]!);
+    }
     case 'environment': {
-      const value = process.env[source.name];
+      const value = process.env[source.name] ?? '';
       delete process.env[source.name];
-      if (value !== undefined && process.platform === 'linux') eraseInitial(source.name);
-      return value;
+      if (value !== '' && process.platform === 'linux') eraseInitial(source.name);
+      // `$(cat FILE)` keeps the byte order mark and the carriage return.
+      return [value.replace(/^\uFEFF|\r$/g, ''), value];
     }
     case 'ask':
       return source.ask();
@@ -71,9 +78,9 @@ function eraseInitial(name: string): void {
   }
 }
 
-async function readText(path: string): Promise<string> {
+async function readBytes(path: string): Promise<Buffer> {
   try {
-    return await readFile(path, 'utf8');
+    return await readFile(path);
   } catch (error) {
     throw new KeyError('key-file-io', { path, errno: errnoOf(error) ?? 'unknown' });
   }

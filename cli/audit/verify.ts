@@ -1,5 +1,6 @@
 // `synod verify`: checks a receipt, chain file or evidence file against the genesis document. Works offline, except to complete a receipt.
 
+import { readTextFile } from '../../keys/text-file.ts';
 import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { accepting } from '../../client/genesis.ts';
 import { toHex } from '../../crypto/bytes.ts';
@@ -88,7 +89,7 @@ async function complete(file: string, options: Options): Promise<EpochChain> {
 
 function readReceipt(file: string): string {
   if (statSync(file).size > receiptBytesMax) throw notProved(file, 'receipt-malformed', 'larger than any receipt');
-  return readFileSync(file, 'utf8');
+  return readTextFile(file);
 }
 
 interface Facts {

@@ -1,7 +1,7 @@
 // `synod recover`: lets operators restart a network that has lost its quorum of sign-states (docs/explain/adr/0013-recovery.md). They seal and
 // collect the surviving state, sign the epoch's end and the next members, and give every member the hash of that recovery.
 
-import { readFileSync } from 'node:fs';
+import { readTextFile } from '../../keys/text-file.ts';
 import { appendFile, mkdir } from 'node:fs/promises';
 import { Command } from 'commander';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -231,7 +231,7 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
     }
     return { file, sealed: null, found: last === null ? [] : [{ certificate: last, header: null }] };
   }
-  const receipt = parseReceipt(readFileSync(file, 'utf8'));
+  const receipt = parseReceipt(readTextFile(file));
   if (!('refused' in receipt)) {
     learnFrom(file, (receipt.epochs ?? []).map(bytesOf), epochs);
     // Only the last epoch's certificates count, so any other may be read by its protocol.

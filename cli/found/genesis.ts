@@ -147,7 +147,7 @@ async function accept(file: string, options: AcceptOptions): Promise<void> {
     throw new Complaint({
       code: 'genesis-differs',
       sentence: `${file} does not have the chain id ${options.chain}`,
-      remedy: 'Run `synod genesis show` on this file, and compare the words again.',
+      remedy: 'Run `synod genesis show` on this file, and compare the words again. Mail or an editor may have changed its line ends: it must be the same, byte for byte.',
     });
   const party = ownPartyIn(genesis, directory);
   const config = json(configOf(genesis, party, options));

@@ -8,6 +8,7 @@ import { Option } from 'commander';
 import type { Client, Receipt } from '../../client/index.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { textOf } from '../../keys/text-file.ts';
 import { withClient, within } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
@@ -146,8 +147,10 @@ async function* transactionsFrom(words: readonly string[], options: Options): As
 
 async function* linesOf(input: Readable, hex: true | undefined, where: string): AsyncGenerator<Bytes> {
   let number = 0;
-  for await (const line of createInterface({ input, crlfDelay: Infinity })) {
+  for await (const read of createInterface({ input, crlfDelay: Infinity })) {
     number += 1;
+    if (number === 1 && read.startsWith('\uFFFD\uFFFD')) throw usageError(`${where} is not UTF-8`, 'Save it as UTF-8.');
+    const line = number === 1 ? read.replace(/^\uFEFF/, '') : read;
     // Skip empty lines: the chain allows no empty transaction.
     if (line !== '') yield bytesOf(line, hex, `line ${number} of ${where}`);
   }
@@ -156,7 +159,7 @@ async function* linesOf(input: Readable, hex: true | undefined, where: string): 
 /** Bytes as they are; hex may have line breaks. */
 function wholeOf(bytes: Bytes, hex: true | undefined, where: string): Bytes {
   if (hex !== true) return bytes;
-  return bytesOf(Buffer.from(bytes).toString('latin1').replaceAll(/\s/g, ''), hex, where);
+  return bytesOf(textOf(bytes).replaceAll(/\s/g, ''), hex, where);
 }
 
 function bytesOf(text: string, hex: true | undefined, where: string): Bytes {

@@ -1,6 +1,7 @@
 // `synod backup`: copies the files that a replica needs on another disk, and nothing that could make it vote twice. Copied marks would be
 // outdated at once, so a backup holds a sign-state in quarantine instead.
 
+import { readTextFile } from '../../keys/text-file.ts';
 import {
   chmodSync,
   copyFileSync,
@@ -8,7 +9,6 @@ import {
   existsSync,
   mkdirSync,
   readdirSync,
-  readFileSync,
   realpathSync,
   writeFileSync,
 } from 'node:fs';
@@ -111,7 +111,7 @@ async function backup(node: string | undefined, { out, withLog }: Options): Prom
 
 /** Returns the original config, with the paths of copied files changed to the copies. */
 function configOf({ file, passphraseFile, nextKey }: NodeConfig): string {
-  const document: NodeConfigDocument = JSON.parse(readFileSync(file, 'utf8'));
+  const document: NodeConfigDocument = JSON.parse(readTextFile(file));
   // Release 0.1.0 refuses `$schema`, so a config that lacks it must not gain it.
   const $schema = document.$schema && `./${SCHEMA_FILE}`;
   const next = nextKey === null ? {} : { nextKey: NEXT_KEY_FILE };

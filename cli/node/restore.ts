@@ -1,13 +1,13 @@
 // `synod restore`: restores a backup. To prevent double votes, it accepts only a self-contained directory with a quarantined sign-state for
 // each key.
 
+import { readTextFile } from '../../keys/text-file.ts';
 import {
   chmodSync,
   cpSync,
   existsSync,
   lstatSync,
   readdirSync,
-  readFileSync,
   realpathSync,
   statSync,
   writeFileSync,
@@ -143,7 +143,7 @@ function refuseLinksIn(directory: string): void {
 
 /** Returns the restored config. No path in it points into the backup or to a missing file. */
 function configOf(from: string, { file, genesis, key, nextKey, dataDir, passphraseFile }: NodeConfig): string {
-  const document: unknown = JSON.parse(readFileSync(file, 'utf8'));
+  const document: unknown = JSON.parse(readTextFile(file));
   const here = (path: string | null) => (path === null ? undefined : relative(from, path));
   const own = { genesis: here(genesis), key: here(key), nextKey: here(nextKey), dataDir: here(dataDir) };
   const isOwn = passphraseFile !== null && isInside(from, passphraseFile);

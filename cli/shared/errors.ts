@@ -121,7 +121,7 @@ export const usageError = (sentence: string, remedy = '`synod --help` lists the 
 const remedies: Record<ConfigProblem['refused'], string> = {
   'config-unreadable': 'Give the path of a config.json as `synod init` writes it, readable for this user.',
   'config-invalid': 'Correct this field; docs/reference/config.md lists all of them.',
-  'genesis-unreadable': 'Give the path of the genesis.json that all members of this network hold.',
+  'genesis-unreadable': 'Give the path of the genesis.json that all members of this network hold, byte for byte.',
   'genesis-invalid': 'Take the genesis.json of the other members, byte for byte: its hash is the chain id.',
   'config-genesis': 'Make the config agree with the genesis document.',
 };
@@ -158,6 +158,8 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'guard-damaged': '`synod repair CONFIG --readmit` brings the replica back, at first without its vote.',
   'guard-copied':
     'If the replica it was copied from still runs, stop here. If it ended before the copy and has not run since, `synod repair CONFIG --moved`. Else `synod repair CONFIG --readmit` brings it back, at first without its vote.',
+  'guard-wrong-owner':
+    'Each key needs its own sign-state, and genesis.json must be unchanged, byte for byte: new line ends or a byte order mark make another chain.',
   'guard-unbound':
     'Check the document: `synod genesis show FILE --party DIR`. To join a running network, make a key with `synod keys generate FILE --sign-state GENESIS`.',
   'guard-sealed': 'Accept the recovery: `synod recover accept FILE --network NODE`. There is no other way to continue.',
@@ -175,7 +177,7 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
     '`synod repair CONFIG --log` moves the log aside; the replica then fetches everything from its peers.',
   'storage-open-failed': 'Check owner, mode and free space of dataDir; `synod repair CONFIG` checks the files.',
   'storage-read-failed': 'Check the disk; `synod repair CONFIG` checks the files.',
-  'storage-wrong-chain': 'Is dataDir right, and genesis.json that of this network?',
+  'storage-wrong-chain': 'Is dataDir right, and genesis.json that of this network, byte for byte?',
   'storage-format-newer': 'Install that version or a later one.',
   'storage-format-older':
     '`synod repair CONFIG --log` moves the log aside; the replica then fetches everything from its peers. One replica after another.',

@@ -1,8 +1,9 @@
 // Reads the files that an operator passes to a command.
 
-import { closeSync, existsSync, openSync, readFileSync, readSync, statSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs';
 import type { z } from 'zod';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { readTextFile } from '../../keys/text-file.ts';
 import { usageError } from './errors.ts';
 
 /** Returns the first bytes of a file, which tell its format. */
@@ -28,7 +29,7 @@ export function readJsonFile<T>(
   if (size > bytesMax) throw malformed(`${size} bytes are more than the limit of ${bytesMax}`);
   let json: unknown;
   try {
-    json = JSON.parse(readFileSync(file, 'utf8'));
+    json = JSON.parse(readTextFile(file));
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
     throw malformed('not JSON');

@@ -1,5 +1,6 @@
 // Creates, inspects, seals and unseals key files. keys/keystore.ts defines the format.
 
+import { textOf } from '../../keys/text-file.ts';
 import { readFileSync, renameSync, rmSync } from 'node:fs';
 import { z } from 'zod';
 import { passphraseSource } from '../../daemon/config.ts';
@@ -21,7 +22,7 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
   try {
     const bytes = readFileSync(path);
     if (bytes.length > fileBytesMax) throw new KeyError('key-file-invalid', { path });
-    const { publicKey, sealed } = schema.parse(JSON.parse(bytes.toString('utf8')));
+    const { publicKey, sealed } = schema.parse(JSON.parse(textOf(bytes)));
     return { publicKey, sealed: sealed !== undefined };
   } catch (error) {
     if (error instanceof KeyError) throw error;

@@ -1,6 +1,7 @@
 // The one way to say where (OPS-8). A command about one node takes the argument `[node]`, and every other command takes
 // `--network`. `locate` resolves both, and the `find` functions read from that place what a command needs.
 
+import { readTextFile } from '../../keys/text-file.ts';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Argument, Command, InvalidArgumentError, Option } from 'commander';
@@ -125,7 +126,7 @@ const differ = (one: string, other: string): boolean =>
 function isConfigFile(path: string, otherwise: boolean): boolean {
   try {
     // A pipe can be read only once.
-    const json = statSync(path).isFile() ? JSON.parse(readFileSync(path, 'utf8')) : {};
+    const json = statSync(path).isFile() ? JSON.parse(readTextFile(path)) : {};
     return 'dataDir' in json || (otherwise && !('members' in json));
   } catch {
     return otherwise; // loading the file reports the problem

@@ -1,6 +1,6 @@
 // Calls the HTTP API of a replica, with the token for its address.
 
-import { accessSync, constants, readFileSync, statSync } from 'node:fs';
+import { accessSync, constants, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { fetchFromNode } from '../../client/net/http.ts';
@@ -8,6 +8,7 @@ import { TOKEN } from '../../daemon/access/tokens.ts';
 import { named, status } from '../../daemon/http/schemas.ts';
 import { unknownRules } from '../../daemon/node/history-error.ts';
 import { decodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
+import { readTextFile } from '../../keys/text-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { usageError } from './errors.ts';
@@ -128,7 +129,7 @@ export function authorizationFor(
   // A probe needs no token, and so must not fail for a bad file.
   if (!file || !url.includes('/v1/')) return {};
   let headers = {};
-  for (const [index, line] of readFileSync(file, 'utf8').split('\n').entries()) {
+  for (const [index, line] of readTextFile(file).split('\n').entries()) {
     const [base = '', token = '', ...rest] = line.trim().split(/\s+/);
     if (base === '' || base.startsWith('#')) continue;
     if (!URL.canParse(base) || !TOKEN.test(token) || rest.length > 0)

@@ -2,10 +2,11 @@
 
 import { createReadStream } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { text } from 'node:stream/consumers';
+import { buffer } from 'node:stream/consumers';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';
+import { textOf } from '../../keys/text-file.ts';
 import { describeFault, type Fault } from '../../sim/faults/faults.ts';
 import { drawPlan } from '../../sim/plan.ts';
 import { outcomeWords, play } from '../../sim/play/play.ts';
@@ -247,7 +248,9 @@ export async function runScript(source: string, { json, trace }: SimOptions): Pr
 async function read(source: string): Promise<Script> {
   try {
     const isLink = /^https?:|protocol=/.test(source);
-    return parseScript(isLink ? source : await text(createReadStream(source, { end: SCRIPT_LIMITS.characters })));
+    return parseScript(
+      isLink ? source : textOf(await buffer(createReadStream(source, { end: SCRIPT_LIMITS.characters }))),
+    );
   } catch (error) {
     if (error instanceof ScriptError) throw usageError(error.message);
     throw usageError('--script: cannot read that file. Give a link from the playground, or a file that holds one.');
