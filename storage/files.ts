@@ -1,7 +1,7 @@
 // Files and folders that are written as a whole, and code that both disk stores share: translation of engine errors, and pending calls.
 
 import { randomUUID } from 'node:crypto';
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import { lchown, mkdir, open, readdir, rename, rm, rmdir, stat, unlink, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { reasonOf, StorageError } from './errors.ts';
@@ -30,9 +30,9 @@ export async function syncDirectory(directory: string): Promise<void> {
 const lastWrites = new Map<string, Promise<void>>();
 
 /** Writes a file atomically and durably, with mode 0600. Writes of one file share a draft, so they run in the order of the calls. */
-export async function writeWhole(path: string, content: Uint8Array, modified?: Date): Promise<void> {
+export async function writeWhole(path: string, content: Uint8Array, modified?: Date, mode = 0o600): Promise<void> {
   const key = resolve(path);
-  const run = () => replaceFile(path, content, modified);
+  const run = () => replaceFile(path, content, mode, modified);
   const write = lastWrites.get(key)?.then(run, run) ?? run();
   lastWrites.set(key, write);
   try {
@@ -42,9 +42,15 @@ export async function writeWhole(path: string, content: Uint8Array, modified?: D
   }
 }
 
-async function replaceFile(path: string, content: Uint8Array, modified?: Date): Promise<void> {
+/** Like `writeWhole`, for a text that is no secret. Follows a link. */
+export const replaceText = (path: string, text: string): Promise<void> =>
+  writeWhole(existsSync(path) ? realpathSync(path) : path, Buffer.from(text), undefined, 0o666);
+
+async function replaceFile(path: string, content: Uint8Array, mode: number, modified?: Date): Promise<void> {
   const draft = `${path}.partial`;
-  const file = await open(draft, 'w', 0o600);
+  // The draft of a crash may belong to another user.
+  await rm(draft, { force: true });
+  const file = await open(draft, 'wx', mode);
   try {
     await file.writeFile(content);
     if (modified !== undefined) await file.utimes(new Date(), modified);

@@ -1,12 +1,12 @@
 // `synod verify`: checks a receipt, chain file or evidence file against the genesis document. Works offline, except to complete a receipt.
 
-import { readTextFile } from '../../keys/text-file.ts';
-import { readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { accepting } from '../../client/genesis.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { EVIDENCE_FILE_BYTES_MAX, isEvidenceFile, readEvidenceFile } from '../../inspect/proofs/evidence-file.ts';
 import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import { readTextFile } from '../../keys/text-file.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch, type Hash, type Member } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -17,6 +17,7 @@ import {
   type Trust,
   verifyTransactionReceipt,
 } from '../../protocol/verify/verify.ts';
+import { replaceText } from '../../storage/files.ts';
 import { isChainFile, readChainFile } from '../shared/chain-file.ts';
 import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
@@ -80,9 +81,7 @@ async function complete(file: string, options: Options): Promise<EpochChain> {
   const network = findNetwork(options);
   return withClient({ network, key: await readerKey(options, network) }, async (client) => {
     const completed = await client.complete(receipt);
-    const draft = `${file}.${process.pid}.partial`;
-    writeFileSync(draft, `${JSON.stringify(completed)}\n`, { flag: 'wx' });
-    renameSync(draft, file);
+    await replaceText(file, `${JSON.stringify(completed)}\n`);
     return client.epochs;
   });
 }

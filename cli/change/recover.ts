@@ -1,7 +1,6 @@
 // `synod recover`: lets operators restart a network that has lost its quorum of sign-states (docs/explain/adr/0013-recovery.md). They seal and
 // collect the surviving state, sign the epoch's end and the next members, and give every member the hash of that recovery.
 
-import { readTextFile } from '../../keys/text-file.ts';
 import { appendFile, mkdir } from 'node:fs/promises';
 import { Command } from 'commander';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -12,6 +11,7 @@ import { hasRun } from '../../daemon/node/node-keys.ts';
 import { openState, stateFile } from '../../daemon/node/recovery-state.ts';
 import { changeInWords } from '../../inspect/why/change.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
+import { readTextFile } from '../../keys/text-file.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch, type Hash } from '../../protocol/base/types.ts';

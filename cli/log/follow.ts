@@ -1,6 +1,7 @@
 // `synod follow`: prints verified blocks in order, each once. Can resume from a saved position.
 
-import { existsSync, renameSync, writeFileSync } from 'node:fs';
+import { createReadStream, existsSync, fdatasyncSync, fstatSync } from 'node:fs';
+import { text as wholeText } from 'node:stream/consumers';
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import type { FollowedBlock } from '../../client/index.ts';
@@ -8,6 +9,7 @@ import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { replaceText } from '../../storage/files.ts';
 import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
 import { Complaint, EXIT } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
@@ -57,6 +59,7 @@ async function follow(options: Options): Promise<void> {
   const from: From = place === null ? (options.from ?? 'newest') : place.height + 1;
   const { to } = options;
   if (to !== undefined && typeof from === 'number' && from > to) return;
+  await endHalfLine();
   const saver = new PlaceSaver(options.state, network.genesis);
   try {
     await withClient({ network, key: await readerKey(options, network) }, async (client) => {
@@ -67,16 +70,26 @@ async function follow(options: Options): Promise<void> {
           throw forked(last.height);
         await writeLine(options.json === true ? jsonOf(block, client.epochs) : textOf(block, client.epochs));
         last = { height: block.header.height, hash: block.hash };
-        saver.note(last);
+        await saver.note(last);
       }
     });
   } catch (error) {
+    // If the same disk is full, the first error is the one to report.
+    if (error instanceof Complaint && error.code === 'output') await saver.save().catch(() => undefined);
     // Ctrl-C and a reader that left are the usual ends of an endless stream.
     if (!(error instanceof ReaderGone) && !(error instanceof Complaint && error.exit === EXIT.interrupted)) throw error;
-    saver.save();
+    await saver.save();
     if (error instanceof Complaint && to !== undefined) throw error;
   }
-  saver.save();
+  await saver.save();
+}
+
+/** [OPS-13] Ends the half line that a power loss may have left in the output file. It would spoil the next block's line. */
+async function endHalfLine(): Promise<void> {
+  const output = fstatSync(1);
+  if (!output.isFile() || output.size === 0) return;
+  const last = await wholeText(createReadStream('/dev/stdout', { start: output.size - 1 })).catch(() => '\n');
+  if (last !== '\n') await writeLine('');
 }
 
 function forked(height: number): Complaint {
@@ -125,21 +138,19 @@ class PlaceSaver {
     this.#chainId = toHex(genesis.chainId);
   }
 
-  note(place: StreamPosition): void {
+  async note(place: StreamPosition): Promise<void> {
     this.#unsaved = place;
-    if (performance.now() - this.#savedAt >= saveMs) this.save();
+    if (performance.now() - this.#savedAt >= saveMs) await this.save();
   }
 
-  save(): void {
+  async save(): Promise<void> {
     if (this.#file === undefined || this.#unsaved === null) return;
     const { height, hash } = this.#unsaved;
-    const draft = `${this.#file}.${process.pid}.new`;
-    writeFileSync(
-      draft,
-      `${JSON.stringify({ synod: 'follow-state', chainId: this.#chainId, height, hash: toHex(hash) })}\n`,
-    );
-    renameSync(draft, this.#file);
     this.#unsaved = null;
+    // [OPS-13] The position must never be ahead of the output, even after a power loss.
+    if (fstatSync(1).isFile()) fdatasyncSync(1);
+    const place = { synod: 'follow-state', chainId: this.#chainId, height, hash: toHex(hash) };
+    await replaceText(this.#file, `${JSON.stringify(place)}\n`);
     this.#savedAt = performance.now();
   }
 }

@@ -9,6 +9,7 @@ import { STATE_BYTES_MAX } from '../../daemon/node/recovery-state.ts';
 import { EPOCHS_FILE_BYTES_MAX } from '../../inspect/proofs/epochs-file.ts';
 import { changeInWords } from '../../inspect/why/change.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
+import { replaceText } from '../../storage/files.ts';
 import { Complaint } from './errors.ts';
 import { bytesOf, readJsonFile } from './input-files.ts';
 
@@ -89,7 +90,9 @@ export async function writeControlFile(file: string, control: ControlFile, repla
     })),
     annex,
   };
-  await writeFile(file, `${JSON.stringify(json, null, 2)}\n`, { flag: replace ? 'w' : 'wx' });
+  const text = `${JSON.stringify(json, null, 2)}\n`;
+  // A full disk must not take the signatures that the file already has.
+  await (replace ? replaceText(file, text) : writeFile(file, text, { flag: 'wx' }));
 }
 
 /** Merges the signatures and joins of several copies of one change. If a key has two joins, keeps the later. */

@@ -2,31 +2,54 @@
 // only a terminal that wants them.
 
 import { once } from 'node:events';
+import { fstatSync, ftruncateSync, writeSync } from 'node:fs';
+import { Complaint } from './errors.ts';
 
 /** Thrown when the reader of standard output has closed it (`synod follow | head`): not a failure. */
 export class ReaderGone extends Error {
   override readonly name = 'ReaderGone';
 }
 
-let readerGone = false;
+let ended: Error | undefined;
 
 /** Call once, first: without it a closed pipe ends the process with a stack trace. */
 export function installPipeHandling(): void {
+  if (fstatSync(1).isFile()) process.stdout._write = (chunk, _, done) => done(appendWhole(chunk));
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // EIO: the terminal has closed.
-    if (error.code !== 'EPIPE' && !(error.code === 'EIO' && process.stdout.isTTY)) throw error;
-    readerGone = true;
+    const isGone = error.code === 'EPIPE' || (error.code === 'EIO' && process.stdout.isTTY);
+    const sentence = `standard output failed: ${error.message}`;
+    ended ??= isGone
+      ? new ReaderGone()
+      : new Complaint({ code: 'output', sentence, remedy: 'Check the disk of that file, and its free space.' });
+    if (!isGone) process.exitCode = 1;
   });
   process.stderr.on('error', () => undefined);
 }
 
-/** Resolves when the reader can take more; throws ReaderGone once it has left. */
+/** [OPS-13] Writes all bytes or none. Node's own stream takes a short write for a complete one. */
+function appendWhole(bytes: Uint8Array): Error | null {
+  const { size } = fstatSync(1);
+  let done = 0;
+  try {
+    while (done < bytes.length) done += writeSync(1, bytes, done);
+    return null;
+  } catch (error) {
+    try {
+      // Otherwise another process has written too.
+      if (fstatSync(1).size === size + done) ftruncateSync(1, size);
+    } catch {
+      // The file is append-only.
+    }
+    return error as Error;
+  }
+}
+
+/** Resolves when the reader can take more. Throws ReaderGone once it has left, and a complaint if the write failed. */
 export async function write(text: string | Uint8Array): Promise<void> {
-  if (readerGone) throw new ReaderGone();
-  if (process.stdout.write(text)) return;
   // `drain` never comes when the pipe breaks; `error` does, and `once` rejects on it.
-  await once(process.stdout, 'drain').catch(() => undefined);
-  if (readerGone) throw new ReaderGone();
+  if (ended === undefined && !process.stdout.write(text)) await once(process.stdout, 'drain').catch(() => undefined);
+  if (ended !== undefined) throw ended;
 }
 
 export const writeLine = (line: string): Promise<void> => write(`${line}\n`);

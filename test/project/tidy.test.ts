@@ -89,8 +89,6 @@ t.test('[OPS-11] folders are filled in one way', async (t) => {
     'cli/shared/key-files.ts',
     'cli/shared/chain-file.ts',
     'cli/node/repair.ts',
-    'cli/log/follow.ts',
-    'cli/audit/verify.ts',
   ];
   const otherWays = ({ path, text }: Pick<Source, 'path' | 'text'>) => [
     ...(renamers.includes(path) ? [] : linesWith(text, /\brename(Sync)?\(|\brename(Sync)? as /)),
