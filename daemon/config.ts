@@ -102,7 +102,7 @@ const configSchema = z.strictObject({
     .describe("An application's module, for development: it runs as this user, and can read the key."),
   appSocket: path.optional().describe('The socket of `synod app serve`, which runs the application as another user.'),
   listen: z.strictObject({
-    host: host.describe('The address for peers and clients.'),
+    host: host.describe('The address for peers and clients. `::` is every IPv4 and IPv6 address.'),
     port: port.describe('The port for peers and clients.'),
     behindProxy: z.boolean().optional().describe('True if members come through a TLS proxy.'),
   }),
@@ -167,6 +167,9 @@ export interface Address {
   readonly host: string;
   readonly port: number;
 }
+
+/** [OPS-14] Returns the options of `listen`. Without a host, Node takes both families, or IPv4 if the kernel has no IPv6. */
+export const bindingOf = ({ host, port }: Address) => (host === '::' ? { port } : { host, port });
 
 export type LogLevel = Settings['log']['level'];
 export type LogFormat = Settings['log']['format'];

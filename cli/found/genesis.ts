@@ -21,6 +21,7 @@ import { bytesOf } from '../shared/input-files.ts';
 import {
   CONFIG_FILE,
   DATA_DIRECTORY,
+  everyInterface,
   GENESIS_FILE,
   HTTP_PORT_OFFSET,
   json,
@@ -176,10 +177,7 @@ function configOf({ initial: { members } }: Genesis, own: Party, options: Accept
   if (behindProxy && options.listen === undefined)
     throw usageError(`${own.address} is a TLS proxy`, 'Give --listen HOST:PORT, to which the proxy forwards.');
   // A URL leaves out the default port.
-  const listen = options.listen ?? {
-    host: url.hostname.includes(':') ? '::' : '0.0.0.0',
-    port: Number(url.port || 80),
-  };
+  const listen = options.listen ?? { host: everyInterface(url.hostname), port: Number(url.port || 80) };
   const http = options.http ?? { host: '127.0.0.1', port: listen.port + HTTP_PORT_OFFSET };
   if (http.port > 65_535) throw usageError(`there is no port ${http.port} for the HTTP API`, 'Give --http HOST:PORT.');
   const peers = members

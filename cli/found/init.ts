@@ -14,6 +14,7 @@ import {
   protocolOption,
   replicasHelp,
   replicasOf,
+  urlHost,
   wholeNumber,
 } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
@@ -83,7 +84,9 @@ async function init(directory: string, options: Options): Promise<void> {
   for (const [index, config] of configs.entries()) {
     const replica = replicas[index];
     if (replica === undefined) continue;
-    await writeLine(`  ${relative('.', config)}  ${replica.url}  http://${replica.http.host}:${replica.http.port}`);
+    await writeLine(
+      `  ${relative('.', config)}  ${replica.url}  http://${urlHost(replica.http.host)}:${replica.http.port}`,
+    );
   }
   await writeLine(`  ${relative('.', clientKey)}  the key of a first client`);
   await writeLine(`  ${relative('.', operators)}  the operators' keys: a quorum of them can change the network`);

@@ -12,7 +12,15 @@ import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
 import { attempt } from './doctor/finding.ts';
-import { checkModes, checkOpenFiles, checkPorts, checkSpace, checkSync, measureSync } from './doctor/host.ts';
+import {
+  checkFamily,
+  checkModes,
+  checkOpenFiles,
+  checkPorts,
+  checkSpace,
+  checkSync,
+  measureSync,
+} from './doctor/host.ts';
 import { askMembers, checkClock, checkPeers, checkService, checkVersions } from './doctor/peers.ts';
 
 const define = () =>
@@ -45,13 +53,14 @@ async function doctor(node: string | undefined, { timeout, key, json }: Options)
   const reader = key === undefined ? SecretKey.generate() : await openKeyFile(key, undefined);
   const { isRunning, peers, picture } = await askMembers(config, reader, timeout);
   const { parameters, members } = epochs.last;
+  const address = members.find(({ name }) => name === config.member)?.address;
   const checks = [
     await attempt('service', () => checkService(picture, isRunning)),
     await attempt('clock', () => checkClock(peers, parameters.timeDriftMsMax)),
     await attempt('disk-sync', () => checkSync(measureSync(config.dataDir), parameters.viewTimeoutMs)),
     await attempt('disk-space', () => checkSpace(config)),
     await attempt('open-files', () => checkOpenFiles(config, members.length)),
-    await attempt('ports', () => checkPorts(config, isRunning)),
+    await attempt('ports', async () => (await checkFamily(config, address)) ?? checkPorts(config, isRunning)),
     await attempt('peers', () => checkPeers(peers, epochs.last, isRunning)),
     await attempt('file-modes', () => checkModes(config)),
     await attempt('versions', () => checkVersions(peers)),

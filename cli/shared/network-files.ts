@@ -2,6 +2,7 @@
 // into a new directory as a whole or not at all.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
+import { isIPv4 } from 'node:net';
 import { join, relative, resolve } from 'node:path';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -64,6 +65,9 @@ export function localReplicas(count: number, host: string, basePort: number): Pl
   }));
 }
 
+/** [OPS-14] Returns the address to listen on for a public host. A name may lead to either family of addresses. */
+export const everyInterface = (host: string): string => (isIPv4(host) ? '0.0.0.0' : '::');
+
 /** Replicas on hosts of their own: they listen on every interface, their HTTP API on loopback only. */
 export function remoteReplicas(hosts: readonly HostAndPort[]): PlannedReplica[] {
   return hosts.map(({ name, host, port }, index) => {
@@ -71,7 +75,7 @@ export function remoteReplicas(hosts: readonly HostAndPort[]): PlannedReplica[] 
       throw usageError(`--hosts: port ${port} leaves no room for the HTTP port, which is ${HTTP_PORT_OFFSET} above it`);
     return {
       name: name ?? `node-${index}`,
-      listen: { host: host.includes(':') ? '::' : '0.0.0.0', port },
+      listen: { host: everyInterface(host), port },
       http: { host: '127.0.0.1', port: port + HTTP_PORT_OFFSET },
       url: `ws://${urlHost(host)}:${port}`,
     };

@@ -2,7 +2,7 @@
 
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import type { Address } from '../../daemon/config.ts';
+import { type Address, bindingOf } from '../../daemon/config.ts';
 import { Complaint } from './errors.ts';
 
 /** Below the ephemeral range, so that no outgoing connection takes a chosen port. */
@@ -31,8 +31,8 @@ async function areFree(host: string, base: number, count: number): Promise<boole
 }
 
 /** Returns the system's code if this process cannot listen there, or null. */
-export async function listenProblem({ host, port }: Address): Promise<string | null> {
-  const server = createServer((socket) => socket.destroy()).listen({ host, port, exclusive: true });
+export async function listenProblem(address: Address): Promise<string | null> {
+  const server = createServer((socket) => socket.destroy()).listen({ ...bindingOf(address), exclusive: true });
   try {
     await once(server, 'listening');
   } catch (error) {

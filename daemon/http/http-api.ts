@@ -12,6 +12,7 @@ import type { Access } from '../access/access.ts';
 import type { Account } from '../access/budget.ts';
 import { type HttpListener, listenersOf, type RoleSettings } from '../access/roles.ts';
 import type { AppService } from '../app/app-service.ts';
+import { bindingOf } from '../config.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import { PoolShares } from '../gateway/pool-shares.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
@@ -115,8 +116,8 @@ export class HttpApi {
   static async listen(options: HttpApiOptions): Promise<HttpApi> {
     const api = new HttpApi(options);
     try {
-      for (const [{ host, port }, server] of api.#servers) {
-        await once(server.listen({ port, host, backlog: api.#backlog }), 'listening');
+      for (const [address, server] of api.#servers) {
+        await once(server.listen({ ...bindingOf(address), backlog: api.#backlog }), 'listening');
         server.on('error', (error) => options.onError?.(error, 'listener'));
       }
     } catch (error) {

@@ -14,6 +14,7 @@ import { frameSigningBytes } from '../../protocol/wire/frame.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
 import type { ConnectionKeys } from '../../protocol/wire/rekey.ts';
 import type { Account, Budget } from '../access/budget.ts';
+import { bindingOf } from '../config.ts';
 import type { Lane } from '../ports.ts';
 import { addressGroup, HandshakeAdmission } from './admission.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
@@ -95,7 +96,7 @@ export class SocketServer {
     const server = new SocketServer(parts);
     await new Promise<void>((resolve, reject) => {
       server.#tcp.once('error', reject);
-      server.#tcp.listen(parts.listen.port, parts.listen.host, () => {
+      server.#tcp.listen(bindingOf(parts.listen), () => {
         server.#tcp.off('error', reject);
         server.#tcp.on('error', (error) => parts.context.log.error({ problem: error.message }, 'listener'));
         resolve();

@@ -1,5 +1,6 @@
 // The checks of `synod doctor` that concern this host alone.
 
+import { lookup } from 'node:dns/promises';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { closeSync, existsSync, fdatasyncSync, openSync, statSync, unlinkSync, writeSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -84,6 +85,15 @@ export async function checkPorts({ listen, http }: NodeConfig, isRunning: boolea
       return fail(`cannot listen on ${words(address)} (${code})`, 'give an address of this host, and a port from 1024');
   }
   return ok(`${isRunning ? 'the replica runs' : 'free'}: ${all}`);
+}
+
+/** [OPS-14] Fails if the replica listens only on IPv4, and the others dial it on IPv6. Otherwise returns null. */
+export async function checkFamily({ listen }: NodeConfig, address: string | undefined): Promise<DoctorFinding | null> {
+  if (listen.host !== '0.0.0.0' || address === undefined || !address.startsWith('ws:')) return null;
+  const { hostname } = new URL(address);
+  const found = await lookup(hostname.replace(/[[\]]/g, ''), { all: true }).catch(() => []);
+  if (found.length === 0 || found.some(({ family }) => family === 4)) return null;
+  return fail(`${hostname} has only IPv6 addresses, and 0.0.0.0 is only IPv4`, 'set listen.host to "::", and restart');
 }
 
 /** Applies the rule of keys/keystore.ts to the secrets. Other users must not be able to change the remaining files. */
