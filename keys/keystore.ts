@@ -96,15 +96,18 @@ async function readKeyFile(path: string): Promise<string> {
   }
   try {
     // Check the open file and not its path, so that the same file is checked and read.
-    const { mode, uid, size } = await file.stat();
+    const { mode, uid, gid, size } = await file.stat();
     if ((mode & constants.S_IFMT) !== constants.S_IFREG || size > fileBytesMax)
       throw new KeyError('key-file-invalid', { path });
-    // Containers get a secret as a file of root that one group may read and nobody may write. No umask makes such a mode by accident.
-    const isSecret = (mode & 0o777) === 0o440;
-    if ((mode & 0o077) !== 0 && !isSecret)
-      throw new KeyError('key-file-mode', { path, mode: `0${(mode & 0o777).toString(8)}` });
     // Windows has no user ids.
     const self = process.geteuid?.();
+    // Containers get a secret as a file of root that one group may read and nobody may write. No umask makes such a mode by accident.
+    const isSecret = (mode & 0o777) === 0o440;
+    // [OPS-15] Kubernetes gives this mode to every file of a volume at each mount, if the pod has an `fsGroup`.
+    const isWidened = (mode & 0o777) === 0o660 && uid === self && process.getgroups?.().includes(gid) === true;
+    if (isWidened) await file.chmod(0o600);
+    else if ((mode & 0o077) !== 0 && !isSecret)
+      throw new KeyError('key-file-mode', { path, mode: `0${(mode & 0o777).toString(8)}` });
     if (self !== undefined && uid !== self && !(isSecret && uid === 0))
       throw new KeyError('key-file-owner', { path, owner: uid, self });
     return textOf(await file.readFile());

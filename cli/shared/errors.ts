@@ -141,7 +141,7 @@ const isProblem = (value: object): value is ConfigProblem => 'refused' in value 
 const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'key-file-exists': 'Give another path.',
   'key-file-missing': 'Give the path of a file that `synod init` or `synod keys generate` wrote.',
-  'key-file-mode': 'Run chmod 600 on it, and ask who may have read it.',
+  'key-file-mode': 'Run chmod 600 on it, and ask who may have read it. A Kubernetes secret needs `defaultMode: 0440`.',
   'key-file-owner': 'Run as its owner.',
   'key-not-member':
     "Check `key`, `nextKey` and `member` in the config, and that the genesis document is this network's.",

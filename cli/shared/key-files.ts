@@ -1,13 +1,13 @@
 // Creates, inspects, seals and unseals key files. keys/keystore.ts defines the format.
 
-import { textOf } from '../../keys/text-file.ts';
-import { readFileSync, renameSync, rmSync } from 'node:fs';
+import { readFileSync, realpathSync, renameSync, rmSync } from 'node:fs';
 import { z } from 'zod';
 import { passphraseSource } from '../../daemon/config.ts';
 import { KeyError } from '../../keys/errors.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import type { PassphraseSource } from '../../keys/passphrase.ts';
+import { textOf } from '../../keys/text-file.ts';
 import { findPassphrase } from './passphrase.ts';
 
 const fileBytesMax = 8192;
@@ -39,7 +39,9 @@ export async function openKeyFile(path: string, passphraseFile: string | undefin
 }
 
 /** Replaces the file by one with the same key under this passphrase, or under none. */
-export async function rewriteKeyFile(path: string, secret: SecretKey, passphrase: string | null): Promise<void> {
+export async function rewriteKeyFile(link: string, secret: SecretKey, passphrase: string | null): Promise<void> {
+  // If a link were replaced, its target would keep the old content.
+  const path = realpathSync(link);
   const draft = `${path}.${process.pid}.new`;
   try {
     await writeKeyFile(draft, secret, passphrase);

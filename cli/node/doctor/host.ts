@@ -106,16 +106,23 @@ export function checkModes({
   dataDir,
   signState,
 }: NodeConfig): DoctorFinding {
+  // [OPS-15] On the volume of a pod with an `fsGroup`, the group is the replica's own.
+  const volume = statSync(existing(dataDir));
+  const isPods = (volume.mode & 0o2070) === 0o2070 && process.getgroups?.().includes(volume.gid) === true;
+  const modeOf = (path: string) => {
+    const { mode, gid } = statSync(path);
+    return isPods && gid === volume.gid ? mode & ~0o070 : mode;
+  };
   // A service manager may provide the passphrase only to the running replica.
   const passphrase = passphraseFile !== null && existsSync(passphraseFile) ? passphraseFile : null;
   for (const path of [key, nextKey, passphrase].filter((each) => each !== null)) {
     const { mode, uid } = statSync(path);
     const isMounted = (mode & 0o777) === 0o440;
-    if ((mode & 0o077) !== 0 && !isMounted) return fail(`other users have access to ${path}`, `chmod 600 ${path}`);
+    if ((modeOf(path) & 0o077) !== 0 && !isMounted) return fail(`other users have access to ${path}`, `chmod 600 ${path}`);
     if (uid !== (process.geteuid?.() ?? uid) && !(isMounted && uid === 0))
       return fail(`${path} belongs to user ${uid}`, 'run the replica and this command as that user, or chown the file');
   }
-  const open = [file, genesis, dataDir, signState].filter((path) => existsSync(path) && statSync(path).mode & 0o022);
+  const open = [file, genesis, dataDir, signState].filter((path) => existsSync(path) && modeOf(path) & 0o022);
   if (open.length > 0) return warn(`other users can change ${open.join(', ')}`, `chmod go-w ${open.join(' ')}`);
   return ok('keys are private, and only the owner can change config and data');
 }
