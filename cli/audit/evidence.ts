@@ -19,7 +19,7 @@ import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts
 import { latestEpochs } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
 import { refuseExisting } from '../shared/input-files.ts';
-import { findNetwork, findNode, networkCommand, readNetwork } from '../shared/network.ts';
+import { findNetwork, readNode, networkCommand, readNetwork } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { note, paletteFor, table, writeLine } from '../shared/output.ts';
 import { fetchEvidenceFiles } from '../shared/replica-http.ts';
@@ -107,7 +107,7 @@ interface Source {
 }
 
 async function ofNode(options: Options): Promise<Source> {
-  const config = findNode(options);
+  const config = readNode(options);
   const { genesis, epochs } = readNetwork(options);
   const bytes = await collectEvidenceFile(config.evidenceDir, genesis, epochs);
   return { genesis, epochs, given: [checked(config.member, { genesis, epochs }, bytes === null ? [] : [bytes])] };

@@ -32,6 +32,7 @@ import {
 } from '../shared/network-files.ts';
 import { collected, hostList, type OptionsOf, protocolOption, wholeNumber } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
+import { becomeOwnerOf } from '../shared/owner.ts';
 import { genesisInWords } from './genesis-words.ts';
 import { parametersOf } from './init.ts';
 import { isAddress, ownPartyIn, readParty, signStateIn } from './party-files.ts';
@@ -148,9 +149,11 @@ async function accept(file: string, options: AcceptOptions): Promise<void> {
     throw new Complaint({
       code: 'genesis-differs',
       sentence: `${file} does not have the chain id ${options.chain}`,
-      remedy: 'Run `synod genesis show` on this file, and compare the words again. Mail or an editor may have changed its line ends: it must be the same, byte for byte.',
+      remedy:
+        'Run `synod genesis show` on this file, and compare the words again. Mail or an editor may have changed its line ends: it must be the same, byte for byte.',
     });
   const party = ownPartyIn(genesis, directory);
+  becomeOwnerOf(join(directory, REPLICA_KEY_FILE));
   const config = json(configOf(genesis, party, options));
   const configFile = join(directory, CONFIG_FILE);
   const path = signStateIn(directory);

@@ -1,14 +1,16 @@
 // `synod keys`: creates key files, shows public keys, and adds or removes passphrases.
 
+import { dirname, join } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { usageError } from '../shared/errors.ts';
 import { inspectKeyFile, openKeyFile, rewriteKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { announceDefault, findGenesis, offlineCommand } from '../shared/network.ts';
-import { createSignState } from '../shared/network-files.ts';
+import { createSignState, DATA_DIRECTORY, REPLICA_KEY_FILE } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
+import { becomeOwnerOf } from '../shared/owner.ts';
 import { needPassphrase } from '../shared/passphrase.ts';
 import { createParty } from './party-files.ts';
 
@@ -97,6 +99,9 @@ async function generate(file: string, options: GenerateOptions): Promise<void> {
   if (signState !== undefined) announceDefault(where);
   const genesis = signState === undefined ? null : findGenesis(where).genesis;
   const passphrase = await newPassphrase(options);
+  const folder = dirname(file);
+  const ofNode = [join(folder, REPLICA_KEY_FILE), join(folder, DATA_DIRECTORY, 'sign-state')];
+  becomeOwnerOf(...ofNode, ...(genesis === null ? [] : [folder]));
   const secret = SecretKey.generate();
   await writeKeyFile(file, secret, passphrase);
   if (genesis !== null) await createSignState(`${file}.sign-state`, secret, genesis);
@@ -123,12 +128,14 @@ async function sealFile(file: string, { passphraseFile }: { passphraseFile?: str
   if (inspectKeyFile(file).sealed)
     throw usageError(`${file} is sealed already`, 'To change the passphrase: `synod keys unseal`, then seal again.');
   const passphrase = await needPassphrase({ file: passphraseFile, purpose: file, isNew: true });
+  becomeOwnerOf(file);
   await rewriteKeyFile(file, await openKeyFile(file, undefined), passphrase);
   await writeLine(`${file} is sealed now; a copy of the old file elsewhere is not`);
 }
 
 async function unsealFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
   if (!inspectKeyFile(file).sealed) throw usageError(`${file} is not sealed`, 'There is nothing to do.');
+  becomeOwnerOf(file);
   await rewriteKeyFile(file, await openKeyFile(file, passphraseFile), null);
   await writeLine(`${file} is not sealed any more: anyone who reads it can sign with it`);
 }

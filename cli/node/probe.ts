@@ -2,7 +2,7 @@
 
 import { Command } from 'commander';
 import { Complaint, usageError } from '../shared/errors.ts';
-import { findNode, httpOf, nodeArgument } from '../shared/network.ts';
+import { httpOf, nodeArgument, readNode } from '../shared/network.ts';
 import { fetchAnswer } from '../shared/replica-http.ts';
 
 const timeoutMs = 10_000;
@@ -17,7 +17,7 @@ export function probeCommand() {
 }
 
 async function probe(node: string | undefined, { ready }: { readonly ready?: true }): Promise<void> {
-  const config = findNode(node);
+  const config = readNode(node);
   const base = httpOf(config, 'probe');
   if (base === null) throw usageError('this replica serves no probes', 'Set `http` in its config, and restart it.');
   const url = `${base}/${ready ? 'readyz' : 'healthz'}`;

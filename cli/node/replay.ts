@@ -18,7 +18,7 @@ import { effectsTold, inputTold, type NameOf, type Told } from '../../inspect/re
 import { printable } from '../../protocol/base/printable.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
-import { findNode, nodeArgument } from '../shared/network.ts';
+import { nodeArgument, readNode } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { ReaderGone, writeLine } from '../shared/output.ts';
@@ -63,7 +63,7 @@ async function replay(path: string | undefined, options: Options): Promise<void>
   if (from !== undefined && to !== undefined && compareSteps(from, to) > 0)
     throw usageError(`--to ${stepText(to)} comes before --from ${stepText(from)}`);
   const isNode = path === undefined || path.endsWith('.json') || existsSync(join(path, CONFIG_FILE));
-  const files = segmentsAt(isNode ? findNode(path).dataDir : path, RECORDER_FOLDER);
+  const files = segmentsAt(isNode ? readNode(path).dataDir : path, RECORDER_FOLDER);
   if ('refused' in files) throw complaintOf(files);
   const run = new Run(options);
   for (const [index, file] of files.entries()) {

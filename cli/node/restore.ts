@@ -1,17 +1,7 @@
 // `synod restore`: restores a backup. To prevent double votes, it accepts only a self-contained directory with a quarantined sign-state for
 // each key.
 
-import { readTextFile } from '../../keys/text-file.ts';
-import {
-  chmodSync,
-  cpSync,
-  existsSync,
-  lstatSync,
-  readdirSync,
-  realpathSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { chmodSync, cpSync, existsSync, lstatSync, readdirSync, realpathSync, statSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { isAbsolute, join, relative, resolve, sep } from 'node:path';
@@ -22,9 +12,11 @@ import type { NodeConfig } from '../../daemon/config.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
+import { readTextFile } from '../../keys/text-file.ts';
 import { contentOf, fillFolder } from '../../storage/files.ts';
 import { Complaint } from '../shared/errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
+import { readNode } from '../shared/network.ts';
 import { CONFIG_FILE, createSignState, refuseToOverwrite } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
@@ -75,7 +67,7 @@ export const restoreCommand = () => define().action(restore);
 /** [REC-7] [REC-11] */
 async function restore(backup: string, { to, passphraseFile: given, newKey, force }: Options): Promise<void> {
   const from = resolve(backup);
-  const files = await ownFilesOf(join(from, CONFIG_FILE));
+  const files = await ownFilesOf(join(from, CONFIG_FILE), readNode);
   const { config, genesis, keys } = files;
   for (const path of [config.genesis, config.key, config.nextKey ?? config.key, config.dataDir])
     if (!isInside(from, path)) throw refused(`it names ${path}, which is not in it`);

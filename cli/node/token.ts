@@ -16,7 +16,7 @@ export function tokenCommand() {
     .addHelpText(
       'after',
       `
-Run this as the user that runs the node. Other commands read their tokens from the file "tokens" in the directory of
+Run this as the node's user, or with sudo. Other commands read their tokens from the file "tokens" in the directory of
 the node or network, or from the file that SYNOD_TOKEN_FILE names. Each line has a URL and a token, as "create" prints them.
 
 Examples:

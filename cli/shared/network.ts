@@ -1,6 +1,7 @@
 // The one way to say where (OPS-8). A command about one node takes the argument `[node]`, and every other command takes
 // `--network`. `locate` resolves both, and the `find` functions read from that place what a command needs.
 
+import { becomeOwnerOf } from './owner.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
@@ -153,8 +154,15 @@ export function announceDefault(where: Where): void {
 
 // ---- what is there ----------------------------------------------------------------------------------------------
 
-/** Returns the config of one node. Throws if the path names a whole network. */
+/** Returns the config of one node, and [OPS-16] makes root the node's user. Throws if the path names a whole network. */
 export function findNode(node: Where | string | undefined): NodeConfig {
+  const config = readNode(node);
+  becomeOwnerOf(config.key, config.signState, config.dataDir);
+  return config;
+}
+
+/** Like `findNode`, for a command that changes no file of the node, and opens neither its log nor its sign-state. */
+export function readNode(node: Where | string | undefined): NodeConfig {
   const { config, directory, genesisFile } = locate(typeof node === 'object' ? node : { network: node }, 'node');
   if (config !== null) return config;
   throw usageError(

@@ -36,8 +36,8 @@ export interface OwnFiles {
 }
 
 /** @throws Complaint, KeyError */
-export async function ownFilesOf(node: string | undefined): Promise<OwnFiles> {
-  const config = findNode(node);
+export async function ownFilesOf(node: string | undefined, find = findNode): Promise<OwnFiles> {
+  const config = find(node);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   const first = genesis.initial.members.find(({ name }) => name === config.member)?.publicKey;
   const stated = publicKeyIn(config.key);

@@ -16,7 +16,7 @@ const contentOf = ({ key, nextKey, epochsFile }: NodeConfig) => ({
 });
 
 export function noteBackup(config: NodeConfig): void {
-  // Root may run this in a directory of the replica's user, so follow no link.
+  // The old note may belong to another user.
   rmSync(noteOf(config), { force: true });
   writeFileSync(noteOf(config), JSON.stringify({ at: Date.now(), ...contentOf(config) }), { flag: 'wx' });
 }

@@ -1,13 +1,25 @@
 // The checks of `synod doctor` that concern this host alone.
 
-import { lookup } from 'node:dns/promises';
 import { randomBytes, randomUUID } from 'node:crypto';
-import { closeSync, existsSync, fdatasyncSync, openSync, statSync, unlinkSync, writeSync } from 'node:fs';
+import { lookup } from 'node:dns/promises';
+import {
+  accessSync,
+  closeSync,
+  constants,
+  existsSync,
+  fdatasyncSync,
+  openSync,
+  statSync,
+  unlinkSync,
+  writeSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { listenersOf } from '../../../daemon/access/roles.ts';
 import type { Address, NodeConfig } from '../../../daemon/config.ts';
 import { spaceOf } from '../../../daemon/node/disk.ts';
 import { socketLimits } from '../../../daemon/node/sockets.ts';
+import { errnoOf } from '../../../keys/errors.ts';
+import { contentOf } from '../../../storage/files.ts';
 import { openFilesMax } from '../../../storage/open-files.ts';
 import { urlHost } from '../../shared/options.ts';
 import { listenProblem } from '../../shared/ports.ts';
@@ -96,6 +108,17 @@ export async function checkFamily({ listen }: NodeConfig, address: string | unde
   return fail(`${hostname} has only IPv6 addresses, and 0.0.0.0 is only IPv4`, 'set listen.host to "::", and restart');
 }
 
+/** [OPS-16] Returns the paths that this user may not read or write, such as those that `sudo cp` has left. */
+function foreignIn(path: string, depth: number): string[] {
+  try {
+    accessSync(path, constants.R_OK | constants.W_OK);
+    return depth === 0 ? [] : contentOf(path).flatMap((name) => foreignIn(join(path, name), depth - 1));
+  } catch (error) {
+    // Other errors: it is a file, or a running replica has just deleted it.
+    return errnoOf(error) === 'EACCES' ? [path] : [];
+  }
+}
+
 /** Applies the rule of keys/keystore.ts to the secrets. Other users must not be able to change the remaining files. */
 export function checkModes({
   key,
@@ -118,10 +141,14 @@ export function checkModes({
   for (const path of [key, nextKey, passphrase].filter((each) => each !== null)) {
     const { mode, uid } = statSync(path);
     const isMounted = (mode & 0o777) === 0o440;
-    if ((modeOf(path) & 0o077) !== 0 && !isMounted) return fail(`other users have access to ${path}`, `chmod 600 ${path}`);
+    if ((modeOf(path) & 0o077) !== 0 && !isMounted)
+      return fail(`other users have access to ${path}`, `chmod 600 ${path}`);
     if (uid !== (process.geteuid?.() ?? uid) && !(isMounted && uid === 0))
       return fail(`${path} belongs to user ${uid}`, 'run the replica and this command as that user, or chown the file');
   }
+  const [foreign] = foreignIn(dataDir, 3);
+  if (foreign !== undefined)
+    return fail(`the replica's user cannot use ${foreign}`, `sudo chown -R ${process.geteuid?.()} ${foreign}`);
   const open = [file, genesis, dataDir, signState].filter((path) => existsSync(path) && modeOf(path) & 0o022);
   if (open.length > 0) return warn(`other users can change ${open.join(', ')}`, `chmod go-w ${open.join(' ')}`);
   return ok('keys are private, and only the owner can change config and data');
