@@ -3,7 +3,6 @@
 // ignored.
 
 import { isUtf8 } from 'node:buffer';
-import { textOf } from '../keys/text-file.ts';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
@@ -11,6 +10,7 @@ import type { ReplicaAddress, SourceAddress } from '../client/connect.ts';
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { PassphraseSource } from '../keys/passphrase.ts';
+import { textOf } from '../keys/text-file.ts';
 import { asHash, type Hash, type JsonOf } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import type { EpochDocument } from '../protocol/epoch/document.ts';
@@ -94,7 +94,9 @@ const configSchema = z.strictObject({
   genesis: path.describe('The genesis document, byte for byte the same on every host.'),
   member: memberName.describe("This node's name among the members."),
   key: path.describe('The key file, with mode 0600.'),
-  nextKey: path.optional().describe('The key file that replaces `key` when an epoch change names it.'),
+  nextKey: path
+    .optional()
+    .describe('The key file that replaces `key` when an epoch change names it, or when that file is deleted.'),
   passphraseFile: path.optional().describe('Its first line opens `key` and `nextKey`. Default: `SYNOD_PASSPHRASE`.'),
   dataDir: path.describe('Log, sign-state, evidence and recordings, on a disk that keeps synced writes.'),
   app: path
@@ -210,6 +212,8 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
   if (rest.app !== undefined && rest.appSocket !== undefined)
     return refuse('app', 'leave it out, since `appSocket` is set');
   const at = (path: string) => resolve(dirname(where), path);
+  // [OPS-17]
+  const isDestroyed = nextKey !== undefined && !existsSync(at(key)) && existsSync(at(nextKey));
   return {
     ...rest,
     ...(rest.app === undefined ? {} : { app: at(rest.app) }),
@@ -217,8 +221,8 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
     file: where,
     member,
     genesis: at(genesis),
-    key: at(key),
-    nextKey: nextKey === undefined ? null : at(nextKey),
+    key: at(isDestroyed ? nextKey : key),
+    nextKey: nextKey === undefined || isDestroyed ? null : at(nextKey),
     passphraseFile: passphraseFile === undefined ? null : at(passphraseFile),
     dataDir: at(dataDir),
     ...dataPaths(at(dataDir)),
@@ -322,7 +326,10 @@ function firstIssue(error: z.ZodError): [field: string, problem: string] {
   return [field === '' ? '(file)' : field, issue.message.replace(/^Invalid input: /, '')];
 }
 
-function readText(file: string, mayBeUtf16 = true): { readonly bytes: Bytes; readonly text: string } | { readonly problem: string } {
+function readText(
+  file: string,
+  mayBeUtf16 = true,
+): { readonly bytes: Bytes; readonly text: string } | { readonly problem: string } {
   let bytes: Bytes;
   try {
     bytes = readFileSync(file);

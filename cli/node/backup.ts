@@ -1,7 +1,6 @@
 // `synod backup`: copies the files that a replica needs on another disk, and nothing that could make it vote twice. Copied marks would be
 // outdated at once, so a backup holds a sign-state in quarantine instead.
 
-import { readTextFile } from '../../keys/text-file.ts';
 import {
   chmodSync,
   copyFileSync,
@@ -17,6 +16,7 @@ import { Command } from 'commander';
 import { dataPaths, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
 import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-book.ts';
 import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
+import { readTextFile } from '../../keys/text-file.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { fillFolder } from '../../storage/files.ts';
 import { nodeArgument } from '../shared/network.ts';
@@ -114,7 +114,7 @@ function configOf({ file, passphraseFile, nextKey }: NodeConfig): string {
   const document: NodeConfigDocument = JSON.parse(readTextFile(file));
   // Release 0.1.0 refuses `$schema`, so a config that lacks it must not gain it.
   const $schema = document.$schema && `./${SCHEMA_FILE}`;
-  const next = nextKey === null ? {} : { nextKey: NEXT_KEY_FILE };
+  const next = { nextKey: nextKey === null ? undefined : NEXT_KEY_FILE };
   const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY };
   const moved = passphraseFile === null ? own : { ...own, passphraseFile };
   return `${JSON.stringify({ ...document, $schema, ...moved }, null, 2)}\n`;
