@@ -36,9 +36,10 @@ export const clientSentences = {
   'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed; check the genesis document',
   'app-refused':
     'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction; a faulty replica may still order these bundles',
-  'not-granted': 'the chain is closed, and this client key has no grant; ask an issuer to run `synod grant add`',
+  'not-granted':
+    "the chain is closed, and this client key has no grant, or one that has ended by the chain's time, which can be ahead of the clocks; ask an issuer to run `synod grant add`",
   'grant-refused':
-    'the grant transaction is invalid or outdated, or its issuer has a full list; check `synod grant list`, and sign a new one',
+    'the grant transaction is invalid or outdated, or its issuer has a full list; sign a new one, with a --serial above the one in `synod grant list`',
   'state-uncertified':
     'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
   'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',

@@ -1,5 +1,7 @@
 // `synod grant`: an issuer allows clients to write, and revokes that. Signing needs no network, and submitting needs no key.
 
+import { type Client, ClientError } from '../../client/index.ts';
+import { age } from '../../inspect/why/words.ts';
 import { writeFileSync } from 'node:fs';
 import { Command, InvalidArgumentError } from 'commander';
 import { z } from 'zod';
@@ -64,8 +66,8 @@ function futureTime(text: string): number {
   throw new InvalidArgumentError('Give a future date, such as 2040-01-31.');
 }
 
-const endInWords = (end: number): string =>
-  end === NO_END ? 'no end' : `${end > Date.now() ? 'until' : 'ended'} ${new Date(end).toISOString()}`;
+const endInWords = (end: number, now = Date.now()): string =>
+  end === NO_END ? 'no end' : `${end > now ? 'until' : 'ended'} ${new Date(end).toISOString()}`;
 
 const inWords = ({ client, share, end }: Omit<Grant, 'issuer'>): string =>
   share === 0
@@ -119,10 +121,38 @@ async function submit(
       sentence: `no receipt came within ${options.timeout} ms`,
       remedy: 'The change may still be ordered. Check `synod grant list` and `synod why`.',
     });
-  const { height } = await withClient({ network: findNetwork(options), key }, (client) =>
-    within(options.timeout, client.submit(transaction), late),
+  const order = async (client: Client) => {
+    refuseEnded(change, await chainTime(client), 'nothing was submitted');
+    return client.submit(transaction);
+  };
+  const { height, time } = await withClient({ network: findNetwork(options), key }, (client) =>
+    within(options.timeout, order(client), late),
   );
+  refuseEnded(change, time, `it was decided at height ${height}, and the client cannot write`);
   await writeLine(`decided at height ${height}: ${inWords(change)}`);
+}
+
+/** Returns the time of the newest block, or 0 if there is none or this key may not read it. */
+async function chainTime(client: Client): Promise<number> {
+  const { height } = client.head();
+  try {
+    if (height > 0)
+      for await (const { header } of client.follow({ from: height, to: height, headersOnly: true })) return header.time;
+  } catch (error) {
+    if (!(error instanceof ClientError)) throw error;
+  }
+  return 0;
+}
+
+/** [OPS-18] After fast clocks, the chain's time stays ahead until the clocks have caught up. */
+function refuseEnded({ share, end }: Omit<Grant, 'issuer'>, time: number, outcome: string): void {
+  if (share === 0 || end > time) return;
+  const reached = new Date(time).toISOString();
+  throw new Complaint({
+    code: 'grant-ended',
+    sentence: `the grant ends before the chain's time, ${reached}${time > Date.now() ? ', which is ahead of this clock' : ''}: ${outcome}`,
+    remedy: `Sign a grant with an --until after ${reached}, or without one.`,
+  });
 }
 
 async function list(options: SubmitOptions & { readonly json?: true }): Promise<void> {
@@ -138,11 +168,13 @@ async function list(options: SubmitOptions & { readonly json?: true }): Promise<
       remedy: 'Give --replica http://HOST:PORT of a running replica that lets you read.',
     });
   if (options.json === true) return writeLine(JSON.stringify(newest));
-  const { epoch, height, issuers } = newest;
+  const { epoch, height, issuers, aheadMs = 0 } = newest;
+  const time = Date.now() + aheadMs;
   await writeLine(`epoch ${epoch}, height ${height}: the chain is ${issuers.length === 0 ? 'open' : 'closed'}`);
+  if (aheadMs > 0) await writeLine(`its time is ${age(aheadMs)} ahead of the clocks, and grants end by that time`);
   for (const { issuer, serial, grants } of issuers) {
     await writeLine(`issuer ${issuer}, serial ${serial}`);
-    const rows = grants.map(({ client, share, end }) => [client, `share ${share}`, endInWords(end ?? NO_END)]);
+    const rows = grants.map(({ client, share, end }) => [client, `share ${share}`, endInWords(end ?? NO_END, time)]);
     for (const line of rows.length === 0 ? ['no grants'] : table(rows)) await writeLine(`  ${line}`);
   }
 }

@@ -58,6 +58,7 @@ export const complaints = {
   'control-overtaken': [failure, 'another change ended the epoch; make this one again'],
   'control-not-decided': [failure, 'the change may still be decided; see `synod control show`'],
   'issuer-unknown': [usage, "sign with an issuer's key of the current epoch"],
+  'grant-ended': [usage, "the chain's time has passed the grant's end; give a later `--until`"],
   'grant-not-decided': [failure, 'the grant may still be ordered; check `synod grant list`'],
   'no-log': [failure, 'there is no log to convert; check `dataDir`'],
   'not-a-backup': [usage, 'restore what `synod backup` wrote'],

@@ -3,7 +3,7 @@
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { offenceInWords } from '../../inspect/proofs/offences.ts';
-import type { Epoch, Hash } from '../../protocol/base/types.ts';
+import { asMillis, type Epoch, type Hash } from '../../protocol/base/types.ts';
 import type { Block, BlockHeader } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import { certificateForm, type EpochChain, type TransactionReceipt } from '../../protocol/verify/verify.ts';
@@ -136,6 +136,7 @@ export function transactionReceipts(
 export const grantsForm = (replica: ReplicaPort) => ({
   epoch: replica.document.epoch,
   height: replica.explain().height,
+  time: asMillis(Date.now() + (replica.explain().clock?.chainAheadMs ?? 0)),
   issuers: replica.grants().map(({ issuer, serial, grants }) => ({
     issuer: toHex(issuer),
     serial,

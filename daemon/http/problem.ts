@@ -46,11 +46,11 @@ export const problems = {
   ],
   'not-granted': [
     403,
-    'the chain is closed, and the client key of this request has no grant; ask an issuer to run `synod grant add`',
+    "the chain is closed, and the client key of this request has no grant, or one that has ended by the chain's time, which can be ahead of the clocks; ask an issuer to run `synod grant add`",
   ],
   'grant-refused': [
     422,
-    'the grant transaction is invalid or outdated, or its issuer has a full list; check `synod grant list`, and sign a new one',
+    'the grant transaction is invalid or outdated, or its issuer has a full list; sign a new one, with a --serial above the one in `synod grant list`',
   ],
   'app-absent': [501, 'this node runs no application; set appSocket in its config'],
   'app-not-kept': [404, 'this node does not have that; ask a member for a recent height'],

@@ -134,6 +134,11 @@ const grant = z.object({ client: publicKey, share: int, end: time.min(0).max(NO_
 export const grants = z.object({
   epoch: int,
   height: int,
+  time: time
+    .min(0)
+    .max(NO_END)
+    .optional()
+    .describe("Grants end by this time: the node's, or the chain's if that is ahead."),
   issuers: z
     .array(z.object({ issuer: publicKey, serial: int, grants: z.array(grant) }))
     .describe('Empty on an open chain.'),

@@ -102,7 +102,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   metrics.watch(replica, config.member);
   // [OPS-9]
   metrics.backupAgeMs = () =>
-    role.transport.self === null ? 0 : Date.now() - (readNote(config)?.at ?? Number.NEGATIVE_INFINITY);
+    role.transport.self === null ? 0 : Math.abs(Date.now() - (readNote(config)?.at ?? Number.NEGATIVE_INFINITY));
   metrics.gauge('synod_build_info', 1, {
     version: version(),
     wire_min: String(formats.wireMin),

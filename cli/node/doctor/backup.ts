@@ -8,6 +8,7 @@ import { inspectKeyFile } from '../../shared/key-files.ts';
 import { type DoctorFinding, ok, warn } from './finding.ts';
 
 const AGE_MS_MAX = 30 * 86_400_000;
+const CLOCK_MS_MAX = 60_000;
 
 /** Lists the parts that make a backup outdated when they change. The epochs file grows with each epoch. */
 const contentOf = ({ key, nextKey, epochsFile }: NodeConfig) => ({
@@ -25,6 +26,7 @@ export function checkBackup(config: NodeConfig, epoch: number, now: number): Doc
   const remedy = `run \`synod backup ${config.file} --out DIR\`, and move DIR to another host`;
   const noted = readNote(config);
   if (noted === null) return warn('no backup is recorded', remedy);
+  if (noted.at > now + CLOCK_MS_MAX) return warn('its date is in the future, so its age is unknown', remedy);
   const { keys, epochsBytes } = contentOf(config);
   const made = `made ${age(now - noted.at)} ago`;
   if (keys.some((key) => !noted.keys.includes(key))) return warn(`${made}, without the newest key`, remedy);
