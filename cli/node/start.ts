@@ -1,15 +1,18 @@
 // `synod start`: one replica, in the foreground, until a signal ends it or something fatal does.
 
 import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadGenesis } from '../../daemon/config.ts';
 import type { Life } from '../../daemon/node/life.ts';
 import { asksToEnd, inWords, onSignals } from '../../daemon/signals.ts';
 import { createLogs, reloadLevel } from '../../daemon/telemetry/logging.ts';
+import { errnoOf } from '../../keys/errors.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
-import { announceDefault, findNode, nodeArgument } from '../shared/network.ts';
+import { Complaint, EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
+import { announceDefault, findNode, isEmptyPlace, nodeArgument } from '../shared/network.ts';
+import { CONFIG_FILE } from '../shared/network-files.ts';
 
 interface Options {
   readonly app?: string;
@@ -35,20 +38,37 @@ export function startCommand() {
       'after',
       `
 Logs go to standard output. The first SIGTERM or SIGINT finishes what is in flight and ends with exit code 0, a second one ends
-at once. SIGHUP applies the config's log.level; other settings need a restart. Exit code 1: something fatal happened, the last log line says what.
+at once. SIGHUP applies the config's log.level; other settings need a restart. Exit code 1: something fatal happened, or a file is missing, and a later start may work.
 
 Examples:
   $ synod start net/node-0
   $ SYNOD_PASSPHRASE=... synod start`,
     )
-    .action(start);
+    .action((path, options) =>
+      start(path, options).catch((error) => {
+        process.exitCode = complain(error);
+      }),
+    );
+}
+
+/** [OPS-19] A volume that is mounted late causes these errors, so a supervisor must try again. */
+const absent = ['config-unreadable', 'genesis-unreadable', 'key-file-missing', 'guard-missing'];
+
+/** Prints the error, and returns the exit code. */
+function complain(error: unknown): number {
+  const { text, exit } = explainError(error);
+  process.stderr.write(text);
+  return absent.includes(errnoOf(error) ?? '') ? EXIT.failure : exit;
 }
 
 async function start(
   path: string | undefined,
   { observe: asObserver, withParent, ...overrides }: Options,
 ): Promise<void> {
-  const config = { ...findNode(path), ...overrides };
+  const config = {
+    ...findNode(path !== undefined && isEmptyPlace(path) ? join(path, CONFIG_FILE) : path),
+    ...overrides,
+  };
   // The first start binds a founder's key to the chain.
   announceDefault({ network: path });
   if (config.app !== undefined && config.appSocket !== undefined)
@@ -57,7 +77,11 @@ async function start(
       'Remove `--app`, or `app` from the config.',
     );
   if (config.app !== undefined && !existsSync(config.app))
-    throw usageError(`the application ${config.app} does not exist`, 'Give the path of its JavaScript module.');
+    throw new Complaint({
+      code: 'app-missing',
+      sentence: `the application ${config.app} does not exist`,
+      remedy: 'Give the path of its JavaScript module.',
+    });
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   // A later epoch may have other members, which the log names.
   const problem =
@@ -114,9 +138,7 @@ async function start(
     if (existsSync(config.epochsFile)) loadEpochs(genesis, config.epochsFile);
     throw outcome.refused;
   } catch (error) {
-    const { text, exit } = explainError(error);
     logger.fatal({ err: error }, 'not started');
-    process.stderr.write(text);
-    end(exit);
+    end(complain(error));
   }
 }

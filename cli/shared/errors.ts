@@ -76,6 +76,7 @@ export const complaints = {
   'recording-damaged': [usage, 'a checksum is wrong; copy the file again'],
   'recording-version': [usage, 'replay the file with the version that wrote it'],
   'replay-differs': [failure, 'a step had another result; with the same version this is a bug, so please report it'],
+  'app-missing': [failure, "the application's module does not exist; check `app`, and whether its volume is mounted"],
   'app-check-differs': [failure, 'two copies of the application return different hashes or results'],
   'app-check-forgets': [failure, 'a restart changes the height or the hash'],
   'app-check-not-atomic': [failure, 'a kill leaves a part of a block'],

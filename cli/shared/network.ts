@@ -1,8 +1,6 @@
 // The one way to say where (OPS-8). A command about one node takes the argument `[node]`, and every other command takes
 // `--network`. `locate` resolves both, and the `find` functions read from that place what a command needs.
 
-import { becomeOwnerOf } from './owner.ts';
-import { readTextFile } from '../../keys/text-file.ts';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Argument, Command, InvalidArgumentError, Option } from 'commander';
@@ -10,6 +8,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { type AccessRole, addressOfRole } from '../../daemon/access/roles.ts';
 import { type LoadedGenesis, loadConfig, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
+import { readTextFile } from '../../keys/text-file.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -18,6 +17,7 @@ import { orComplain, usageError } from './errors.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
 import { type OptionsOf, urlHost } from './options.ts';
 import { note } from './output.ts';
+import { becomeOwnerOf } from './owner.ts';
 import { useTokensIn } from './replica-http.ts';
 
 // ---- the command line -------------------------------------------------------------------------------------------
@@ -92,7 +92,7 @@ function pathOf({ network, genesis, config }: Where): { readonly path: string; r
 }
 
 const isDirectory = (path: string): boolean => existsSync(path) && statSync(path).isDirectory();
-const isEmptyPlace = (path: string): boolean =>
+export const isEmptyPlace = (path: string): boolean =>
   isDirectory(path) && ![CONFIG_FILE, GENESIS_FILE].some((name) => existsSync(join(path, name)));
 
 /** [OPS-8] Throws if the place is a directory without a network. A file of unclear content counts as `wanted`. */

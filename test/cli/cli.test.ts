@@ -208,10 +208,11 @@ tap.test('start: a wrong config names the field and what to do', async (t) => {
     [{ peers: {} }, 'config-genesis', /peers\.node-1: missing/],
     [{ genesis: 'nowhere.json' }, 'genesis-unreadable', /nowhere\.json/],
   ];
-  for (const [change, code, sentence] of cases) complains(t, await started(change), code, 2, sentence);
+  for (const [change, code, sentence] of cases)
+    complains(t, await started(change), code, code === 'genesis-unreadable' ? 1 : 2, sentence);
   writeFileSync(file, '{');
   complains(t, await synod(['start', file]), 'config-invalid', 2, /not JSON/);
-  complains(t, await synod(['start', join(net, 'none.json')]), 'config-unreadable', 2, /ENOENT/);
+  complains(t, await synod(['start', join(net, 'none.json')]), 'config-unreadable', 1, /ENOENT/);
   mkdirSync(join(dir, 'other'));
   writeFileSync(join(dir, 'other', 'genesis.json'), '{"synod":2}');
   complains(t, await started({ genesis: join(dir, 'other', 'genesis.json') }), 'genesis-invalid', 2, /synod: /);
@@ -435,7 +436,7 @@ tap.test(
     });
     for (const way of ['--log', '--moved'])
       complains(t, await synod(['repair', config, way]), 'guard-missing', 2, /readmit/);
-    complains(t, await quietStart(config), 'guard-missing', 2, /repair CONFIG --readmit/);
+    complains(t, await quietStart(config), 'guard-missing', 1, /repair CONFIG --readmit/);
   },
 );
 

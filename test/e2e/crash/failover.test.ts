@@ -98,7 +98,7 @@ t.test('CFT-R-1: a replica that lost its memory does not start under its key, an
   const node = join(directory, stage.names[0] ?? '');
   const config = join(node, 'config.json');
   const refused = (ran: Ran, code: string, what: string) => {
-    t.equal(ran.code, 2, what);
+    t.equal(ran.code, code === 'guard-missing' ? 1 : 2, what);
     t.match(ran.stderr, new RegExp(`\\[${code}\\]`), what);
   };
   t.match(await synod('repair', config), { code: 0, stdout: /nothing to repair/ });

@@ -131,7 +131,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
     'the user is not root, and only listed files are installed',
   );
   t.strictSame(fs.readdirSync(volume), []);
-  await t.rejects(start(), { code: 2, stderr: /config\.json/ }, 'a start on an empty volume names what is missing');
+  await t.rejects(start(), { code: 1, stderr: /config\.json/ }, 'a start on an empty volume names what is missing');
 
   await shell(`
     synod init net --unsealed --protocol raft --replicas 3 --param viewTimeoutMs=5000 --base-port ${await freePortRange('127.0.0.1', 6)}

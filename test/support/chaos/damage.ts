@@ -77,7 +77,7 @@ export const damages: readonly Damage[] = [
     code: /\[storage-lost-writes\]/,
     exit: 1,
   },
-  { name: 'the sign-state file is gone', do: (data) => rmSync(signState(data)), code: /\[guard-missing\]/, exit: 2 },
+  { name: 'the sign-state file is gone', do: (data) => rmSync(signState(data)), code: /\[guard-missing\]/, exit: 1 },
   {
     name: 'the sign-state file ends too early',
     do: (data) => truncateSync(signState(data), statSync(signState(data)).size - 1),
