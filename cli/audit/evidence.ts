@@ -19,10 +19,10 @@ import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts
 import { latestEpochs } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
 import { refuseExisting } from '../shared/input-files.ts';
-import { findNetwork, readNode, networkCommand, readNetwork } from '../shared/network.ts';
+import { findNetwork, networkCommand, readNetwork, readNode } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { note, paletteFor, table, writeLine } from '../shared/output.ts';
-import { fetchEvidenceFiles } from '../shared/replica-http.ts';
+import { fetchEvidenceFiles, fetchStatus } from '../shared/replica-http.ts';
 
 const define = () =>
   networkCommand('evidence')
@@ -121,6 +121,11 @@ async function ofNetwork(options: Options): Promise<Source> {
   const unknown = replicas.filter(({ name }) => !endpoints.some((endpoint) => endpoint.name === name));
   for (const { name: known, http } of [...endpoints, ...unknown]) {
     const name = known ?? `${http}`;
+    const answering = http === null || known === null ? undefined : await fetchStatus(http, options.timeout);
+    if (answering && answering.node.name !== known) {
+      note(`${name}: another replica answers at ${http}; run this with --offline on its host`);
+      continue;
+    }
     const files = http === null ? null : await fetchEvidenceFiles(http, options.timeout);
     if (http === null) note(`${name}: its HTTP API is not known; run this with --offline on its host`);
     else if (files === null) note(`${name}: no answer from ${http}`);

@@ -231,7 +231,7 @@ async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Pr
       const answer = await postTransaction(endpoint, encodeControl(control), askMs);
       if (answer === null) continue;
       const refusal = accessWords.get(answer.code ?? '');
-      if (refusal !== undefined && refusing.add(endpoint).size === endpoints.length)
+      if (refusal !== undefined && refusing.add(endpoint).size === new Set(endpoints).size)
         throw usageError(`${endpoint}: ${refusal}`, 'A change needs the role submit at one member.');
       last = answer.code === null ? 'accepted, but not decided yet' : `${answer.message} [${answer.code}]`;
       if (answer.code !== 'control-refused') continue;

@@ -95,6 +95,9 @@ async function ask({ name: known, http }: Endpoint, place: string, timeout: numb
   if ('problem' in answer) return { http, name, answer: null, problem: answer.problem };
   const parsed = answerSchema.safeParse(answer.json);
   if (!parsed.success) return { http, name, answer: null, problem: answer.status === 503 ? 'busy' : 'not-synod' };
+  // The configs of several hosts name the same loopback address.
+  if (known !== null && known !== parsed.data.replica.name)
+    return { http, name, answer: null, problem: 'other-replica' };
   return { http, name: known ?? printable(parsed.data.replica.name), answer: parsed.data, problem: null };
 }
 

@@ -37,8 +37,12 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
   const { members, level, headline, service, chain } = examined.picture;
   const others = examined.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
   const told = await Promise.all(others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))));
-  const observers = told.flatMap((each) =>
-    each?.node.observer && each.chain.chainId === chain.chainId ? { name: each.node.name, height: each.height } : [],
+  const observers = told.flatMap((each, index) =>
+    each?.node.observer &&
+    each.chain.chainId === chain.chainId &&
+    (others[index]!.name ?? each.node.name) === each.node.name
+      ? { name: each.node.name, height: each.height }
+      : [],
   );
   if (options.json === true) {
     const replicas = members.map(({ own, ...seat }) => ({
