@@ -18,6 +18,8 @@ export interface LoadedKey {
   readonly secret: SecretKey;
   /** False if the file holds the secret in plain hex. The operator should be warned about that. */
   readonly sealed: boolean;
+  /** [OPS-15] True if the file's group had access until now. */
+  readonly wasShared?: boolean;
 }
 
 /** Returns the passphrase, or several to try in turn. */

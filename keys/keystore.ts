@@ -5,7 +5,6 @@
 //
 // The envelope is bound to the public key beside it. A file is never overwritten, since a lost key cannot be recovered.
 
-import { textOf } from './text-file.ts';
 import { constants } from 'node:fs';
 import { type FileHandle, open as openFile } from 'node:fs/promises';
 import { toHex } from '../crypto/bytes.ts';
@@ -15,6 +14,7 @@ import { createFirst } from './first-file.ts';
 import { contextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
 import { exportSeed, type SecretKey } from './keypair.ts';
 import { type PassphraseSource, readingsOf, readPassphrase } from './passphrase.ts';
+import { textOf } from './text-file.ts';
 
 /** A key file has about 500 bytes. */
 const fileBytesMax = 8192;
@@ -61,11 +61,8 @@ export interface LoadKeyOptions {
  * key-passphrase-missing, key-mismatch
  */
 export async function loadKey({ path, passphrase }: LoadKeyOptions): Promise<LoadedKey> {
-  return openKeyFile(
-    await readKeyFile(path),
-    path,
-    passphrase === undefined ? undefined : () => readingsOf(passphrase),
-  );
+  const { text, wasShared } = await readKeyFile(path);
+  return { ...(await openKeyFile(text, path, passphrase && (() => readingsOf(passphrase)))), wasShared };
 }
 
 async function keyFileOf(options: SaveKeyOptions): Promise<KeyFile> {
@@ -85,7 +82,7 @@ async function keyFileOf(options: SaveKeyOptions): Promise<KeyFile> {
   }
 }
 
-async function readKeyFile(path: string): Promise<string> {
+async function readKeyFile(path: string): Promise<{ text: string; wasShared: boolean }> {
   let file: FileHandle;
   try {
     // Non-blocking, so that a pipe of that name does not hang the start.
@@ -104,13 +101,13 @@ async function readKeyFile(path: string): Promise<string> {
     // Containers get a secret as a file of root that one group may read and nobody may write. No umask makes such a mode by accident.
     const isSecret = (mode & 0o777) === 0o440;
     // [OPS-15] Kubernetes gives this mode to every file of a volume at each mount, if the pod has an `fsGroup`.
-    const isWidened = (mode & 0o777) === 0o660 && uid === self && process.getgroups?.().includes(gid) === true;
-    if (isWidened) await file.chmod(0o600);
+    const wasShared = (mode & 0o777) === 0o660 && uid === self && process.getgroups?.().includes(gid) === true;
+    if (wasShared) await file.chmod(0o600);
     else if ((mode & 0o077) !== 0 && !isSecret)
       throw new KeyError('key-file-mode', { path, mode: `0${(mode & 0o777).toString(8)}` });
     if (self !== undefined && uid !== self && !(isSecret && uid === 0))
       throw new KeyError('key-file-owner', { path, owner: uid, self });
-    return textOf(await file.readFile());
+    return { text: textOf(await file.readFile()), wasShared };
   } finally {
     await file.close();
   }

@@ -1,12 +1,11 @@
 // `synod grant`: an issuer allows clients to write, and revokes that. Signing needs no network, and submitting needs no key.
 
-import { type Client, ClientError } from '../../client/index.ts';
-import { age } from '../../inspect/why/words.ts';
 import { writeFileSync } from 'node:fs';
 import { Command, InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import * as schemas from '../../daemon/http/schemas.ts';
+import { age } from '../../inspect/why/words.ts';
 import { signGrant } from '../../keys/issuer-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type Grant, grantIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
@@ -14,10 +13,10 @@ import { latestEpochs, withClient, within } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import { announceDefault, findEndpoints, findNetwork, networkCommand } from '../shared/network.ts';
+import { announceDefault, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption, wholeNumber } from '../shared/options.ts';
 import { table, writeLine } from '../shared/output.ts';
-import { fetchJson } from '../shared/replica-http.ts';
+import { fetchAnswer, fetchJson } from '../shared/replica-http.ts';
 import { epochAtHand } from './control.ts';
 import { keyOf } from './member.ts';
 
@@ -121,27 +120,23 @@ async function submit(
       sentence: `no receipt came within ${options.timeout} ms`,
       remedy: 'The change may still be ordered. Check `synod grant list` and `synod why`.',
     });
-  const order = async (client: Client) => {
-    refuseEnded(change, await chainTime(client), 'nothing was submitted');
-    return client.submit(transaction);
-  };
-  const { height, time } = await withClient({ network: findNetwork(options), key }, (client) =>
-    within(options.timeout, order(client), late),
+  const network = findNetwork(options);
+  if (change.end !== NO_END) refuseEnded(change, await chainTime(network), 'nothing was submitted');
+  const { height, time } = await withClient({ network, key }, (client) =>
+    within(options.timeout, client.submit(transaction), late),
   );
   refuseEnded(change, time, `it was decided at height ${height}, and the client cannot write`);
   await writeLine(`decided at height ${height}: ${inWords(change)}`);
 }
 
-/** Returns the time of the newest block, or 0 if there is none or this key may not read it. */
-async function chainTime(client: Client): Promise<number> {
-  const { height } = client.head();
-  try {
-    if (height > 0)
-      for await (const { header } of client.follow({ from: height, to: height, headersOnly: true })) return header.time;
-  } catch (error) {
-    if (!(error instanceof ClientError)) throw error;
-  }
-  return 0;
+const askMs = 2_000;
+
+/** Returns the earliest time that the HTTP APIs give, or 0 if none answers. An issuer's key may not read blocks. */
+async function chainTime({ endpoints }: Network): Promise<number> {
+  const urls = endpoints.flatMap(({ http }) => http ?? []);
+  const answers = await Promise.all(urls.map((url) => fetchAnswer(`${url}/v1/grants`, askMs)));
+  const times = answers.flatMap((each) => schemas.grants.safeParse('json' in each && each.json).data?.time ?? []);
+  return times.length === 0 ? 0 : Math.min(...times);
 }
 
 /** [OPS-18] After fast clocks, the chain's time stays ahead until the clocks have caught up. */
@@ -168,10 +163,10 @@ async function list(options: SubmitOptions & { readonly json?: true }): Promise<
       remedy: 'Give --replica http://HOST:PORT of a running replica that lets you read.',
     });
   if (options.json === true) return writeLine(JSON.stringify(newest));
-  const { epoch, height, issuers, aheadMs = 0 } = newest;
-  const time = Date.now() + aheadMs;
+  const { epoch, height, issuers, time = Date.now() } = newest;
+  const aheadMs = time - Date.now();
   await writeLine(`epoch ${epoch}, height ${height}: the chain is ${issuers.length === 0 ? 'open' : 'closed'}`);
-  if (aheadMs > 0) await writeLine(`its time is ${age(aheadMs)} ahead of the clocks, and grants end by that time`);
+  if (aheadMs > askMs) await writeLine(`its time is ${age(aheadMs)} ahead of this clock, and grants end by that time`);
   for (const { issuer, serial, grants } of issuers) {
     await writeLine(`issuer ${issuer}, serial ${serial}`);
     const rows = grants.map(({ client, share, end }) => [client, `share ${share}`, endInWords(end ?? NO_END, time)]);

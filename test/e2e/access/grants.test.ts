@@ -1,7 +1,7 @@
 // A closed network of real processes, run by the commands of docs/how-to/access.md.
 // Suite: long, 30 s.
 
-import { appendFileSync, rmSync } from 'node:fs';
+import { appendFileSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { writeKeyFile } from '../../../cli/shared/key-files.ts';
@@ -29,8 +29,8 @@ t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and op
     const { token } = await new Tokens(join(cwd, 'net', name, 'data')).create('ops', ['read', 'submit']);
     appendFileSync(join(cwd, 'tokens'), `${http} ${token}\n`);
   }
-  const says = async (line: string, words: RegExp, where = '--network net') => {
-    const { stdout, stderr } = await synod(`${line} ${where}`.trim().split(' '), { cwd });
+  const says = async (line: string, words: RegExp, where = '--network net', env = {}) => {
+    const { stdout, stderr } = await synod(`${line} ${where}`.trim().split(' '), { cwd, env });
     if (!t.match(stdout + stderr, words, line)) throw new Error(await stage.describe());
   };
   try {
@@ -40,6 +40,10 @@ t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and op
     await says('grant add net/client.key --key issuer.key --share 7 --until 2999-01-01', /decided at height 1/);
     await stage.allEqual();
     await says('submit x', /height 2/);
+    // [OPS-18] For a command whose clock is two hours slow, the chain is ahead.
+    const slow = { NODE_OPTIONS: '--import=data:text/javascript,Date.now=((now)=>()=>now()-7.2e6)(Date.now)' };
+    const dead = `grant add net/client.key --key issuer.key --until ${new Date(Date.now() - 3.6e6).toISOString()}`;
+    await says(dead, /ahead of this clock: nothing was submitted \[grant-ended\]/, undefined, slow);
     await says('grant list', /closed\n.*\n.*share 7 +until 2999/);
     await says(
       'grant revoke net/client.key --key issuer.key --out r.json',
@@ -49,6 +53,14 @@ t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and op
     await says('grant submit r.json', /decided at height 3: revoke/);
     await says('grant submit r.json', /grant-refused/);
     await says('submit x', /not-granted/);
+
+    // [CON-7] One replica does not answer for another.
+    const other = `--network net --replica node-1=${stage.network.replicas[0]!.http}`;
+    await says('explain 1 --json', /"name":"node-1","http":"[^"]+","problem":"other-replica"/, other);
+    await says('evidence', /node-1: another replica answers/, other);
+
+    const unseen = `${dead} --serial ${Date.now()}`;
+    await says(unseen, /decided at height 4, and the client cannot write/, '--network net/genesis.json', slow);
 
     await stage.kill('node-3');
     rmSync(dataPaths(join(cwd, 'net/node-3/data')).signState);
@@ -63,6 +75,16 @@ t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and op
     await stage.allEqual();
     await says('submit x', /height \d+/);
     await says('status', /the chain is open/);
+
+    // [OPS-13] The file has room for the first block and a half.
+    const follow = 'follow --network net --from oldest --to 3 --json --state place'.split(' ');
+    const appending = (limit = '') => ({ cwd, through: ['sh', '-c', `${limit}exec "$@" >>ledger`, 'sh'] });
+    t.match(await synod(follow, appending('ulimit -f 2;')), { code: 1, stderr: /EFBIG.*\[output\]/ });
+    t.match(readFileSync(join(cwd, 'ledger'), 'utf8'), /^\{"height":1,.*\}\n$/, 'no half line stays');
+    appendFileSync(join(cwd, 'ledger'), '{"height":2,"left by a power loss');
+    t.match(await synod(follow, appending()), { code: 0 });
+    t.match(readFileSync(join(cwd, 'ledger'), 'utf8'), /loss\n\{"height":2,.*\}\n\{"height":3,.*\}\n$/);
+
     t.same(stage.troubles, []);
   } finally {
     await stage.end();

@@ -1,0 +1,144 @@
+// Hosts as they are: files from Windows, sudo, the volumes of a pod, IPv6, and volumes that come late.
+// Suite: long, 15 s.
+
+import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import * as fs from 'node:fs';
+import { type AddressInfo, connect, createServer } from 'node:net';
+import { networkInterfaces, tmpdir } from 'node:os';
+import { join } from 'node:path';
+import t from 'tap';
+import { checkFamily, checkModes } from '../../cli/node/doctor/host.ts';
+import { inspectKeyFile, openKeyFile } from '../../cli/shared/key-files.ts';
+import { findNode } from '../../cli/shared/network.ts';
+import { createLocalNetwork, createSignState, remoteReplicas } from '../../cli/shared/network-files.ts';
+import { native } from '../../crypto/native.ts';
+import { bindingOf, loadGenesis } from '../../daemon/config.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { loadKey, saveKey } from '../../keys/keystore.ts';
+import { synod } from '../support/program.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+
+/** Returns the folder of one node of a new network. */
+async function newNode(parent: string) {
+  const directory = join(parent, 'net');
+  const { genesis } = await createLocalNetwork({ directory, name: 'hosts', parameters: {} }, 4);
+  const node = join(directory, 'node-0');
+  return { node, genesis, at: (name: string) => join(node, name) };
+}
+
+const fromWindows = (text: string, encoding: BufferEncoding) =>
+  Buffer.from(`\uFEFF${text.replaceAll('\n', '\r\n')}`, encoding);
+
+t.test('[OPS-12] text files from Windows', async (t) => {
+  const dir = testdir(t);
+  const { node, at } = await newNode(dir);
+  const [config, key] = ['config.json', 'replica.key'].map((name) => fs.readFileSync(at(name), 'utf8'));
+  const sealedWith = async (name: string, passphrase: string) => {
+    const ask = { from: 'ask', ask: async () => passphrase } as const;
+    const cost = { n: 1 << 15, r: 8, p: 1 };
+    await saveKey({ path: at(name), secret: SecretKey.generate(), protection: 'sealed', passphrase: ask, cost });
+    return at(name);
+  };
+  const sealed = await sealedWith('sealed.key', 'córrect');
+  for (const encoding of ['utf8', 'utf16le'] as const) {
+    const passphrase = fromWindows('córrect\n', encoding);
+    fs.writeFileSync(at('pass'), passphrase);
+    await t.resolves(openKeyFile(sealed, at('pass')), encoding);
+    const old = await sealedWith(`${encoding}.key`, passphrase.toString().split(/\r?\n/)[0]!);
+    await t.resolves(openKeyFile(old, at('pass')), 'as release 0.1.0 sealed it');
+    fs.writeFileSync(at('config.json'), fromWindows(config!, encoding));
+    fs.writeFileSync(at('replica.key'), fromWindows(key!, encoding));
+    fs.writeFileSync(at('recoveries'), fromWindows(`${'ab'.repeat(32)}\n`, encoding));
+    await t.resolves(loadKey({ path: findNode(node).key }));
+    t.match(loadGenesis(native, at('genesis.json')), { genesis: { recoveries: { length: 1 } } });
+  }
+  process.env.SYNOD_PASSPHRASE = '\uFEFFcórrect\r';
+  await t.resolves(openKeyFile(sealed, undefined), 'from the environment');
+  fs.writeFileSync(at('pass'), fromWindows('wrong\n', 'utf8'));
+  await t.rejects(openKeyFile(sealed, at('pass')), { code: 'key-passphrase' });
+  fs.writeFileSync(at('genesis.json'), fromWindows(fs.readFileSync(at('genesis.json'), 'utf8'), 'utf8'));
+  t.match(await synod(['start', node]), { code: 2, stderr: /byte for byte/ });
+});
+
+t.test('[OPS-14] a host name may have only IPv6 addresses', async (t) => {
+  const hosts = ['10.0.0.1', 'fd00::1', 'north.example'].map((host) => ({ name: null, host, port: 7000 }));
+  t.strictSame(
+    remoteReplicas(hosts).map(({ listen }) => listen.host),
+    ['0.0.0.0', '::', '::'],
+  );
+  const server = createServer((socket) => socket.end()).listen(bindingOf({ host: '::', port: 0 }));
+  t.teardown(() => void server.close());
+  await once(server, 'listening');
+  for (const { address, internal } of Object.values(networkInterfaces()).flatMap((each) => each ?? []))
+    if (internal) await t.resolves(once(connect((server.address() as AddressInfo).port, address).resume(), 'end'));
+  const config = { ...findNode((await newNode(testdir(t))).node), listen: { host: '0.0.0.0', port: 7000 } };
+  t.match(await checkFamily(config, 'ws://[::1]:7000'), { result: 'fail' });
+  t.equal(await checkFamily(config, 'ws://127.0.0.1:7000'), null);
+});
+
+t.test("[OPS-15] a pod's volume and its secrets", async (t) => {
+  const { node, at } = await newNode(testdir(t));
+  execFileSync('chmod', ['-R', 'g+rwX', node]);
+  t.match(checkModes(findNode(node)), { result: 'fail' }, "a shared folder is not a pod's volume");
+  execFileSync('chmod', ['g+s', node, at('data')]);
+  t.match(checkModes(findNode(node)), { result: 'ok' });
+  t.match(await loadKey({ path: at('replica.key') }), { wasShared: true });
+  t.equal(fs.statSync(at('replica.key')).mode & 0o777, 0o600);
+  if (process.geteuid?.() === 0) {
+    fs.chownSync(at('replica.key'), 0, 54_321);
+    fs.chmodSync(at('replica.key'), 0o660);
+    await t.rejects(loadKey({ path: at('replica.key') }), { code: 'key-file-mode' }, 'a group of strangers');
+  }
+  fs.chmodSync(at('replica.key'), 0o440);
+  fs.symlinkSync('replica.key', at('secret'));
+  await t.resolves(loadKey({ path: at('secret') }));
+});
+
+const skip = process.geteuid?.() !== 0 && 'only root can change its user';
+t.test("[OPS-16] root leaves only files of the node's user", { skip }, async (t) => {
+  // Another user may have no access to the checkout.
+  const dir = fs.mkdtempSync(join(tmpdir(), 'synod-sudo-'));
+  t.teardown(() => fs.rmSync(dir, { recursive: true }));
+  const { node, at } = await newNode(dir);
+  fs.mkdirSync(join(dir, 'restored'));
+  execFileSync('chown', ['-R', '54321:54321', dir]);
+  fs.writeFileSync(at('../../pass'), 'only root may read this', { mode: 0o600 });
+  for (const line of [
+    `token create ops ${node} --role read`,
+    `keys generate ${at('new.key')} --sign-state --network ${node} --unsealed`,
+    `keys seal ${at('new.key')} --passphrase-file pass`,
+    `backup ${node} --out backup`,
+    'restore backup --to restored --force',
+  ])
+    t.match(await synod(line.split(' '), { cwd: dir }), { code: 0 }, line);
+  t.equal(execFileSync('find', [dir, '!', '-uid', '54321'], { encoding: 'utf8' }), `${join(dir, 'pass')}\n`);
+  fs.chownSync(at('data/tokens/ops'), 0, 0);
+  t.match(await synod(['doctor', node, '--timeout', '100ms']), { code: 1, stdout: /chown -R 54321 .*tokens\/ops/ });
+});
+
+t.test('[OPS-17] the old key may be deleted', async (t) => {
+  const dir = testdir(t);
+  const { node, at, genesis } = await newNode(dir);
+  const secret = SecretKey.generate();
+  await saveKey({ path: at('new.key'), secret, protection: 'none' });
+  await createSignState(at('new.key.sign-state'), secret, genesis);
+  const config = JSON.parse(fs.readFileSync(at('config.json'), 'utf8'));
+  fs.writeFileSync(at('config.json'), fromWindows(JSON.stringify({ ...config, nextKey: 'new.key' }), 'utf8'));
+  t.match(findNode(node), { key: at('replica.key'), nextKey: at('new.key') });
+  fs.rmSync(at('replica.key'));
+  t.match(await synod(['backup', node, '--out', join(dir, 'backup')]), { code: 0 });
+  const { key, nextKey } = findNode(join(dir, 'backup'));
+  t.strictSame([inspectKeyFile(key), nextKey], [inspectKeyFile(at('new.key')), null]);
+});
+
+t.test('[OPS-19] a start before the mount creates nothing, and may be repeated', async (t) => {
+  const { node, at } = await newNode(testdir(t));
+  fs.rmSync(at('data'), { recursive: true });
+  fs.mkdirSync(at('data'));
+  t.match(await synod(['start', node]), { code: 1, stderr: /guard-missing/ }, 'the data is missing');
+  t.match(await synod(['start', at('data')]), { code: 1, stderr: /config-unreadable/ }, 'the whole node is missing');
+  t.strictSame(fs.readdirSync(at('data')), []);
+});
