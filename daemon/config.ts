@@ -158,6 +158,8 @@ type Settings = Omit<JsonOf<typeof configSchema>, '$schema' | 'nextKey' | 'passp
 export interface NodeConfig extends Settings, Readonly<ReturnType<typeof dataPaths>> {
   /** The file this was read from. */
   readonly file: string;
+  /** [APP-31] Set by `synod dev`: changed code runs at once. */
+  readonly dev?: true;
   readonly nextKey: string | null;
   /** Null: the passphrase comes from SYNOD_PASSPHRASE, or the key is not sealed. */
   readonly passphraseFile: string | null;

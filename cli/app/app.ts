@@ -6,23 +6,30 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Command } from 'commander';
+import { z } from 'zod';
 import type { OrderedBlock, SampleContext } from '../../client/ledger/application.ts';
-import { isForApp } from '../../daemon/app/executor.ts';
+import { native } from '../../crypto/native.ts';
+import { CERTIFIED_FILE, type Certified, certifiedSchema, isCertified } from '../../daemon/app/certified.ts';
+import { orderedBlock } from '../../daemon/app/executor.ts';
 import { offerOwnPackage } from '../../daemon/app/own-package.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { codeOf, readSettings } from '../found/app-option.ts';
 import { readChainFile } from '../shared/chain-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
+import { readJsonFile } from '../shared/input-files.ts';
 import { findGenesis, offlineCommand } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { blocksOf, seeded } from './blocks.ts';
 import { serveCommand } from './serve.ts';
+import { addSwitchCommand } from './switch.ts';
 import { Twins } from './twins.ts';
 
 const examples = `
 Examples:
   $ synod app check ledger.js
-  $ synod app check ledger.js --replay net.chain --network net/genesis.json`;
+  $ synod app check ledger.js --replay net.chain --certified app-certified.json --network genesis.json`;
 
 const define = () =>
   offlineCommand('check')
@@ -31,24 +38,42 @@ const define = () =>
     .option('--blocks <n>', 'blocks to generate', wholeNumber(1, 10_000_000), 200)
     .option('--kill-every <n>', 'blocks between two kills', wholeNumber(1, 10_000_000), 10)
     .option('--seed <n>', 'decides the generated blocks (default: random)', wholeNumber(0, 2 ** 32))
-    .option('--replay <file>', 'first execute this file of `synod export`')
+    .option('--replay <file>', 'first execute this file of `synod export`, each block under its own version')
+    .option('--certified <file>', `the replay must reach this state: ${CERTIFIED_FILE} of a node's data or of a backup`)
+    .option('--repair', 'replay the blocks above that state under the highest version')
+    .option('--settings <file>', 'JSON for the generated blocks (default: that of the last replayed block)')
     .addHelpText('after', examples);
 
-export const appCommand = () =>
-  new Command('app')
-    .description('test an application, and run it apart from the node')
+export function appCommand() {
+  const command = new Command('app')
+    .description('test an application, run it apart from the node, and switch its version')
     .addHelpText('after', examples)
     .addCommand(define().action(check))
     .addCommand(serveCommand());
+  addSwitchCommand(command);
+  return command;
+}
 
 async function check(file: string, options: OptionsOf<typeof define>): Promise<void> {
   const { blocks: count, killEvery, replay, seed = randomInt(2 ** 32) } = options;
   // Generated blocks need no network.
   const genesis = (replay ?? options.network ?? options.genesis) === undefined ? null : findGenesis(options).genesis;
-  const recorded = replay === undefined || genesis === null ? [] : recordedBlocks(replay, genesis);
+  if (replay === undefined && options.certified !== undefined) throw usageError('--certified needs --replay');
+  if (options.repair && options.certified === undefined) throw usageError('--repair needs --certified');
+  const certified = options.certified === undefined ? null : readState(options.certified);
   const { chainId, name } = genesis ?? { chainId: new Uint8Array(32).fill(1), name: 'check' };
   const module = resolve(file);
   const samples = await samplesOf(module, { chainId, random: seeded(`samples ${seed}`) });
+  const code = await codeOf(module);
+  await writeLine(`application ${code.name}, versions ${code.versions.join(', ')}, code ${code.hash}`);
+  const next = {
+    version: Math.max(...code.versions),
+    ...(options.settings && { settings: readSettings(options.settings) }),
+  };
+  const recorded =
+    replay === undefined || genesis === null
+      ? []
+      : recordedBlocks(replay, genesis, certified, options.repair ? next : {});
   const directory = mkdtempSync(join(tmpdir(), 'synod-check-'));
   try {
     const twins = new Twins({
@@ -56,14 +81,17 @@ async function check(file: string, options: OptionsOf<typeof define>): Promise<v
       chain: { chainId, name, directory },
       seed,
       killEvery,
-      snapshotAt: Math.ceil(count / 2),
+      snapshotAt: (certified?.height ?? 0) + Math.ceil(count / 2),
+      certified,
     });
-    await twins.run(blocksOf({ recorded, samples, count, random: seeded(`blocks ${seed}`) }));
+    await twins.run(blocksOf({ recorded, next, samples, count, random: seeded(`blocks ${seed}`) }));
     const { blocks, transactions, changes, kills, snapshots } = twins.counts;
     await writeLine(`no difference in ${blocks} blocks (seed ${seed})`);
     await writeLine(
       `transactions: ${transactions}, blocks that changed the hash: ${changes}, kills: ${kills}, snapshots restored: ${snapshots}`,
     );
+    if (certified !== null) await writeLine(`the replay has reached the certified state at height ${certified.height}`);
+    else if (replay !== undefined) note('The replay was not compared with the real states. Give --certified.');
     if (changes === 0)
       note('The state never changed, so this shows little. Export `samples` from the module, or give --replay.');
   } finally {
@@ -83,23 +111,46 @@ async function samplesOf(module: string, context: SampleContext): Promise<Iterat
   }
 }
 
-async function* recordedBlocks(file: string, genesis: Genesis): AsyncGenerator<OrderedBlock> {
+const readState = (file: string): Certified =>
+  readJsonFile(file, z.object({ certified: certifiedSchema }), 1 << 20, (problem) =>
+    usageError(
+      `--certified ${file}: ${problem}`,
+      `Give the file ${CERTIFIED_FILE} of a node that has seen a certified state.`,
+    ),
+  ).certified;
+
+/** [APP-36] A repair also applies to earlier blocks, so a first pass reads all epochs. */
+async function* recordedBlocks(
+  file: string,
+  genesis: Genesis,
+  certified: Certified | null,
+  above: Partial<OrderedBlock>,
+) {
+  const epochs = new EpochChain({ genesis, crypto: native });
+  let last = 0;
+  for await (const { header } of provenBlocks(file, genesis, epochs)) last = header.height;
+  if (certified !== null && (certified.height > last || !isCertified(certified, epochs)))
+    throw usageError(
+      `--certified: the state at height ${certified.height} is not certified within the ${last} blocks of ${file}`,
+      'Copy that file first, and then export the same chain.',
+    );
+  for await (const { header, hash, bundles } of provenBlocks(file, genesis)) {
+    const block = orderedBlock({ header, hash, bundles: bundles ?? [] }, epochs.documents);
+    yield header.height > (certified?.height ?? last) ? { ...block, ...above } : block;
+  }
+}
+
+async function* provenBlocks(file: string, genesis: Genesis, epochs?: EpochChain) {
   let next = 1;
-  for await (const block of readChainFile(file, genesis)) {
+  for await (const block of readChainFile(file, genesis, epochs)) {
     if ('refused' in block)
       throw new Complaint({
         refused: block.refused,
         sentence: block.problem,
         remedy: 'Export the chain again.',
       });
-    const { height, time } = block.header;
+    const { height } = block.header;
     if (height !== next++) throw usageError(`${file} begins at block ${height}`, 'Export the chain with --from 1.');
-    const all = (block.bundles ?? []).flatMap((bundle) => bundle.transactions);
-    yield {
-      height,
-      time,
-      hash: block.hash,
-      transactions: all.filter(isForApp),
-    };
+    yield block;
   }
 }

@@ -3,6 +3,7 @@
 import type { OrderedBlock } from '../../client/ledger/application.ts';
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { UNNAMED } from '../../protocol/chain/app.ts';
 
 export type Random = (below: number) => number;
 
@@ -17,6 +18,8 @@ const ODD_VALUES = ['null', '{}', '[]', '""', '-1', '0.5', '1e999', 'true', '"__
 /** Yields the recorded blocks unchanged, then `count` generated ones. */
 export async function* blocksOf(source: {
   readonly recorded: AsyncIterable<OrderedBlock> | Iterable<OrderedBlock>;
+  /** For the generated blocks. */
+  readonly next: { readonly version: number; readonly settings?: string };
   readonly samples: Iterator<Bytes> | AsyncIterator<Bytes> | undefined;
   readonly count: number;
   readonly random: Random;
@@ -35,9 +38,10 @@ export async function* blocksOf(source: {
     return random(3) === 0 ? earlier : mutated(earlier, random);
   };
   let height = 0;
+  let settings: string = UNNAMED.settings;
   let time = Date.UTC(2030, 0);
   for await (const block of recorded) {
-    ({ height, time } = block);
+    ({ height, time, settings } = block);
     block.transactions.forEach(remember);
     yield block;
   }
@@ -45,7 +49,7 @@ export async function* blocksOf(source: {
     const transactions: Bytes[] = [];
     for (let left = random(12); left > 0; left--) transactions.push(await next());
     time += random(10 ** random(10));
-    yield { height: ++height, hash: noise(32, random), time, transactions };
+    yield { height: ++height, hash: noise(32, random), time, settings, ...source.next, transactions };
   }
 }
 

@@ -7,6 +7,7 @@ import { setImmediate } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import type { ChainFacts, Executed, OrderedBlock, Position } from '../../client/ledger/application.ts';
+import { bytesOf } from '../../client/ledger/state-statement.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { AppProcess } from '../../daemon/app/app-process.ts';
 import { moduleUrl } from '../../daemon/own-files.ts';
@@ -19,6 +20,8 @@ const remedies = {
   'app-check-forgets': 'Store the whole state in chain.directory before execute returns, and load it in open.',
   'app-check-not-atomic': "Store a block's effects and its height in one database transaction.",
   'app-check-snapshot': 'A snapshot must hold the whole state, and restore must hash and store what it reads.',
+  'app-check-history':
+    'Put each change behind `block.version`, so that blocks of older versions are executed as before.',
   'app-check-fails':
     'Return { refused } for an invalid transaction. An exception in execute stops the ledger on every replica.',
 };
@@ -32,6 +35,8 @@ export interface TwinPlan {
   /** The twin is killed at every multiple of this height. */
   readonly killEvery: number;
   readonly snapshotAt: number;
+  /** [APP-36] The reference must reach this state. A real history is long, so no kill comes before it. */
+  readonly certified: { readonly height: number; readonly hash: string } | null;
 }
 
 export class Twins {
@@ -88,7 +93,16 @@ export class Twins {
       if (twin.has.query)
         this.#expectNoThrow('query', await twin.query(this.#random(2) ? 'state' : 'unknown/path', transaction));
     }
-    if (block.height % this.#plan.killEvery !== 0) return this.#execute(twin, block, expected);
+    const { certified, killEvery } = this.#plan;
+    if (block.height === certified?.height)
+      this.#expect(
+        expected,
+        { ...certified, hash: bytesOf(certified.hash) },
+        'app-check-history',
+        'the state is not the certified one',
+      );
+    if (block.height % killEvery !== 0 || block.height <= (certified?.height ?? 0))
+      return this.#execute(twin, block, expected);
     // One kill in four comes between two blocks, and the others during a block.
     if (this.counts.kills++ % 4 === 0)
       return this.#reopened(await this.#execute(twin, block, expected), 'app-check-forgets');

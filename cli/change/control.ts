@@ -51,11 +51,14 @@ import {
   longestOf,
   postTransaction,
 } from '../shared/replica-http.ts';
+import { repairProblem } from './app-plan.ts';
 import { type Later, nextHeight, planInWords, planOf, type ReportedHeight } from './epoch-plan.ts';
 
 export interface EpochAtHand {
   readonly genesis: Genesis;
   readonly epoch: EpochDocument;
+  /** From epoch 0 to `epoch`. */
+  readonly documents: readonly EpochDocument[];
   /** Null: nobody was asked. */
   readonly standings: readonly ReportedHeight[] | null;
   /** A second sample, if a replica must catch up. */
@@ -80,7 +83,7 @@ async function epochFor(file: string, { body, annex }: ControlFile, options: Epo
   const { genesis } = findGenesis(options);
   const epochs = loadEpochs(genesis, undefined);
   learnFrom(file, annex.links.map(bytesOf), epochs);
-  return { genesis, epoch: epochs.last, standings: null, later: null };
+  return { genesis, epoch: epochs.last, documents: epochs.documents, standings: null, later: null };
 }
 
 /** Returns the current epoch, from the files at hand and from the members. */
@@ -89,18 +92,19 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
   const { genesis, epochsFile, endpoints } = found;
   // An operator's machine may be offline.
   const isAsked = endpoints.length > 0 || found.replicas.some(({ isGiven }) => isGiven);
-  if (!isAsked) return { genesis, epoch: found.epochs.last, standings: null, later: null };
+  if (!isAsked)
+    return { genesis, epoch: found.epochs.last, documents: found.epochs.documents, standings: null, later: null };
   const told = await askEpochs(endpoints, genesis);
   const network = { ...found, epochs: longestOf(found.epochs, told) };
   const { standings, later } = await askTwice(network, changes);
-  const { last: epoch } = network.epochs;
+  const { last: epoch, documents } = network.epochs;
   if (told.every((each) => each === null) && standings.every(({ height }) => height === null))
     note(
       `no replica says which epoch it is: judged for epoch ${epoch.epoch}, ${epochsFile === undefined ? 'that of the genesis document' : `the last in ${epochsFile}`}`,
     );
   if (options.height === undefined && standings.every((each) => each.height === null))
     note('no replica says how far it is: judged as if for the first block (--height says otherwise)');
-  return { genesis, epoch, standings, later };
+  return { genesis, epoch, documents, standings, later };
 }
 
 export const heightOf = ({ standings }: EpochAtHand, { height }: Pick<EpochOptions, 'height'>) =>
@@ -167,6 +171,7 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   for (const line of planInWords(plan)) note(line);
   // The change would be refused even with all signatures.
   if (plan.after === null) throw refused(plan.refusals[0]);
+  checkRepair(atHand, control);
   const signer = operatorSigner(await openKeyFile(options.key, options.passphraseFile), epoch.chainId);
   const { publicKey } = signer;
   const member = epoch.members.find(
@@ -186,6 +191,15 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   await writeLine(
     `signed for ${member.name}: ${signatures.length} of ${plan.signatures.need} signatures in ${options.out ?? file}`,
   );
+}
+
+/** [APP-32] An operator who is offline cannot ask the members, so `submit` checks again. */
+export function checkRepair({ epoch, standings }: EpochAtHand, control: Control): void {
+  const isOpen = standings !== null && outOfPlace(epoch, control, null) === null;
+  const sentence = isOpen ? repairProblem(epoch, control.body.changes, standings) : null;
+  const remedy =
+    'If the applications work, switch without --repair. Otherwise see `synod why`, and write the repair again.';
+  if (sentence !== null) throw new Complaint({ code: 'app-repair-refused', sentence, remedy });
 }
 
 export function refused(
@@ -220,6 +234,8 @@ async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Pr
   const { genesis } = findGenesis(options);
   const endpoints = findEndpoints(options).endpoints.flatMap(({ http }) => http ?? []);
   if (endpoints.length === 0) throw usageError('no config names an HTTP API', 'Give --replica http://HOST:PORT.');
+  if (control.body.changes.some((change) => change.change === 'set-app' && change.from !== null))
+    checkRepair(await epochAtHand(options), control);
   const deadline = performance.now() + options.timeout;
   let last = 'no replica answers';
   const refusing = new Set<string>();
@@ -286,7 +302,7 @@ async function askStandings(network: Network): Promise<readonly ReportedHeight[]
   const heightMax = isByzantine(network.epochs.last.protocol) ? head.height : Number.POSITIVE_INFINITY;
   const signed = (members.some(({ own }) => own !== null) ? members : [])
     .filter(({ problem }) => problem !== 'no-address' && problem !== 'read-refused')
-    .map(({ name, own, height }) => ({ name, height: own && Math.min(height ?? 0, heightMax) }));
+    .map(({ name, own, height }) => ({ name, app: own?.app, height: own && Math.min(height ?? 0, heightMax) }));
   const isSigned = ({ name }: Endpoint | ReportedHeight) => signed.some((each) => each.name === name);
   const others = network.endpoints.filter((each) => !isSigned(each)).map((each) => askHttp(each, network.genesis));
   return [...signed, ...(await Promise.all(others)).flat().filter((each) => !isSigned(each))];

@@ -19,10 +19,10 @@ import {
   signaturesNeeded,
 } from '../../protocol/verify/verify.ts';
 import { settingWarnings } from '../shared/setting-warnings.ts';
+import { appWarnings, type ReportedApp, repairProblem } from './app-plan.ts';
 
 /** A replica's reported height. */
-export interface ReportedHeight {
-  readonly name: string;
+export interface ReportedHeight extends ReportedApp {
   /** Null: it did not answer. */
   readonly height: number | null;
 }
@@ -102,6 +102,8 @@ export function planOf(
     .filter((each) => each !== null)
     .map(({ refused, field, problem }) => ({ code: refused, field, problem }))
     .filter(({ code }, i, all) => all.findIndex((other) => other.code === code) === i);
+  const problem = successor && standings && repairProblem(epoch, control.body.changes, standings);
+  const stale = problem === null ? [] : [{ code: 'app-repair-refused', field: 'changes', problem }];
   const after = successor && sizesOf(successor);
   const live = successor === null || standings === null ? null : liveOf(successor.members, standings);
   return {
@@ -115,7 +117,7 @@ export function planOf(
     policy: successor === null ? null : policyOf(epoch, successor, control.body.changes),
     joins: successor === null ? [] : joinsOf(epoch, successor, control, height),
     catchUp: successor === null || isRecovery ? [] : catchUpsOf(epoch, successor, standings, later),
-    refusals,
+    refusals: [...stale, ...refusals],
     live,
     warnings:
       successor === null
@@ -123,6 +125,7 @@ export function planOf(
         : [
             ...warningsOf(epoch, successor, f, live),
             ...control.body.changes.flatMap((change) => rulesWarnings(change, f)),
+            ...control.body.changes.flatMap((change) => appWarnings(epoch, change, standings ?? [])),
           ],
   };
 }

@@ -19,16 +19,17 @@ import { bytesOf, readJsonFile, refuseExisting } from '../shared/input-files.ts'
 import { inspectKeyFile, openKeyFile } from '../shared/key-files.ts';
 import { readNetwork, type Where } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
+import { note, writeLine } from '../shared/output.ts';
 import { fetchStatus } from '../shared/replica-http.ts';
-import { epochAtHand, epochCommand, heightOf, refused, showPlan } from './control.ts';
+import { appWarnings } from './app-plan.ts';
+import { checkRepair, epochAtHand, epochCommand, heightOf, refused, showPlan } from './control.ts';
 import { planOf } from './epoch-plan.ts';
 
 /** The default validity of a change, in blocks: months even if a faulty member makes a thousand blocks a second to let the change expire. */
 const VALID_BLOCKS = 10_000_000_000;
 
 /** Adds a command that writes a change, and returns it. */
-function changing(parent: CommandUnknownOpts, name: string) {
+export function changing(parent: CommandUnknownOpts, name: string) {
   const command = epochCommand(name);
   parent.addCommand(command);
   return command
@@ -162,7 +163,7 @@ Examples:
   return param;
 }
 
-async function write(options: ChangeOptions, changes: readonly Change[]): Promise<void> {
+export async function write(options: ChangeOptions, changes: readonly Change[]): Promise<void> {
   const { out, plan } = options;
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
   refuseExisting(out);
@@ -183,6 +184,9 @@ async function write(options: ChangeOptions, changes: readonly Change[]): Promis
   const { after, refusals, signatures } = planOf(epoch, draft, height, atHand.standings);
   // The change would be refused even with all signatures.
   if (after === null) throw refused(refusals[0]);
+  checkRepair(atHand, draft);
+  for (const warning of changes.flatMap((change) => appWarnings(epoch, change, atHand.standings ?? [])))
+    note(`beware: ${warning}`);
   if (out === undefined) return;
   await writeControlFile(out, draft, false);
   await writeLine(`${out}: ends epoch ${epoch.epoch}, needs ${signatures.need} operators' signatures`);

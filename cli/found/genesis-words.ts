@@ -11,7 +11,7 @@ const WORDS_PER_LINE = 4;
 /** [FND-3] Returns lines that show every field of the document. */
 export function genesisInWords(genesis: Genesis, now: number): string[] {
   const { name, createdAt, chainId, initial, recoveries: _, ...restOfGenesis } = genesis;
-  const { protocol, members, parameters, policy, issuers = [], ...rest } = initial;
+  const { protocol, members, parameters, policy, issuers = [], app, ...rest } = initial;
   const { n, f, quorum } = quorumsOf(initial);
   const operators = members.filter(({ operatorKey }) => operatorKey !== undefined).length;
   const signatures = typeof policy.signatures === 'number' ? policy.signatures : quorum;
@@ -37,6 +37,13 @@ export function genesisInWords(genesis: Genesis, now: number): string[] {
     `a change needs ${signatures} of ${operators} operators`,
     issuers.length === 0 ? 'no issuers: anybody may write' : 'issuers, each of which can admit clients:',
     ...issuers.map((issuer) => `  ${toHex(issuer)}`),
+    ...(app === undefined
+      ? []
+      : [
+          `application ${app.name}, version ${app.version}`,
+          `  code      ${app.code} (\`synod app check\` prints it)`,
+          `  settings  ${app.settings}`,
+        ]),
     // A field that is added to the document must never be hidden from the parties.
     ...Object.entries({ ...restOfGenesis, ...rest }).map(([field, value]) => `${field}: ${JSON.stringify(value)}`),
     'parameters:',

@@ -33,6 +33,7 @@ import {
 import { collected, hostList, type OptionsOf, protocolOption, wholeNumber } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { becomeOwnerOf } from '../shared/owner.ts';
+import { appOption, appSettingsOption, foundedApp } from './app-option.ts';
 import { genesisInWords } from './genesis-words.ts';
 import { parametersOf } from './init.ts';
 import { isAddress, ownPartyIn, readParty, signStateIn } from './party-files.ts';
@@ -80,6 +81,8 @@ const defineAssemble = () =>
       'a public key or key file that may admit clients; may be repeated (default: anybody may write)',
       collected,
     )
+    .addOption(appOption())
+    .addOption(appSettingsOption())
     .option('--policy <n>', 'how many operators must sign a change (default: a quorum)', wholeNumber(1, 128));
 
 async function assemble(files: readonly string[], options: OptionsOf<typeof defineAssemble>): Promise<void> {
@@ -96,7 +99,11 @@ async function assemble(files: readonly string[], options: OptionsOf<typeof defi
       );
   }
   const issuers = issuer?.map((key) => toHex(keyOf(key)));
-  const rest = { ...(policy === undefined ? {} : { policy: { signatures: policy } }), issuers };
+  const rest = {
+    ...(policy === undefined ? {} : { policy: { signatures: policy } }),
+    issuers,
+    app: await foundedApp(options),
+  };
   const { document } = newGenesis(
     { name, protocol, members, parameters: parametersOf(param), ...rest },
     () => 'Correct that option or party. Members count from 0, in the order of the files.',
@@ -171,6 +178,10 @@ async function accept(file: string, options: AcceptOptions): Promise<void> {
   } finally {
     await opened.file.close();
   }
+  if (genesis.initial.app !== undefined)
+    await writeLine(
+      `first: install the application ${genesis.initial.app.name}, as docs/how-to/run-an-application.md says`,
+    );
   await writeLine(`next: synod start ${configFile}`);
 }
 

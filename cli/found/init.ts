@@ -20,6 +20,7 @@ import {
 import { writeLine } from '../shared/output.ts';
 import { findPassphrase } from '../shared/passphrase.ts';
 import { freePortRange } from '../shared/ports.ts';
+import { appOption, appSettingsOption, foundedApp } from './app-option.ts';
 
 const define = () =>
   new Command('init')
@@ -39,6 +40,8 @@ const define = () =>
     .addOption(new Option('--unsealed', 'keep the keys without a passphrase').conflicts('passphraseFile'))
     .option('--param <name=value>', 'a protocol parameter, such as viewTimeoutMs=1000; may be repeated', collected)
     .option('--issuer <key>', 'close the chain: this key (file or hex) grants clients; may be repeated', collected)
+    .addOption(appOption())
+    .addOption(appSettingsOption())
     .addHelpText(
       'after',
       `
@@ -58,6 +61,7 @@ async function init(directory: string, options: Options): Promise<void> {
   const count = replicasOf(options);
   if (hosts !== undefined && hosts.length < membersMin(protocol))
     throw usageError(`--hosts names ${hosts.length} replicas, ${protocol} needs at least ${membersMin(protocol)}`);
+  const app = await foundedApp(options);
   const passphrase = await passphraseOf(options);
   const replicas =
     hosts !== undefined
@@ -70,6 +74,7 @@ async function init(directory: string, options: Options): Promise<void> {
     replicas,
     parameters: parametersOf(options.param ?? []),
     issuers: options.issuer?.map((key) => toHex(keyOf(key))),
+    app,
     passphrase,
     // On other hosts the path differs, so their operators add it to the config.
     passphraseFile: hosts === undefined && passphrase !== null ? (options.passphraseFile ?? null) : null,
@@ -91,9 +96,11 @@ async function init(directory: string, options: Options): Promise<void> {
   await writeLine(`  ${relative('.', clientKey)}  the key of a first client`);
   await writeLine(`  ${relative('.', operators)}  the operators' keys: a quorum of them can change the network`);
   await writeLine(`all keys are ${passphrase === null ? 'kept without a passphrase' : 'sealed under the passphrase'}`);
+  const withApp = app === undefined ? '' : ` --app ${options.app}`;
+  if (app !== undefined) await writeLine(`every replica needs the application ${app.name}, with the code ${app.code}`);
   await writeLine(
     hosts === undefined
-      ? `next: synod dev --network ${directory}, or one \`synod start CONFIG\` per replica`
+      ? `next: synod dev --network ${directory}${withApp}, or one \`synod start CONFIG${withApp}\` per replica`
       : "next: bring each replica its own directory (nobody needs another one's key) and each operator its key, to be kept offline; then `synod start config.json` there",
   );
 }

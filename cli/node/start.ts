@@ -17,6 +17,7 @@ import { CONFIG_FILE } from '../shared/network-files.ts';
 interface Options {
   readonly app?: string;
   readonly appSocket?: string;
+  readonly dev?: true;
   readonly observe?: true;
   readonly passphraseFile?: string;
   readonly withParent?: true;
@@ -34,6 +35,7 @@ export function startCommand() {
       // For `dev` and `demo`: a replica must never outlive its parent process.
       new Option('--with-parent', 'stop when standard input ends').hideHelp(),
     )
+    .addOption(new Option('--dev', "run changed code without the operators' signatures").hideHelp())
     .addHelpText(
       'after',
       `

@@ -41,6 +41,7 @@ export interface NetworkPlan {
   readonly parameters: NonNullable<GenesisDocument['parameters']>;
   /** Public keys in hex. Default: an open chain. */
   readonly issuers?: string[] | undefined;
+  readonly app?: GenesisDocument['app'];
   /** Null: keys are kept without a passphrase. */
   readonly passphrase: string | null;
   /** Written into the configs of a local network, so that it starts without the environment. */
@@ -98,14 +99,14 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
     throw usageError(`no replica can be named ${OPERATORS_DIRECTORY}: that directory is for the operators' keys`);
   const secrets = plan.replicas.map(() => SecretKey.generate());
   const operators = plan.replicas.map(() => SecretKey.generate());
-  const { name, protocol = 'pbft', parameters, issuers } = plan;
+  const { name, protocol = 'pbft', parameters, issuers, app } = plan;
   const members = plan.replicas.map((replica, index) => ({
     name: replica.name,
     publicKey: toHex(secrets[index]!.publicKey),
     operatorKey: toHex(operators[index]!.publicKey),
     ...(ADDRESS_PATTERN.test(replica.url) ? { address: replica.url } : {}),
   }));
-  const { genesis, document } = newGenesis({ name, protocol, members, parameters, issuers }, (field) =>
+  const { genesis, document } = newGenesis({ name, protocol, members, parameters, issuers, app }, (field) =>
     field.startsWith('parameters.')
       ? 'Change the --param; docs/reference/wire.md lists the protocol parameters.'
       : 'Names come from --name, --hosts and --replicas.',

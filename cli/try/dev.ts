@@ -52,7 +52,7 @@ async function dev(options: Options): Promise<void> {
 }
 
 async function runReplicas(directory: string, { app }: Options): Promise<void> {
-  const program = [modulePath('cli/main.ts'), 'start', ...(app === undefined ? [] : ['--app', app])];
+  const program = [modulePath('cli/main.ts'), 'start', '--dev', ...(app === undefined ? [] : ['--app', app])];
   const { replicas } = findNetwork({ network: directory });
   const members = replicas
     .map(({ name }) => ({ name, program, config: join(directory, name, CONFIG_FILE), logFile: null }))

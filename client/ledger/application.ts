@@ -9,6 +9,13 @@ type Eventually<Value> = Value | Promise<Value>;
  * synod calls one method at a time, and waits for its result.
  */
 export interface Application {
+  /** 1 to 32 characters of a-z, 0-9 and -. Default: `app`. */
+  readonly name?: string;
+  /**
+   * The values of `block.version` that this code executes. Default: `[1]`.
+   * New code adds a version, and must give the same hashes as before until a block has that version.
+   */
+  readonly versions?: readonly number[];
   /** Opens the durable state, and returns its position. A new state has height 0. */
   open(chain: ChainFacts): Eventually<OpenedState>;
   /**
@@ -61,6 +68,9 @@ export interface OrderedBlock {
   readonly hash: Uint8Array;
   /** Milliseconds since 1970, as the replicas have agreed. Use this instead of a clock. */
   readonly time: number;
+  /** The version and the settings, as JSON text, that the operators have signed for this block. Otherwise 1 and `{}`. */
+  readonly version: number;
+  readonly settings: string;
   /** In order, without synod's own control and filler transactions. May be empty. */
   readonly transactions: readonly Uint8Array[];
 }

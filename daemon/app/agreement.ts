@@ -1,21 +1,25 @@
 // Compares this node's application hash with the statements of the members: how far the state is certified, and who differs.
 
 import { setTimeout as pause } from 'node:timers/promises';
+import type { StateAtHeight, StateStatement } from '../../client/ledger/state-statement.ts';
 import type { AppProgress } from '../../inspect/why/diagnosis.ts';
 import { groupsOf, sampledHeights } from '../../inspect/why/states.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { deferred } from '../deferred.ts';
-import { type Executor, type ExecutorParts, STATES_MAX } from './executor.ts';
+import type { Anchors } from './certified.ts';
+import { type Executor, type ExecutorParts, hex, STATES_MAX } from './executor.ts';
 import { Recent } from './recent.ts';
 
 const COMPARE_MS = 1_000;
 /** [APP-10] The mark lies with the state, so a copy of the state has it, and a replaced state does not. */
 const MARK = 'synod-diverged';
 
-interface Parts extends Pick<ExecutorParts, 'host' | 'config' | 'replica' | 'peers' | 'logger' | 'signal'> {
+interface Parts extends Pick<ExecutorParts, 'host' | 'holds' | 'replica' | 'peers' | 'logger' | 'signal'> {
   readonly executor: Executor;
+  readonly anchors: Anchors;
+  readonly statements: { sign(state: StateAtHeight): StateStatement | null };
   /** True while this node executes old blocks, for which the others may have no statements. */
   isLate(): boolean;
 }
@@ -25,7 +29,10 @@ interface Round {
   readonly height: number;
   readonly hashes: Map<ReplicaId, string>;
   readonly isCertified: boolean;
-  /** True if so many members sign other hashes that this node's can get no quorum. At least one of them is honest. */
+  readonly isSigned: boolean;
+  /** True if so many other members sign other hashes that this one can get no quorum. At least one of them is honest. */
+  rulesOut(hash: string): boolean;
+  /** True if this node's hash is ruled out. */
   readonly differs: boolean;
 }
 
@@ -50,6 +57,7 @@ export class Agreement {
 
   async readMark(): Promise<void> {
     const mark = await this.#parts.host.readNote(MARK);
+    if (this.difference?.isWrong) this.difference = null;
     if (mark !== null)
       this.difference = { height: Number(/^\d{1,15}/.exec(Buffer.from(mark).toString())), isWrong: true };
   }
@@ -78,9 +86,12 @@ export class Agreement {
   }
 
   async #run(): Promise<void> {
-    const { executor, replica, signal, isLate } = this.#parts;
+    const { executor, replica, holds, signal, isLate } = this.#parts;
     while (await pause(COMPARE_MS, true, { signal }).catch(() => false)) {
       this.#noteSplit();
+      // [APP-33] If the others certify a later state, the one that this node has signed no longer counts.
+      if (holds.stateHold !== undefined && replica.head().height > executor.height)
+        await this.#ask(replica.head().height);
       const { height } = executor;
       if (height === this.#agreed && this.#split === undefined) continue;
       const round = await this.#ask(height);
@@ -88,6 +99,7 @@ export class Agreement {
       this.#last = round;
       if (round.differs) await this.#differs(round);
       else if (round.isCertified && height >= (this.difference?.height ?? 0)) await this.#note(null);
+      await this.#forgetSigned(round);
       if (round.isCertified) continue;
       // An observer may be unable to reach the members.
       const isApart = this.#certified === null && replica.document.members[replica.self] === undefined;
@@ -98,31 +110,60 @@ export class Agreement {
     }
   }
 
-  /** Asks all members, and returns as soon as a quorum agrees, so slow members delay nothing. Null if this node has no such state. */
+  /** Asks all members, and returns as soon as a quorum agrees, so slow members delay nothing. Null if this node lacks the block's hash. */
   async #ask(height: number): Promise<Round | null> {
-    const { executor, replica, peers } = this.#parts;
+    const { executor, replica, peers, anchors, statements } = this.#parts;
     const { document, self } = replica;
     const { n, quorum, oneHonest } = quorumsOf(document);
     const own = executor.states.get(height);
-    if (own === undefined) return null;
-    const hashes = new Map(document.members[self] === undefined ? [] : [[self, own.hash]]);
-    const hasQuorum = () => groupsOf(hashes).some(({ length }) => length >= quorum);
+    const blockHash = own?.blockHash ?? (replica.head().height === height ? hex(replica.head().hash) : undefined);
+    if (blockHash === undefined) return null;
+    const hashes = new Map(own === undefined || document.members[self] === undefined ? [] : [[self, own.hash]]);
+    const mine = own && statements.sign(own);
+    const signed = new Map(mine ? [[self, mine]] : []);
+    const certifying = () => {
+      const all = [...signed.values()];
+      return all.map(({ hash }) => all.filter((each) => each.hash === hash)).find(({ length }) => length >= quorum);
+    };
     const enough = deferred<void>();
     const answers = peers.urls.map(async (url) => {
-      const signed = await peers.statement(url, height, document);
-      if (signed?.blockHash === own.blockHash && signed.replica !== self) hashes.set(signed.replica, signed.hash);
-      if (hasQuorum()) enough.resolve();
+      const found = await peers.statement(url, height, document);
+      if (found?.blockHash !== blockHash || found.replica === self) return;
+      const { replica: id, ...statement } = found;
+      hashes.set(id, statement.hash);
+      signed.set(id, statement);
+      if (certifying()) enough.resolve();
     });
     await Promise.race([enough.promise, Promise.all(answers)]);
-    const differs =
-      [...hashes.values()].filter((hash) => hash !== own.hash).length >= Math.max(oneHonest, n - quorum + 1);
-    const isCertified = hasQuorum();
-    if (isCertified && !differs) this.#agreed = height;
-    if (isCertified && height > (this.#certified ?? -1)) {
+    const rulesOut = (hash: string) =>
+      [...hashes].filter(([id, other]) => id !== self && other !== hash).length >= Math.max(oneHonest, n - quorum + 1);
+    const differs = own !== undefined && rulesOut(own.hash);
+    const found = certifying();
+    if (found !== undefined) {
+      const { hash } = found[0]!; // a quorum is not empty
+      await this.#stored(anchors.noteCertified({ height, blockHash, hash, epoch: document.epoch, statements: found }));
+      if (hash === own?.hash) this.#agreed = height;
+    }
+    if (found !== undefined && height > (this.#certified ?? -1)) {
       this.#certified = height;
       this.#waitingSince = this.#reachedAt.get(height + 1) ?? null;
     }
-    return { height, hashes, isCertified, differs };
+    return { height, hashes, isCertified: found !== undefined, isSigned: Boolean(mine), rulesOut, differs };
+  }
+
+  /** [APP-33] Otherwise no member of a split could ever rebuild its state. */
+  async #forgetSigned({ height, isSigned, differs, rulesOut }: Round): Promise<void> {
+    const { anchors } = this.#parts;
+    const { signed } = anchors;
+    if (signed === null) return;
+    const isAbove = isSigned && differs && (this.difference?.height ?? height) <= signed.height;
+    if (isAbove || (height === signed.height && rulesOut(signed.hash))) await this.#stored(anchors.forgetSigned());
+  }
+
+  #stored(write: Promise<void>): Promise<void> {
+    return write.catch((error) =>
+      this.#parts.logger.warn({ error: reasonOf(error) }, 'the record of certified states is not updated'),
+    );
   }
 
   /** Searches the first height that differs, unless it is known. */

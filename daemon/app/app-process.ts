@@ -12,6 +12,7 @@ import type {
   Snapshot,
 } from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { AppCode } from '../../inspect/why/diagnosis.ts';
 import { type Call, pack } from './calls.ts';
 import { type AppRun, launchChild } from './launch.ts';
 import { areCodes, returnSchema, returns, words } from './returns.ts';
@@ -20,6 +21,8 @@ export interface AppProcessOptions {
   /** The path of the application's module. */
   readonly module: string;
   readonly chain: ChainFacts;
+  /** [APP-34] Code with another hash is not loaded. */
+  readonly pinned?: string | undefined;
   /** A call that takes longer counts as a hang. Default: 30 seconds. */
   readonly callMsMax?: number | undefined;
   /** Receives the application's output. Default: standard error. */
@@ -63,6 +66,7 @@ export class AppProcess {
   position!: Position;
   /** What the state said of its chain when it was opened, in hex. */
   tie!: { readonly chainId?: string | undefined; readonly blockHash?: string | undefined };
+  code!: AppCode;
   /** The optional parts that the application implements. */
   has!: Readonly<Record<'admit' | 'query' | 'snapshots', boolean>>;
   /** Resolves to the reason when the process is gone. */
@@ -81,7 +85,12 @@ export class AppProcess {
     try {
       return Object.assign(
         app,
-        await app.#call<object>({ method: 'open', module: resolve(options.module), chain: options.chain }),
+        await app.#call<object>({
+          method: 'open',
+          module: resolve(options.module),
+          pinned: options.pinned,
+          chain: options.chain,
+        }),
       );
     } catch {
       throw await app.ended;
@@ -119,9 +128,9 @@ export class AppProcess {
     return codes === undefined ? position : { ...position, results: resultsOf(codes) };
   }
 
-  async executeCompact({ height, hash, time, transactions }: OrderedBlock, bill?: Bill): Promise<CompactExecuted> {
+  async executeCompact({ height, transactions, ...block }: OrderedBlock, bill?: Bill): Promise<CompactExecuted> {
     const done = await this.#call<CompactExecuted>(
-      { method: 'execute', height, hash, time, packed: pack(transactions) },
+      { method: 'execute', height, ...block, packed: pack(transactions) },
       bill,
     );
     if (done.codes !== undefined && !areCodes(done.codes, transactions.length))

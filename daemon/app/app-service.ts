@@ -5,9 +5,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type StateAtHeight, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
-import type { AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
+import type { AppHold, AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
+import { holdWords } from '../../inspect/why/holds.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
-import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { QueryApp } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Account } from '../access/budget.ts';
@@ -16,7 +16,9 @@ import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { Agreement } from './agreement.ts';
 import type { AppProcess } from './app-process.ts';
+import { Anchors, CERTIFIED_FILE } from './certified.ts';
 import { Executor, type ExecutorParts, isForApp } from './executor.ts';
+import { AppHolds } from './holds.ts';
 import { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { Offers } from './snapshots.ts';
@@ -27,9 +29,8 @@ const MEASURE_MS = 1_000;
 const BACKLOG_MAX = 512;
 const JUDGED_BYTES_MAX = 16 << 20;
 
-type Parts = Omit<ExecutorParts, 'peers' | 'signal' | 'opened' | 'reached'> &
+type Parts = Omit<ExecutorParts, 'peers' | 'holds' | 'signal' | 'opened' | 'reached'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
-    readonly epochs: EpochChain;
     readonly readingKey: () => SecretKey;
     /** Called for each submission that the application cannot judge. */
     readonly refused: () => void;
@@ -40,26 +41,51 @@ export class AppService implements AppGate {
   readonly statements: Statements;
   readonly #parts: Parts;
   readonly #agreement: Agreement;
+  readonly #anchors: Anchors;
+  readonly #holds: AppHolds;
   readonly #closing = new AbortController();
   readonly #measuring = setInterval(() => this.#measure(), MEASURE_MS).unref();
   #offers: Offers | null = null;
   #judgedBytes = 0;
+  #loggedHold: AppHold | undefined;
 
   constructor(parts: Parts) {
     const { signal } = this.#closing;
     setMaxListeners(0, signal);
     this.#parts = parts;
     const peers = new Peers(parts.config, parts.epochs, parts.readingKey, signal);
-    this.statements = new Statements(parts);
+    const anchors = new Anchors(parts.config.dataDir, parts.epochs);
+    if (anchors.isDamaged)
+      parts.logger.error({ file: CERTIFIED_FILE }, 'the record of certified states is damaged, and begins anew');
+    const holds = new AppHolds({
+      ...parts,
+      anchors,
+      executor: () => this.executor,
+      isAnyCode: parts.config.dev === true,
+    });
+    [this.#anchors, this.#holds] = [anchors, holds];
+    const maySign = (state: StateAtHeight) =>
+      !this.#agreement.difference?.isWrong && holds.maySign(state, parts.replica.document.epoch);
+    this.statements = new Statements({ ...parts, maySign });
     this.executor = new Executor({
       ...parts,
       peers,
+      holds,
       signal,
       opened: () => this.#agreement.readMark(),
       reached: (state) => this.#reached(state),
     });
     const isLate = () => this.#isBehind || parts.replica.explain().phase === 'catching-up';
-    this.#agreement = new Agreement({ ...parts, peers, signal, executor: this.executor, isLate });
+    this.#agreement = new Agreement({
+      ...parts,
+      peers,
+      signal,
+      anchors,
+      holds,
+      executor: this.executor,
+      statements: this.statements,
+      isLate,
+    });
   }
 
   async close(): Promise<void> {
@@ -69,13 +95,21 @@ export class AppService implements AppGate {
   }
 
   get progress(): AppProgress {
-    return { ...this.#agreement.progress, holdsLog: this.executor.holdsLog };
+    const { holdsLog, height } = this.executor;
+    const { code, stateHold } = this.#holds;
+    // [APP-32] A state that is worth keeping counts too, so that a repair does not undo it.
+    const kept = (this.#agreement.difference ?? stateHold) ? 0 : height;
+    const settled = Math.max(kept, ...this.#anchors.all.map((anchor) => anchor.height));
+    const isNamed = this.#parts.epochs.last.app !== undefined;
+    return { ...this.#agreement.progress, holdsLog, code, isNamed, settled };
   }
 
   get trouble(): AppTrouble | null {
     const { difference } = this.#agreement;
-    if (difference?.isWrong) return { stage: 'diverged', height: difference.height };
+    const { hold } = this.#holds;
+    if (difference?.isWrong && hold !== 'repair') return { stage: 'diverged', height: difference.height };
     const { trouble, height, isStuck, mismatch } = this.executor;
+    if (hold !== undefined && mismatch === undefined) return { stage: 'behind', height, hold };
     const stage = trouble ?? (isStuck ? 'hung' : this.#isBehind ? 'behind' : null);
     return stage === null ? null : { stage, height, ...(mismatch && { mismatch }) };
   }
@@ -95,7 +129,7 @@ export class AppService implements AppGate {
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict> {
     if (!transactions.some(isForApp)) return 'sound';
     const app = this.#available;
-    const isDown = app === null || this.executor.trouble !== null;
+    const isDown = app === null || this.executor.trouble !== null || this.trouble?.hold !== undefined;
     if (isDown || this.#isBehind || this.#judgedBytes > JUDGED_BYTES_MAX) return this.#busy();
     if (!app.has.admit) return 'sound';
     const bytes = transactions.reduce((sum, { length }) => sum + length, 0);
@@ -116,7 +150,7 @@ export class AppService implements AppGate {
   /** [APP-5] Returns null if the application cannot answer now. */
   query(path: string, data: Bytes, account: Account) {
     return account.run(async () => {
-      const app = this.#agreement.difference?.isWrong ? null : this.#available;
+      const app = this.#agreement.difference?.isWrong || this.#holds.stateHold ? null : this.#available;
       return (await app?.query(path, data, (micros) => account.surcharge(micros)).catch(() => null)) ?? null;
     });
   }
@@ -132,19 +166,24 @@ export class AppService implements AppGate {
   }
 
   /** Returns the statement for a checkpoint or a recent height of the current epoch. Null for other heights, and on an observer. */
-  statement(height: number, account: Account): StateStatement | null {
+  async statement(height: number, account: Account): Promise<StateStatement | null> {
     const kept = this.statements.kept(height);
     const state = this.executor.states.get(height);
-    if (kept !== null || state === undefined) return kept;
-    account.surcharge(account.prices.frame);
-    return this.statements.sign(state);
+    if (kept === null && state !== undefined) account.surcharge(account.prices.frame);
+    const statement = kept ?? (state && this.statements.sign(state)) ?? null;
+    // [APP-33] A hash that can get no quorum binds nobody.
+    if (statement === null || this.#agreement.difference !== null) return statement;
+    return this.#anchors.noteSigned(statement).then(
+      () => statement,
+      () => null,
+    );
   }
 
   async answer({ what, height, part }: QueryApp, account: Account): Promise<Bytes | null> {
     const json = (value: object | null) => value && Buffer.from(JSON.stringify(value));
     // Under load, the asker is often a few blocks ahead of this application.
     if (this.executor.height < height) await this.executor.reach(height, pause(CATCH_UP_MS));
-    if (what === 'statement') return json(this.statement(height, account));
+    if (what === 'statement') return json(await this.statement(height, account));
     const app = this.#available;
     if (app === null || !app.has.snapshots) return null;
     if (this.#offers?.app !== app) this.#offers = new Offers(app);
@@ -155,7 +194,14 @@ export class AppService implements AppGate {
   }
 
   #measure(): void {
-    const { meter } = this.#parts;
+    const { meter, logger } = this.#parts;
+    const { hold, code } = this.#holds;
+    if (hold !== undefined && hold !== this.#loggedHold)
+      logger.error(
+        { hold, height: this.executor.height, loaded: code },
+        `the application ${holdWords[hold]}: \`synod why\` names the remedy`,
+      );
+    this.#loggedHold = hold;
     const { certified, waitingMs } = this.progress;
     meter.gauge('synod_app_up', Number(this.executor.process !== null && this.trouble === null));
     meter.gauge('synod_app_diverged', Number(this.#agreement.difference !== null));
@@ -168,10 +214,11 @@ const CHECKPOINTS_MAX = 4_096;
 
 type StatementParts = Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
   readonly replica: Pick<ReplicaPort, 'document' | 'self'>;
+  readonly maySign: (state: StateAtHeight) => boolean;
 };
 
 /** [APP-6] This member's statements of the application hash: signed at each checkpoint, and on request. */
-class Statements {
+export class Statements {
   /** The height of the last checkpoint that this member has signed. */
   lastCheckpoint = 0;
   readonly #parts: StatementParts;
@@ -191,16 +238,16 @@ class Statements {
 
   /** Returns the statement of a checkpoint, unless the epoch or the key has changed since. */
   kept(height: number): StateStatement | null {
-    const { replica, publicKey } = this.#parts;
+    const { replica, publicKey, maySign } = this.#parts;
     const found = this.#kept.get(height);
-    return found?.epoch === replica.document.epoch && found.key === toHex(publicKey()) ? found : null;
+    return found?.epoch === replica.document.epoch && found.key === toHex(publicKey()) && maySign(found) ? found : null;
   }
 
-  /** Returns null below the current epoch, and on an observer. */
+  /** Returns null below the current epoch, on an observer, and for a state that must not be signed. */
   sign(state: StateAtHeight): StateStatement | null {
-    const { replica, publicKey, signStatement } = this.#parts;
+    const { replica, publicKey, signStatement, maySign } = this.#parts;
     const { epoch, start, members } = replica.document;
-    if (state.height < start.height || members[replica.self] === undefined) return null;
+    if (state.height < start.height || members[replica.self] === undefined || !maySign(state)) return null;
     const signature = signStatement('app-statement', statementPayload(epoch, state));
     return { ...state, epoch, key: toHex(publicKey()), signature: toHex(signature) };
   }

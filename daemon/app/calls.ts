@@ -6,7 +6,12 @@ import type { Bytes } from '../../crypto/bytes.ts';
 export const CHUNK_BYTES_MAX = 1 << 20;
 
 export type Call =
-  | { readonly method: 'open'; readonly module: string; readonly chain: ChainFacts }
+  | {
+      readonly method: 'open';
+      readonly module: string;
+      readonly pinned: string | undefined;
+      readonly chain: ChainFacts;
+    }
   | ({ readonly method: 'execute'; readonly packed: Bytes } & Omit<OrderedBlock, 'transactions'>)
   | { readonly method: 'admit'; readonly packed: Bytes }
   | { readonly method: 'query'; readonly path: string; readonly data: Bytes }

@@ -6,9 +6,11 @@ import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import type { Application, Position, Refusal, Snapshots } from '../../client/ledger/application.ts';
 import { toHex } from '../../crypto/bytes.ts';
+import { codeSchema } from '../../inspect/why/schema.ts';
 import { moduleUrl } from '../own-files.ts';
 import { takeSignals } from '../signals.ts';
 import { type Call, CHUNK_BYTES_MAX, type Return, unpack } from './calls.ts';
+import { codeHashOf } from './code.ts';
 import { snapshotsByExport } from './exports.ts';
 import { CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
 import { offerOwnPackage } from './own-package.ts';
@@ -22,6 +24,7 @@ offerOwnPackage();
 
 let app: Application;
 let position: Position;
+let versions: readonly number[];
 let copier: Snapshots | undefined;
 let restoring: { readonly chunks: PassThrough; readonly done: Promise<Position> } | undefined;
 
@@ -49,23 +52,35 @@ function snapshots(): Snapshots {
   return copier;
 }
 
-async function open({ module, chain }: CallOf<'open'>) {
+async function open({ module, chain, pinned }: CallOf<'open'>) {
+  const edited =
+    'app-edited: the files have changed; put them back, or restart `synod app serve` or, without that, the node';
+  const hash = codeHashOf(module);
+  demand(hash === (pinned ?? hash), edited); // [APP-34]
   const { default: Ledger } = await import(pathToFileURL(module).href);
+  demand(codeHashOf(module) === hash, edited);
   demand(typeof Ledger === 'function', 'make the class of the application the default export');
   app = new Ledger();
+  const code = { name: app.name ?? 'app', versions: app.versions ?? [1], hash };
+  demand(
+    codeSchema.safeParse(code).success,
+    'give a `name` of a-z, 0-9 and -, and 1 to 256 whole `versions` from 1 on',
+  );
+  ({ versions } = code);
   const opened = await app.open({ ...chain, progress });
   position = checked(opened);
   demand(!app.export === !app.import, 'implement both `export` and `import`, or neither');
   copier = app.snapshots ?? snapshotsByExport(app, chain.directory, () => position);
   const tie = { chainId: tieOf(opened.chainId), blockHash: tieOf(opened.blockHash) };
-  return { position, tie, has: { admit: !!app.admit, query: !!app.query, snapshots: !!copier } };
+  return { position, code, tie, has: { admit: !!app.admit, query: !!app.query, snapshots: !!copier } };
 }
 
-async function execute({ height, hash, time, packed }: CallOf<'execute'>) {
+async function execute({ height, hash, time, version, settings, packed }: CallOf<'execute'>) {
   demand(height === position.height + 1, `block ${height} does not follow ${position.height}`);
+  demand(versions.includes(version), `block ${height} has version ${version}, which is not in \`versions\``);
   const transactions = unpack(packed);
   const { length } = transactions;
-  const executed = await app.execute({ height, hash, time, transactions });
+  const executed = await app.execute({ height, hash, time, version, settings, transactions });
   position = checked(executed, height);
   const { results, durable = height } = executed;
   demand(Number.isSafeInteger(durable) && durable >= 0 && durable <= height, 'return a `durable` from 0 to the height');

@@ -1,21 +1,23 @@
 // [APP-2] Feeds the decided blocks to the application, and restarts it after a failure. The replica never waits for this file.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Position } from '../../client/ledger/application.ts';
+import type { OrderedBlock, Position } from '../../client/ledger/application.ts';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
 import { asHeight } from '../../protocol/base/types.ts';
+import { appAt, UNNAMED } from '../../protocol/chain/app.ts';
 import { type Block, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { isGrant } from '../../protocol/chain/grant.ts';
 import { isFiller } from '../../protocol/engine/filler.ts';
-import { isControl } from '../../protocol/verify/verify.ts';
+import { type EpochChain, isControl } from '../../protocol/verify/verify.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { NodeConfig } from '../config.ts';
 import { LogReader } from '../gateway/log-reader.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { AppError, type AppProcess } from './app-process.ts';
+import type { AppHolds } from './holds.ts';
 import type { AppHost, StartOptions } from './host.ts';
 import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
@@ -36,6 +38,23 @@ const NOTE_MS = 10_000;
 
 export const isForApp = (transaction: Bytes): boolean =>
   !isControl(transaction) && !isFiller(transaction) && !isGrant(transaction);
+
+/** [APP-29] Returns a block as the application gets it. */
+export function orderedBlock(
+  { header: { height, time }, hash, bundles }: Pick<Block, 'header' | 'hash' | 'bundles'>,
+  documents: EpochChain['documents'],
+): OrderedBlock {
+  const { version, settings } = appAt(documents, height) ?? UNNAMED;
+  return {
+    height,
+    hash,
+    time,
+    version,
+    settings,
+    transactions: bundles.flatMap((each) => each.transactions.filter(isForApp)),
+  };
+}
+
 export const hex = (bytes: Bytes): string => Buffer.from(bytes).toString('hex');
 
 export interface ExecutorParts {
@@ -43,6 +62,8 @@ export interface ExecutorParts {
   readonly config: NodeConfig;
   readonly replica: ReplicaPort;
   readonly peers: Peers;
+  readonly epochs: EpochChain;
+  readonly holds: AppHolds;
   readonly meter: Meter;
   readonly logger: Logger;
   readonly signal: AbortSignal;
@@ -176,6 +197,7 @@ export class Executor {
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
       await this.#parts.opened();
+      await this.#parts.holds.opened(app);
       await this.#feed(app);
     } finally {
       this.process = null;
@@ -197,7 +219,7 @@ export class Executor {
 
   /** Returns if the log lacks a block that the application needs. Throws when the process ends. */
   async #feed(app: AppProcess): Promise<void> {
-    const { host, replica, meter } = this.#parts;
+    const { host, replica, epochs, holds, meter } = this.#parts;
     const opened = app.position;
     let failure: AppError | null = null;
     void app.ended.then((error) => {
@@ -231,22 +253,17 @@ export class Executor {
         await this.#note();
       const hasRoom = this.process !== null && next - this.height <= BLOCKS_IN_FLIGHT_MAX;
       if (hasRoom && next <= replica.log.head) block ??= (await this.#reader.certifiedChain(asHeight(next)))?.block;
-      if (!hasRoom || block === undefined) {
+      if (!hasRoom || block === undefined || !(await holds.mayExecute(block))) {
         await new Promise<void>((resolve) => {
           this.#wake = resolve;
         });
         continue;
       }
       this.#waiting.delete(next++);
-      const {
-        header: { height, time },
-        hash,
-      } = block;
-      const transactions: Bytes[] = [];
-      for (const bundle of block.bundles)
-        for (const each of bundle.transactions) if (isForApp(each)) transactions.push(each);
+      const ordered = orderedBlock(block, epochs.documents);
+      const { height, hash } = ordered;
       this.#busySince ??= performance.now();
-      app.executeCompact({ height, hash, time, transactions }, bill).then(
+      app.executeCompact(ordered, bill).then(
         ({ codes, durable, ...position }) => {
           this.#busySince = height + 1 < next ? performance.now() : null;
           if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);

@@ -9,12 +9,13 @@ import { adoptDraft, makeDirectory, setContentAside, settleFolder, writeWhole } 
 import type { NodeConfig } from '../config.ts';
 import { deferred } from '../deferred.ts';
 import { AppError, AppProcess, type AppProcessOptions } from './app-process.ts';
+import { pinnedHashOf } from './code.ts';
 import { CLOSE_MS_MAX } from './launch.ts';
 import { SocketHost } from './supervisor.ts';
 
 /** A `draft` may replace the state. A `trial` never does, so a check cannot disturb a running node. */
 export type Slot = 'state' | 'draft' | 'trial';
-export type StartOptions = Omit<AppProcessOptions, 'module' | 'chain'> & {
+export type StartOptions = Omit<AppProcessOptions, 'module' | 'pinned' | 'chain'> & {
   readonly chain: Omit<ChainFacts, 'directory'>;
 };
 
@@ -39,27 +40,39 @@ export function appHostOf({
   app,
   appSocket,
   dataDir,
-}: Pick<NodeConfig, 'app' | 'appSocket' | 'dataDir'>): AppHost | null {
+  dev,
+}: Pick<NodeConfig, 'app' | 'appSocket' | 'dataDir' | 'dev'>): AppHost | null {
   if (appSocket !== undefined) return new SocketHost(appSocket);
-  return app === undefined ? null : new ChildHost(app, join(dataDir, 'app'));
+  return app === undefined ? null : new ChildHost(app, join(dataDir, 'app'), dev);
 }
 
 /** Runs the application as a child of this process. The state's folder may be a mount point or a link, so drafts lie inside it. */
 export class ChildHost implements AppHost {
   readonly module: string;
   readonly #folder: string;
+  readonly #isDev: boolean;
   /** Each promise resolves when the slot's user has ended. */
   readonly #users = new Map<Slot, Promise<void>>();
 
-  constructor(module: string, folder: string) {
+  constructor(module: string, folder: string, isDev = false) {
     this.module = module;
     this.#folder = folder;
+    this.#isDev = isDev;
+  }
+
+  get pinned(): string | undefined {
+    return this.#isDev ? undefined : pinnedHashOf(this.module);
   }
 
   start(slot: Slot, options: StartOptions): Promise<AppProcess> {
     return new Promise((resolve, reject) => {
       this.using([slot], async (directory) => {
-        const app = await AppProcess.start({ ...options, module: this.module, chain: { ...options.chain, directory } });
+        const app = await AppProcess.start({
+          ...options,
+          module: this.module,
+          pinned: this.pinned,
+          chain: { ...options.chain, directory },
+        });
         resolve(app);
         await app.ended;
       }).catch(reject);

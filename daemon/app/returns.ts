@@ -2,6 +2,7 @@
 
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { codeSchema } from '../../inspect/why/schema.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { type Call, CHUNK_BYTES_MAX } from './calls.ts';
 
@@ -29,6 +30,7 @@ export const returnSchema = z.union([
 /** Fields that are not named here are dropped. */
 export const returns = {
   open: z.object({
+    code: codeSchema,
     position,
     tie: z.object({ chainId: hex.optional(), blockHash: hex.optional() }),
     has: z.object({ admit: z.boolean(), query: z.boolean(), snapshots: z.boolean() }),

@@ -197,13 +197,13 @@ export class Supervisor {
   #run(slot: Slot, socket: Socket, calls: PassThrough): Promise<string | null> {
     return this.#host.using([slot], async (directory) => {
       if (!this.server.listening || socket.destroyed) return 'the supervisor stops';
+      const { module, pinned } = this.#host;
       const run = launchChild({ message: (message) => sendFrame(socket, Object(message)), output: this.#log });
       this.#runs.add(run);
       // [APP-16] If the node is gone, the application still gets its clean stop.
       calls.on('end', run.close).on('data', (call: Call | { readonly stop: 'close' | 'kill' }) => {
         if ('stop' in call) return call.stop === 'kill' ? run.kill() : run.close();
-        const { module } = this.#host;
-        run.send(call.method === 'open' ? { ...call, module, chain: { ...call.chain, directory } } : call);
+        run.send(call.method === 'open' ? { ...call, module, pinned, chain: { ...call.chain, directory } } : call);
       });
       const ended = await run.ended;
       this.#runs.delete(run);

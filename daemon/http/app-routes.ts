@@ -21,8 +21,8 @@ export const appResults = (app: AppService | undefined, exchange: Exchange) =>
   });
 
 export const appStatement = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
-  atHeight(app, exchange, (app, height) => {
-    const statement = app.statement(height, exchange.account);
+  atHeight(app, exchange, async (app, height) => {
+    const statement = await app.statement(height, exchange.account);
     return statement === null ? notKept : json(200, { ...statement, epochs: epochs.proofs.map(hex) });
   });
 

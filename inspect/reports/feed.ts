@@ -6,6 +6,7 @@ import { z } from 'zod';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import { actionCodes } from '../why/diagnosis.ts';
 import { networkStates } from '../why/network.ts';
+import { codeSchema } from '../why/schema.ts';
 import { serviceCodes } from '../why/verdict.ts';
 import { gapsSchema } from './self-report.ts';
 
@@ -33,6 +34,13 @@ const service = z.object({
   refused: int.describe('Valid submissions that were refused in the present spell.'),
 });
 
+const app = z.object({
+  code: codeSchema.optional(),
+  settled: int.describe('The member follows a repair that begins above this height.'),
+  isWorking: z.boolean(),
+  hold: text.optional(),
+});
+
 const seat = z
   .object({
     name: text,
@@ -42,7 +50,15 @@ const seat = z
     words: text.nullable().describe("The member's own headline."),
     problem: text.nullable().describe('The reason why the member has given no report.'),
     own: z
-      .object({ ready: z.boolean(), primary: text, phase: text, stable: int, pool: int, gaps: gapsSchema })
+      .object({
+        ready: z.boolean(),
+        primary: text,
+        phase: text,
+        stable: int,
+        pool: int,
+        gaps: gapsSchema,
+        app: app.optional(),
+      })
       .nullable()
       .describe("From the member's own report."),
     hears: texts.nullable().describe('The members from which it receives messages, by its own report.'),

@@ -147,13 +147,18 @@ function seatOf({ id, name, publicKey }: Member, known: Known): Seat {
 }
 
 function ownOf(report: SelfReport, names: readonly string[]): Pick<Seat, 'words' | 'own' | 'hears'> {
-  const { explanation, gaps = [] } = report;
+  const { explanation, gaps = [], state, app: trouble } = report;
+  const isWorking = !trouble && state?.differsAt === undefined;
+  const app =
+    state?.settled === undefined
+      ? {}
+      : { app: { code: state.code, settled: state.settled, isWorking, hold: trouble?.hold } };
   const { primary, phase, stable, pool, peers } = explanation;
   const diagnosis = diagnose(report);
   const speech = speechOf(explanation, names);
   return {
     words: headline(diagnosis, explanation, speech),
-    own: { ready: diagnosis.ready, primary: speech.nameOf(primary), phase, stable, pool: pool.bundles, gaps },
+    own: { ready: diagnosis.ready, primary: speech.nameOf(primary), phase, stable, pool: pool.bundles, gaps, ...app },
     hears: peers.filter((peer) => answers(explanation, peer)).map(({ replica }) => speech.nameOf(replica)),
   };
 }

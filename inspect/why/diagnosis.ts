@@ -11,10 +11,22 @@ import { splitOf } from './states.ts';
 
 export const appStages = ['failed', 'hung', 'behind', 'restoring', 'stranded', 'diverged'] as const;
 
+export const appHolds = ['version', 'code', 'overtaken', 'repair', 'contradicts'] as const;
+export type AppHold = (typeof appHolds)[number];
+
+/** [APP-30] The code that a node has loaded. */
+export interface AppCode {
+  readonly name: string;
+  readonly versions: number[];
+  readonly hash: string;
+}
+
 /** The problem of a node's application. `height` is its position, or the first height at which it is known to differ. */
 export interface AppTrouble {
   readonly stage: (typeof appStages)[number];
   readonly height: number;
+  /** With `behind`: why the application is not given its next block. holds.ts has the words. */
+  readonly hold?: AppHold | undefined;
   /** [APP-20] With `failed`: the state is of another history, or the log lacks its last block so far. */
   readonly mismatch?: 'foreign' | 'ahead' | undefined;
 }
@@ -28,6 +40,11 @@ export interface AppProgress {
   readonly waitingMs: number;
   /** [APP-11] This node's own hashes at some recent heights. */
   readonly hashes?: { height: number; hash: string }[] | undefined;
+  readonly code?: AppCode | undefined;
+  /** True if the chain names an application. */
+  readonly isNamed?: boolean | undefined;
+  /** [APP-32] The node follows a repair that begins above this height. */
+  readonly settled?: number | undefined;
   /** [APP-7] The first height at which this node's hash can get no quorum. */
   readonly differsAt?: number | undefined;
   /** [APP-24] The log keeps the blocks from this height on for the application. `isWhole`: it has no snapshots. */
@@ -159,6 +176,8 @@ export type NetworkCause =
   | (About<'split'> & Counted & { readonly groups: readonly (readonly ReplicaId[])[] })
   /** [WHY-17] These replicas ask for a view that too few others want, and do not vote meanwhile. */
   | (About<'asks-alone'> & { readonly view: View })
+  /** [APP-30] These members run other code than most, and the chain does not say which is right. */
+  | About<'app-code'>
   /** [APP-11] These members run no application, and the others are too few to certify a state. */
   | (About<'app-missing'> & Counted)
   /** None of those that were asked answers. */
@@ -201,6 +220,7 @@ export const actionCodes = [
   'widen',
   'rebuild',
   'set-aside',
+  'code',
   'export',
   'store',
   'compare',
@@ -214,6 +234,8 @@ export interface Action {
   readonly who: readonly ReplicaId[];
   readonly count: number;
   readonly reason?: ReasonCode;
+  /** With `code`. */
+  readonly about?: AppHold | 'stopped' | 'unnamed';
 }
 
 export interface Diagnosis {
@@ -623,12 +645,17 @@ function plainActionFor(cause: Cause): Action | null {
         who,
         count: who.length,
       };
+    case 'app-code':
+      return { code: 'code', who, count: who.length, about: 'unnamed' };
     case 'app-missing':
       return { code: 'run', who, count: cause.need - cause.have };
     case 'log-held':
       return { code: cause.stage === 'whole' ? 'export' : 'store', who, count: who.length };
     case 'application':
+      if (cause.hold !== undefined) return { code: 'code', who, count: who.length, about: cause.hold };
       if (cause.mismatch !== undefined) return { code: 'set-aside', who, count: who.length };
+      if (who.length > 1 && (cause.stage === 'failed' || cause.stage === 'hung'))
+        return { code: 'code', who, count: who.length, about: 'stopped' };
       return { code: cause.stage === 'diverged' ? 'rebuild' : 'look', who, count: who.length };
     case 'held-back':
     case 'not-voting':

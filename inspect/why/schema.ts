@@ -1,8 +1,9 @@
 // Checks the JSON form of a replica's report.
 
 import { z } from 'zod';
+import { NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import { phases, waitKinds } from '../../protocol/explanation.ts';
-import { appStages } from './diagnosis.ts';
+import { appHolds, appStages } from './diagnosis.ts';
 import { HASHES_MAX } from './states.ts';
 
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
@@ -17,6 +18,11 @@ export const word = z.string().max(64);
 /** A sentence quotes this, so it must hold no free text. */
 const build = z.string().regex(/^[\w.+-]{0,64} \(wire [\d-]{1,33}(, (log|rules) \d{1,16}){1,2}\)$/);
 const hash = z.string().regex(/^[0-9a-f]{64}$/);
+export const codeSchema = z.object({
+  name: z.string().regex(NAME_PATTERN),
+  versions: z.array(count.min(1)).min(1).max(256),
+  hash,
+});
 const progress = z.object({ have: count, need: count }).nullable();
 
 /** The schemas mirror Explanation, with hashes in hex. The input is untrusted, so every list and string is bounded. */
@@ -118,7 +124,12 @@ export const reportSchema = z.object({
     .describe("What this node's users get."),
   writingMs: count.describe('How long the current synced write has taken, or 0 if there is none.'),
   app: z
-    .object({ stage: z.enum(appStages), height: count, mismatch: z.enum(['foreign', 'ahead']).optional() })
+    .object({
+      stage: z.enum(appStages),
+      height: count,
+      hold: z.enum(appHolds).optional(),
+      mismatch: z.enum(['foreign', 'ahead']).optional(),
+    })
     .optional(),
   state: z
     .object({
@@ -129,6 +140,9 @@ export const reportSchema = z.object({
         .array(z.object({ height: count, hash }))
         .max(HASHES_MAX)
         .optional(),
+      code: codeSchema.optional(),
+      isNamed: z.boolean().optional(),
+      settled: count.optional(),
       differsAt: count.optional(),
       holdsLog: z.object({ from: count, isWhole: z.boolean(), isBeyondLimits: z.boolean() }).optional(),
       split: z

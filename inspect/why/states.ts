@@ -56,7 +56,20 @@ export function stateCauses(
       ? [{ cause: missing, by: running, isClaim: running.length < oneHonest }]
       : []),
     ...splits.map((split) => ({ cause: { ...split, without }, by: [] })),
+    ...otherCode(reports),
   ];
+}
+
+/** [APP-30] If the chain names the application, each member checks its own code. */
+function otherCode(reports: readonly Reported[]): NamedCause[] {
+  const hashes = reports.flatMap(({ replica, report: { state } }) =>
+    state?.code && !state.isNamed ? [[replica, state.code.hash] as const] : [],
+  );
+  const who = groupsOf(hashes)
+    .slice(1)
+    .flat()
+    .sort((a, b) => a - b);
+  return who.length === 0 ? [] : [{ cause: { code: 'app-code', who, since: null }, by: who }];
 }
 
 /** True if the other cause says the same about these members, and more. */

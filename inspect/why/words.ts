@@ -6,6 +6,7 @@ import { asReplicaId, type Millis, type ReplicaId } from '../../protocol/base/ty
 import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import type { Action, AppTrouble, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
 import { isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
+import { codeRemedy, holdWords } from './holds.ts';
 import type { Margin } from './margin.ts';
 import type { Reason, ReasonCode } from './reasons.ts';
 
@@ -180,12 +181,15 @@ function plainWords(cause: Cause, speech: Speech): string {
         ? `the whole log of ${who()} is kept, whatever its limits say, because the application has no snapshots and no export`
         : `the log of ${who()} exceeds its limits, because the application has not stored the blocks${cause.who.length === 1 ? ` above height ${cause.height}` : ''}`;
     case 'application':
+      if (cause.hold !== undefined) return `the application of ${who()} ${holdWords[cause.hold]}`;
       if (cause.mismatch !== undefined) return `the application's state at ${who()} ${mismatchWords[cause.mismatch]}`;
       return cause.who.length === 1
         ? `the application of ${who()} ${troubleWords(cause)}`
         : `the applications of ${who()} ${sharedTroubles[cause.stage]}`;
     case 'app-split':
       return splitWords(cause, speech);
+    case 'app-code':
+      return `the application's code at ${who()} differs from that of the others, and the chain names no application`;
     case 'app-missing':
       return `no state can ever be certified: ${withoutWords(cause.who, speech)}, and ${cause.need} of ${cause.of} members must run one`;
     case 'disk-slow':
@@ -276,7 +280,7 @@ function electionWords(
 const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>): string =>
   chunks === null ? '' : ` (${chunks.have} of ${chunks.need} chunks of a checkpoint)`;
 
-export function actionWords({ code, who, count, reason }: Action, speech: Speech): string {
+export function actionWords({ code, who, count, reason, about }: Action, speech: Speech): string {
   const all = named(who, speech);
   const anyOf = count >= who.length ? all : count === 1 ? named(who, speech, 'or') : `any ${count} of ${all}`;
   switch (code) {
@@ -302,6 +306,8 @@ export function actionWords({ code, who, count, reason }: Action, speech: Speech
       return `give ${all} the same deterministic application as the others (\`synod app check\`); then stop ${who.length === 1 ? 'that node' : 'those nodes'}, run \`synod app set-aside\`, and start again`;
     case 'compare':
       return `compare the versions of the application, and run \`synod app check\`; then stop each member whose state is wrong, and run \`synod app set-aside\` there`;
+    case 'code':
+      return codeRemedy(about ?? 'unnamed', all);
     case 'set-aside':
       return `unless ${all} still ${who.length === 1 ? 'catches' : 'catch'} up: stop the node, run \`synod app set-aside\`, and start again`;
     case 'export':

@@ -33,6 +33,16 @@ export const appValues = ({ name, version, code, settings }: AppVersion): WireVa
 /** The version and settings of blocks for which no epoch names any. */
 export const UNNAMED = { version: 1, settings: '{}' } as const;
 
+export const isSameApp = (one: NamedApp | undefined, other: NamedApp): boolean =>
+  one?.from === other.from && appValues(one).join() === appValues(other).join();
+
 /** [APP-29] Returns the application of a block, given the documents from epoch 0 on. Undefined if none names one for it. */
-export const appAt = (documents: readonly { readonly app?: NamedApp }[], height: number): NamedApp | undefined =>
-  documents.findLast(({ app }) => app !== undefined && app.from <= height)?.app;
+export function appAt(documents: readonly { readonly app?: NamedApp }[], height: number): NamedApp | undefined {
+  let app = documents.at(-1)?.app;
+  while (app !== undefined && app.from > height) {
+    const named = app;
+    // To name an earlier application again undoes all switches in between.
+    app = documents[documents.findIndex((each) => isSameApp(each.app, named)) - 1]?.app;
+  }
+  return app;
+}

@@ -20,6 +20,8 @@ const block = (height: number, transactions: Uint8Array[] = [Uint8Array.of(1)]) 
   height,
   hash: chainId,
   time: 9,
+  version: 1,
+  settings: '{}',
   transactions,
 });
 const flips = (bytes: Uint8Array) => Array.from(bytes, (byte, at) => bytes.with(at, byte ^ 1));

@@ -3,7 +3,10 @@
 import { mkdirSync, rmdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import { Anchors, CERTIFIED_FILE, readCertified } from '../../daemon/app/certified.ts';
+import { AppHolds } from '../../daemon/app/holds.ts';
+import { Recent } from '../../daemon/app/recent.ts';
 import { testdir } from '../support/testdir.ts';
 
 const at = (height: number) => ({ height, epoch: 0, blockHash: 'b'.repeat(64), hash: 'a'.repeat(64) });
@@ -35,4 +38,67 @@ t.test('APP-33: a write that has failed is repeated', async (t) => {
   rmdirSync(obstacle);
   await anchors.noteSigned(at(2));
   t.same(heights(open(dataDir)), [2]);
+});
+
+/** A node that has signed height 5 before its start, on a chain that names no application. */
+async function node(dataDir: string) {
+  await open(dataDir).noteSigned(at(5));
+  const anchors = open(dataDir);
+  const documents: object[] = [{ epoch: 0 }];
+  const executor = { height: 0, states: new Recent<StateAtHeight>(99) };
+  const notes = new Map<string, Uint8Array>();
+  const holds = new AppHolds({
+    host: { readNote: async (name: string) => notes.get(name) ?? null, writeNote: notes.set.bind(notes) },
+    epochs: {
+      documents,
+      get last() {
+        return documents.at(-1);
+      },
+    },
+    anchors,
+    executor: () => executor,
+  } as never);
+  const opened = () => holds.opened({ code: { name: 'app', versions: [1, 2], hash: 'code' } });
+  await opened();
+  const mayExecute = (height: number) => holds.mayExecute({ header: { height, epoch: 0 }, bundles: [] } as never);
+  const run = async (to: number, hash = at(0).hash) => {
+    while (executor.height < to && (await mayExecute(executor.height + 1)))
+      executor.states.set(++executor.height, { ...at(executor.height), hash });
+    return executor.height;
+  };
+  const signable = () =>
+    [4, 5, 6, 7].filter((height) => holds.maySign(executor.states.get(height) ?? at(height), documents.length - 1));
+  const repair = (from: number) =>
+    documents.push({ epoch: documents.length, app: { name: 'app', version: 2, code: 'code', settings: '{}', from } });
+  return { anchors, holds, opened, mayExecute, run, signable, repair };
+}
+
+t.test('APP-33: a replay signs nothing until it has reached the signed state, and stops at another one', async (t) => {
+  const same = await node(testdir(t));
+  t.same([await same.run(4), same.signable()], [4, []]);
+  t.notOk(await same.mayExecute(6), 'no block overtakes the comparison');
+  t.same([await same.run(7), same.signable(), same.holds.hold], [7, [5, 6, 7], undefined]);
+  const changed = await node(testdir(t));
+  t.same([await changed.run(7, 'other'), changed.signable(), changed.holds.hold], [5, [], 'contradicts']);
+});
+
+t.test('APP-32: a repair ends a state that has run beyond it, and is refused below a signed one', async (t) => {
+  const results = [];
+  for (const from of [5, 7, 8]) {
+    const { run, repair, opened, holds, signable } = await node(testdir(t));
+    await run(7);
+    repair(from);
+    await opened();
+    results.push([await run(9), holds.hold, signable().length]);
+  }
+  t.same(results, [
+    [7, 'repair', 0],
+    [7, 'overtaken', 0],
+    [9, undefined, 3],
+  ]);
+  const { run, repair, holds, anchors } = await node(testdir(t));
+  await run(7);
+  repair(5);
+  await anchors.noteCertified({ ...at(9), epoch: 1, statements: [] });
+  t.equal(holds.hold, 'overtaken', 'the others have followed, so the signed state was never certified');
 });

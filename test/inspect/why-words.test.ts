@@ -337,6 +337,10 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'app-missing', who: ids(2, 3), since: null, ...counts },
     'no state can ever be certified: east and west run no application, and 3 of 4 members must run one',
   ],
+  [
+    { code: 'app-code', who: ids(1), since: null },
+    "the application's code at south differs from that of the others, and the chain names no application",
+  ],
   [{ code: 'door-silent', who: ids(1), since: null }, 'no report comes from south, and the peers hear it'],
   [
     { code: 'cut-off', who: ids(0), since: ago(9_000), have: 3, need: 3, of: 4 },
@@ -386,6 +390,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'log-held': 'store',
     'app-split': 'rebuild',
     'app-missing': 'run',
+    'app-code': 'code',
     'clock-off': 'clock',
     'proposal-misdated': 'wait',
     'votes-missing': 'look',
@@ -414,6 +419,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
   }
   const ofSeveral: readonly CauseCode[] = [
     'app-missing',
+    'app-code',
     'door-silent',
     'asks-alone',
     'cut-off',

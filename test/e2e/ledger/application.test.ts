@@ -92,7 +92,7 @@ t.test('APP-20 APP-21: a state is tied to its chain and to its last block, and s
   for (const path of [modulePath('examples/audit-log/ledger.ts'), module]) {
     const host = appHostOf({ app: path, dataDir: testdir(t) })!;
     const first = await host.start('state', { chain });
-    const block = { height: 1, hash: hashes[1]!, time: 0, transactions: [] };
+    const block = { height: 1, hash: hashes[1]!, time: 0, version: 1, settings: '{}', transactions: [] };
     t.match(await first.executeCompact(block), { durable: 1 });
     await first.kill();
     // The counter stores no tie, so it depends on the note.
@@ -109,7 +109,8 @@ t.test('APP-23: an export of several chunks is imported', async (t) => {
   const start = () => AppProcess.start({ ...optionsIn(testdir(t)), module: modulePath('test/support/export-app.ts') });
   const [from, to] = await Promise.all([start(), start()]);
   t.teardown(() => Promise.all([from.kill(), to.kill()]));
-  const execute = (height: number) => from.execute({ height, hash: hashOf(0), time: 0, transactions: [hashOf(0)] });
+  const execute = (height: number) =>
+    from.execute({ height, hash: hashOf(0), time: 0, version: 1, settings: '{}', transactions: [hashOf(0)] });
   await execute(1);
   const snapshot = await from.take();
   await execute(2);
@@ -183,7 +184,7 @@ t.test('a network with an application', async (t) => {
   const split = /node-3 differs from those of node-0, node-1 and node-2, first seen at height 6/;
   await net.eventually('APP-7', async () => split.test((await net.synod('why', '--network', 'net')).stdout));
   await net.eventually('APP-9 APP-11', async () => {
-    const { appState, causes } = await get('node-0', 'why');
+    const { appState, causes } = await get('node-3', 'why');
     return appState.certified === 8 && causes.some(({ code }: { code: string }) => code === 'app-split');
   });
   const metrics = async () => (await fetch(`${net.api('node-3')}/metrics`)).text();

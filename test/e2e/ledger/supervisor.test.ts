@@ -18,7 +18,7 @@ import { NO_DEBUGGER } from '../../../daemon/signals.ts';
 t.setTimeout(0);
 const hash = new Uint8Array(32);
 const options = { chain: { chainId: hash, name: 'test' }, output: () => {}, callMsMax: 600_000 };
-const block = { height: 1, hash, time: 0, transactions: [hash, hash] };
+const block = { height: 1, hash, time: 0, version: 1, settings: '{}', transactions: [hash, hash] };
 
 const application = `
   import { spawn } from 'node:child_process';

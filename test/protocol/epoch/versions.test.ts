@@ -119,7 +119,7 @@ t.test('APP-28 APP-29: the latest epoch that reaches down to a block names its v
   t.equal(versions({ change: 'change-address', name: 'a', address: 'ws://a:1' }), '-11111');
   t.equal(versions(switchTo(2, 99)), '-11222', 'no change begins later than its epoch');
   t.equal(versions(switchTo(3, 3)), '-13333', 'a repair');
-  t.equal(versions(switchTo(1, 3)), '-11111', 'the repair is undone');
+  t.equal(versions(switchTo(2, 4)), '-11222', 'the repair is undone');
 });
 
 t.test('VER-7 GRANT-1 APP-28: rules, issuers and the application survive a recovery, in one document', async (t) => {

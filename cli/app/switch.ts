@@ -1,0 +1,70 @@
+// `synod app switch`: writes the change that names another version, code or settings. It loads no code, so it may run beside keys.
+
+import type { CommandUnknownOpts } from 'commander';
+import { asHeight } from '../../protocol/base/types.ts';
+import { isSameApp, UNNAMED } from '../../protocol/chain/app.ts';
+import type { Change } from '../../protocol/verify/verify.ts';
+import { repairHeight } from '../change/app-plan.ts';
+import { type EpochAtHand, epochAtHand } from '../change/control.ts';
+import { changing, nameOf, write } from '../change/member.ts';
+import { readSettings } from '../found/app-option.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
+import { type OptionsOf, wholeNumber } from '../shared/options.ts';
+
+const define = (parent: CommandUnknownOpts) =>
+  changing(parent, 'switch')
+    .description('name the code that the members have loaded, and the version and settings of the next blocks')
+    .argument('[version]', "one of the application's `versions`", wholeNumber(1))
+    .option('--settings <file>', 'JSON for `block.settings` (default: unchanged)')
+    .option('--repair', 'while the applications are down: apply from the first block that is not certified')
+    .option('--leave-behind <names...>', 'go on although these members lack the code')
+    .option('--undo', 'take back a repair that the members do not follow');
+
+type Options = OptionsOf<typeof define>;
+
+export function addSwitchCommand(parent: CommandUnknownOpts): void {
+  define(parent).action(async (version, options) => {
+    if ((version === undefined) !== (options.undo === true)) throw usageError('give either a version or --undo');
+    const atHand = await epochAtHand(options);
+    return write(options, [version === undefined ? undoing(atHand) : switching(version, atHand, options)]);
+  });
+}
+
+/** [APP-35] */
+function switching(version: number, { epoch, standings }: EpochAtHand, options: Options): Change {
+  const behind = (options.leaveBehind ?? []).map(nameOf);
+  const members = epoch.members.map(({ name }) => ({
+    name,
+    code: standings?.find((each) => each.name === name)?.app?.code,
+  }));
+  const needed = members.filter(({ name }) => !behind.includes(name)).map(({ code }) => code);
+  const [first] = needed;
+  if (
+    first === undefined ||
+    !needed.every((code) => code?.hash === first.hash && code.name === first.name && code.versions.includes(version))
+  ) {
+    const words = members.map(({ name, code }) =>
+      code === undefined
+        ? `${name} reports no code`
+        : `${name} has versions ${code.versions.join(', ')} in code ${code.hash.slice(0, 16)}`,
+    );
+    throw new Complaint({
+      code: 'app-code-unconfirmed',
+      sentence: `the members do not report one code with version ${version}: ${words.join('; ')}`,
+      remedy:
+        'Install it and restart the application, or name the late members with --leave-behind. If none reports, see `synod why`.',
+    });
+  }
+  const settings = options.settings === undefined ? (epoch.app ?? UNNAMED).settings : readSettings(options.settings);
+  // If there is no such height, `write` says why.
+  const from = options.repair === true ? asHeight(repairHeight(epoch, standings ?? []) ?? 1) : null;
+  return { change: 'set-app', app: { name: first.name, version, code: first.hash, settings }, from };
+}
+
+/** [APP-32] Returns the repair that names the application before the last switch again. */
+function undoing({ epoch: { app }, documents }: EpochAtHand): Change {
+  const before = app && documents.findLast((each) => !isSameApp(each.app, app));
+  if (app === undefined || before === undefined) throw usageError('there is no switch to undo');
+  const { from, ...earlier } = before.app ?? { ...app, ...UNNAMED, from: 1 };
+  return { change: 'set-app', app: earlier, from: asHeight(from) };
+}

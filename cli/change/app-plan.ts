@@ -1,0 +1,54 @@
+// Compares a switch of the application with what the members report of their applications. Pure.
+
+import type { Seat } from '../../inspect/reports/feed.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import type { Change, EpochDocument } from '../../protocol/verify/verify.ts';
+
+export interface ReportedApp {
+  readonly name: string;
+  readonly app?: NonNullable<Seat['own']>['app'];
+}
+
+type ReportedApps = readonly ReportedApp[];
+
+/** [APP-32] Returns the lowest block from which a quorum would follow a repair. Null unless the applications of a quorum stand still. */
+export function repairHeight(epoch: EpochDocument, reported: ReportedApps): number | null {
+  const heights = reported.flatMap(({ app }) => (app === undefined || app.isWorking ? [] : app.settled));
+  const settled = heights.sort((a, b) => a - b)[quorumsOf(epoch).quorum - 1];
+  return settled === undefined ? null : settled + 1;
+}
+
+/** [APP-32] Returns why the members would not follow a repair among these changes. Otherwise null. */
+export function repairProblem(epoch: EpochDocument, changes: readonly Change[], reported: ReportedApps): string | null {
+  const from = Math.min(...changes.flatMap((change) => (change.change === 'set-app' ? (change.from ?? []) : [])));
+  if (from === Number.POSITIVE_INFINITY) return null;
+  const { n, quorum } = quorumsOf(epoch);
+  const isUndo = reported.filter(({ app }) => app?.hold === 'repair').length > n - quorum;
+  const lowest = repairHeight(epoch, reported);
+  if (isUndo || (lowest !== null && from >= lowest)) return null;
+  return lowest === null
+    ? `a repair needs ${quorum} members that report an application which is down, waits or differs`
+    : `the repair begins at block ${from}, but the state at height ${lowest - 1} may be certified`;
+}
+
+export function appWarnings(epoch: EpochDocument, change: Change, reported: ReportedApps): string[] {
+  if (change.change !== 'set-app') return [];
+  const { code, version } = change.app;
+  const { n, quorum } = quorumsOf(epoch);
+  const late = epoch.members.flatMap(({ name }) => {
+    const loaded = reported.find((each) => each.name === name)?.app?.code;
+    return loaded?.hash === code && loaded.versions.includes(version) ? [] : name;
+  });
+  const ahead = reported.filter(
+    ({ app }) => change.from !== null && app && app.hold !== 'repair' && app.settled >= change.from,
+  );
+  return [
+    late.length > 0 && `this code is not reported by ${late.join(', ')}: an application without it waits`,
+    n - late.length < quorum && `no state is certified until ${quorum} members have this code`,
+    change.from === null &&
+      repairHeight(epoch, reported) !== null &&
+      'the applications of a quorum stand still; if an earlier block stops them, only a switch with --repair helps',
+    ahead.length > 0 &&
+      `${ahead.map(({ name }) => name).join(', ')} may have to rebuild the state; \`synod why\` will say so`,
+  ].filter((warning) => warning !== false);
+}

@@ -1,0 +1,50 @@
+// [APP-30] The hash of an application's code. It is the same on every host, and computing it runs none of that code.
+
+import { createHash } from 'node:crypto';
+import { readFileSync, realpathSync, statSync } from 'node:fs';
+import { createRequire, isBuiltin } from 'node:module';
+import { dirname, join } from 'node:path';
+
+const IMPORT = /\b(?:from|import|require)\s*(?:\(\s*)?['"]([^'"\n]{1,300})['"]/g;
+const isFile = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isFile() === true;
+
+/** Returns null for what cannot be loaded, such as an example in a comment. */
+function fileOf(specifier: string, importer: string): string | null {
+  try {
+    return createRequire(importer).resolve(specifier);
+  } catch {
+    return null;
+  }
+}
+
+function versionOf(specifier: string, importer: string): string {
+  const name = specifier.split('/', specifier.startsWith('@') ? 2 : 1).join('/');
+  // synod is upgraded on its own.
+  if (name === 'synod' || isBuiltin(specifier)) return '';
+  const folders = createRequire(importer).resolve.paths(name) ?? [dirname(importer)];
+  const manifest = folders.map((folder) => join(folder, name, 'package.json')).find(isFile);
+  return manifest === undefined ? '' : String(JSON.parse(readFileSync(manifest, 'utf8')).version);
+}
+
+/** Covers the module, the files that it imports by a path, directly or not, and the versions of the packages that those import. */
+export function codeHashOf(module: string): string {
+  const hash = createHash('sha256');
+  const files = new Set([realpathSync(module)]);
+  for (const file of files) {
+    const content = readFileSync(file);
+    hash.update(`${content.length}\n`).update(content);
+    for (const [, specifier = ''] of content.toString().matchAll(IMPORT)) {
+      if (/^[.#/]/.test(specifier)) files.add(fileOf(specifier, file) ?? file);
+      else if (/^@?\w[\w./-]*$/.test(specifier)) hash.update(`${versionOf(specifier, file)}\n`);
+    }
+  }
+  return hash.digest('hex');
+}
+
+const pins = new Map<string, string>();
+
+/** [APP-34] Returns the hash that the module had when this process first asked. Only a deliberate restart loads other code. */
+export function pinnedHashOf(module: string): string {
+  if (!pins.has(module)) pins.set(module, codeHashOf(module));
+  return pins.get(module)!; // set above
+}

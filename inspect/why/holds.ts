@@ -1,0 +1,25 @@
+// Says why an application waits, and what its operators can do (ADR 33).
+
+import type { Action, AppHold } from './diagnosis.ts';
+
+export const holdWords: Record<AppHold, string> = {
+  version: 'waits, because its code lacks the version of the next block',
+  code: 'waits, because the operators have not signed its code',
+  overtaken: 'has executed blocks to which a repair has since given another version',
+  repair: 'does not follow the repair, which begins below a state that may be certified',
+  contradicts: 'computes another state than its node has signed or seen certified, so nothing is signed',
+};
+
+export function codeRemedy(about: NonNullable<Action['about']>, who: string): string {
+  const rebuild = 'stop the node, run `synod app set-aside`, and start again';
+  return {
+    version: `give ${who} the code that \`synod changes\` or the genesis document names, and restart the application`,
+    code: `have the operators sign the new code (\`synod app switch\`), or give ${who} the signed code and restart the application`,
+    overtaken: `at ${who}: ${rebuild}`,
+    repair:
+      'ask again in a minute; if all members run and no state is certified by then, undo the repair (`synod app switch --undo`)',
+    contradicts: `give ${who} code that executes old blocks as before (\`synod app check\`); then ${rebuild}`,
+    stopped: `read the error in the logs of ${who}; if one block stops every application, install code with a new version, and have \`synod app switch VERSION --repair\` signed`,
+    unnamed: `give ${who} the same code as the others; before an upgrade, name the application (\`synod app switch\`)`,
+  }[about];
+}

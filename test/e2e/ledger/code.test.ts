@@ -1,0 +1,174 @@
+// The code of an application changes under four real replicas: by mistake, by a switch, and by a repair.
+// Suite: long, 45 s.
+
+import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { inOrder, readControlFile, writeControlFile } from '../../../cli/shared/control-file.ts';
+import { openKeyFile } from '../../../cli/shared/key-files.ts';
+import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
+import { CERTIFIED_FILE, readCertified } from '../../../daemon/app/certified.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import { operatorSigner } from '../../../keys/operator-key.ts';
+import { asHeight } from '../../../protocol/base/types.ts';
+import { encodeControl, encodeControlBody } from '../../../protocol/verify/verify.ts';
+import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { testdir } from '../../support/testdir.ts';
+
+t.setTimeout(0);
+
+/** The hash is the sum itself. */
+const source = (versions: number[], price = 'version * JSON.parse(settings).fee') => `
+import fs from 'node:fs';
+let file, state = { height: 0, sum: 0 };
+const position = () => ({ height: state.height, hash: Buffer.alloc(32, state.sum) });
+export default class {
+  name = 'till';
+  versions = [${versions}];
+  open({ directory }) {
+    file = directory + '/state';
+    if (fs.existsSync(file)) state = JSON.parse(fs.readFileSync(file));
+    return position();
+  }
+  execute({ height, version, settings, transactions }) {
+    if (version < 3 && transactions.some((each) => Buffer.from(each).toString() === 'poison')) throw new Error('poison');
+    state = { height, sum: state.sum + transactions.length * (${price}) };
+    fs.writeFileSync(file + '.new', JSON.stringify(state));
+    fs.renameSync(file + '.new', file);
+    return position();
+  }
+  query(path) { return path === 'crash' ? process.exit(1) : { value: null }; }
+}`;
+
+t.test('the network knows which code it runs', async (t) => {
+  const files = { 'v1.mjs': source([1]), 'one.json': '{ "fee": 1 }', 'five.json': '{ "fee": 5 }' };
+  const net = new EpochNet(t, testdir(t, files));
+  const path = (name: string) => join(net.dir, name);
+  const where = ['--network', 'net'];
+  const founding = ['--app', 'v1.mjs', '--app-settings', 'one.json', '--param', 'viewTimeoutMs=5000'];
+  await net.ok('init', 'net', '--unsealed', ...founding);
+  const names = [0, 1, 2, 3].map((i) => `node-${i}`);
+  const install = (text: string, ...some: string[]) =>
+    Promise.all(
+      some.map(async (name) => {
+        await net.stop(name);
+        writeFileSync(path(`${name}.mjs`), text);
+        net.start(name, '--app', `${name}.mjs`);
+        await net.eventually(`${name} has code`, async () => (await get(name, 'why'))?.appState.code !== undefined);
+      }),
+    );
+  const get = (name: string, route: string) =>
+    fetch(`${net.api(name)}/v1/${route}`).then(
+      async (answer) => JSON.parse(await answer.text()),
+      () => null,
+    );
+  const inTrouble = (want: string | undefined, ...some: string[]) =>
+    net.eventually(`${some}: ${want}`, async () => {
+      const all = await Promise.all(some.map((name) => get(name, 'why')));
+      return all.every((why) => why !== null && (why.app?.hold ?? why.app?.stage) === want);
+    });
+  await install(source([1]), ...names);
+  await net.inEpoch(0, names);
+  const genesis = readFileSync(path('net/genesis.json'));
+  const replicas = names.map((name) => ({ name, url: `ws://127.0.0.1:${net.config(name).listen.port}` }));
+  const client = await connect({ genesis, replicas, key: SecretKey.generate() });
+  t.teardown(() => client.close());
+  const pay = async () => (await client.submit(Buffer.from('pay'))).height;
+  const proved = async (height: number) => {
+    let text = '';
+    const query = { genesis, urls: names.map(net.api), path: 'sum', height };
+    await net.eventually(`a proof of ${height}`, async () => {
+      text = await certifiedQuery(query).catch(() => '');
+      return text !== '';
+    });
+    return verifyState(text, genesis).hash[0];
+  };
+  const operators = await Promise.all(
+    names.slice(1).map((name) => openKeyFile(path(`net/operators/${name}.key`), undefined)),
+  );
+  const signed = (payload: Uint8Array) => {
+    const { digest, body } = inOrder({ payload, signatures: [], joins: [] });
+    const sign = (key: SecretKey) => operatorSigner(key, body.chainId).signControl(digest);
+    return inOrder({
+      payload,
+      joins: [],
+      signatures: operators.map((key) => ({ operatorKey: key.publicKey, signature: sign(key) })),
+    });
+  };
+  const switchBy = async (...args: string[]) => {
+    rmSync(path('switch.json'), { force: true });
+    const { stderr } = await net.ok('app', 'switch', ...args, ...where, '--out', 'switch.json');
+    const control = signed(readControlFile(path('switch.json')).payload);
+    await writeControlFile(path('switch.json'), control, true);
+    const { stdout } = await net.ok('control', 'submit', 'switch.json', ...where);
+    return { stderr, body: control.body, height: Number(/at height (\d+)/.exec(stdout)?.[1]) };
+  };
+  t.equal(await proved(await pay()), 1, 'APP-28: the genesis document has the settings');
+
+  const changed = source([1], '7');
+  writeFileSync(path('node-3.mjs'), changed);
+  await get('node-3', 'query/crash');
+  await net.eventually('APP-34', async () => net.nodes.get('node-3')!.stdout.includes('app-edited'));
+  await install(changed, 'node-3');
+  await inTrouble('code', 'node-3'); // APP-31
+  await install(source([1, 2]), 'node-0', 'node-1');
+  t.equal(await proved(await pay()), 2, 'APP-31: a higher version runs at once');
+
+  const early = await net.synod('app', 'switch', '2', ...where, '--plan');
+  t.match(early.stderr, /node-1 has versions 1, 2 .*node-2 has versions 1 .*\[app-code-unconfirmed\]/, 'APP-30 APP-35');
+  const second = await switchBy('2', '--settings', 'five.json', '--leave-behind', 'node-2', 'node-3');
+  t.match(second.stderr, /no state is certified until 3 members/);
+  await inTrouble('version', 'node-2');
+  const paid = await pay();
+  t.match(
+    (await net.synod('why', ...where)).stdout,
+    /node-2 waits, because its code lacks the version/,
+    'and it votes',
+  );
+  await install(source([1, 2]), 'node-2', 'node-3');
+  t.equal(await proved(paid), 12, 'APP-29');
+
+  await net.eventually('APP-33', async () => readCertified(path('net/node-0/data'))?.height === paid);
+  copyFileSync(path(`net/node-0/data/${CERTIFIED_FILE}`), path(CERTIFIED_FILE));
+  await inTrouble(undefined, ...names);
+  const poisoned = (await client.submit(Buffer.from('poison'))).height;
+  await inTrouble('failed', ...names);
+  await net.ok('export', ...where, '--out', 'net.chain');
+  const check = (text: string) => {
+    writeFileSync(path('v3.mjs'), text);
+    const history = ['--replay', 'net.chain', '--certified', CERTIFIED_FILE, '--repair'];
+    return net.synod('app', 'check', 'v3.mjs', ...history, '--blocks', '1', ...where);
+  };
+  t.match(await check(source([1, 2, 3], '3')), { code: 1, stderr: /\[app-check-history\]/ }, 'APP-36');
+  t.match(await check(source([1, 2, 3])), { code: 0, stdout: /reached the certified state at height 4/ });
+  await install(source([1, 2, 3]), ...names);
+  await inTrouble('failed', ...names);
+  const repair = await switchBy('3', '--repair');
+  t.match(repair.body.changes, [{ from: poisoned }], 'APP-32');
+  t.equal(await proved(repair.height), 27);
+
+  t.equal(await proved(await pay()), 42);
+  const { chainId, epoch, hash: epochHash, app } = client.epochs.last;
+  const changes = [{ change: 'set-app', app: app!, from: asHeight(1) }] as const;
+  const low = signed(encodeControlBody({ chainId, epoch, epochHash, validUntil: asHeight(99), changes }));
+  await writeControlFile(path('low.json'), low, false);
+  t.match((await net.synod('control', 'submit', 'low.json', ...where)).stderr, /\[app-repair-refused\]/, 'APP-32');
+  const forced = (await client.submit(encodeControl(low))).height;
+  await inTrouble('repair', ...names);
+  t.match(
+    await get('node-0', `statements/${forced - 1}`),
+    { error: { code: 'app-not-kept' } },
+    'APP-32: nobody follows',
+  );
+  t.equal(await proved((await switchBy('--undo')).height), 42, 'APP-32: the history is the same again');
+
+  await net.stop('node-3');
+  rmSync(path('net/node-3/data/app'), { recursive: true });
+  await install(source([1, 2, 3]), 'node-3');
+  const last = await pay();
+  t.match(
+    await get('node-3', `statements/${last}`),
+    { hash: /^(39)+$/ },
+    'APP-29: a replay has every version in its place',
+  );
+});
