@@ -35,6 +35,8 @@ for user in synod synod-app; do
   install -D -m 0644 "$target/$user.service" /etc/systemd/system/$user.service
   id=${id:+$((id + 1))}
 done
+install -m 0644 "$target/synod-backup.service" "$target/synod-backup.timer" /etc/systemd/system/
+[ -d /var/backups/synod ] || install -d -o synod -g synod -m 0700 /var/backups/synod
 # For an image: a new volume gets this owner and mode. On a host the unit makes the folder again.
 install -d -o synod-app -g synod -m 2750 /run/synod-app
 ln -sfn "$target" /opt/synod

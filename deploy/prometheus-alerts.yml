@@ -196,14 +196,15 @@ groups:
 
       - alert: SynodBackupOld
         expr: >-
-          (synod_backup_age_seconds > 30 * 86400)
+          (synod_backup_age_seconds > 30 * 86400
+          or (synod_backup_age_seconds > 2 * 86400 and on (job, instance) synod_app_height > 0))
           * on (job, instance) group_left (member) synod_member_info
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.member }} has no backup of the last 30 days"
-          description: "Run `synod backup`, and move the copy to another host."
+          summary: "{{ $labels.member }} has no recent backup"
+          description: "Run `synod backup --with-log`, or look at synod-backup.timer, and move the copy to another host. The limit is 30 days, and 2 with an application."
 
       - alert: SynodDiskLow
         expr: >-

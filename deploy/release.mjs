@@ -37,6 +37,8 @@ for (const [to, from] of Object.entries({
   'install.sh': 'deploy/install.sh',
   'synod.service': 'deploy/synod.service',
   'synod-app.service': 'deploy/synod-app.service',
+  'synod-backup.service': 'deploy/synod-backup.service',
+  'synod-backup.timer': 'deploy/synod-backup.timer',
   Dockerfile: 'deploy/Dockerfile',
 }))
   fs.cpSync(from, join(folder, to), { dereference: true });

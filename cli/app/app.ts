@@ -23,6 +23,7 @@ import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { blocksOf, seeded } from './blocks.ts';
 import { serveCommand } from './serve.ts';
+import { setAsideCommand } from './set-aside.ts';
 import { addSwitchCommand } from './switch.ts';
 import { Twins } from './twins.ts';
 
@@ -49,6 +50,7 @@ export function appCommand() {
     .description('test an application, run it apart from the node, and switch its version')
     .addHelpText('after', examples)
     .addCommand(define().action(check))
+    .addCommand(setAsideCommand())
     .addCommand(serveCommand());
   addSwitchCommand(command);
   return command;

@@ -8,17 +8,33 @@ import {
   existsSync,
   mkdirSync,
   readdirSync,
-  realpathSync,
+  rmSync,
+  statSync,
   writeFileSync,
 } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
+import { toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { CERTIFIED_FILE, isCertified } from '../../daemon/app/certified.ts';
+import { appHostOf, hasApp } from '../../daemon/app/host.ts';
+import { type OwnOffer, withLastApp } from '../../daemon/app/own-reader.ts';
+import { writeSaved } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
+import { spaceOf } from '../../daemon/node/disk.ts';
+import { hasRun } from '../../daemon/node/node-keys.ts';
 import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-book.ts';
 import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
 import { readTextFile } from '../../keys/text-file.ts';
+import { printable } from '../../protocol/base/printable.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
-import { fillFolder } from '../../storage/files.ts';
+import { decodeHeader } from '../../protocol/chain/block.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import { epochOf } from '../../protocol/engine/begin-epoch.ts';
+import { reasonOf } from '../../storage/errors.ts';
+import { contentOf, fillFolder } from '../../storage/files.ts';
+import { loadEpochs } from '../shared/epochs-file.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
 import { nodeArgument } from '../shared/network.ts';
 import {
   CLIENT_KEY_FILE,
@@ -30,10 +46,14 @@ import {
   SCHEMA_FILE,
   writeSchema,
 } from '../shared/network-files.ts';
-import type { OptionsOf } from '../shared/options.ts';
+import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
-import { ownFilesOf, whileLocked } from '../shared/own-keys.ts';
-import { votesProblem } from '../shared/votes.ts';
+import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
+import { epochsOf, votesProblem } from '../shared/votes.ts';
+import { checkBackupFolder } from './backup-check.ts';
+import { blocksInWords, newestIn, numberedIn, readManifest, STATE_FOLDER, writeManifest } from './backup-folder.ts';
+import { pinLog } from './backup-log.ts';
+import { type UseState, withState } from './backup-state.ts';
 import { noteBackup } from './doctor/backup.ts';
 
 /** The file's name in a backup. */
@@ -43,20 +63,27 @@ const define = () =>
   new Command('backup')
     .description('back up a replica, so that it can be restored without voting twice')
     .addArgument(nodeArgument())
-    .requiredOption('--out <dir>', 'a new or empty directory')
-    .option('--with-log', 'the log too; the replica must be stopped')
+    .option('--out <dir>', 'a new or empty directory')
+    .option('--with-log', "the log and the application's state too")
+    .option(
+      '--keep <n>',
+      'write a numbered backup with its log into --out, and keep the newest n',
+      wholeNumber(1, 10_000),
+    )
+    .option('--check [backup]', 'prove that this backup would restore; with --out, the new one, which then has its log')
     .addHelpText(
       'after',
       `
 The copy is a replica's directory: config, genesis document, epoch proofs, its keys (sealed if they are sealed), the evidence
-it has kept, and for each key a sign-state in quarantine, never the replica's own. \`synod restore\` restores it. The replica then does not vote until its forgotten votes are
-obsolete. The quarantine ends by itself. Restore one member at a time: a quorum of the others must be able to vote meanwhile. Without --with-log the replica may run meanwhile; the log comes back from its peers.
+it has kept, and for each key a sign-state in quarantine, never the replica's own. \`synod restore\` restores it. The replica may run
+meanwhile, and no passphrase is needed. Without --with-log, the log and the state come back only from other nodes.
 
 Keep it as safe as the key that is in it.
 
 Examples:
   $ synod backup net/node-3 --out backup/node-3
-  $ synod backup net/node-3 --out backup/node-3 --with-log`,
+  $ synod backup net/node-3 --out /var/backups/synod --keep 3 --check
+  $ synod backup --check /var/backups/synod`,
     );
 
 type Options = OptionsOf<typeof define>;
@@ -64,44 +91,37 @@ type Options = OptionsOf<typeof define>;
 export const backupCommand = () => define().action(backup);
 
 /** [REC-7] [REC-11] */
-async function backup(node: string | undefined, { out, withLog }: Options): Promise<void> {
-  const files = await ownFilesOf(node);
-  const { config, keys } = files;
-  const directory = resolve(out);
-  await refuseToOverwrite(directory);
-  await fillFolder(directory, async (draft) => {
-    const data = dataPaths(join(draft, DATA_DIRECTORY));
-    mkdirSync(join(draft, DATA_DIRECTORY), { recursive: true, mode: 0o700 });
-    copyFileSync(config.genesis, join(draft, GENESIS_FILE));
-    const recoveries = recoveriesFile(config.genesis);
-    if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
-    // Without the epoch proofs, a member of a later epoch would not know that it is a member.
-    if (existsSync(config.epochsFile)) copyFileSync(config.epochsFile, data.epochsFile);
-    for (const { path, signState, owner } of keys) {
-      const copy = join(draft, path === config.key ? REPLICA_KEY_FILE : NEXT_KEY_FILE);
-      copyFileSync(path, copy);
-      chmodSync(copy, 0o600);
-      await createQuarantined(
-        signState === config.signState ? data.signState : `${copy}.sign-state`,
-        owner,
-        asEpoch(0),
-      );
-    }
-    // A founder's client key may hold a grant.
-    const clientKey = join(dirname(config.file), CLIENT_KEY_FILE);
-    if (existsSync(clientKey)) copyFileSync(clientKey, join(draft, CLIENT_KEY_FILE));
-    writeSchema(draft);
-    writeFileSync(join(draft, CONFIG_FILE), configOf(config));
-    copyEvidence(config, data.evidenceDir);
-    // The copy of an active log would be torn. A link to another disk would be copied as a link to the log that is in use.
-    if (withLog === true)
-      await whileLocked(keys, () =>
-        cpSync(realpathSync(config.logDir), data.logDir, { recursive: true, errorOnExist: true }),
-      );
+async function backup(node: string | undefined, options: Options): Promise<void> {
+  const { out, keep, check } = options;
+  const withLog = (options.withLog ?? keep ?? check) !== undefined;
+  if (typeof check === 'string' && (out ?? keep ?? node) === undefined) {
+    const from = newestIn(check);
+    return writeLine(`${from} would restore ${await checkBackupFolder(from)}`);
+  }
+  if (out === undefined || typeof check === 'string')
+    throw usageError('give --out DIR for a new backup, or only --check BACKUP for one that exists');
+  const own = await ownFilesOf(node);
+  const files = { ...own, config: withLastApp(own.config) };
+  const { config } = files;
+  if (withLog && !hasRun(config))
+    throw new Complaint({
+      code: 'no-log',
+      sentence: `${config.logDir} holds no log`,
+      remedy: 'Start the node first, or leave out --with-log.',
+    });
+  const directory = keep === undefined ? out : rotate(out, keep, files);
+  await refuseToOverwrite(resolve(directory));
+  let content = hasApp(config) ? "without its log and its application's state" : 'without its log';
+  await fillFolder(resolve(directory), async (draft) => {
+    content = (await copyNode(files, draft, withLog)) ?? content;
+    if (check === true) await checkBackupFolder(draft);
   });
-  await writeLine(`${out}: ${config.member}, ${withLog === true ? 'with its log' : 'without its log'}, in quarantine`);
+  if (keep !== undefined) rotate(out, keep, files);
+  await writeLine(
+    `${directory}: ${config.member}, ${content}, in quarantine${check === true ? '; it would restore' : ''}`,
+  );
   try {
-    noteBackup(config);
+    noteBackup(config, withLog);
   } catch {
     note(`the backup is complete, but \`synod doctor\` will not know: ${config.dataDir} is not writable`);
   }
@@ -109,13 +129,137 @@ async function backup(node: string | undefined, { out, withLog }: Options): Prom
   if (problem !== null) note(`do not restore it now: ${problem.message} [${problem.code}]`);
 }
 
+/** [REC-28] Deletes this member's numbered backups but the newest `keep`, and returns the folder for the next one. */
+function rotate(out: string, keep: number, { config, genesis }: OwnFiles): string {
+  const all = numberedIn(out);
+  // A killed command may have left an empty one.
+  const complete = all.slice(0, all.indexOf(newestIn(out)) + 1);
+  const isOwn = (each: string) => {
+    const manifest = readManifest(join(each, DATA_DIRECTORY));
+    return manifest === null || (manifest.member === config.member && manifest.chainId === toHex(genesis.chainId));
+  };
+  for (const old of complete.filter(isOwn).slice(0, -keep)) rmSync(old, { recursive: true });
+  const number = Number(complete.at(-1)?.slice(-6) ?? 0) + 1;
+  return join(out, `backup-${String(number).padStart(6, '0')}`);
+}
+
+/** Returns what the backup holds of the log and the state, in words. Null without a log. */
+async function copyNode(files: OwnFiles, draft: string, withLog: boolean): Promise<string | null> {
+  const { config, genesis, keys } = files;
+  const folder = join(draft, DATA_DIRECTORY);
+  const data = dataPaths(folder);
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  const history = withLog ? await copyHistory(files, folder) : null;
+  copyFileSync(config.genesis, join(draft, GENESIS_FILE));
+  const recoveries = recoveriesFile(config.genesis);
+  if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
+  if (history === null) copyRecords(config, folder);
+  for (const { path, signState, owner } of keys) {
+    const copy = join(draft, path === config.key ? REPLICA_KEY_FILE : NEXT_KEY_FILE);
+    copyFileSync(path, copy);
+    chmodSync(copy, 0o600);
+    await createQuarantined(signState === config.signState ? data.signState : `${copy}.sign-state`, owner, asEpoch(0));
+  }
+  // A founder's client key may hold a grant.
+  const clientKey = join(dirname(config.file), CLIENT_KEY_FILE);
+  if (existsSync(clientKey)) copyFileSync(clientKey, join(draft, CLIENT_KEY_FILE));
+  writeSchema(draft);
+  writeFileSync(join(draft, CONFIG_FILE), configOf(config));
+  copyEvidence(config, data.evidenceDir);
+  const fixed = [GENESIS_FILE, REPLICA_KEY_FILE, NEXT_KEY_FILE].map((name) => `../${name}`);
+  const manifest = { chainId: toHex(genesis.chainId), member: config.member, log: history?.log ?? null };
+  await writeManifest(folder, manifest, [...fixed, 'log', STATE_FOLDER, CERTIFIED_FILE]);
+  return history && `with its log (${blocksInWords(history.log)})${history.state}`;
+}
+
+/** Without the epoch proofs, a member of a later epoch would not know that it is a member. */
+function copyRecords({ dataDir }: NodeConfig, to: string, names = ['epochs', CERTIFIED_FILE]): void {
+  for (const name of names) if (existsSync(join(dataDir, name))) copyFileSync(join(dataDir, name), join(to, name));
+}
+
+/** [REC-25] Copies the state, and the log of the moment after it. Refuses if the two cannot rebuild the ledger. */
+async function copyHistory(files: OwnFiles, folder: string) {
+  const { config, genesis } = files;
+  const { logDir, epochsFile } = dataPaths(folder);
+  const copy: UseState<OwnOffer | 'unavailable'> = async (offer, chunks) => {
+    copyRecords(config, folder);
+    const pinned = await pinLog(config.logDir);
+    try {
+      await demandRoom(config, folder, pinned.bytes);
+      if (typeof offer !== 'string' && chunks !== undefined)
+        await writeSaved(join(folder, STATE_FOLDER), offer, chunks).catch((error) => {
+          throw 'syscall' in error ? error : withoutState(printable(reasonOf(error)), 'Run the command again.');
+        });
+      await pinned.copyTo(logDir);
+    } finally {
+      pinned.close();
+    }
+    return offer;
+  };
+  const host = appHostOf(config);
+  const offer = await (host === null ? copy('empty') : withState(files, host, copy));
+  // This proves that the copy opens.
+  const log = await withOwnLog({ genesis, config: { ...config, logDir } }, null, async ({ log, recovered }) => {
+    const known = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined).last.epoch;
+    if (known < epochOf(native.sha256, genesis, recovered).epoch) copyRecords(config, folder, ['epochs']);
+    const last = await log.readDecided(log.head);
+    return { from: contiguousFrom(log), to: log.head, time: (last && decodeHeader(last.bytes.header)?.time) ?? null };
+  });
+  if (host === null && contentOf(join(config.dataDir, 'app')).length > 0)
+    note(`the application's state is left out: ${config.file} names no application, and the last start had none`);
+  return { log, state: host === null ? '' : stateInWords(offer, log.from, files) };
+}
+
+const lacks = {
+  'no-snapshots': [
+    'it has neither snapshots nor an export',
+    'Give it `export` and `import`, or set `pruneWithoutSnapshots`.',
+  ],
+  diverged: ['its state differs from those of the others', 'Do what `synod why` says, or back up another node.'],
+  empty: ['it has executed no block', 'Wait until `synod why` names no trouble of the application.'],
+  unavailable: ['it does not answer', 'Do what `synod why` says. Restart a node that an earlier release has started.'],
+} as const;
+
+/** @param first the first block of the copied log */
+function stateInWords(offer: OwnOffer | 'unavailable', first: number, files: OwnFiles): string {
+  if (typeof offer !== 'string') {
+    if (offer.height + 1 < first)
+      throw withoutState('the log has dropped the blocks above it', 'Run the command again.');
+    const isProven = isCertified(offer, epochsOf(files));
+    return ` and the application's ${isProven ? 'certified' : 'uncertified'} state at height ${offer.height}`;
+  }
+  const [problem, remedy] = lacks[offer];
+  if (first <= 1) return `, from which the application builds its state again (${problem})`;
+  if (offer === 'no-snapshots' && files.config.pruneWithoutSnapshots === true)
+    return ", but WITHOUT the application's state (`pruneWithoutSnapshots`)";
+  throw withoutState(`the log begins at block ${first}, and ${problem}`, remedy);
+}
+
+const withoutState = (problem: string, remedy: string): Complaint =>
+  new Complaint({
+    code: 'backup-without-state',
+    sentence: `no backup, because it could not restore the application: ${problem}`,
+    remedy,
+  });
+
+/** A backup on the node's own volume must not make that volume low. */
+async function demandRoom(config: NodeConfig, folder: string, bytes: number): Promise<void> {
+  const { free, reserve } = await spaceOf(config);
+  if (statSync(folder).dev === statSync(config.dataDir).dev && free - bytes < 2 * reserve)
+    throw new Complaint({
+      code: 'backup-no-room',
+      sentence: `a copy of the log takes ${Math.ceil(bytes / 2 ** 20)} MiB, which would leave the node's volume nearly full`,
+      remedy: 'Give an --out on another volume, or a lower --keep.',
+    });
+}
+
 /** Returns the original config, with the paths of copied files changed to the copies. */
-function configOf({ file, passphraseFile, nextKey }: NodeConfig): string {
+function configOf({ file, passphraseFile, nextKey, app, appSocket }: NodeConfig): string {
   const document: NodeConfigDocument = JSON.parse(readTextFile(file));
   // Release 0.1.0 refuses `$schema`, so a config that lacks it must not gain it.
   const $schema = document.$schema && `./${SCHEMA_FILE}`;
   const next = { nextKey: nextKey === null ? undefined : NEXT_KEY_FILE };
-  const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY };
+  const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY, app, appSocket };
   const moved = passphraseFile === null ? own : { ...own, passphraseFile };
   return `${JSON.stringify({ ...document, $schema, ...moved }, null, 2)}\n`;
 }

@@ -1,28 +1,40 @@
 // `synod restore`: restores a backup. To prevent double votes, it accepts only a self-contained directory with a quarantined sign-state for
 // each key.
 
-import { chmodSync, cpSync, existsSync, lstatSync, readdirSync, realpathSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, cpSync, existsSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { isAbsolute, join, relative, resolve, sep } from 'node:path';
+import { join, relative, resolve } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { listenersOf } from '../../daemon/access/roles.ts';
-import type { NodeConfig } from '../../daemon/config.ts';
-import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
+import { CERTIFIED_FILE, isCertified } from '../../daemon/app/certified.ts';
+import { hasApp } from '../../daemon/app/host.ts';
+import { pendingFolder, readSaved } from '../../daemon/app/saved-state.ts';
+import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { contentOf, fillFolder } from '../../storage/files.ts';
-import { Complaint } from '../shared/errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { readNode } from '../shared/network.ts';
 import { CONFIG_FILE, createSignState, refuseToOverwrite } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
-import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
+import { note, writeLine } from '../shared/output.ts';
+import type { OwnFiles } from '../shared/own-keys.ts';
 import { needPassphrase } from '../shared/passphrase.ts';
 import { epochsOf, votesProblem } from '../shared/votes.ts';
+import {
+  blocksInWords,
+  isInside,
+  MANIFEST_FILE,
+  newestIn,
+  openBackup,
+  openHistory,
+  readManifest,
+  STATE_FOLDER,
+  verifyFiles,
+} from './backup-folder.ts';
 
 /** This file records a sign-state's location. A restored copy records its own at the first start. */
 const HOME_SUFFIX = '.home';
@@ -33,14 +45,18 @@ const NEW_KEY_FILE = 'new.key';
 const define = () =>
   new Command('restore')
     .description('restore a backup; refuses any copy that could vote twice')
-    .argument('<backup>', 'a directory that `synod backup` wrote')
+    .argument('<backup>', 'a directory that `synod backup` wrote; of numbered backups, the newest is taken')
     .requiredOption('--to <dir>', 'the destination: a new or empty directory')
     .option('--passphrase-file <file>', 'the new `passphraseFile` (default: the old one, if that file exists)')
     .option(
       '--new-key',
       'give the replica another key, which has signed nothing: for a network that has lost too many sign-states (`synod recover`), or for `synod member rotate`',
     )
-    .option('--force', 'restore even if too few members would vote, or nobody can be asked')
+    .option(
+      '--history <data>',
+      "take the log and the state from the folder `data` of another member's backup, if that is newer",
+    )
+    .option('--force', 'restore even if too few members would vote, nobody can be asked, or a file has changed')
     .addHelpText(
       'after',
       `
@@ -65,19 +81,13 @@ type Options = OptionsOf<typeof define>;
 export const restoreCommand = () => define().action(restore);
 
 /** [REC-7] [REC-11] */
-async function restore(backup: string, { to, passphraseFile: given, newKey, force }: Options): Promise<void> {
-  const from = resolve(backup);
-  const files = await ownFilesOf(join(from, CONFIG_FILE), readNode);
+async function restore(backup: string, { to, passphraseFile: given, newKey, history, force }: Options): Promise<void> {
+  const from = newestIn(backup);
+  const own = await openBackup(from, readNode);
+  if (force !== true) await verifyFiles(own.config.dataDir);
+  const data = await newerOf(own, history);
+  const files = { ...own, config: { ...own.config, epochsFile: dataPaths(data).epochsFile } };
   const { config, genesis, keys } = files;
-  for (const path of [config.genesis, config.key, config.nextKey ?? config.key, config.dataDir])
-    if (!isInside(from, path)) throw refused(`it names ${path}, which is not in it`);
-  for (const { signState, owner } of keys) {
-    const found = isInside(from, signState) ? await inspectSignState(signState, owner) : undefined;
-    if (found === undefined) throw refused(`${signState} is missing`);
-    if (!found.quarantined)
-      throw refused(`${signState} is not from a backup: it may be older than what the key has signed`);
-  }
-  refuseLinksIn(from);
   if (given !== undefined) await readPassphrase({ from: 'file', path: given });
   const named = given === undefined ? config.passphraseFile : resolve(given);
   const passphraseFile = named !== null && existsSync(named) ? named : null;
@@ -91,9 +101,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
     : null;
   const secret = newKey === true ? SecretKey.generate() : null;
   await fillFolder(directory, async (draft) => {
-    const filter = (path: string) => !path.endsWith(HOME_SUFFIX);
-    for (const name of contentOf(from))
-      cpSync(join(from, name), join(draft, name), { recursive: true, preserveTimestamps: true, filter });
+    copyBackup(from, config, data, draft);
     makePrivate(draft);
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
     writeFileSync(join(draft, CONFIG_FILE), configOf(from, { ...config, key, passphraseFile }));
@@ -103,6 +111,11 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
     }
   });
   const file = join(to, CONFIG_FILE);
+  for (const line of lossInWords(data, config)) await writeLine(line);
+  if (config.app !== undefined && !existsSync(config.app))
+    await writeLine(`first: install the application as ${config.app}, or change \`app\` in ${file}`);
+  if (config.appSocket !== undefined && !existsSync(config.appSocket))
+    await writeLine(`first: start the application's supervisor, so that it listens on ${config.appSocket}`);
   const remote = [config.listen, ...(config.http === null ? [] : listenersOf(config.http))].find(
     ({ host }) => !isHere(host),
   );
@@ -123,14 +136,48 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, forc
   await writeLine(`next: ${start}, once no other process with this key runs, anywhere`);
 }
 
-/** A backup holds files and directories only. A link could lead to any file of this host. */
-function refuseLinksIn(directory: string): void {
-  for (const name of contentOf(directory)) {
-    const path = join(directory, name);
-    const entry = lstatSync(path);
-    if (entry.isDirectory()) refuseLinksIn(path);
-    else if (!entry.isFile()) throw refused(`${path} is a link, or not a regular file`);
-  }
+/** [REC-29] Returns the folder `data` whose log reaches further: the backup's own, or that of `--history`. */
+async function newerOf(own: OwnFiles, history: string | undefined): Promise<string> {
+  const { dataDir } = own.config;
+  if (history === undefined) return dataDir;
+  const other = await openHistory(history, own);
+  const headOf = (data: string) => readManifest(data)?.log?.to ?? 0;
+  if (headOf(other) <= headOf(dataDir)) return dataDir;
+  const epochs = epochsOf({ ...own, config: { ...own.config, ...dataPaths(other) } });
+  const saved = readSaved(join(other, STATE_FOLDER));
+  if (saved !== null && !isCertified(saved, epochs))
+    note(`the state in ${history} is not certified: you take it on the word of that member`);
+  return other;
+}
+
+/** Copies the backup, with the log, the state and the records of `data`. */
+function copyBackup(from: string, { dataDir }: NodeConfig, data: string, draft: string): void {
+  const copy = (path: string, to: string, filter = (_path: string) => true) =>
+    cpSync(path, to, { recursive: true, preserveTimestamps: true, filter });
+  const target = join(draft, relative(from, dataDir));
+  const history = ['log', 'epochs', CERTIFIED_FILE, STATE_FOLDER];
+  const skipped = [...history, MANIFEST_FILE].map((name) => join(dataDir, name));
+  for (const name of contentOf(from))
+    copy(join(from, name), join(draft, name), (path) => !path.endsWith(HOME_SUFFIX) && !skipped.includes(path));
+  // [APP-26] The node gives the snapshot to its application, which may not run yet.
+  for (const name of history.filter((each) => existsSync(join(data, each))))
+    copy(join(data, name), name === STATE_FOLDER ? pendingFolder(target) : join(target, name));
+}
+
+/** [REC-30] */
+function lossInWords(data: string, config: NodeConfig): string[] {
+  const blocks = readManifest(data)?.log;
+  if (!blocks)
+    return existsSync(dataPaths(data).logDir)
+      ? []
+      : ['the backup has no log: blocks and state come back only from other nodes'];
+  const saved = readSaved(join(data, STATE_FOLDER));
+  const lacksState = hasApp(config) && saved === null && blocks.from > 1;
+  return [
+    `restored: ${blocksInWords(blocks)}${saved === null ? '' : `, and the application's state at height ${saved.height}`}`,
+    `every block after ${blocks.to} is lost, unless another node or a newer backup (--history) has it`,
+    ...(lacksState ? ["the application's state is not in the backup"] : []),
+  ];
 }
 
 /** Returns the restored config. No path in it points into the backup or to a missing file. */
@@ -165,18 +212,3 @@ function isHere(host: string): boolean {
   if (isIP(host) === 0 || ['0.0.0.0', '::'].includes(host) || host.startsWith('127.')) return true;
   return Object.values(networkInterfaces()).some((each) => each?.some(({ address }) => address === host));
 }
-
-/** True if the path exists and is inside the directory, after resolving symbolic links. */
-function isInside(directory: string, path: string): boolean {
-  if (!existsSync(path)) return false;
-  const way = relative(realpathSync(directory), realpathSync(path));
-  return !isAbsolute(way) && way.split(sep)[0] !== '..';
-}
-
-const refused = (problem: string): Complaint =>
-  new Complaint({
-    code: 'not-a-backup',
-    sentence: `this is not what \`synod backup\` wrote: ${problem}`,
-    remedy:
-      'Restore what `synod backup` wrote; or leave data/sign-state out, put the rest in its place and run `synod repair CONFIG --readmit`.',
-  });

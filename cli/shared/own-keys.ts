@@ -64,7 +64,7 @@ export async function assertNotPutBack(config: NodeConfig, { signState, owner }:
     throw new GuardError('guard-copied', { path: signState });
 }
 
-/** [LOG-17] Holds the sign-state locks while `use` runs. They exclude the replica, a backup of its log and a conversion. @throws GuardError */
+/** [LOG-17] Holds the sign-state locks while `use` runs. They exclude the replica and a conversion. @throws GuardError */
 export async function whileLocked<Result>(
   keys: readonly OwnKeyFiles[],
   use: () => Result | Promise<Result>,

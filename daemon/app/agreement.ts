@@ -14,7 +14,7 @@ import { Recent } from './recent.ts';
 
 const COMPARE_MS = 1_000;
 /** [APP-10] The mark lies with the state, so a copy of the state has it, and a replaced state does not. */
-const MARK = 'synod-diverged';
+export const DIVERGED_MARK = 'synod-diverged';
 
 interface Parts extends Pick<ExecutorParts, 'host' | 'holds' | 'replica' | 'peers' | 'logger' | 'signal'> {
   readonly executor: Executor;
@@ -56,7 +56,7 @@ export class Agreement {
   }
 
   async readMark(): Promise<void> {
-    const mark = await this.#parts.host.readNote(MARK);
+    const mark = await this.#parts.host.readNote(DIVERGED_MARK);
     if (this.difference?.isWrong) this.difference = null;
     if (mark !== null)
       this.difference = { height: Number(/^\d{1,15}/.exec(Buffer.from(mark).toString())), isWrong: true };
@@ -184,7 +184,7 @@ export class Agreement {
     if (difference?.isWrong === before?.isWrong) return;
     const mark = difference?.isWrong ? Buffer.from(`${difference.height}\n`) : null;
     await host
-      .writeNote(MARK, mark)
+      .writeNote(DIVERGED_MARK, mark)
       .catch((error) => logger.warn({ error: reasonOf(error) }, 'the mark of a diverged state is not updated'));
     this.difference = difference;
     if (difference === null) logger.info({ height: this.#agreed }, 'the application agrees with a quorum again');

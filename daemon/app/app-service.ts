@@ -19,11 +19,14 @@ import type { AppProcess } from './app-process.ts';
 import { Anchors, CERTIFIED_FILE } from './certified.ts';
 import { Executor, type ExecutorParts, isForApp } from './executor.ts';
 import { AppHolds } from './holds.ts';
+import { OWN_READER, type OwnOffer } from './own-reader.ts';
 import { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { Offers } from './snapshots.ts';
 
 const CATCH_UP_MS = 2_000;
+/** A backup opens the log's files within this time after its snapshot. */
+const BACKUP_HOLD_MS = 15_000;
 const MEASURE_MS = 1_000;
 /** Calls that may wait in the application's process. */
 const BACKLOG_MAX = 512;
@@ -43,6 +46,7 @@ export class AppService implements AppGate {
   readonly #agreement: Agreement;
   readonly #anchors: Anchors;
   readonly #holds: AppHolds;
+  readonly #peers: Peers;
   readonly #closing = new AbortController();
   readonly #measuring = setInterval(() => this.#measure(), MEASURE_MS).unref();
   #offers: Offers | null = null;
@@ -54,6 +58,7 @@ export class AppService implements AppGate {
     setMaxListeners(0, signal);
     this.#parts = parts;
     const peers = new Peers(parts.config, parts.epochs, parts.readingKey, signal);
+    this.#peers = peers;
     const anchors = new Anchors(parts.config.dataDir, parts.epochs);
     if (anchors.isDamaged)
       parts.logger.error({ file: CERTIFIED_FILE }, 'the record of certified states is damaged, and begins anew');
@@ -179,18 +184,46 @@ export class AppService implements AppGate {
     );
   }
 
-  async answer({ what, height, part }: QueryApp, account: Account): Promise<Bytes | null> {
-    const json = (value: object | null) => value && Buffer.from(JSON.stringify(value));
+  async answer({ what, height, part }: QueryApp, account: Account, reader: Bytes): Promise<Bytes | null> {
+    const json = (value: object | string | null) => (value === null ? null : Buffer.from(JSON.stringify(value)));
     // Under load, the asker is often a few blocks ahead of this application.
     if (this.executor.height < height) await this.executor.reach(height, pause(CATCH_UP_MS));
     if (what === 'statement') return json(await this.statement(height, account));
     const app = this.#available;
-    if (app === null || !app.has.snapshots) return null;
+    if (app === null) return null;
     if (this.#offers?.app !== app) this.#offers = new Offers(app);
+    if (what === 'snapshot' && toHex(reader) === this.#parts.config.clients[OWN_READER])
+      return this.#offerOwn(this.#offers, account).then(json, () => null);
+    if (!app.has.snapshots) return null;
     const bill = (micros: number) => account.charge(micros);
     const found =
       what === 'part' ? this.#offers.part(height, part, bill) : this.#offers.atLeast(height, bill).then(json);
     return await found.catch(() => null);
+  }
+
+  /** [APP-25] Returns a new snapshot for a backup, with the members' statements about it. Null if there is none now. */
+  async #offerOwn(offers: Offers, account: Account): Promise<OwnOffer | null> {
+    const { executor } = this;
+    const { replica } = this.#parts;
+    if (!offers.app.has.snapshots) return 'no-snapshots';
+    if (this.#agreement.difference !== null || this.#holds.stateHold) return 'diverged';
+    if (executor.height === 0) return 'empty';
+    const release = executor.holdForBackup();
+    const offer = await offers
+      .atLeast(executor.height, () => {}, true)
+      .finally(() => setTimeout(release, BACKUP_HOLD_MS).unref());
+    if (offer === null) return null;
+    const { document } = replica;
+    const answers = await Promise.all([
+      this.statement(offer.height, account),
+      ...this.#peers.urls.map((url) => this.#peers.statement(url, offer.height, document)),
+    ]);
+    // The application gets its blocks from memory, before the log has them.
+    for (let looks = 0; replica.log.head < offer.height && looks < 100; looks++) await pause(CATCH_UP_MS / 100);
+    const state = executor.states.get(offer.height);
+    if (state === undefined || replica.log.head < offer.height) return null;
+    const statements = answers.flatMap((each) => (each?.hash === state.hash ? each : []));
+    return { ...offer, ...state, epoch: document.epoch, statements };
   }
 
   #measure(): void {

@@ -7,7 +7,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { appAt, UNNAMED } from '../../protocol/chain/app.ts';
-import { type Block, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import { type Block, decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { isGrant } from '../../protocol/chain/grant.ts';
 import { isFiller } from '../../protocol/engine/filler.ts';
@@ -21,6 +21,7 @@ import type { AppHolds } from './holds.ts';
 import type { AppHost, StartOptions } from './host.ts';
 import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
+import { adoptPending, dropPending } from './saved-state.ts';
 import { restoreSnapshot } from './snapshots.ts';
 import { checkTie, ForeignState, noteTie } from './tie.ts';
 
@@ -56,6 +57,17 @@ export function orderedBlock(
 }
 
 export const hex = (bytes: Bytes): string => Buffer.from(bytes).toString('hex');
+
+/** Returns undefined if the log has neither this block nor the next. */
+export async function blockHashIn(
+  log: Pick<ReplicaPort['log'], 'readDecided'>,
+  height: number,
+): Promise<Bytes | undefined> {
+  const own = height === 0 ? undefined : await log.readDecided(asHeight(height));
+  if (own !== undefined) return own.hash;
+  const above = await log.readDecided(asHeight(height + 1));
+  return above && decodeHeader(above.bytes.header)?.parent;
+}
 
 export interface ExecutorParts {
   readonly host: AppHost;
@@ -97,6 +109,8 @@ export class Executor {
   #durable = 0;
   /** [APP-22] True if only the whole log can rebuild the state. */
   #needsWholeLog = false;
+  /** [APP-25] The durable heights at which backups have begun. */
+  readonly #backups = new Set<{ readonly from: number }>();
   #noted = { height: 0, at: 0 };
 
   constructor(parts: ExecutorParts) {
@@ -122,7 +136,18 @@ export class Executor {
   /** [APP-21] [APP-22] */
   #keepFrom(durable: number): void {
     this.#durable = durable;
-    this.#parts.replica.log.retainFrom(this.#needsWholeLog ? 0 : durable);
+    const held = Math.min(durable, ...[...this.#backups].map(({ from }) => from));
+    this.#parts.replica.log.retainFrom(this.#needsWholeLog ? 0 : held);
+  }
+
+  /** Keeps the blocks above the present state until the returned function is called. */
+  holdForBackup(): () => void {
+    const backup = { from: this.#durable };
+    this.#backups.add(backup);
+    return () => {
+      this.#backups.delete(backup);
+      this.#keepFrom(this.#durable);
+    };
   }
 
   /** Resolves when the application runs at this height or above, or when `late` resolves. */
@@ -193,6 +218,8 @@ export class Executor {
       },
       output: (text) => logger.info({ text: text.trimEnd().slice(0, 4_096) }, 'output of the application'),
     };
+    const saved = await adoptPending(host, options, config.dataDir);
+    if (saved !== null) logger.info({ height: saved.height }, 'the application was restored from a backup');
     const app = await host.start('state', options);
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
@@ -246,6 +273,7 @@ export class Executor {
           this.#reached(opened, hash, opened.height);
           if (opened.height >= replica.head().height) this.trouble = null;
           await this.#note();
+          await dropPending(this.#parts.config.dataDir);
         } else if (opened.height > replica.head().height) [this.trouble, this.mismatch] = ['failed', 'ahead'];
       }
       const { height: noted, at } = this.#noted;
@@ -304,10 +332,6 @@ export class Executor {
   /** Returns the hash of a block. Undefined while the application is ahead of the replica. */
   async #hashAt(height: number): Promise<Bytes | undefined> {
     const { replica } = this.#parts;
-    if (replica.head().height === height) return replica.head().hash;
-    const own = height === 0 ? undefined : await replica.log.readDecided(asHeight(height));
-    if (own !== undefined) return blockHash(replica.crypto.sha256, own.bytes.header);
-    const above = await replica.log.readDecided(asHeight(height + 1));
-    return above && decodeHeader(above.bytes.header)?.parent;
+    return replica.head().height === height ? replica.head().hash : blockHashIn(replica.log, height);
   }
 }

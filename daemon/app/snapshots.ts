@@ -10,10 +10,10 @@ import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
 import type { AppProcess, Bill } from './app-process.ts';
-import type { AppHost, StartOptions } from './host.ts';
+import type { AppHost, Slot, StartOptions } from './host.ts';
 import { type Ask, decodeAs, type Peers } from './peers.ts';
 
-const offerSchema = z.object({
+export const offerSchema = z.object({
   height: z.int().min(1),
   chunks: z
     .int()
@@ -32,28 +32,30 @@ const READER_GONE_MS = 10_000;
 /** The last two snapshots of one process. Anybody may ask, so a new one is taken only if the last one is too old. */
 export class Offers {
   readonly app: AppProcess;
-  #kept: { readonly snapshot: Snapshot; readonly takenAt: number; readAt: number }[] = [];
+  #kept: { readonly snapshot: Snapshot; pinnedUntil: number; readAt: number }[] = [];
   #restUntil = 0;
 
   constructor(app: AppProcess) {
     this.app = app;
   }
 
-  async atLeast(height: number, bill: Bill): Promise<z.output<typeof offerSchema> | null> {
+  /** [APP-25] The node's own backup need not wait, and keeps its snapshot for as long as it reads. */
+  async atLeast(height: number, bill: Bill, isOwn = false): Promise<z.output<typeof offerSchema> | null> {
     const [newer, older] = this.#kept;
     const now = performance.now();
-    let snapshot = newer?.snapshot;
-    if (snapshot === undefined || snapshot.height < height) {
-      const isPinned =
-        older !== undefined && now < Math.min(older.readAt + READER_GONE_MS, older.takenAt + PINNED_MS_MAX);
-      if (isPinned || now < this.#restUntil || this.app.position.height < height) return null;
+    if (newer === undefined || newer.snapshot.height < height) {
+      const isPinned = older !== undefined && now < Math.min(older.readAt + READER_GONE_MS, older.pinnedUntil);
+      const mustWait = isOwn ? this.#restUntil === Number.POSITIVE_INFINITY : isPinned || now < this.#restUntil;
+      if (mustWait || this.app.position.height < height) return null;
       this.#restUntil = Number.POSITIVE_INFINITY;
       this.#kept = this.#kept.slice(0, 1);
-      snapshot = await this.app.take(bill);
+      const snapshot = await this.app.take(bill);
       this.#restUntil = now + REST_FACTOR * (performance.now() - now);
-      this.#kept.unshift({ snapshot, takenAt: now, readAt: now });
+      this.#kept.unshift({ snapshot, pinnedUntil: now + PINNED_MS_MAX, readAt: now });
     }
-    return { height: snapshot.height, chunks: snapshot.chunks };
+    const kept = this.#kept[0]!; // found or taken
+    if (isOwn) kept.pinnedUntil = Number.POSITIVE_INFINITY;
+    return { height: kept.snapshot.height, chunks: kept.snapshot.chunks };
   }
 
   async part(height: number, part: number, bill: Bill): Promise<Bytes | null> {
@@ -96,30 +98,46 @@ export async function restoreSnapshot(restoring: Restoring): Promise<boolean> {
 }
 
 async function restoreDraft(ask: Ask, { host, options, peers, replica: { log } }: Restoring): Promise<number> {
+  const snapshot = await confirmedOffer(ask, peers, log);
+  await restoreInto(host, 'draft', options, snapshot, download(ask, snapshot, (await host.freeBytes()) / 4));
+  return snapshot.height;
+}
+
+/** Returns a node's snapshot, with the hash that the members confirm. Throws if there is none that reaches the log. */
+export async function confirmedOffer(ask: Ask, peers: Restoring['peers'], log: Restoring['replica']['log']) {
   // Ask for a recent one: a member that has restarted has no statements for earlier heights.
   const offer = decodeAs(offerSchema, await ask('snapshot', log.head));
   if (offer === null || offer.height + 1 < contiguousFrom(log)) throw new Error('it offers none that reaches this log');
   const state = await peers.stateAt(offer.height);
   if (state === null) throw new Error(`too few members confirm a state at height ${offer.height}`);
-  const snapshot = { ...offer, hash: bytesOf(state.hash) };
-  const freeBytes = await host.freeBytes();
-  // The second run checks that the state was stored.
+  return { ...offer, hash: bytesOf(state.hash) };
+}
+
+/** Fills an empty slot. A second run of the application checks that the state was stored. */
+export async function restoreInto(
+  host: AppHost,
+  slot: Slot,
+  options: StartOptions,
+  { height, hash, chunks: count }: Snapshot,
+  chunks: AsyncIterable<Bytes>,
+): Promise<void> {
   for (const isFirst of [true, false]) {
-    const app = await host.start('draft', options);
+    const app = await host.start(slot, options);
     try {
-      const { height, hash } = isFirst
-        ? await app.restore(snapshot, download(ask, snapshot, freeBytes / 4))
-        : app.position;
-      if (height !== snapshot.height || !equalBytes(hash, snapshot.hash))
+      const found = isFirst ? await app.restore({ height, hash, chunks: count }, chunks) : app.position;
+      if (found.height !== height || !equalBytes(found.hash, hash))
         throw new Error('the restored state is not the confirmed one');
     } finally {
       await app.close();
     }
   }
-  return snapshot.height;
 }
 
-async function* download(ask: Ask, { height, chunks }: Snapshot, bytesMax: number): AsyncIterable<Bytes> {
+export async function* download(
+  ask: Ask,
+  { height, chunks }: z.output<typeof offerSchema>,
+  bytesMax = Number.POSITIVE_INFINITY,
+): AsyncIterable<Bytes> {
   const began = performance.now();
   let bytes = 0;
   for (let index = 0; index < chunks; index++) {

@@ -11,5 +11,5 @@ export type AppVerdict = 'sound' | 'busy' | Refusal;
 export interface AppGate {
   /** The promises resolve in the order of the calls, so the bundles of a session stay in order. */
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict>;
-  answer(question: QueryApp, account: Account): Promise<Bytes | null>;
+  answer(question: QueryApp, account: Account, reader: Bytes): Promise<Bytes | null>;
 }

@@ -393,7 +393,10 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const read = async () => {
       if (question.kind === 'query-detail') return detail(question, this.account);
       return question.kind === 'query-app'
-        ? sealer.seal({ kind: 'app-here', found: (await app?.answer(question, this.account)) ?? null })
+        ? sealer.seal({
+            kind: 'app-here',
+            found: (await app?.answer(question, this.account, this.#socket.clientKey)) ?? null,
+          })
         : state(question, this.#holder);
     };
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');

@@ -5,7 +5,12 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import type { NodeConfig } from '../config.ts';
 
-const schema = z.object({ at: z.int(), keys: z.array(z.string()), epochsBytes: z.int() });
+const schema = z.object({
+  at: z.int(),
+  keys: z.array(z.string()),
+  epochsBytes: z.int(),
+  withLog: z.boolean().optional(),
+});
 
 export const noteOf = ({ dataDir }: NodeConfig): string => join(dataDir, 'last-backup');
 

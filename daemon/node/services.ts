@@ -14,7 +14,8 @@ import { rulesOf, rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
 import { AppService } from '../app/app-service.ts';
-import { appHostOf } from '../app/host.ts';
+import { appHostOf, hasApp } from '../app/host.ts';
+import { addOwnReader } from '../app/own-reader.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
@@ -95,14 +96,18 @@ export interface Services {
 }
 
 export async function openServices(context: NodeContext, role: RoleParts): Promise<Services> {
-  const { config, logger, metrics, resources } = context;
+  const { logger, metrics, resources } = context;
+  const config = await addOwnReader(context.config, logger);
   const { replica, epochs, disk } = role;
   if (replica.document.issuers === undefined)
     logger.info({}, 'the chain is open: anybody who reaches a replica may write; `synod param issuers` closes it');
   metrics.watch(replica, config.member);
   // [OPS-9]
-  metrics.backupAgeMs = () =>
-    role.transport.self === null ? 0 : Math.abs(Date.now() - (readNote(config)?.at ?? Number.NEGATIVE_INFINITY));
+  metrics.backupAgeMs = () => {
+    const noted = readNote(config);
+    const counts = noted !== null && (noted.withLog === true || !hasApp(config));
+    return role.transport.self === null ? 0 : counts ? Math.abs(Date.now() - noted.at) : Number.POSITIVE_INFINITY;
+  };
   metrics.gauge('synod_build_info', 1, {
     version: version(),
     wire_min: String(formats.wireMin),

@@ -112,8 +112,8 @@ t.test('the command converts the log of a stopped node, or says what to do', asy
   await synod(['init', net, '--unsealed']);
   const [config, path] = [join(net, 'node-0/config.json'), join(net, 'node-0/data/log')];
   t.match(await synod(['convert-log', config]), { stderr: /\[no-log\]/ });
-  const duringBackup = await whileLocked((await ownFilesOf(config)).keys, () => synod(['convert-log', config]));
-  t.match(duringBackup, { stderr: /\[guard-locked\]/ }, '[LOG-17] a backup excludes a conversion');
+  const whileRunning = await whileLocked((await ownFilesOf(config)).keys, () => synod(['convert-log', config]));
+  t.match(whileRunning, { stderr: /\[guard-locked\]/ }, '[LOG-17] a replica excludes a conversion');
   if (hasBoth) {
     const kv = await openStore(path);
     t.match(await synod(['convert-log', config]), { code: 1, stderr: /\[storage-locked\]/ });

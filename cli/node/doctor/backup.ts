@@ -1,6 +1,8 @@
 // Notes each backup in the data directory, and checks that note.
 
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { hasApp } from '../../../daemon/app/host.ts';
+import { withLastApp } from '../../../daemon/app/own-reader.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
 import { noteOf, readNote } from '../../../daemon/node/backup-note.ts';
 import { age } from '../../../inspect/why/words.ts';
@@ -16,14 +18,15 @@ const contentOf = ({ key, nextKey, epochsFile }: NodeConfig) => ({
   epochsBytes: existsSync(epochsFile) ? statSync(epochsFile).size : 0,
 });
 
-export function noteBackup(config: NodeConfig): void {
+export function noteBackup(config: NodeConfig, withLog = false): void {
   // The old note may belong to another user.
   rmSync(noteOf(config), { force: true });
-  writeFileSync(noteOf(config), JSON.stringify({ at: Date.now(), ...contentOf(config) }), { flag: 'wx' });
+  writeFileSync(noteOf(config), JSON.stringify({ at: Date.now(), ...contentOf(config), withLog }), { flag: 'wx' });
 }
 
 export function checkBackup(config: NodeConfig, epoch: number, now: number): DoctorFinding {
-  const remedy = `run \`synod backup ${config.file} --out DIR\`, and move DIR to another host`;
+  const isLedger = hasApp(withLastApp(config));
+  const remedy = `run \`synod backup ${config.file} --out DIR${isLedger ? ' --with-log' : ''}\`, and move DIR to another host`;
   const noted = readNote(config);
   if (noted === null) return warn('no backup is recorded', remedy);
   if (noted.at > now + CLOCK_MS_MAX) return warn('its date is in the future, so its age is unknown', remedy);
@@ -31,5 +34,6 @@ export function checkBackup(config: NodeConfig, epoch: number, now: number): Doc
   const made = `made ${age(now - noted.at)} ago`;
   if (keys.some((key) => !noted.keys.includes(key))) return warn(`${made}, without the newest key`, remedy);
   if (epoch > 0 && epochsBytes > noted.epochsBytes) return warn(`${made}, before the last epoch change`, remedy);
+  if (isLedger && noted.withLog !== true) return warn(`${made}, without the application's state`, remedy);
   return now - noted.at > AGE_MS_MAX ? warn(made, remedy) : ok(made);
 }

@@ -1,0 +1,107 @@
+// `synod app set-aside`: makes a node build its state again, but only if there is something to build it from.
+
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
+import { Command } from 'commander';
+import { equalBytes } from '../../crypto/bytes.ts';
+import { hasIssuers } from '../../daemon/access/access.ts';
+import { isCertified } from '../../daemon/app/certified.ts';
+import { appHostOf } from '../../daemon/app/host.ts';
+import { withLastApp } from '../../daemon/app/own-reader.ts';
+import { Peers } from '../../daemon/app/peers.ts';
+import { dropPending, pendingFolder, readSaved } from '../../daemon/app/saved-state.ts';
+import { confirmedOffer } from '../../daemon/app/snapshots.ts';
+import { hasRun } from '../../daemon/node/node-keys.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import { reasonOf } from '../../storage/errors.ts';
+import { fillFolder } from '../../storage/files.ts';
+import type { LogStore } from '../../storage/log-store.ts';
+import { openHistory, STATE_FOLDER } from '../node/backup-folder.ts';
+import { Complaint, usageError } from '../shared/errors.ts';
+import { openKeyFile } from '../shared/key-files.ts';
+import { nodeArgument } from '../shared/network.ts';
+import type { OptionsOf } from '../shared/options.ts';
+import { note, writeLine } from '../shared/output.ts';
+import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
+import { epochsOf } from '../shared/votes.ts';
+
+const ANSWER_MS_MAX = 60_000;
+
+const define = () =>
+  new Command('set-aside')
+    .description("move a stopped node's state aside, if its log, a backup or the other nodes can supply a new one")
+    .addArgument(nodeArgument())
+    .option('--from <backup>', "take the state of any member's backup, or of its folder `data`")
+    .option('--passphrase-file <file>', "opens the node's key, to ask the others on a closed chain")
+    .option('--force', 'even if no source is found, or the state in the backup is not certified')
+    .addHelpText(
+      'after',
+      '\nExamples:\n  $ synod app set-aside net/node-3\n  $ synod app set-aside --from /var/backups/synod',
+    );
+
+type Options = OptionsOf<typeof define>;
+
+export const setAsideCommand = () => define().action(setAside);
+
+/** [APP-27] */
+async function setAside(node: string | undefined, options: Options): Promise<void> {
+  const files = await ownFilesOf(node);
+  const config = withLastApp(files.config);
+  const host = appHostOf(config);
+  if (host === null) throw usageError('this node has no application', `Name it in ${config.file}.`);
+  const move = async (source: string) => {
+    await writeLine(`the old state is in ${await host.setAside()}; delete it when a state is certified again`);
+    await writeLine(`next: start the node; its new state comes from ${source}`);
+  };
+  if (!hasRun(config)) return move('the other nodes');
+  // The lock of the log excludes a running node.
+  await withOwnLog(files, null, async ({ log }) => move(await sourceOf(files, log, options)));
+}
+
+async function sourceOf(files: OwnFiles, log: LogStore, options: Options): Promise<string> {
+  const { dataDir } = files.config;
+  const first = contiguousFrom(log);
+  if (options.from !== undefined) {
+    const folder = join(await openHistory(options.from, files), STATE_FOLDER);
+    const saved = readSaved(folder);
+    if (saved === null || saved.height + 1 < first)
+      throw noSource(`this log begins at block ${first}, and ${options.from} has no state that reaches it`);
+    if (!isCertified(saved, epochsOf(files)) && options.force !== true)
+      throw noSource(`the state in ${options.from} is not certified`);
+    await dropPending(dataDir);
+    await fillFolder(pendingFolder(dataDir), async (draft) => cpSync(folder, draft, { recursive: true }));
+  }
+  const pending = readSaved(pendingFolder(dataDir));
+  if (pending !== null && pending.height + 1 >= first) return `the backup's snapshot at height ${pending.height}`;
+  if (first <= 1) return 'its own log';
+  if (options.force === true) return 'the other nodes, if they have one';
+  const peers = await peersOf(files, options);
+  for (const url of peers.urls) {
+    const offer = await peers
+      .talk(url, ANSWER_MS_MAX, (ask) => confirmedOffer(ask, peers, log))
+      .catch((error) => note(`${url}: ${reasonOf(error)}`));
+    if (offer) return `a snapshot of another node, such as ${url}`;
+  }
+  throw noSource(`this log begins at block ${first}, and no other node offers a state that enough members confirm`);
+}
+
+async function peersOf(files: OwnFiles, { passphraseFile }: Options): Promise<Peers> {
+  const { config, keys } = files;
+  const epochs = epochsOf(files);
+  const current = keys.find(({ owner }) =>
+    epochs.last.members.some((each) => equalBytes(each.publicKey, owner.publicKey)),
+  );
+  const key =
+    hasIssuers(epochs.last) || config.reading === 'closed'
+      ? await openKeyFile(current?.path ?? config.key, passphraseFile ?? config.passphraseFile ?? undefined)
+      : SecretKey.generate();
+  return new Peers(config, epochs, () => key, new AbortController().signal);
+}
+
+const noSource = (problem: string): Complaint =>
+  new Complaint({
+    code: 'app-no-source',
+    sentence: `the state stays: ${problem}`,
+    remedy: 'Start the other members with their applications, or give a recent backup of any member as --from.',
+  });

@@ -1,0 +1,137 @@
+// Reads a backup: its description, the check that it is whole and cannot vote twice, and the numbered backups of `--keep`.
+
+import { createHash, type Hash } from 'node:crypto';
+import { createReadStream, existsSync, lstatSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
+import { isAbsolute, join, relative, resolve, sep } from 'node:path';
+import { z } from 'zod';
+import { parseAs } from '../../client/ledger/state-statement.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
+import { NAME_PATTERN } from '../../protocol/chain/genesis.ts';
+import { contentOf } from '../../storage/files.ts';
+import { Complaint } from '../shared/errors.ts';
+import { findNode } from '../shared/network.ts';
+import { CONFIG_FILE, DATA_DIRECTORY } from '../shared/network-files.ts';
+import { type OwnFiles, ownFilesOf } from '../shared/own-keys.ts';
+
+/** In a backup's folder `data`, which holds no secret. */
+export const MANIFEST_FILE = 'backup.json';
+export const STATE_FOLDER = 'app';
+
+const manifestSchema = z.object({
+  chainId: z.string(),
+  member: z.string().regex(NAME_PATTERN),
+  /** Null without a log. `time` is that of the last block. */
+  log: z.object({ from: z.int(), to: z.int(), time: z.int().min(0).max(8e15).nullable() }).nullable(),
+  /** By path, relative to `data`. */
+  sha256: z.record(z.string().regex(/^(\.\.\/)?\w[\w.-]*$/), z.string()),
+});
+export type Manifest = z.output<typeof manifestSchema>;
+
+/** Returns null if the file is damaged, or the backup is of release 0.1.0. */
+export function readManifest(data: string): Manifest | null {
+  const file = join(data, MANIFEST_FILE);
+  return existsSync(file) ? parseAs(manifestSchema, readFileSync(file, 'utf8')) : null;
+}
+
+export async function writeManifest(data: string, manifest: Omit<Manifest, 'sha256'>, paths: readonly string[]) {
+  const sha256: Manifest['sha256'] = {};
+  for (const path of paths) if (existsSync(join(data, path))) sha256[path] = await digestOf(join(data, path));
+  writeFileSync(join(data, MANIFEST_FILE), `${JSON.stringify({ ...manifest, sha256 }, null, 2)}\n`);
+}
+
+async function digestOf(root: string): Promise<string> {
+  const add = async (hash: Hash, path: string): Promise<Hash> => {
+    hash.update(`${relative(root, path)}\n`);
+    if (lstatSync(path).isDirectory()) for (const name of contentOf(path).sort()) await add(hash, join(path, name));
+    else for await (const chunk of createReadStream(path)) hash.update(chunk);
+    return hash;
+  };
+  return (await add(createHash('sha256'), root)).digest('hex');
+}
+
+/** [REC-26] @throws Complaint backup-damaged */
+export async function verifyFiles(data: string, isWanted = (_path: string) => true): Promise<void> {
+  const manifest = readManifest(data);
+  if (manifest === null && existsSync(join(data, MANIFEST_FILE))) throw damaged(join(data, MANIFEST_FILE));
+  for (const [name, digest] of Object.entries(manifest?.sha256 ?? {})) {
+    const path = join(data, name);
+    if (isWanted(name) && (!existsSync(path) || (await digestOf(path)) !== digest)) throw damaged(path);
+  }
+}
+
+/** Returns the backups that `--keep` has written into a folder, the oldest first. Numbers order them, since a clock may be wrong. */
+export const numberedIn = (folder: string): string[] =>
+  contentOf(folder)
+    .filter((name) => /^backup-\d{6}$/.test(name))
+    .sort()
+    .map((name) => resolve(folder, name));
+
+/** Returns the newest complete backup in the folder, or the folder itself if it has none. */
+export const newestIn = (folder: string): string =>
+  numberedIn(folder).findLast((each) => existsSync(join(each, CONFIG_FILE))) ?? resolve(folder);
+
+/** [REC-7] Accepts only a self-contained directory with a quarantined sign-state for each key. */
+export async function openBackup(from: string, find = findNode): Promise<OwnFiles> {
+  const files = await ownFilesOf(join(from, CONFIG_FILE), find);
+  const { config, keys } = files;
+  for (const path of [config.genesis, config.key, config.nextKey ?? config.key, config.dataDir])
+    if (!isInside(from, path)) throw refused(`it names ${path}, which is not in it`);
+  for (const { signState, owner } of keys) {
+    const found = isInside(from, signState) ? await inspectSignState(signState, owner) : undefined;
+    if (found === undefined) throw refused(`${signState} is missing`);
+    if (!found.quarantined)
+      throw refused(`${signState} is not from a backup: it may be older than what the key has signed`);
+  }
+  refuseLinksIn(from);
+  return files;
+}
+
+/** Returns the verified folder `data` of any member's backup. `path` is that folder, the backup, or a folder of numbered backups. */
+export async function openHistory(path: string, { genesis }: OwnFiles): Promise<string> {
+  const inner = join(newestIn(path), DATA_DIRECTORY);
+  const data = existsSync(inner) ? inner : resolve(path);
+  const manifest = readManifest(data);
+  if (!manifest?.log) throw refused(`${path} has no log`, 'Give the folder `data` of a `synod backup --with-log`.');
+  if (manifest.chainId !== toHex(genesis.chainId))
+    throw refused(`${path} is of another chain`, 'Give a backup of a member of this network.');
+  refuseLinksIn(data);
+  await verifyFiles(data, (name) => !name.startsWith('../'));
+  return data;
+}
+
+/** A backup holds files and directories only. A link could lead to any file of this host. */
+function refuseLinksIn(directory: string): void {
+  for (const name of contentOf(directory)) {
+    const path = join(directory, name);
+    const entry = lstatSync(path);
+    if (entry.isDirectory()) refuseLinksIn(path);
+    else if (!entry.isFile()) throw refused(`${path} is a link, or not a regular file`);
+  }
+}
+
+/** True if the path exists and is inside the directory, after resolving symbolic links. */
+export function isInside(directory: string, path: string): boolean {
+  if (!existsSync(path)) return false;
+  const way = relative(realpathSync(directory), realpathSync(path));
+  return !isAbsolute(way) && way.split(sep)[0] !== '..';
+}
+
+export const blocksInWords = ({ from, to, time }: NonNullable<Manifest['log']>): string =>
+  from > to
+    ? 'no block'
+    : `blocks ${from} to ${to}${time === null ? '' : `, the last of ${new Date(time).toISOString()}`}`;
+
+const damaged = (path: string): Complaint =>
+  new Complaint({
+    code: 'backup-damaged',
+    sentence: `${path} is missing, or not as \`synod backup\` wrote it`,
+    remedy:
+      'Copy the backup again, or take an older one. A command that opens its log changes it too; `restore --force` takes it as it is.',
+  });
+
+const refused = (
+  problem: string,
+  remedy = 'Restore what `synod backup` wrote; or leave data/sign-state out, put the rest in its place and run `synod repair CONFIG --readmit`.',
+): Complaint =>
+  new Complaint({ code: 'not-a-backup', sentence: `this is not what \`synod backup\` wrote: ${problem}`, remedy });

@@ -1,0 +1,84 @@
+// [LOG-21] Copies a log while a node writes to it, without that node's help. Both engines only append to their files, and delete one only
+// after their manifest has grown. So if the files are opened while no name and no manifest changes, they hold what a crash would have left.
+
+import { closeSync, createReadStream, createWriteStream, fstatSync, openSync, readdirSync, statSync } from 'node:fs';
+import { mkdir } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { setTimeout as pause } from 'node:timers/promises';
+import { StorageError } from '../../storage/errors.ts';
+import { contentOf } from '../../storage/files.ts';
+import { isBackend } from '../../storage/open.ts';
+
+const TRIES_MAX = 200;
+const RETRY_MS = 50;
+const needless = /^(LOCK|LOG(\.old.*)?)$/;
+
+/** An open file stays readable after its deletion. */
+interface Pinned {
+  readonly name: string;
+  readonly fd: number;
+  readonly bytes: number;
+}
+
+/** The log of one moment. The caller must close it. */
+export interface PinnedLog {
+  readonly bytes: number;
+  copyTo(directory: string): Promise<void>;
+  close(): void;
+}
+
+/** Returns the paths of a log's files, relative to its directory. */
+export const logFilesIn = (directory: string): string[] =>
+  contentOf(directory)
+    .flatMap((name) => (isBackend(name) ? readdirSync(join(directory, name)).map((each) => join(name, each)) : name))
+    .filter((name) => !needless.test(basename(name)))
+    .sort();
+
+export async function pinLog(directory: string): Promise<PinnedLog> {
+  for (let tries = 0; tries < TRIES_MAX; tries++) {
+    const files = tryToPin(directory);
+    if (files !== null)
+      return {
+        bytes: files.reduce((sum, { bytes }) => sum + bytes, 0),
+        copyTo: (to) => copy(files, to),
+        close: () => closeAll(files),
+      };
+    await pause(RETRY_MS);
+  }
+  throw new StorageError('storage-read-failed', { reason: `the files in ${directory} change too fast for a copy` });
+}
+
+/** Returns null if the engine has changed its set of files meanwhile. */
+function tryToPin(directory: string): Pinned[] | null {
+  const markOf = (names: string[]) =>
+    names.map((name) => (name.includes('MANIFEST') ? `${name} ${statSync(join(directory, name)).size}` : name)).join();
+  const files: Pinned[] = [];
+  try {
+    const names = logFilesIn(directory);
+    const before = markOf(names);
+    // [LOG-14] A body is durable before its reference, so the files of bodies are measured last.
+    for (const name of names.sort((a, b) => Number(a.startsWith('bodies-')) - Number(b.startsWith('bodies-')))) {
+      const fd = openSync(join(directory, name), 'r');
+      files.push({ name, fd, bytes: fstatSync(fd).size });
+    }
+    return markOf(logFilesIn(directory)) === before ? files.splice(0) : null;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null;
+    throw error;
+  } finally {
+    closeAll(files);
+  }
+}
+
+async function copy(files: readonly Pinned[], to: string): Promise<void> {
+  for (const { name, fd, bytes } of files) {
+    await mkdir(dirname(join(to, name)), { recursive: true, mode: 0o700 });
+    const content = bytes === 0 ? [] : createReadStream('', { fd, autoClose: false, start: 0, end: bytes - 1 });
+    await pipeline(content, createWriteStream(join(to, name), { mode: 0o600 }));
+  }
+}
+
+function closeAll(files: readonly Pinned[]): void {
+  for (const { fd } of files) closeSync(fd);
+}

@@ -1,0 +1,102 @@
+// [REC-25] Gets a snapshot for a backup: from the running node, or else from the application on the stopped node's state.
+
+import { setTimeout as pause } from 'node:timers/promises';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { DIVERGED_MARK } from '../../daemon/app/agreement.ts';
+import type { AppProcess } from '../../daemon/app/app-process.ts';
+import { isCertified, readCertified } from '../../daemon/app/certified.ts';
+import { blockHashIn } from '../../daemon/app/executor.ts';
+import type { AppHost, StartOptions } from '../../daemon/app/host.ts';
+import { type OwnOffer, ownOfferSchema, ownReaderKey } from '../../daemon/app/own-reader.ts';
+import { type Ask, decodeAs, Peers } from '../../daemon/app/peers.ts';
+import { chunksOf } from '../../daemon/app/saved-state.ts';
+import { download } from '../../daemon/app/snapshots.ts';
+import { checkTie } from '../../daemon/app/tie.ts';
+import { printable } from '../../protocol/base/printable.ts';
+import { reasonOf, StorageError } from '../../storage/errors.ts';
+import type { LogStore } from '../../storage/log-store.ts';
+import { localUrl } from '../shared/network.ts';
+import { note } from '../shared/output.ts';
+import { type OwnFiles, withOwnLog } from '../shared/own-keys.ts';
+import { epochsOf } from '../shared/votes.ts';
+
+/** An application that starts, or a quorum that is slow to sign, gets this long. */
+const PATIENCE_MS = 30_000;
+const RETRY_MS = 1_000;
+/** The node limits the time of an export itself. */
+const ANSWER_MS_MAX = 86_400_000;
+
+/** `chunks` is readable until `use` returns. */
+export type UseState<Result> = (offer: OwnOffer | 'unavailable', chunks?: AsyncIterable<Bytes>) => Promise<Result>;
+
+export const startOptionsOf = ({ config, genesis: { chainId, name } }: OwnFiles): StartOptions => ({
+  chain: { chainId, name },
+  callMsMax: config.limits.appCallMsMax,
+});
+
+/** Calls `use` once. The log keeps the blocks above the snapshot until a little after that call. */
+export async function withState<Result>(files: OwnFiles, host: AppHost, use: UseState<Result>): Promise<Result> {
+  for (const deadline = performance.now() + PATIENCE_MS; ; await pause(RETRY_MS)) {
+    const isLate = () => performance.now() > deadline;
+    const done = (await ofRunning(files, use, isLate)) ?? (await ofStopped(files, host, use));
+    if (done !== null) return done.result;
+    if (isLate()) return use('unavailable');
+  }
+}
+
+/** Returns null if the node gives no snapshot now, or may soon give a certified one. */
+async function ofRunning<Result>(files: OwnFiles, use: UseState<Result>, isLate: () => boolean) {
+  const { config } = files;
+  const [key, url] = [ownReaderKey(config), localUrl(config)];
+  if (key === null) return null;
+  const asked = { ...config, peers: new Map(), sources: [{ name: config.member, url }] };
+  const talk = async (ask: Ask) => {
+    const offer = decodeAs(ownOfferSchema, await ask('snapshot', 0));
+    if (typeof offer === 'string') return { result: await use(offer) };
+    if (offer === null || !(isCertified(offer, epochsOf(files)) || isLate())) return null;
+    return { result: await use(offer, download(ask, offer)) };
+  };
+  return new Peers(asked, epochsOf(files), () => key, new AbortController().signal).talk(url, ANSWER_MS_MAX, talk);
+}
+
+/** Returns null if the node runs. The lock of the log keeps it from starting meanwhile. */
+async function ofStopped<Result>(files: OwnFiles, host: AppHost, use: UseState<Result>) {
+  const unavailable = (error: unknown) => {
+    note(printable(reasonOf(error)));
+    return 'unavailable' as const;
+  };
+  return withOwnLog(files, null, async ({ log }) => {
+    const app = await host.start('state', startOptionsOf(files)).catch(unavailable);
+    if (app === 'unavailable') return { result: await use(app) };
+    try {
+      const offer = await offerOf(app, files, host, log).catch(unavailable);
+      if (typeof offer === 'string') return { result: await use(offer) };
+      const snapshot = { ...app.position, chunks: offer.chunks };
+      return {
+        result: await use(
+          offer,
+          chunksOf(offer, (index) => app.chunk(snapshot, index)),
+        ),
+      };
+    } finally {
+      await app.close();
+    }
+  }).catch((error) => {
+    if (error instanceof StorageError && error.code === 'storage-locked') return null;
+    throw error;
+  });
+}
+
+async function offerOf(app: AppProcess, files: OwnFiles, host: AppHost, log: LogStore): Promise<OwnOffer> {
+  const { height } = app.position;
+  const hash = toHex(app.position.hash);
+  if (!app.has.snapshots) return 'no-snapshots';
+  if (height === 0) return 'empty';
+  await checkTie(host, app, { chainId: files.genesis.chainId, hashAt: (at) => blockHashIn(log, at) });
+  const block = await blockHashIn(log, height);
+  if (block === undefined) throw new Error(`the state is at height ${height}, which the log lacks`);
+  const record = readCertified(files.config.dataDir);
+  const known = record?.blockHash === toHex(block) ? record : { hash, epoch: 0, statements: [] };
+  if (known.hash !== hash || (await host.readNote(DIVERGED_MARK)) !== null) return 'diverged';
+  return { ...known, height, blockHash: toHex(block), chunks: (await app.take()).chunks };
+}

@@ -1,0 +1,67 @@
+// A snapshot on disk, as a backup holds it: a folder with one file for each chunk, and one that describes them.
+
+import { existsSync, readFileSync } from 'node:fs';
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { z } from 'zod';
+import { bytesOf, parseAs } from '../../client/ledger/state-statement.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { reasonOf } from '../../storage/errors.ts';
+import { certifiedSchema } from './certified.ts';
+import type { AppHost, Slot, StartOptions } from './host.ts';
+import { offerSchema, restoreInto } from './snapshots.ts';
+import { noteTie } from './tie.ts';
+
+const DESCRIPTION = 'snapshot.json';
+
+/** The statements may be too few: ask `isCertified`. */
+export const savedSchema = certifiedSchema.extend(offerSchema.shape);
+export type SavedState = z.output<typeof savedSchema>;
+
+/** The snapshot that the node restores at its next start. */
+export const pendingFolder = (dataDir: string): string => join(dataDir, 'app-snapshot');
+export const dropPending = (dataDir: string) => rm(pendingFolder(dataDir), { recursive: true, force: true });
+
+export function readSaved(folder: string): SavedState | null {
+  const file = join(folder, DESCRIPTION);
+  return existsSync(file) ? parseAs(savedSchema, readFileSync(file, 'utf8')) : null;
+}
+
+export async function writeSaved(folder: string, state: SavedState, chunks: AsyncIterable<Bytes>): Promise<void> {
+  await mkdir(folder, { mode: 0o700 });
+  let index = 0;
+  for await (const chunk of chunks) await writeFile(join(folder, String(index++)), chunk, { mode: 0o600 });
+  await writeFile(join(folder, DESCRIPTION), JSON.stringify(state), { mode: 0o600 });
+}
+
+export async function* chunksOf({ chunks }: SavedState, read: (index: number) => Promise<Bytes>) {
+  for (let index = 0; index < chunks; index++) yield await read(index);
+}
+
+export async function restoreSaved(
+  host: AppHost,
+  slot: Slot,
+  options: StartOptions,
+  folder: string,
+  state: SavedState,
+) {
+  const chunks = chunksOf(state, (index) => readFile(join(folder, String(index))));
+  await restoreInto(host, slot, options, { ...state, hash: bytesOf(state.hash) }, chunks);
+  await noteTie(host, options.chain.chainId, state, slot);
+}
+
+/** [APP-26] Makes a pending snapshot the state, unless the state is as high. Returns the snapshot if it did. */
+export async function adoptPending(host: AppHost, options: StartOptions, dataDir: string): Promise<SavedState | null> {
+  const folder = pendingFolder(dataDir);
+  const state = readSaved(folder);
+  if (state === null) return null;
+  const app = await host.start('state', options);
+  await app.close();
+  if (app.position.height >= state.height) return null;
+  await host.clearDraft();
+  await restoreSaved(host, 'draft', options, folder, state).catch((error) => {
+    throw new Error(`the snapshot in ${folder} is not restored; delete it to go on without it: ${reasonOf(error)}`);
+  });
+  await host.adoptDraft();
+  return state;
+}

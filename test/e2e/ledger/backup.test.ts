@@ -1,0 +1,140 @@
+// A closed, pruned ledger: what holds the log, backups of running and stopped nodes, and the loss of all four hosts.
+// Suite: long, 50 s.
+
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { readManifest, writeManifest } from '../../../cli/node/backup-folder.ts';
+import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
+import { toHex } from '../../../crypto/bytes.ts';
+import { modulePath } from '../../../daemon/own-files.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
+import { hashOf } from '../../support/counter-app.ts';
+import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
+import { Program } from '../../support/program.ts';
+import { testdir } from '../../support/testdir.ts';
+
+t.setTimeout(0);
+
+t.test('a ledger comes back from its backups', async (t) => {
+  const net = new EpochNet(t, testdir(t));
+  const { ok, synod, eventually } = net;
+  await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
+  const names = [0, 1, 2, 3].map((i) => `node-${i}`);
+  const path = (...parts: string[]) => join(net.dir, ...parts);
+  const key = SecretKey.generate();
+  for (const name of names) {
+    const config = net.config(name);
+    const http = { ...config.http, roles: { read: { access: 'open' } } };
+    const closed = { reading: 'closed', clients: { test: toHex(key.publicKey) }, recorderMiB: 0 };
+    writeFileSync(path('net', name, 'config.json'), JSON.stringify({ ...config, http, ...closed }));
+    mkdirSync(path('net', name, 'data/app'));
+  }
+  writeFileSync(path('net/node-2/data/app/durable'), '5');
+  writeFileSync(path('net/node-3/data/app/plain'), '');
+  const main = modulePath('test/support/hosts/short-log.ts');
+  const start = (name: string) => net.nodes.set(name, new Program([`net/${name}/config.json`], { cwd: net.dir, main }));
+  names.forEach(start);
+  await net.inEpoch(0, names);
+  const genesis = readFileSync(path('net/genesis.json'));
+  const replicas = names.map((name) => ({ name, url: `ws://127.0.0.1:${net.config(name).listen.port}` }));
+  const client = await connect({ genesis, replicas, key });
+  t.teardown(() => client.close());
+  /** The height of each transaction. */
+  const ordered: number[] = [];
+  const order = async (count: number) => {
+    for (let i = 0; i < count; i++) ordered.push((await client.submit(Buffer.from('one'))).height);
+  };
+  const get = async (name: string, route: string) =>
+    JSON.parse(await (await fetch(`${net.api(name)}/v1/${route}`)).text());
+  const lowest = async (name: string) => (await net.status(name))?.lowest ?? 0;
+  const executed = (name: string) =>
+    eventually(`${name} has executed`, async () => {
+      const why = await get(name, 'why').catch(() => null);
+      return why?.appState?.certified >= ordered.at(-1)! && !why.app;
+    });
+  const held = async (name: string) =>
+    (await get(name, 'why')).causes.find(({ code }: { code: string }) => code === 'log-held');
+
+  await order(40);
+  for (const name of names) await executed(name);
+  await eventually('pruned', async () => (await lowest('node-0')) > 16 && (await lowest('node-1')) > 16);
+  await eventually('APP-21', async () => (await lowest('node-2')) === 5 && (await held('node-2')) !== undefined);
+  t.match(await held('node-2'), { stage: 'durable', height: 5 }, 'APP-24');
+  t.match([await lowest('node-3'), await held('node-3')], [1, { stage: 'whole' }], 'APP-22');
+  rmSync(path('net/node-2/data/app/durable'));
+
+  const [old, plain, whole] = await Promise.all([
+    ok('backup', 'net/node-1', '--out', 'backup/node-1', '--with-log'),
+    ok('backup', 'net/node-2', '--out', 'backup/node-2'),
+    ok('backup', 'net/node-3', '--out', 'backup/node-3', '--check'),
+  ]);
+  t.match(old.stdout, /and the application's certified state at height 4\d/, 'APP-25 REC-25');
+  t.match(plain.stdout, /without its log and its application's state/);
+  t.match(whole.stdout, /blocks 1 to .* builds its state again .* would restore/);
+
+  await order(40);
+  await eventually('APP-21: durable now', async () => (await lowest('node-2')) > 48);
+  const rotate = ['backup', 'net/node-0', '--out', 'backup/node-0', '--keep', '1'];
+  await ok(...rotate);
+  let isBusy = true;
+  const load = (async () => {
+    while (isBusy) await order(1).then(() => get('node-0', `results/${ordered.at(-1)}`));
+  })();
+  t.match((await ok(...rotate, '--check')).stdout, /'s certified state.* would restore/, 'under load');
+  isBusy = false;
+  await load;
+  t.same(readdirSync(path('backup/node-0')), ['backup-000002'], 'REC-28');
+  const newest = 'backup/node-0/backup-000002/data';
+  const manifest = readManifest(path(newest))!;
+
+  cpSync(path('backup/node-1'), path('forged'), { recursive: true });
+  const chunk = path('forged/data/app/1');
+  writeFileSync(chunk, readFileSync(chunk, 'utf8').replace('"count":', '"count":1'));
+  t.match(await synod('restore', 'forged', '--to', 'nowhere'), { stderr: /data\/app .*\[backup-damaged\]/ }, 'REC-26');
+  await writeManifest(path('forged/data'), readManifest(path('forged/data'))!, []);
+  t.match(await synod('backup', '--check', 'forged'), { code: 3, stderr: /\[backup-unproven\]/ }, 'REC-27');
+
+  await order(2);
+  for (const name of names) await executed(name);
+  await net.stop('node-1');
+  t.match((await ok('app', 'set-aside', 'net/node-1')).stdout, /from a snapshot of another node/, 'APP-27');
+  await Promise.all(names.map(net.stop));
+  t.match(await synod('app', 'set-aside', 'net/node-2'), { stderr: /\[app-no-source\]/ }, 'APP-27: nobody answers');
+  t.match(await synod('backup', 'net/node-1', '--out', 'x', '--with-log'), { stderr: /\[backup-without-state\]/ });
+  t.match((await ok('backup', 'net/node-2', '--out', 'stopped', '--check')).stdout, /'s certified state/, 'REC-25');
+  t.match(await synod('app', 'set-aside', 'net/node-1', '--from', 'backup/node-1'), { stderr: /\[app-no-source\]/ });
+  await ok('app', 'set-aside', 'net/node-1', '--from', 'stopped');
+  start('node-1');
+  await eventually('APP-26: no peer is needed', async () => {
+    const why = await get('node-1', 'why').catch(() => null);
+    return why?.appState?.executed >= ordered.at(-1)!;
+  });
+  await net.stop('node-1');
+
+  // All hosts burn, and `stopped` with them.
+  const last = manifest.log!.to;
+  await Promise.all(
+    names.map(async (name) => {
+      rmSync(path('net', name), { recursive: true });
+      const { stdout } = await ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key', '--history', newest);
+      t.match(stdout, `every block after ${last} is lost`, 'REC-29 REC-30');
+      await ok('recover', 'seal', `net/${name}`, '--out', `${name}.memory`);
+    }),
+  );
+  const keys = names.flatMap((name) => ['--key', `${name}=net/${name}/new.key`]);
+  const memories = names.map((name) => `${name}.memory`);
+  await synod('recover', 'draft', ...memories, ...keys, ...GENESIS, '--out', 'recovery.json', '--force');
+  for (const name of names) await ok('member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
+  for (const name of names.slice(1))
+    await ok('control', 'sign', 'recovery.json', '--key', `net/operators/${name}.key`, ...GENESIS);
+  await Promise.all(
+    names.map((name) => ok('recover', 'accept', 'recovery.json', '--config', `net/${name}/config.json`)),
+  );
+  names.forEach(start);
+  await net.inEpoch(1, names);
+  const recoveries = [Buffer.from(readFileSync(path('net/node-0/recoveries'), 'utf8').trim(), 'hex')];
+  const proof = await certifiedQuery({ genesis, recoveries, urls: names.map(net.api), path: 'count', height: last });
+  const count = ordered.filter((height) => height <= last).length;
+  t.same(Buffer.from(verifyState(proof, genesis, { recoveries }).hash), hashOf(count), 'only later blocks are lost');
+});
