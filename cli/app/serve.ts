@@ -1,7 +1,7 @@
 // `synod app serve`: runs an application for a node that belongs to another user (ADR 31).
 
 import { once } from 'node:events';
-import { accessSync, chmodSync, constants, lstatSync, rmSync } from 'node:fs';
+import { accessSync, chmodSync, constants, existsSync, lstatSync, rmSync } from 'node:fs';
 import { createConnection } from 'node:net';
 import { resolve } from 'node:path';
 import { Command } from 'commander';
@@ -9,7 +9,8 @@ import { ChildHost } from '../../daemon/app/host.ts';
 import { Supervisor } from '../../daemon/app/supervisor.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { makeDirectory } from '../../storage/files.ts';
-import { usageError } from '../shared/errors.ts';
+import { appMissing, usageError } from '../shared/errors.ts';
+import { becomeOwnerOf } from '../shared/owner.ts';
 
 /** Some versions of Node silently cut a longer path. */
 const SOCKET_PATH_BYTES_MAX = 103;
@@ -30,6 +31,8 @@ async function serve(module: string, { state, socket }: { state: string; socket:
   const host = new ChildHost(resolve(module), resolve(state));
   const supervisor = new Supervisor(host, (text) => process.stdout.write(text));
   const stopped = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
+  becomeOwnerOf(state);
+  if (!existsSync(host.module)) throw appMissing(host.module);
   await orRefuse('the module', 'Give a file that this user can read; the unit takes it from SYNOD_APP.', () =>
     accessSync(host.module, constants.R_OK),
   );

@@ -1,7 +1,7 @@
 // `synod recover`: lets operators restart a network that has lost its quorum of sign-states (docs/explain/adr/0013-recovery.md). They seal and
 // collect the surviving state, sign the epoch's end and the next members, and give every member the hash of that recovery.
 
-import { appendFile, mkdir } from 'node:fs/promises';
+import { mkdir } from 'node:fs/promises';
 import { Command } from 'commander';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -33,7 +33,7 @@ import {
   recoveryIn,
 } from '../../protocol/verify/verify.ts';
 import { decodeCertificate, encodeCertificate, isRefusal } from '../../protocol/wire/codec.ts';
-import { writeWhole } from '../../storage/files.ts';
+import { replaceText, writeWhole } from '../../storage/files.ts';
 import { isChainFile, readChainFile } from '../shared/chain-file.ts';
 import { inOrder, readControlFile, writeControlFile } from '../shared/control-file.ts';
 import { learnFrom, loadEpochs, notProved, ownEpochsFile } from '../shared/epochs-file.ts';
@@ -43,6 +43,7 @@ import { announceDefault, findGenesis, locate, offlineCommand, type Where } from
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
+import { becomeUserOf } from '../shared/owner.ts';
 import { refused } from './control.ts';
 import { planInWords, planOf } from './epoch-plan.ts';
 import { addressOf, keyOf, nameOf } from './member.ts';
@@ -254,11 +255,10 @@ async function accept(file: string, where: Where): Promise<void> {
   const { config, genesisFile } = locate(where);
   const { genesis } = findGenesis(where);
   const trust = async (hashes: readonly Bytes[]) => {
-    const known = (genesis.recoveries ?? []).map(toHex);
-    for (const hash of hashes.map(toHex).reverse()) {
-      if (!known.includes(hash)) await appendFile(recoveriesFile(genesisFile), `${hash}\n`);
-      await writeLine(`accepted: recovery ${hash}`);
-    }
+    if (config !== null) becomeUserOf(config);
+    const all = new Set([...(genesis.recoveries ?? []), ...hashes.toReversed()].map(toHex));
+    await replaceText(recoveriesFile(genesisFile), [...all, ''].join('\n'));
+    for (const hash of hashes.toReversed()) await writeLine(`accepted: recovery ${toHex(hash)}`);
   };
   if (/^[0-9a-f]{64}$/.test(file)) return trust([bytesOf(file)]);
   const control = readControlFile(file);

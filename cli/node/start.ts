@@ -10,7 +10,7 @@ import { asksToEnd, inWords, onSignals } from '../../daemon/signals.ts';
 import { createLogs, reloadLevel } from '../../daemon/telemetry/logging.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { Complaint, EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
+import { appMissing, EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
 import { announceDefault, findNode, isEmptyPlace, nodeArgument } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
 
@@ -78,12 +78,7 @@ async function start(
       'both a module and a socket are given for the application',
       'Remove `--app`, or `app` from the config.',
     );
-  if (config.app !== undefined && !existsSync(config.app))
-    throw new Complaint({
-      code: 'app-missing',
-      sentence: `the application ${config.app} does not exist`,
-      remedy: 'Give the path of its JavaScript module.',
-    });
+  if (config.app !== undefined && !existsSync(config.app)) throw appMissing(config.app);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   // A later epoch may have other members, which the log names.
   const problem =

@@ -128,6 +128,14 @@ export class Complaint extends Error {
 export const usageError = (sentence: string, remedy = '`synod --help` lists the commands.'): Complaint =>
   new Complaint({ code: 'usage', sentence, remedy });
 
+/** [OPS-19] */
+export const appMissing = (module: string): Complaint =>
+  new Complaint({
+    code: 'app-missing',
+    sentence: `the application ${module} does not exist`,
+    remedy: 'Give the path of its JavaScript module; the unit takes it from SYNOD_APP. Is its volume mounted?',
+  });
+
 const remedies: Record<ConfigProblem['refused'], string> = {
   'config-unreadable': 'Give the path of a config.json as `synod init` writes it, readable for this user.',
   'config-invalid': 'Correct this field; docs/reference/config.md lists all of them.',

@@ -17,7 +17,7 @@ import { orComplain, usageError } from './errors.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
 import { type OptionsOf, urlHost } from './options.ts';
 import { note } from './output.ts';
-import { becomeOwnerOf } from './owner.ts';
+import { becomeUserOf } from './owner.ts';
 import { useTokensIn } from './replica-http.ts';
 
 // ---- the command line -------------------------------------------------------------------------------------------
@@ -157,7 +157,7 @@ export function announceDefault(where: Where): void {
 /** Returns the config of one node, and [OPS-16] makes root the node's user. Throws if the path names a whole network. */
 export function findNode(node: Where | string | undefined): NodeConfig {
   const config = readNode(node);
-  becomeOwnerOf(config.key, config.signState, config.dataDir);
+  becomeUserOf(config);
   return config;
 }
 

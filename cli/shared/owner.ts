@@ -1,6 +1,7 @@
 // [OPS-16] Under sudo, a command becomes the user of the node before it touches the node's files. That user could not open root's files.
 
 import { existsSync, statSync } from 'node:fs';
+import type { NodeConfig } from '../../daemon/config.ts';
 import { note } from './output.ts';
 
 /** If this process is root, it becomes the owner of the first path that exists, for good. A container's secret does not count. */
@@ -16,3 +17,5 @@ export function becomeOwnerOf(...paths: readonly string[]): void {
   process.setuid!(uid);
   note(`running as user ${uid}, who owns ${path}; that user needs access to every path of this command`);
 }
+
+export const becomeUserOf = ({ key, signState, dataDir }: NodeConfig): void => becomeOwnerOf(key, signState, dataDir);

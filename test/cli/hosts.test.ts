@@ -110,6 +110,7 @@ t.test("[OPS-16] root leaves only files of the node's user", { skip }, async (t)
     `token create ops ${node} --role read`,
     `keys generate ${at('new.key')} --sign-state --network ${node} --unsealed`,
     `keys seal ${at('new.key')} --passphrase-file pass`,
+    `recover accept ${'ab'.repeat(32)} --network ${node}`,
     `backup ${node} --out backup`,
     'restore backup --to restored --force',
   ])
@@ -140,5 +141,7 @@ t.test('[OPS-19] a start before the mount creates nothing, and may be repeated',
   fs.mkdirSync(at('data'));
   t.match(await synod(['start', node]), { code: 1, stderr: /guard-missing/ }, 'the data is missing');
   t.match(await synod(['start', at('data')]), { code: 1, stderr: /config-unreadable/ }, 'the whole node is missing');
+  const serve = ['app', 'serve', at('data/main.js'), '--state', at('data/state'), '--socket', 'socket'];
+  t.match(await synod(serve), { code: 1, stderr: /app-missing/ }, 'the application is missing');
   t.strictSame(fs.readdirSync(at('data')), []);
 });
