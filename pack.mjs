@@ -50,8 +50,8 @@ try {
       'CHANGELOG.md',
       'SECURITY.md',
       ...['dist/commit'].filter(existsSync),
-      // The scripts and the Dockerfile work only at the top of a release folder.
-      ...filesIn('deploy').filter((path) => !/(\.sh|\.mjs|Dockerfile)$/.test(path)),
+      // The scripts and the files for containers work only at the top of a release folder.
+      ...filesIn('deploy').filter((path) => !/(\.sh|\.mjs|Dockerfile|compose\.yaml)$|\bhelm\b/.test(path)),
       ...['dist/www', 'docs', 'examples', 'test/fixtures/bitcoin-block-413567'].flatMap(filesIn),
     ],
   });

@@ -40,8 +40,10 @@ for (const [to, from] of Object.entries({
   'synod-backup.service': 'deploy/synod-backup.service',
   'synod-backup.timer': 'deploy/synod-backup.timer',
   Dockerfile: 'deploy/Dockerfile',
+  'compose.yaml': 'deploy/compose.yaml',
+  helm: 'deploy/helm',
 }))
-  fs.cpSync(from, join(folder, to), { dereference: true });
+  fs.cpSync(from, join(folder, to), { recursive: true, dereference: true });
 fs.writeFileSync(join(folder, 'sbom.cdx.json'), `${JSON.stringify(billOfMaterials(), null, 2)}\n`);
 const files = fs.readdirSync(folder, { recursive: true }).filter((path) => fs.statSync(join(folder, path)).isFile());
 writeChecksums(folder, files);

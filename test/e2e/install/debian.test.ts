@@ -98,7 +98,7 @@ const enter = (...args: string[]) =>
     env: { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' },
   });
 const contained = (...command: string[]) =>
-  enter('run', volume, step('VOLUME'), step('USER'), step('WORKDIR'), step('ENV'), ...command);
+  enter('run', step('USER'), step('WORKDIR'), `${volume}:${step('VOLUME')}`, '--', step('ENV'), ...command);
 const shell = (script: string) => contained('sh', '-ec', script);
 const start = () => contained(...words('ENTRYPOINT'), ...words('CMD'));
 const childOf = async (pid: number | undefined) => (await run('pgrep', ['-P', `${pid}`])).stdout.trim();

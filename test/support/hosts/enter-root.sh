@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs a command as process 1 in a root folder, as a container runtime would. All mounts are in a private namespace.
 # Usage: enter-root.sh ROOT build CONTEXT TARGET COMMAND...
-#        enter-root.sh ROOT run VOLUME TARGET USER WORKDIR COMMAND...
+#        enter-root.sh ROOT run USER WORKDIR [VOLUME:TARGET]... -- COMMAND...
 #        enter-root.sh ROOT boot CGROUP
 set -eu
 [ $$ -eq 1 ] || exec setpriv --pdeathsig KILL unshare --mount --propagation private --pid --ipc --uts --kill-child sh "$0" "$@"
@@ -20,10 +20,15 @@ build)
   exec chroot "$root" "$@"
   ;;
 run)
-  mount --bind "$1" "$root$2"
+  user=$1 workdir=$2
+  shift 2
+  while [ "$1" != -- ]; do
+    mkdir -p "$root${1##*:}"
+    mount --bind "${1%:*}" "$root${1##*:}"
+    shift
+  done
+  shift
   mount -o remount,bind,ro "$root"
-  user=$3 workdir=$4
-  shift 4
   exec chroot "$root" setpriv --reuid "${user%:*}" --regid "${user#*:}" --clear-groups --no-new-privs --pdeathsig KILL \
     env -C "$workdir" "$@"
   ;;

@@ -1,0 +1,104 @@
+{{- $image := required "image: name the image that you built from the release folder" .Values.image }}
+{{- $app := .Values.app }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "synod.labels" . | nindent 4 }}
+spec:
+  # A second pod would be a second member, with its own key and address: install the chart again instead.
+  replicas: 1
+  serviceName: {{ .Release.Name }}
+  # Otherwise a pod that is not ready is never replaced, not even by one in maintenance.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "synod.labels" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "synod.labels" . | nindent 8 }}
+    spec:
+      # With a token, the application could read the Secret. With links, a Service named synod would set variables SYNOD_*.
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 30
+      imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      affinity: {{ toJson .Values.affinity }}
+      securityContext:
+        runAsNonRoot: true
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      containers:
+        - name: node
+          image: {{ $image | quote }}
+          securityContext: {{- include "synod.rights" 10001 | nindent 12 }}
+          resources: {{ toJson .Values.resources }}
+          ports:
+            - { name: listen, containerPort: {{ .Values.ports.listen }} }
+            - { name: http, containerPort: {{ .Values.ports.http }} }
+          volumeMounts:
+            - { name: node, mountPath: /var/lib/synod }
+            - { name: node-tmp, mountPath: /tmp }
+            {{- if .Values.passphraseSecret }}
+            - { name: passphrase, mountPath: /etc/synod, readOnly: true }
+            {{- end }}
+            {{- if .Values.backupClaim }}
+            - { name: backups, mountPath: /var/backups/synod }
+            {{- end }}
+            {{- if $app.module }}
+            - { name: socket, mountPath: /run/synod-app }
+            {{- end }}
+          {{- if .Values.maintenance }}
+          command: [sh, -c, 'trap "exit 0" TERM; sleep infinity & wait']
+          {{- else }}
+          args:
+            - start
+            - config.json
+            {{- if .Values.observe }}
+            - --observe
+            {{- end }}
+            {{- if .Values.passphraseSecret }}
+            - --passphrase-file=/etc/synod/passphrase
+            {{- end }}
+            {{- if $app.module }}
+            - --app-socket=/run/synod-app/app.sock
+            {{- end }}
+          # Each probe starts Node. A start may take ten minutes, for a log that needs repair.
+          startupProbe: { exec: { command: [synod, probe] }, periodSeconds: 5, timeoutSeconds: 20, failureThreshold: 120 }
+          livenessProbe: { exec: { command: [synod, probe] }, periodSeconds: 30, timeoutSeconds: 20, failureThreshold: 4 }
+          readinessProbe: { exec: { command: [synod, probe, --ready] }, periodSeconds: 10, timeoutSeconds: 20 }
+          {{- end }}
+        {{- if $app.module }}
+        # The application sees neither the node's volume, nor its Secret, nor its processes.
+        - name: app
+          image: {{ $app.image | default $image | quote }}
+          securityContext: {{- include "synod.rights" 10002 | nindent 12 }}
+          resources: {{ toJson $app.resources }}
+          env: {{ toJson $app.env }}
+          workingDir: /var/lib/synod-app
+          args: [app, serve, {{ $app.module | quote }}, --state=/var/lib/synod-app, --socket=/run/synod-app/app.sock]
+          volumeMounts:
+            - { name: app, mountPath: /var/lib/synod-app }
+            - { name: app-tmp, mountPath: /tmp }
+            - { name: socket, mountPath: /run/synod-app }
+        {{- end }}
+      volumes:
+        - { name: node-tmp, emptyDir: {} }
+        - { name: app-tmp, emptyDir: {} }
+        - { name: socket, emptyDir: { medium: Memory, sizeLimit: 1Mi } }
+        {{- with .Values.passphraseSecret }}
+        - { name: passphrase, secret: { secretName: {{ . | quote }}, defaultMode: 288 } } # mode 0440
+        {{- end }}
+        {{- with .Values.backupClaim }}
+        - { name: backups, persistentVolumeClaim: { claimName: {{ . | quote }} } }
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata: { name: node }
+      spec: {{- include "synod.claim" .Values.volume | nindent 8 }}
+    {{- if $app.module }}
+    - metadata: { name: app }
+      spec: {{- include "synod.claim" $app.volume | nindent 8 }}
+    {{- end }}

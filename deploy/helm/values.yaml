@@ -1,0 +1,47 @@
+# The steps are in docs/how-to/run-in-kubernetes.md. One release of this chart is one node.
+
+# Required: the image of the release folder's Dockerfile, best named by its digest.
+image: ""
+imagePullSecrets: []
+
+# True: the node does not run, and its container waits for `kubectl exec`. For founding, restore and repair.
+maintenance: false
+# True: follow the chain while this node is not a member.
+observe: false
+# A Secret whose key `passphrase` opens the node's keys. Empty if they are not sealed.
+passphraseSecret: ""
+
+# The ports of the node's config.
+ports:
+  listen: 7000
+  http: 8000
+# How the other members reach the port `listen`.
+service:
+  type: ClusterIP
+  annotations: {}
+
+# The node's files. The storage class must keep synced writes.
+volume:
+  size: 20Gi
+  storageClass: ""
+# An existing claim that the node's container sees as /var/backups/synod.
+backupClaim: ""
+
+resources:
+  requests: { cpu: "1", memory: 1Gi }
+nodeSelector: {}
+tolerations: []
+affinity: {}
+
+# The application runs in a second container, if `module` is set.
+app:
+  # The module's path in the image.
+  module: ""
+  # An image that adds the module to the node's image. Default: the node's image.
+  image: ""
+  env: []
+  volume:
+    size: 20Gi
+    storageClass: ""
+  resources:
+    requests: { cpu: 500m, memory: 512Mi }
