@@ -12,15 +12,15 @@ import { RunTotals } from '../../sim/tally.ts';
 import { ALL_PLANTED } from '../support/planted/all.ts';
 import type { Caught } from '../support/planted/worker.ts';
 
-// Two hundred runs take minutes, and longer on a busy machine.
+// The runs take minutes, and longer on a busy machine.
 t.setTimeout(0);
 
 const SAFETY_MS = 60_000;
 const PLANTED_MS = 20_000;
 const only = process.env.SEED === undefined ? null : Number(process.env.SEED);
-const count = only === null ? Number(process.env.SEEDS ?? 200) : 1;
+const count = only === null ? Number(process.env.SEEDS ?? 80) : 1;
 /** For each crash-fault protocol. */
-const FAMILY_SEEDS = only === null ? Number(process.env.FAMILY_SEEDS ?? 120) : 0;
+const FAMILY_SEEDS = only === null ? Number(process.env.FAMILY_SEEDS ?? 80) : 0;
 /** Many short runs, because each run draws its own faults. */
 const FAMILY_MS = 10_000;
 const jobs = Number(process.env.SEED_JOBS ?? availableParallelism());

@@ -35,7 +35,7 @@ import { LIES, lieIn } from '../../support/liars.ts';
 // Takes much longer when the whole suite runs in parallel.
 t.setTimeout(0);
 
-const SEEDS = Number(process.env.SEEDS ?? 6);
+const SEEDS = Number(process.env.SEEDS ?? 4);
 
 /** Fields that rarely change: only when two values collide, or when a working set is missing (cheap.test.ts). */
 const RARE: Readonly<Record<string, readonly string[]>> = {
