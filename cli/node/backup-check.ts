@@ -30,8 +30,9 @@ import { startOptionsOf } from './backup-state.ts';
 const unchanging = /\.(ldb|sst)$|^bodies-/;
 
 /** Returns what the backup would restore, in words. @throws Complaint */
-export async function checkBackupFolder(from: string): Promise<string> {
-  const files = await openBackup(from);
+export async function checkBackupFolder(from: string, appSocket?: string): Promise<string> {
+  const found = await openBackup(from);
+  const files = appSocket === undefined ? found : { ...found, config: { ...found.config, appSocket } };
   const { config, genesis, keys } = files;
   await verifyFiles(config.dataDir);
   for (const { path } of keys) inspectKeyFile(path);

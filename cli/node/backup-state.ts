@@ -6,6 +6,7 @@ import { DIVERGED_MARK } from '../../daemon/app/agreement.ts';
 import type { AppProcess } from '../../daemon/app/app-process.ts';
 import { isCertified, readCertified } from '../../daemon/app/certified.ts';
 import { blockHashIn } from '../../daemon/app/executor.ts';
+import { readEpochNote } from '../../daemon/app/holds.ts';
 import type { AppHost, StartOptions } from '../../daemon/app/host.ts';
 import { type OwnOffer, ownOfferSchema, ownReaderKey } from '../../daemon/app/own-reader.ts';
 import { type Ask, decodeAs, Peers } from '../../daemon/app/peers.ts';
@@ -21,7 +22,7 @@ import { type OwnFiles, withOwnLog } from '../shared/own-keys.ts';
 import { epochsOf } from '../shared/votes.ts';
 
 /** An application that starts, or a quorum that is slow to sign, gets this long. */
-const PATIENCE_MS = 30_000;
+const PATIENCE_MS = 15_000;
 const RETRY_MS = 1_000;
 /** The node limits the time of an export itself. */
 const ANSWER_MS_MAX = 86_400_000;
@@ -96,7 +97,8 @@ async function offerOf(app: AppProcess, files: OwnFiles, host: AppHost, log: Log
   const block = await blockHashIn(log, height);
   if (block === undefined) throw new Error(`the state is at height ${height}, which the log lacks`);
   const record = readCertified(files.config.dataDir);
-  const known = record?.blockHash === toHex(block) ? record : { hash, epoch: 0, statements: [] };
+  const epoch = (await readEpochNote(host)) ?? epochsOf(files).last.epoch;
+  const known = record?.blockHash === toHex(block) ? record : { hash, epoch, statements: [] };
   if (known.hash !== hash || (await host.readNote(DIVERGED_MARK)) !== null) return 'diverged';
   return { ...known, height, blockHash: toHex(block), chunks: (await app.take()).chunks };
 }

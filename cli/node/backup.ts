@@ -71,6 +71,7 @@ const define = () =>
       wholeNumber(1, 10_000),
     )
     .option('--check [backup]', 'prove that this backup would restore; with --out, the new one, which then has its log')
+    .option('--app-socket <path>', 'with --check BACKUP: use this supervisor, which may run new code')
     .addHelpText(
       'after',
       `
@@ -92,13 +93,13 @@ export const backupCommand = () => define().action(backup);
 
 /** [REC-7] [REC-11] */
 async function backup(node: string | undefined, options: Options): Promise<void> {
-  const { out, keep, check } = options;
+  const { out, keep, check, appSocket } = options;
   const withLog = (options.withLog ?? keep ?? check) !== undefined;
   if (typeof check === 'string' && (out ?? keep ?? node) === undefined) {
     const from = newestIn(check);
-    return writeLine(`${from} would restore ${await checkBackupFolder(from)}`);
+    return writeLine(`${from} would restore ${await checkBackupFolder(from, appSocket)}`);
   }
-  if (out === undefined || typeof check === 'string')
+  if (out === undefined || typeof check === 'string' || appSocket !== undefined)
     throw usageError('give --out DIR for a new backup, or only --check BACKUP for one that exists');
   const own = await ownFilesOf(node);
   const files = { ...own, config: withLastApp(own.config) };

@@ -3,6 +3,7 @@
 
 import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
+import { AppError } from '../../daemon/app/app-process.ts';
 import type { ConfigProblem } from '../../daemon/config.ts';
 import { HistoryError } from '../../daemon/node/history-error.ts';
 import {
@@ -13,6 +14,7 @@ import {
   type KeyErrorCode,
   keySentences,
 } from '../../keys/errors.ts';
+import { printableUpTo } from '../../protocol/base/printable.ts';
 import { StorageError, type StorageErrorCode, storageSentences } from '../../storage/errors.ts';
 
 /** docs/reference/errors.md says what each one means. */
@@ -66,6 +68,7 @@ export const complaints = {
   'backup-without-state': [failure, 'the log is pruned, and the application gives no state; see `synod why`'],
   'backup-no-room': [failure, "the copy would fill the node's volume; give another `--out`"],
   'backup-unproven': [notProved, 'the backup would not restore; the message says why'],
+  'app-failed': [failure, 'the application or its supervisor must run for this command; see its log'],
   'app-no-source': [failure, 'nothing could rebuild the state; start other members, or give `--from`'],
   'too-few-votes': [failure, 'no quorum would vote; repair one member at a time (from `recover`: exit 3)'],
   'votes-unknown': [unreachable, 'too few members answer; start them first'],
@@ -234,6 +237,13 @@ export function explainError(error: unknown): { readonly text: string; readonly 
   }
   if (error instanceof StorageError)
     return told(withFacts(storageSentences[error.code], error.fields), error.code, failure, storageAdvice[error.code]);
+  if (error instanceof AppError)
+    return told(
+      printableUpTo(1_000)(error.message.replace(/^[a-z-]+: /, '')),
+      'app-failed',
+      failure,
+      complaints['app-failed'][1],
+    );
   if (error instanceof HistoryError) return told(error.message, error.code, usage, error.remedy);
   if (error instanceof ClientError)
     return told(

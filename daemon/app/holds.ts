@@ -7,10 +7,18 @@ import type { Block } from '../../protocol/chain/block.ts';
 import { controlIn, type EpochChain } from '../../protocol/verify/epoch-chain.ts';
 import type { Anchors } from './certified.ts';
 import type { Executor } from './executor.ts';
-import type { AppHost } from './host.ts';
+import type { AppHost, Slot } from './host.ts';
 
 /** The latest epoch that was known when the state's blocks were executed. A state without this note has a quorum's signatures. */
 const NOTE = 'synod-epoch';
+
+export async function readEpochNote(host: Parts['host']): Promise<number | null> {
+  const note = await host.readNote(NOTE);
+  return note && Number(/^\d{1,15}/.exec(Buffer.from(note).toString()));
+}
+
+export const writeEpochNote = (host: Parts['host'], epoch: number, slot?: Slot) =>
+  host.writeNote(NOTE, Buffer.from(`${epoch}\n`), slot);
 
 type Documents = EpochChain['documents'];
 
@@ -53,8 +61,7 @@ export class AppHolds {
   }
 
   async opened({ code }: { readonly code: AppCode }): Promise<void> {
-    const note = await this.#parts.host.readNote(NOTE);
-    this.#noted = note && Number(/^\d{1,15}/.exec(Buffer.from(note).toString()));
+    this.#noted = await readEpochNote(this.#parts.host);
     this.code = code;
   }
 
@@ -84,7 +91,7 @@ export class AppHolds {
     // The state stays at an anchor until it is compared, so no crash can skip that.
     if (executor().height < height - 1 && anchors.all.some((anchor) => anchor.height === height - 1)) return false;
     if (this.#noted === known) return true;
-    await host.writeNote(NOTE, Buffer.from(`${known}\n`));
+    await writeEpochNote(host, known);
     this.#noted = known;
     return known === epochs.last.epoch;
   }

@@ -8,6 +8,7 @@ import { bytesOf, parseAs } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { certifiedSchema } from './certified.ts';
+import { writeEpochNote } from './holds.ts';
 import type { AppHost, Slot, StartOptions } from './host.ts';
 import { offerSchema, restoreInto } from './snapshots.ts';
 import { noteTie } from './tie.ts';
@@ -48,6 +49,8 @@ export async function restoreSaved(
   const chunks = chunksOf(state, (index) => readFile(join(folder, String(index))));
   await restoreInto(host, slot, options, { ...state, hash: bytesOf(state.hash) }, chunks);
   await noteTie(host, options.chain.chainId, state, slot);
+  // [APP-32] A backup's state may be uncertified, so a later repair may overtake it.
+  await writeEpochNote(host, state.epoch, slot);
 }
 
 /** [APP-26] Makes a pending snapshot the state, unless the state is as high. Returns the snapshot if it did. */

@@ -109,7 +109,10 @@ export async function confirmedOffer(ask: Ask, peers: Restoring['peers'], log: R
   const offer = decodeAs(offerSchema, await ask('snapshot', log.head));
   if (offer === null || offer.height + 1 < contiguousFrom(log)) throw new Error('it offers none that reaches this log');
   const state = await peers.stateAt(offer.height);
-  if (state === null) throw new Error(`too few members confirm a state at height ${offer.height}`);
+  if (state === null)
+    throw new Error(
+      `too few members confirm a state at height ${offer.height}; if too few have one, stop the node and run \`synod app set-aside --from BACKUP\``,
+    );
   return { ...offer, hash: bytesOf(state.hash) };
 }
 

@@ -26,6 +26,10 @@ export default class Exporter implements Application {
     return this.#counter.open(chain);
   }
 
+  query(path: string) {
+    return this.#counter.query(path);
+  }
+
   async execute(block: OrderedBlock) {
     const file = join(this.#directory, 'durable');
     const durable = existsSync(file) ? Number(readFileSync(file, 'utf8')) : block.height;

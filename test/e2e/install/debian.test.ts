@@ -69,12 +69,15 @@ t.test('npm installs the command globally', { timeout: 0 }, async (t) => {
 });
 
 t.test('systemd accepts the units, and rates their exposure at 2.0 of 10 or less', { timeout: 0 }, async (t) => {
-  for (const name of ['synod.service', 'synod-app.service']) {
+  for (const name of ['synod.service', 'synod-app.service', 'synod-backup.service']) {
     const unit = join(scratch, name);
     fs.writeFileSync(unit, read(release, name).replace('/opt/synod', release));
     t.equal((await run('systemd-analyze', ['verify', '--recursive-errors=no', unit])).stderr, '');
     await t.resolves(run('systemd-analyze', ['security', '--offline=true', '--threshold=20', unit]));
   }
+  const timer = join(scratch, 'synod-backup.timer');
+  fs.cpSync(join(release, basename(timer)), timer);
+  t.equal((await run('systemd-analyze', ['verify', '--recursive-errors=no', timer])).stderr, '');
 });
 
 /** Runs any command that a query names, as a bad dependency would. */
@@ -171,7 +174,8 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
       touch console output etc/machine-id
       cd etc/systemd/system
       echo '[Unit]' >sysinit.target
-      mkdir synod.service.d
+      mkdir synod.service.d synod-backup.service.d
+      printf '%s\\n' '[Service]' StandardOutput=append:/output >synod-backup.service.d/test.conf
       printf '%s\\n' '[Unit]' Wants=synod-app.service \
         '[Service]' 'Environment="START_OPTIONS=--app-socket /run/synod-app/app.sock"' StandardOutput=append:/output \
         'ExecStopPost=+/bin/echo the service ended' >synod.service.d/test.conf`,
@@ -238,6 +242,11 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
       t.equal(
         await sh('stat -c "%U:%G %a" /run/synod-app /run/synod-app/*'),
         'synod-app:synod 2750\nsynod-app:synod 660\n',
+      );
+      t.match(
+        await sh('systemctl start synod-backup || true; cat /output'),
+        /backup-000001: node-1, with its log .* state at height \d+, in quarantine; it would restore/,
+        'APP-25: the backup unit gets the state without a passphrase',
       );
       t.match(await sh('systemctl stop synod; cat /output'), /"reason":"SIGTERM".*the service ended/s);
       t.equal(await sh('systemctl show -P Result synod'), 'success\n');
