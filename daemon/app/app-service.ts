@@ -95,6 +95,7 @@ export class AppService implements AppGate {
 
   async close(): Promise<void> {
     this.#closing.abort();
+    this.#parts.host.hurry?.();
     clearInterval(this.#measuring);
     await Promise.all([this.executor.ended, this.#agreement.ended]);
   }

@@ -12,6 +12,7 @@ import { takeSignals } from '../signals.ts';
 import { type Call, CHUNK_BYTES_MAX, type Return, unpack } from './calls.ts';
 import { codeHashOf } from './code.ts';
 import { snapshotsByExport } from './exports.ts';
+import { endMarked } from './family.ts';
 import { CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
 import { offerOwnPackage } from './own-package.ts';
 
@@ -189,6 +190,8 @@ readFrames(channel, CALL_JSON_MAX, (message) => {
 channel.on('end', () =>
   inTurn('close', async () => {
     if (restoring === undefined) await app?.close?.();
+    // Killed from here, they leave no zombies.
+    await endMarked();
     send({ progress: true }, (error) => error ?? process.exit(0));
   }),
 );

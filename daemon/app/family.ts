@@ -17,7 +17,7 @@ function kill(pid: number): void {
 }
 
 /** Kills the other processes that have the mark, and waits for their end. Only Linux shows marks. */
-async function endMarked(mark: string): Promise<void> {
+export async function endMarked(mark = process.env[FAMILY]): Promise<void> {
   const killIfMarked = async (pid: number) => {
     const isMarked = (await readFile(`/proc/${pid}/environ`, 'latin1').catch(() => '')).includes(`${FAMILY}=${mark}`);
     if (isMarked) kill(pid);
@@ -38,6 +38,6 @@ export async function endFamily(leader: number, mark: string): Promise<void> {
 // [APP-1] A looping application notices nothing. The parent passes its id, because it may have died before this runs.
 if (workerData?.appParent !== undefined) {
   while (process.ppid === workerData.appParent) await pause(200);
-  await endMarked(process.env[FAMILY]!); // the parent has set it
+  await endMarked();
   kill(-process.pid);
 }

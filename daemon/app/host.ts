@@ -25,6 +25,8 @@ export interface AppHost {
   clearDraft(slot?: Exclude<Slot, 'state'>): Promise<void>;
   /** Replaces the state and its notes by those of the draft. A crash leaves the old state or the new one. */
   adoptDraft(): Promise<void>;
+  /** From now on requests are given up within seconds, so that a supervisor cannot hold up the node's stop. */
+  hurry?(): void;
   /** Leaves an empty state, and returns the folder that keeps the old one. */
   setAside(): Promise<string>;
   /** Reads a small file that travels with a state, such as `synod-diverged`. The application can change it. Call `start` first. */

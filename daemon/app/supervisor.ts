@@ -20,6 +20,7 @@ const PROTOCOL = 1;
 const NOTE_BYTES_MAX = 64 << 10;
 /** More than the calls that can wait at one time. */
 const UNREAD_BYTES_MAX = 64 << 20;
+const KILL_MS_MAX = 2_000;
 const GREETING_MS_MAX = 5_000;
 /** Adopting a draft deletes the old state, which may be large. */
 const REQUEST_MS_MAX = 600_000;
@@ -41,6 +42,8 @@ const endSchema = z.object({ ended: words.nullable(), value: z.unknown().optiona
 
 export class SocketHost implements AppHost {
   readonly #path: string;
+  readonly #asking = new Set<AppRun>();
+  #msMax = Number.POSITIVE_INFINITY;
 
   constructor(path: string) {
     this.#path = path;
@@ -61,10 +64,17 @@ export class SocketHost implements AppHost {
   writeNote = (name: `synod-${string}`, note: Bytes | null, slot: Slot = 'state') =>
     this.#ask({ request: 'writeNote', name, slot, note }, z.void(), NOTE_MS_MAX);
 
+  hurry(): void {
+    this.#msMax = KILL_MS_MAX;
+    for (const run of this.#asking) setTimeout(run.kill, KILL_MS_MAX).unref();
+  }
+
   async #ask<Value>(request: HostRequest, schema: z.ZodType<Value>, msMax = REQUEST_MS_MAX): Promise<Value> {
     const run = this.#connect(request, () => run.kill());
-    const timer = setTimeout(run.kill, msMax);
+    const timer = setTimeout(run.kill, Math.min(msMax, this.#msMax));
+    this.#asking.add(run);
     const problem = await run.ended;
+    this.#asking.delete(run);
     clearTimeout(timer);
     const { success, data } = schema.safeParse(run.value());
     if (problem === null && success) return data;
@@ -132,8 +142,8 @@ export class SocketHost implements AppHost {
     };
     return {
       send,
-      close: () => stop('close', CLOSE_MS_MAX + 2_000),
-      kill: () => stop('kill', 2_000),
+      close: () => stop('close', CLOSE_MS_MAX + KILL_MS_MAX),
+      kill: () => stop('kill', KILL_MS_MAX),
       ended: ended.promise,
       value: () => last?.value,
     };

@@ -199,6 +199,11 @@ t.test('APP-14, APP-15: a node believes nothing that comes from the socket', asy
   const unread = Array.from({ length: 70 }, () => app.admit([new Uint8Array(1 << 20)]));
   await t.rejects(Promise.all(unread), /does not read/);
 
+  liar();
+  const adopted = host.adoptDraft();
+  host.hurry?.();
+  await t.rejects(adopted, { code: 'app-failed' }, 'silence does not hold up a stop');
+
   const heard = new Promise((resolve) => {
     onConnection = (socket) => resolve(socket.end(frame('{"service":"another"}')).toArray());
   });
