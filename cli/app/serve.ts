@@ -31,7 +31,7 @@ async function serve(module: string, { state, socket }: { state: string; socket:
   const host = new ChildHost(resolve(module), resolve(state));
   const supervisor = new Supervisor(host, (text) => process.stdout.write(text));
   const stopped = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
-  becomeOwnerOf(state);
+  becomeOwnerOf([state]);
   if (!existsSync(host.module)) throw appMissing(host.module);
   await orRefuse('the module', 'Give a file that this user can read; the unit takes it from SYNOD_APP.', () =>
     accessSync(host.module, constants.R_OK),

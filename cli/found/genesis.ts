@@ -160,7 +160,7 @@ async function accept(file: string, options: AcceptOptions): Promise<void> {
         'Run `synod genesis show` on this file, and compare the words again. Mail or an editor may have changed its line ends: it must be the same, byte for byte.',
     });
   const party = ownPartyIn(genesis, directory);
-  becomeOwnerOf(join(directory, REPLICA_KEY_FILE));
+  becomeOwnerOf([join(directory, REPLICA_KEY_FILE)]);
   const config = json(configOf(genesis, party, options));
   const configFile = join(directory, CONFIG_FILE);
   const path = signStateIn(directory);

@@ -101,7 +101,7 @@ async function generate(file: string, options: GenerateOptions): Promise<void> {
   const passphrase = await newPassphrase(options);
   const folder = dirname(file);
   const ofNode = [join(folder, REPLICA_KEY_FILE), join(folder, DATA_DIRECTORY, 'sign-state')];
-  becomeOwnerOf(...ofNode, ...(genesis === null ? [] : [folder]));
+  becomeOwnerOf([...ofNode, ...(genesis === null ? [] : [folder])]);
   const secret = SecretKey.generate();
   await writeKeyFile(file, secret, passphrase);
   if (genesis !== null) await createSignState(`${file}.sign-state`, secret, genesis);
@@ -128,14 +128,14 @@ async function sealFile(file: string, { passphraseFile }: { passphraseFile?: str
   if (inspectKeyFile(file).sealed)
     throw usageError(`${file} is sealed already`, 'To change the passphrase: `synod keys unseal`, then seal again.');
   const passphrase = await needPassphrase({ file: passphraseFile, purpose: file, isNew: true });
-  becomeOwnerOf(file);
+  becomeOwnerOf([file]);
   await rewriteKeyFile(file, await openKeyFile(file, undefined), passphrase);
   await writeLine(`${file} is sealed now; a copy of the old file elsewhere is not`);
 }
 
 async function unsealFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
   if (!inspectKeyFile(file).sealed) throw usageError(`${file} is not sealed`, 'There is nothing to do.');
-  becomeOwnerOf(file);
+  becomeOwnerOf([file]);
   await rewriteKeyFile(file, await openKeyFile(file, passphraseFile), null);
   await writeLine(`${file} is not sealed any more: anyone who reads it can sign with it`);
 }

@@ -35,7 +35,7 @@ import { reasonOf } from '../../storage/errors.ts';
 import { contentOf, fillFolder } from '../../storage/files.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
-import { nodeArgument } from '../shared/network.ts';
+import { nodeArgument, readNode } from '../shared/network.ts';
 import {
   CLIENT_KEY_FILE,
   CONFIG_FILE,
@@ -49,6 +49,7 @@ import {
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
+import { becomeUserOf } from '../shared/owner.ts';
 import { epochsOf, votesProblem } from '../shared/votes.ts';
 import { checkBackupFolder } from './backup-check.ts';
 import { blocksInWords, newestIn, numberedIn, readManifest, STATE_FOLDER, writeManifest } from './backup-folder.ts';
@@ -101,6 +102,7 @@ async function backup(node: string | undefined, options: Options): Promise<void>
   }
   if (out === undefined || typeof check === 'string' || appSocket !== undefined)
     throw usageError('give --out DIR for a new backup, or only --check BACKUP for one that exists');
+  becomeUserOf(readNode(node), resolve(out));
   const own = await ownFilesOf(node);
   const files = { ...own, config: withLastApp(own.config) };
   const { config } = files;

@@ -1,16 +1,28 @@
 // [OPS-16] Under sudo, a command becomes the user of the node before it touches the node's files. That user could not open root's files.
 
-import { existsSync, statSync } from 'node:fs';
+import { existsSync, lchownSync, lstatSync, mkdirSync, statSync } from 'node:fs';
+import { dirname } from 'node:path';
 import type { NodeConfig } from '../../daemon/config.ts';
+import { contentOf } from '../../storage/files.ts';
 import { note } from './output.ts';
 
-/** If this process is root, it becomes the owner of the first path that exists, for good. A container's secret does not count. */
-export function becomeOwnerOf(...paths: readonly string[]): void {
+/**
+ * If this process is root, it becomes the owner of the first path that exists, for good. A container's secret does not count.
+ * That user first gets the folder `out`, if it is missing, or empty and root's alone.
+ */
+export function becomeOwnerOf(paths: readonly string[], out?: string): void {
   if (process.geteuid?.() !== 0) return;
   const path = paths.find((each) => existsSync(each) && (statSync(each).mode & 0o777) !== 0o440);
   if (path === undefined) return;
   const { uid, gid } = statSync(path);
   if (uid === 0) return;
+  if (out !== undefined && contentOf(out).length === 0) {
+    mkdirSync(dirname(out), { recursive: true });
+    mkdirSync(out, { recursive: true, mode: 0o700 });
+    // A link could lead to any folder of this host.
+    const folder = lstatSync(out);
+    if (folder.uid === 0 && (folder.mode & 0o002) === 0) lchownSync(out, uid, gid);
+  }
   // A process with user ids has these functions.
   process.setgroups!([gid]);
   process.setgid!(gid);
@@ -18,4 +30,5 @@ export function becomeOwnerOf(...paths: readonly string[]): void {
   note(`running as user ${uid}, who owns ${path}; that user needs access to every path of this command`);
 }
 
-export const becomeUserOf = ({ key, signState, dataDir }: NodeConfig): void => becomeOwnerOf(key, signState, dataDir);
+export const becomeUserOf = ({ key, signState, dataDir }: NodeConfig, out?: string): void =>
+  becomeOwnerOf([key, signState, dataDir], out);

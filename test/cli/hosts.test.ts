@@ -105,6 +105,8 @@ t.test("[OPS-16] root leaves only files of the node's user", { skip }, async (t)
   const { node, at } = await newNode(dir);
   fs.mkdirSync(join(dir, 'restored'));
   execFileSync('chown', ['-R', '54321:54321', dir]);
+  fs.chownSync(dir, 0, 0);
+  fs.chmodSync(dir, 0o755);
   fs.writeFileSync(at('../../pass'), 'only root may read this', { mode: 0o600 });
   for (const line of [
     `token create ops ${node} --role read`,
@@ -115,7 +117,10 @@ t.test("[OPS-16] root leaves only files of the node's user", { skip }, async (t)
     'restore backup --to restored --force',
   ])
     t.match(await synod(line.split(' '), { cwd: dir }), { code: 0 }, line);
-  t.equal(execFileSync('find', [dir, '!', '-uid', '54321'], { encoding: 'utf8' }), `${join(dir, 'pass')}\n`);
+  t.equal(
+    execFileSync('find', [dir, '-mindepth', '1', '!', '-uid', '54321'], { encoding: 'utf8' }),
+    `${join(dir, 'pass')}\n`,
+  );
   fs.chownSync(at('data/tokens/ops'), 0, 0);
   t.match(await synod(['doctor', node, '--timeout', '100ms']), { code: 1, stdout: /chown -R 54321 .*tokens\/ops/ });
 });
