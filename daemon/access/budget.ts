@@ -22,6 +22,7 @@ export const BUDGET_LIMITS = {
 } as const;
 
 interface Debt {
+  readonly name: string;
   micros: number;
   /** The share of a granted key, or 1. */
   weight: number;
@@ -109,7 +110,7 @@ export class Budget {
   #debt(address: string, name: string, room: number = BUDGET_LIMITS.addressesMax): Debt {
     this.#pay();
     const debts = entryOf(this.#debts, address, room, () => new Map<string, Debt>());
-    return entryOf(debts, name, BUDGET_LIMITS.keysPerAddressMax, noDebt);
+    return entryOf(debts, name, BUDGET_LIMITS.keysPerAddressMax, () => noDebt(`${address} ${name}`));
   }
 
   /** [BUD-2] Pays with the time that has passed, and forgets accounts that owe nothing. */
@@ -159,6 +160,11 @@ export class Account {
     this.#wakeSoon = wakeSoon;
   }
 
+  /** [APP-37] The name and the weight of this account, for other resources that are divided by shares. */
+  get share(): { readonly name: string; readonly weight: number } {
+    return this.#debt();
+  }
+
   /** Steps that wait until this account may go on. */
   get waiting(): number {
     return this.#debt().waiting.size;
@@ -198,7 +204,8 @@ export class Account {
   }
 }
 
-const noDebt = (): Debt => ({
+const noDebt = (name: string): Debt => ({
+  name,
   micros: 0,
   weight: 1,
   isKnown: false,

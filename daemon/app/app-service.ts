@@ -15,7 +15,7 @@ import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { Agreement } from './agreement.ts';
-import type { AppProcess } from './app-process.ts';
+import type { AppProcess, Bill } from './app-process.ts';
 import { Anchors, CERTIFIED_FILE } from './certified.ts';
 import { Executor, type ExecutorParts, isForApp } from './executor.ts';
 import { AppHolds } from './holds.ts';
@@ -23,6 +23,7 @@ import { OWN_READER, type OwnOffer } from './own-reader.ts';
 import { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { Offers } from './snapshots.ts';
+import { Turns } from './turns.ts';
 
 const CATCH_UP_MS = 2_000;
 /** A backup opens the log's files within this time after its snapshot. */
@@ -30,9 +31,8 @@ const BACKUP_HOLD_MS = 15_000;
 const MEASURE_MS = 1_000;
 /** Calls that may wait in the application's process. */
 const BACKLOG_MAX = 512;
-const JUDGED_BYTES_MAX = 16 << 20;
 
-type Parts = Omit<ExecutorParts, 'peers' | 'holds' | 'signal' | 'opened' | 'reached'> &
+type Parts = Omit<ExecutorParts, 'peers' | 'holds' | 'signal' | 'opened' | 'reached' | 'turns'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
     readonly readingKey: () => SecretKey;
     /** Called for each submission that the application cannot judge. */
@@ -50,7 +50,7 @@ export class AppService implements AppGate {
   readonly #closing = new AbortController();
   readonly #measuring = setInterval(() => this.#measure(), MEASURE_MS).unref();
   #offers: Offers | null = null;
-  #judgedBytes = 0;
+  readonly #turns = new Turns();
   #loggedHold: AppHold | undefined;
 
   constructor(parts: Parts) {
@@ -77,6 +77,7 @@ export class AppService implements AppGate {
       peers,
       holds,
       signal,
+      turns: this.#turns,
       opened: () => this.#agreement.readMark(),
       reached: (state) => this.#reached(state),
     });
@@ -136,16 +137,13 @@ export class AppService implements AppGate {
     if (!transactions.some(isForApp)) return 'sound';
     const app = this.#available;
     const isDown = app === null || this.executor.trouble !== null || this.trouble?.hold !== undefined;
-    if (isDown || this.#isBehind || this.#judgedBytes > JUDGED_BYTES_MAX) return this.#busy();
-    if (!app.has.admit) return 'sound';
-    const bytes = transactions.reduce((sum, { length }) => sum + length, 0);
-    this.#judgedBytes += bytes;
-    return app
-      .admit(transactions.filter(isForApp), (micros) => account.charge(micros))
-      .catch(() => this.#busy())
-      .finally(() => {
-        this.#judgedBytes -= bytes;
-      });
+    if (isDown || this.#isBehind) return this.#busy();
+    const own = transactions.filter(isForApp);
+    return this.#turns.submit(
+      account,
+      own,
+      app.has.admit ? (bill) => app.admit(own, bill).catch(() => this.#busy()) : null,
+    );
   }
 
   #busy(): AppVerdict {
@@ -155,10 +153,11 @@ export class AppService implements AppGate {
 
   /** [APP-5] Returns null if the application cannot answer now. */
   query(path: string, data: Bytes, account: Account) {
-    return account.run(async () => {
+    const ask = async (bill: Bill) => {
       const app = this.#agreement.difference?.isWrong || this.#holds.stateHold ? null : this.#available;
-      return (await app?.query(path, data, (micros) => account.surcharge(micros)).catch(() => null)) ?? null;
-    });
+      return (await app?.query(path, data, bill).catch(() => null)) ?? null;
+    };
+    return account.run(() => this.#turns.query(account, ask));
   }
 
   /** [APP-2] A failure to sign must not end the node. */

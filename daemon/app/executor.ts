@@ -24,6 +24,7 @@ import { Recent } from './recent.ts';
 import { adoptPending, dropPending } from './saved-state.ts';
 import { restoreSnapshot } from './snapshots.ts';
 import { checkTie, ForeignState, noteTie } from './tie.ts';
+import type { Turns } from './turns.ts';
 
 const BLOCKS_IN_FLIGHT_MAX = 8;
 /** Blocks that wait in memory. The log supplies the others. */
@@ -81,6 +82,7 @@ export interface ExecutorParts {
   readonly signal: AbortSignal;
   /** Runs after each start, before the first block. */
   readonly opened: () => Promise<void>;
+  readonly turns: Pick<Turns, 'decided' | 'executed'>;
   readonly reached: (state: StateAtHeight) => void;
 }
 
@@ -171,6 +173,7 @@ export class Executor {
     const timer = setInterval(() => this.#wake(), LOOK_MS);
     const unsubscribe = replica.subscribe({
       decided: (blocks) => {
+        for (const { block } of blocks) this.#parts.turns.decided(block.header);
         for (const { block } of blocks)
           this.#waiting.set(
             block.header.height,
@@ -259,7 +262,6 @@ export class Executor {
     const chain = { chainId: replica.genesis.chainId, hashAt: (height: number) => this.#hashAt(height) };
     await checkTie(host, app, chain);
     this.mismatch = undefined;
-    const bill = (micros: number) => meter.count('synod_app_execute_seconds_total', {}, micros / 1e6);
     for (let next = opened.height + 1; failure === null; ) {
       let block = this.#waiting.get(next);
       if (block === undefined && next < contiguousFrom(replica.log)) return;
@@ -290,6 +292,11 @@ export class Executor {
       this.#waiting.delete(next++);
       const ordered = orderedBlock(block, epochs.documents);
       const { height, hash } = ordered;
+      const { header } = block;
+      const bill = (micros: number) => {
+        meter.count('synod_app_execute_seconds_total', {}, micros / 1e6);
+        this.#parts.turns.executed(header, micros);
+      };
       this.#busySince ??= performance.now();
       app.executeCompact(ordered, bill).then(
         ({ codes, durable, ...position }) => {

@@ -1,0 +1,184 @@
+// [APP-37] [APP-38] Divides the application's time among clients by their shares (start-time fair queueing: Goyal et al., SIGCOMM 1996).
+// The application answers one call at a time, and executes blocks in the order of the chain. So the queue must form here, before both.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { BlockHeader } from '../../protocol/chain/block.ts';
+import type { Account } from '../access/budget.ts';
+
+export const TURN_LIMITS = {
+  /** Calls of clients in the application's process, and the transactions in them. One call may always be there. */
+  callsMax: 8,
+  transactionsMax: 256,
+  /** A query counts as this many transactions. */
+  queryTransactions: 64,
+  /** Submissions wait while the application has more to execute than this. */
+  aheadMs: 100,
+  /** One submission passes this often anyway, because other members may keep the application busy. */
+  waitMsMax: 1_000,
+  /** The bytes of waiting submissions: of one account, and of all. An account's first submission has room up to twice the total. */
+  accountBytesMax: 4 << 20,
+  bytesMax: 16 << 20,
+  /** Beyond this, accounts share one queue. */
+  queuesMax: 1_024,
+} as const;
+
+/** The weight of the past in the mean time of a transaction, at each block. */
+const DECAY = 0.75;
+const LOOK_MS = 5;
+
+/** The memory of a waiting call, without its transactions. */
+const JOB_BYTES = 1_024;
+
+type Payer = Pick<Account, 'share' | 'charge' | 'surcharge'>;
+type Totals = Pick<BlockHeader, 'transactionTotal' | 'transactionCount'>;
+/** Calls the application, and reports the time that this took. */
+type Call<Result> = (bill: (micros: number) => void) => Promise<Result>;
+
+interface Queue {
+  readonly isQuery: boolean;
+  /** The application's time that this account has had, divided by its share. */
+  served: number;
+  bytes: number;
+  readonly starts: (() => void)[];
+}
+
+export class Turns {
+  readonly #now: () => number;
+  /** An account has one queue for queries and one for submissions, so that reads do not wait for writes. */
+  readonly #queues = new Map<string, Queue>();
+  /** `served` of the queue whose turn it was last. An account saves no time while it is idle. */
+  #round = 0;
+  #bytes = 0;
+  readonly #running = { calls: 0, transactions: 0 };
+  /** Recent blocks. The first guess is one signature check for each transaction. */
+  readonly #recent = { micros: 25_600, transactions: 256 };
+  /** The chain's count of transactions: at the last decided block, and at the last executed one. */
+  #decided = 0;
+  #executed = Number.POSITIVE_INFINITY;
+  /** The transactions that have passed, less those that the application could have executed since. */
+  #passed = 0;
+  #drainedAt = 0;
+  #passedAt = 0;
+  #timer: NodeJS.Timeout | null = null;
+
+  constructor(now = () => performance.now()) {
+    this.#now = now;
+  }
+
+  decided({ transactionTotal, transactionCount }: Totals): void {
+    this.#decided = transactionTotal;
+    this.#executed = Math.min(this.#executed, transactionTotal - transactionCount);
+  }
+
+  executed({ transactionTotal, transactionCount }: Totals, micros: number): void {
+    this.#executed = transactionTotal;
+    this.#recent.micros = DECAY * this.#recent.micros + micros;
+    this.#recent.transactions = DECAY * this.#recent.transactions + Math.max(1, transactionCount);
+  }
+
+  /** Returns the verdict when it is this account's turn: at once if nothing has to wait. Returns `busy` if too much waits already. */
+  submit<Refusal>(
+    account: Payer,
+    submitted: readonly Bytes[],
+    call: Call<'sound' | Refusal> | null,
+  ): 'sound' | 'busy' | Promise<'sound' | Refusal> {
+    const { length: transactions } = submitted;
+    const queue = this.#queueOf(account, false);
+    const { accountBytesMax, bytesMax } = TURN_LIMITS;
+    if (queue.bytes > accountBytesMax || this.#bytes > (queue.bytes === 0 ? 2 : 1) * bytesMax) return 'busy';
+    const pass = () => {
+      this.#passed += transactions;
+      queue.served += (transactions * this.#transactionMicros) / account.share.weight;
+      return 'sound' as const;
+    };
+    if (call === null && this.#bytes === 0 && this.#hasRoom()) {
+      this.#passedAt = this.#now();
+      return pass();
+    }
+    const bytes = submitted.reduce((sum, { length }) => sum + length, 0);
+    return this.#enqueue(queue, account, transactions, bytes, async (bill) => {
+      const verdict = call === null ? 'sound' : await call(bill);
+      return verdict === 'sound' ? pass() : verdict;
+    });
+  }
+
+  query<Result>(account: Payer, call: Call<Result>): Promise<Result> {
+    return this.#enqueue(this.#queueOf(account, true), account, TURN_LIMITS.queryTransactions, 0, call);
+  }
+
+  get #transactionMicros(): number {
+    return Math.max(0.01, this.#recent.micros / this.#recent.transactions);
+  }
+
+  #queueOf({ share }: Payer, isQuery: boolean): Queue {
+    // If nobody competes, earlier turns no longer matter.
+    if (this.#bytes === 0 && this.#hasRoom()) this.#queues.clear();
+    const own = `${isQuery} ${share.name}`;
+    const name = this.#queues.has(own) || this.#queues.size < TURN_LIMITS.queuesMax ? own : `${isQuery}`;
+    const queue = this.#queues.get(name) ?? { served: 0, bytes: 0, starts: [], isQuery };
+    this.#queues.set(name, queue);
+    queue.served = Math.max(queue.served, this.#round);
+    return queue;
+  }
+
+  #enqueue<Result>(queue: Queue, account: Payer, size: number, bytes: number, call: Call<Result>): Promise<Result> {
+    const count = (sign: number) => {
+      this.#running.calls += sign;
+      this.#running.transactions += sign * size;
+    };
+    const hold = (sign: number) => {
+      queue.bytes += sign * (JOB_BYTES + bytes);
+      this.#bytes += sign * (JOB_BYTES + bytes);
+    };
+    const bill = (micros: number) => {
+      queue.served += micros / account.share.weight;
+      if (queue.isQuery) account.surcharge(micros);
+      else account.charge(micros);
+    };
+    return new Promise((resolve) => {
+      hold(1);
+      queue.starts.push(() => {
+        count(1);
+        const ended = call(bill).finally(() => {
+          count(-1);
+          hold(-1);
+          this.#next();
+        });
+        resolve(ended);
+      });
+      this.#next();
+    });
+  }
+
+  /** True if a submission may go on to the application. */
+  #hasRoom(): boolean {
+    const now = this.#now();
+    const perMs = 1_000 / this.#transactionMicros;
+    this.#passed = Math.max(0, this.#passed - (now - this.#drainedAt) * perMs);
+    this.#drainedAt = now;
+    const ahead = Math.max(this.#passed, this.#decided - this.#executed);
+    return ahead <= TURN_LIMITS.aheadMs * perMs || now - this.#passedAt >= TURN_LIMITS.waitMsMax;
+  }
+
+  #next(): void {
+    const running = this.#running;
+    while (running.calls < TURN_LIMITS.callsMax && running.transactions < TURN_LIMITS.transactionsMax) {
+      const hasRoom = this.#hasRoom();
+      let first: Queue | undefined;
+      for (const [name, queue] of this.#queues) {
+        if (queue.bytes === 0 && queue.served <= this.#round) this.#queues.delete(name);
+        const isReady = queue.starts.length > 0 && (queue.isQuery || hasRoom);
+        if (isReady && (first === undefined || queue.served < first.served)) first = queue;
+      }
+      if (first === undefined) break;
+      this.#round = Math.max(this.#round, first.served);
+      if (!first.isQuery) this.#passedAt = this.#now();
+      first.starts.shift()?.();
+    }
+    if (this.#bytes === 0) return;
+    this.#timer ??= setTimeout(() => {
+      this.#timer = null;
+      this.#next();
+    }, LOOK_MS).unref();
+  }
+}
