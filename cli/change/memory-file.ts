@@ -33,8 +33,9 @@ export interface Memory {
   /** True if the member knows its votes in this epoch, and signs no more. False for an observer, or after a lost sign-state. */
   readonly isSealed: boolean;
   readonly found: readonly Found[];
-  /** [REC-33] True if the log lacks early blocks. */
-  readonly isPruned: boolean;
+  /** [REC-33] The log has these blocks without a gap. */
+  readonly log: { readonly from: number; readonly to: number };
+  readonly hasApp: boolean;
   /** The newest stable checkpoint of a pruned log. */
   readonly state: Bytes | null;
 }
@@ -79,7 +80,9 @@ const schema = z.strictObject({
   isSealed: z.boolean(),
   found: z.array(z.strictObject({ certificate: hex, header: hex.nullable() })).max(8),
   links: z.array(hex),
-  isPruned: z.boolean().default(false),
+  // Files of release 0.1.0 lack the next three.
+  log: z.strictObject({ from: z.int(), to: z.int() }).default({ from: 1, to: 0 }),
+  hasApp: z.boolean().default(false),
   state: hex.nullable().default(null),
 });
 

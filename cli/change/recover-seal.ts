@@ -4,6 +4,8 @@
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { hasApp } from '../../daemon/app/host.ts';
+import { withLastApp } from '../../daemon/app/own-reader.ts';
 import { keepEpochs } from '../../daemon/node/epoch-files.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
 import { acceptedState, openState, packState } from '../../daemon/node/recovery-state.ts';
@@ -70,13 +72,22 @@ export async function seal(node: string | undefined, { out, plan }: OptionsOf<ty
     const lock = key === null ? 'forgotten' : await sealEpoch(key, last.epoch);
     const isSealed = lock !== 'forgotten';
     const found = await certifiedIn(own, isSealed ? lock : null, startOf(epochs, last.epoch)?.certificate);
-    const isPruned = contiguousFrom(log) > 1;
+    const blocks = { from: contiguousFrom(log), to: log.head };
     // An earlier recovery may have overwritten the log's checkpoint, at the same height.
-    const states = isPruned ? [await packState(log), await acceptedState(config)] : [];
+    const states = blocks.from > 1 ? [await packState(log), await acceptedState(config)] : [];
     const state = states.find((each) => openState(each, epochs, last.epoch) !== null) ?? null;
     const { member } = config;
     const chainId = toHex(genesis.chainId);
-    await writeMemory(out, { chainId, member, proofs: epochs.proofs, isSealed, found, isPruned, state });
+    await writeMemory(out, {
+      chainId,
+      member,
+      proofs: epochs.proofs,
+      isSealed,
+      found,
+      log: blocks,
+      hasApp: hasApp(withLastApp(config)),
+      state,
+    });
     await writeLine(
       `${member}: ${isSealed ? `votes no more in epoch ${last.epoch}` : 'has no memory of its votes'}; blocks up to ${log.head} are decided; see ${out}`,
     );

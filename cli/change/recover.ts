@@ -185,8 +185,16 @@ function supplyOf(base: RecoveryBase, epoch: EpochDocument, epochs: EpochChain, 
   const lines = [];
   if (members.length === 0)
     lines.push(`first: name ${name} in \`sources\` of each member: only it has the last blocks`);
-  if (state === undefined && suppliers.every(({ isPruned }) => isPruned))
-    lines.push(`first: copy data/log of ${name} to each member with a new key: no file has a certified checkpoint`);
+  // The other members need a checkpoint, and f + 1 members must confirm the snapshot of an application (APP-8).
+  const from = Math.min(...suppliers.map(({ log }) => log.from));
+  const near = evidence.flatMap(({ memory }) => (memory && memory.log.to + 1 >= from ? memory.member : []));
+  const far = epoch.members.flatMap((member) => (near.includes(member.name) ? [] : member.name));
+  const isFew =
+    suppliers.some(({ hasApp }) => hasApp) && epoch.members.length - far.length < quorumsOf(epoch).oneHonest;
+  if (from > 1 && far.length > 0 && (state === undefined || isFew))
+    lines.push(
+      `first: ${far.join(', ')} cannot fetch what ${name} has pruned: restore them again with --history, from a \`backup --with-log\` of ${name}, and draft again`,
+    );
   return { state, lines };
 }
 
