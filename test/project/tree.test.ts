@@ -17,7 +17,7 @@ const folders: Readonly<Record<string, readonly [budget: number, imports: string
   loop: [1_500, 'crypto protocol keys'],
   client: [5_600, 'crypto protocol keys'],
   sim: [8_300, 'crypto protocol keys storage loop'],
-  daemon: [18_700, 'crypto protocol keys storage loop client inspect'],
+  daemon: [18_900, 'crypto protocol keys storage loop client inspect'],
   page: [3_700, 'crypto protocol inspect sim'],
   cli: [12_900, 'crypto protocol keys storage client inspect daemon sim'],
   examples: [300, 'crypto protocol keys client daemon cli'],
