@@ -13,7 +13,7 @@ import { usageError } from '../shared/errors.ts';
 import { readJsonFile } from '../shared/input-files.ts';
 
 export const appOption = () =>
-  new Option('--app <module>', 'name this application in the genesis document; runs it once');
+  new Option('--app <module>', 'name this application in the genesis document; runs it once, with access to your keys');
 export const appSettingsOption = () => new Option('--app-settings <file>', 'JSON for `block.settings`');
 
 /** Returns the file's JSON as one line of ASCII. */
