@@ -141,7 +141,12 @@ t.test('APP-14, APP-15: a node believes nothing that comes from the socket', asy
   const server = createServer((socket) => onConnection(socket.on('error', () => {}))).listen(join(dataDir, 'app.sock'));
   t.teardown(() => void server.close());
   const host = appHostOf({ dataDir, appSocket: join(dataDir, 'app.sock') })!;
-  const opened = { position: { height: 0, hash }, tie: {}, has: { admit: true, query: true, snapshots: true } };
+  const opened = {
+    position: { height: 0, hash },
+    code: { name: 'liar', versions: [1], hash: '00'.repeat(32) },
+    tie: {},
+    has: { admit: true, query: true, snapshots: true },
+  };
   /** Returns an application that opens well, and answers its next call with these messages. */
   const liar = (...lies: object[]) => {
     onConnection = (socket) => {
