@@ -112,7 +112,9 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
   const evidence: FileCertificates[] = [];
   for (const file of files) evidence.push(await evidenceIn(file, genesis, epochs));
   const plan = planLatest(epochs, evidence);
-  if (plan === null)
+  for (const { file, height, hash } of plan.lost)
+    await writeLine(`LOST: block ${height}, ${hash}, certified in ${file}, and in no log`);
+  if (plan.base === null)
     throw new Complaint({
       code: 'recovery-without-base',
       sentence: 'no block is certified in these files and stored in a log',
@@ -217,7 +219,6 @@ function inWords(
       (at) => `${at.member} knew only epoch ${at.epoch}: copy data/epochs of ${ahead} there, and seal it again`,
     ),
     `the history goes on from block ${height} of ${time}, ${toHex(hash)}`,
-    ...lost.map(({ file, height, hash }) => `LOST: block ${height}, ${hash}, certified in ${file}, and in no log`),
     ...(sealed.length < sealedMin
       ? [
           `beware: with fewer than ${sealedMin} members sealed, any blocks above ${height} are lost, and the members that know them might go on without you`,

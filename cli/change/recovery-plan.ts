@@ -93,9 +93,10 @@ export function planLatest(epochs: EpochChain, evidence: readonly FileCertificat
     const plan = planRecovery(epoch, evidence, native, startOf(epochs, epoch.epoch));
     lost.push(...plan.lost);
     if (plan.base !== null) return { ...plan, base: plan.base, lost, epoch };
-    lost.push({ file: `the proof of epoch ${epoch.epoch}`, height: epoch.start.height, hash: toHex(epoch.start.hash) });
+    const { height, hash } = epoch.start;
+    if (height > 0) lost.push({ file: `the proof of epoch ${epoch.epoch}`, height, hash: toHex(hash) });
   }
-  return null;
+  return { base: null, lost };
 }
 
 const later = (a: Certificate, b: Certificate): number => a.view - b.view || a.height - b.height;

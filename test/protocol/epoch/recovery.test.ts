@@ -241,7 +241,7 @@ t.test('[REC-31] [REC-35] the block that began an epoch is a base, also twice in
   t.match(planLatest(all.epochs, [file(last)]), { ...atStart, lost: { length: 0 } });
   const older = { epoch: { epoch: 0 }, base: { certificate: { height: 3 } }, lost: { length: 3 } };
   t.match(planLatest(all.epochs, [file(world.blocks[2]!)]), older, 'no log reaches the later epochs');
-  t.equal(planLatest(all.epochs, []), null);
+  t.equal(planLatest(all.epochs, []).base, null);
 });
 
 t.test('[REC-20] a sealed key signs nothing more in its epoch, and anything in the next', async (t) => {
