@@ -31,8 +31,8 @@ export function repairProblem(epoch: EpochDocument, changes: readonly Change[], 
     : `the repair begins at block ${from}, but the state at height ${lowest - 1} may be certified`;
 }
 
-export function appWarnings(epoch: EpochDocument, change: Change, reported: ReportedApps): string[] {
-  if (change.change !== 'set-app') return [];
+export function appWarnings(epoch: EpochDocument, change: Change, reported: ReportedApps | null): string[] {
+  if (change.change !== 'set-app' || reported === null) return [];
   const { code, version } = change.app;
   const { n, quorum } = quorumsOf(epoch);
   const late = epoch.members.flatMap(({ name }) => {

@@ -125,7 +125,7 @@ export function planOf(
         : [
             ...warningsOf(epoch, successor, f, live),
             ...control.body.changes.flatMap((change) => rulesWarnings(change, f)),
-            ...control.body.changes.flatMap((change) => appWarnings(epoch, change, standings ?? [])),
+            ...control.body.changes.flatMap((change) => appWarnings(epoch, change, standings)),
           ],
   };
 }

@@ -185,7 +185,7 @@ export async function write(options: ChangeOptions, changes: readonly Change[]):
   // The change would be refused even with all signatures.
   if (after === null) throw refused(refusals[0]);
   checkRepair(atHand, draft);
-  for (const warning of changes.flatMap((change) => appWarnings(epoch, change, atHand.standings ?? [])))
+  for (const warning of changes.flatMap((change) => appWarnings(epoch, change, atHand.standings)))
     note(`beware: ${warning}`);
   if (out === undefined) return;
   await writeControlFile(out, draft, false);

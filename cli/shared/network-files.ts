@@ -137,7 +137,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
 
 /** Creates a network of `count` replicas on the loopback interface, with unsealed keys. The default ports are free ones. */
 export async function createLocalNetwork(
-  plan: Pick<NetworkPlan, 'directory' | 'name' | 'protocol' | 'issuers' | 'parameters'>,
+  plan: Pick<NetworkPlan, 'directory' | 'name' | 'protocol' | 'issuers' | 'app' | 'parameters'>,
   count: number,
   basePort?: number,
 ): Promise<CreatedNetwork> {

@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 import { Command, Option } from 'commander';
 import { deferred } from '../../daemon/deferred.ts';
 import { modulePath } from '../../daemon/own-files.ts';
+import { appSettingsOption, foundedApp } from '../found/app-option.ts';
 import { describeExit, END_SIGNALS, LocalCluster, readableEntry } from '../shared/cluster.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { findNetwork, type KnownReplica } from '../shared/network.ts';
@@ -22,6 +23,7 @@ const define = () =>
     .addOption(new Option('--dir <dir>').hideHelp().conflicts('network'))
     .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
     .option('--app <module>', 'run this application on every replica')
+    .addOption(appSettingsOption())
     .addHelpText(
       'after',
       `
@@ -43,8 +45,10 @@ async function dev(options: Options): Promise<void> {
   const directory = given ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
   const { protocol, basePort } = options;
   try {
-    if (!existsSync(join(directory, GENESIS_FILE)))
-      await createLocalNetwork({ directory, name: 'dev', protocol, parameters: {} }, replicasOf(options), basePort);
+    if (!existsSync(join(directory, GENESIS_FILE))) {
+      const plan = { directory, name: 'dev', protocol, parameters: {}, app: await foundedApp(options) };
+      await createLocalNetwork(plan, replicasOf(options), basePort);
+    }
     await runReplicas(directory, options);
   } finally {
     if (given === undefined) rmSync(dirname(directory), { recursive: true, force: true });

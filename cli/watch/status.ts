@@ -64,6 +64,18 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
 const unanswered = (sentence: string) =>
   new Complaint({ code: 'no-replica-answers', sentence, remedy: 'Are they running, and is this the right network?' });
 
+/** [APP-30] */
+function codeLines(members: readonly Seat[]): string[] {
+  const groups = new Map<string, string[]>();
+  for (const { name, own } of members) {
+    const code = own?.app?.code;
+    const words =
+      code && `application ${code.name}, versions ${code.versions.join(', ')}, code ${code.hash.slice(0, 16)}`;
+    if (words) groups.set(words, [...(groups.get(words) ?? []), name]);
+  }
+  return [...groups].map(([words, names]) => `${words}: ${names.join(', ')}`);
+}
+
 function statusLines({ picture, answers }: Examined): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const { members, chain } = picture;
@@ -82,6 +94,7 @@ function statusLines({ picture, answers }: Examined): string[] {
   return [
     dim(head),
     ...members.map(({ own }, index) => (own === null ? red : own.ready ? green : yellow)(rows[index]!)),
+    ...codeLines(members).map(dim),
     ...verdictLines(picture),
     ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),
     ...members.flatMap(({ name, own }) =>

@@ -1,11 +1,12 @@
-// The states that a node remembers outside the state's folder.
+// The code that a node runs, and the states that it remembers outside the state's folder.
 
-import { mkdirSync, rmdirSync } from 'node:fs';
+import { mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import { Anchors, CERTIFIED_FILE, readCertified } from '../../daemon/app/certified.ts';
-import { AppHolds } from '../../daemon/app/holds.ts';
+import { codeHashOf } from '../../daemon/app/code.ts';
+import { AppHolds, codeHold } from '../../daemon/app/holds.ts';
 import { Recent } from '../../daemon/app/recent.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -101,4 +102,47 @@ t.test('APP-32: a repair ends a state that has run beyond it, and is refused bel
   repair(5);
   await anchors.noteCertified({ ...at(9), epoch: 1, statements: [] });
   t.equal(holds.hold, 'overtaken', 'the others have followed, so the signed state was never certified');
+});
+
+t.test('APP-30: the hash covers imported files and the versions of packages, but not the place or synod', async (t) => {
+  const files = {
+    'main.js': `import { fee } from './lib/fee.js'; import 'synod/state'; // import('./gone.js')`,
+    lib: {
+      'fee.js': `export * from "../main.js"; import pad from '@some/pad/left'; await import('./rate.cjs');`,
+      'rate.cjs': '1',
+    },
+    'notes.txt': '',
+    node_modules: {
+      '@some': { pad: { 'package.json': '{"version":"1"}' } },
+      synod: { 'package.json': '{"version":"1"}' },
+    },
+  };
+  const directory = testdir(t, { one: files, other: structuredClone(files) });
+  const hashOf = (name: string) => codeHashOf(join(directory, name, 'main.js'));
+  t.equal(hashOf('one'), hashOf('other'));
+  const counts = (file: string) => {
+    const before = hashOf('one');
+    writeFileSync(join(directory, 'one', file), '{"version":"2"}');
+    return hashOf('one') !== before;
+  };
+  const edited = [
+    'lib/rate.cjs',
+    'node_modules/@some/pad/package.json',
+    'node_modules/synod/package.json',
+    'notes.txt',
+  ];
+  t.same(edited.map(counts), [true, true, false, false]);
+});
+
+t.test("APP-31: the named code runs, or the block's own, or the same application with a higher version", async (t) => {
+  const named = (version: number, from: number) => ({
+    app: { name: 'app', version, code: `v${version}`, settings: '{}', from },
+  });
+  const at = (name: string, versions: number[], hash: string) =>
+    [9, 10].map((height) => codeHold({ name, versions, hash }, [named(1, 1), named(2, 10)] as never, height));
+  t.same(at('app', [1], 'v1'), [undefined, 'version']);
+  t.same(at('app', [2], 'v2'), ['version', undefined]);
+  t.same(at('app', [1, 2], 'edited'), ['code', 'code']);
+  t.same(at('app', [1, 2, 3], 'new'), [undefined, undefined]);
+  t.same(at('other', [1, 2, 3], 'new'), ['code', 'code']);
 });

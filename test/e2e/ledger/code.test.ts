@@ -114,6 +114,7 @@ t.test('the network knows which code it runs', async (t) => {
   await install(source([1, 2]), 'node-0', 'node-1');
   t.equal(await proved(await pay()), 2, 'APP-31: a higher version runs at once');
 
+  t.match((await net.ok('status', ...where)).stdout, /till, versions 1, 2, code \w+: node-0, node-1\n/, 'APP-30');
   const early = await net.synod('app', 'switch', '2', ...where, '--plan');
   t.match(early.stderr, /node-1 has versions 1, 2 .*node-2 has versions 1 .*\[app-code-unconfirmed\]/, 'APP-30 APP-35');
   const second = await switchBy('2', '--settings', 'five.json', '--leave-behind', 'node-2', 'node-3');
