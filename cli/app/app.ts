@@ -15,6 +15,8 @@ import { offerOwnPackage } from '../../daemon/app/own-package.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { codeOf, readSettings } from '../found/app-option.ts';
+import { checkBackupFolder } from '../node/backup-check.ts';
+import { newestIn } from '../node/backup-folder.ts';
 import { readChainFile } from '../shared/chain-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { readJsonFile } from '../shared/input-files.ts';
@@ -42,6 +44,7 @@ const define = () =>
     .option('--replay <file>', 'first execute this file of `synod export`, each block under its own version')
     .option('--certified <file>', `the replay must reach this state: ${CERTIFIED_FILE} of a node's data or of a backup`)
     .option('--repair', 'replay the blocks above that state under the highest version')
+    .option('--backup <dir>', "if the log is pruned: first restore this backup's state, and execute its blocks")
     .option('--settings <file>', 'JSON for the generated blocks (default: that of the last replayed block)')
     .addHelpText('after', examples);
 
@@ -68,6 +71,8 @@ async function check(file: string, options: OptionsOf<typeof define>): Promise<v
   const samples = await samplesOf(module, { chainId, random: seeded(`samples ${seed}`) });
   const code = await codeOf(module);
   await writeLine(`application ${code.name}, versions ${code.versions.join(', ')}, code ${code.hash}`);
+  if (options.backup !== undefined)
+    await writeLine(`this code restores ${await checkBackupFolder(newestIn(options.backup), { app: module })}`);
   const next = {
     version: Math.max(...code.versions),
     ...(options.settings && { settings: readSettings(options.settings) }),
@@ -152,7 +157,11 @@ async function* provenBlocks(file: string, genesis: Genesis, epochs?: EpochChain
         remedy: 'Export the chain again.',
       });
     const { height } = block.header;
-    if (height !== next++) throw usageError(`${file} begins at block ${height}`, 'Export the chain with --from 1.');
+    if (height !== next++)
+      throw usageError(
+        `${file} begins at block ${height}`,
+        'Export the chain with --from 1. If no node has all blocks, give --backup.',
+      );
     yield block;
   }
 }

@@ -10,6 +10,7 @@ import { isCertified, readCertified } from '../../daemon/app/certified.ts';
 import { blockHashIn, orderedBlock } from '../../daemon/app/executor.ts';
 import { appHostOf } from '../../daemon/app/host.ts';
 import { readSaved, restoreSaved } from '../../daemon/app/saved-state.ts';
+import type { NodeConfig } from '../../daemon/config.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
@@ -29,10 +30,16 @@ import { startOptionsOf } from './backup-state.ts';
 /** The engines never change these files, so a link serves as a copy. */
 const unchanging = /\.(ldb|sst)$|^bodies-/;
 
-/** Returns what the backup would restore, in words. @throws Complaint */
-export async function checkBackupFolder(from: string, appSocket?: string): Promise<string> {
+/** Returns what the backup would restore, in words. `app` overrides its config. @throws Complaint */
+export async function checkBackupFolder(
+  from: string,
+  app: Pick<NodeConfig, 'app' | 'appSocket'> = {},
+): Promise<string> {
   const found = await openBackup(from);
-  const files = appSocket === undefined ? found : { ...found, config: { ...found.config, appSocket } };
+  const files =
+    (app.app ?? app.appSocket) === undefined
+      ? found
+      : { ...found, config: { ...found.config, app: app.app, appSocket: app.appSocket } };
   const { config, genesis, keys } = files;
   await verifyFiles(config.dataDir);
   for (const { path } of keys) inspectKeyFile(path);
@@ -79,7 +86,7 @@ async function checkState(files: OwnFiles, log: LogStore, scratch: string): Prom
     if (error instanceof Complaint) throw error;
     throw unproven(
       printableUpTo(1_000)(reasonOf(error)),
-      `Check that the application that ${files.config.file} names runs on this host, and that it restores its own snapshots (\`synod app check\`).`,
+      `Check that the application (${files.config.app ?? files.config.appSocket}) runs on this host, and that it restores its own snapshots (\`synod app check\`).`,
     );
   }
 }

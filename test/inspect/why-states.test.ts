@@ -82,7 +82,7 @@ t.test('the same trouble of several applications is one cause', async (t) => {
   t.strictSame(told(failed(5), failed(6), { app: { stage: 'hung', height: 5 } }, failed(5)), [
     'the applications of a, b and d have failed, and are restarted',
     'the application of c hangs after height 5, and is restarted if that lasts',
-    'look 0,1,3',
+    'code 0,1,3',
   ]);
 });
 

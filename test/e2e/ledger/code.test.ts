@@ -164,6 +164,10 @@ t.test('the network knows which code it runs', async (t) => {
   t.equal(await proved((await switchBy('--undo')).height), 42, 'APP-32: the history is the same again');
 
   await net.stop('node-3');
+  await net.ok('backup', 'net/node-3', '--out', 'saved', '--with-log');
+  writeFileSync(path('v3.mjs'), source([1, 2, 3], '3'));
+  const restored = await net.synod('app', 'check', 'v3.mjs', '--backup', 'saved');
+  t.match(restored.stderr, /is not the certified one/, 'APP-36: from a backup');
   rmSync(path('net/node-3/data/app'), { recursive: true });
   await install(source([1, 2, 3]), 'node-3');
   const last = await pay();
