@@ -127,7 +127,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   if (secret !== null) {
     await writeLine(`${to}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
     return writeLine(
-      `next: \`synod recover draft\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}, or \`synod member rotate\` with that file as --key`,
+      `next: \`synod recover seal\` here and \`synod recover draft\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}, or \`synod member rotate\` with that file as --key`,
     );
   }
   await writeLine(`${to}: ${config.member}, in quarantine`);

@@ -25,6 +25,7 @@ export function loadEpochs(genesis: Genesis, file: string | undefined): EpochCha
       : decodeEpochsFile(readFileSync(file), genesis);
   if (chain instanceof EpochChain) return chain;
   if ('beyond' in chain) throw unknownRules(chain.beyond);
+  if (chain.refused === 'recovery-unknown') throw notProved(file, chain.refused);
   throw new Complaint({
     refused: chain.refused,
     sentence: `not proved: ${file}: ${chain.problem}`,
