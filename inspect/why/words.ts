@@ -309,7 +309,7 @@ export function actionWords({ code, who, count, reason, about }: Action, speech:
     case 'code':
       return codeRemedy(about ?? 'unnamed', all);
     case 'set-aside':
-      return `unless ${all} still ${who.length === 1 ? 'catches' : 'catch'} up: stop the node, run \`synod app set-aside\`, and start again`;
+      return `stop ${all}, run \`synod app set-aside\` there, and start again; a state that is only ahead needs nothing if its node catches up`;
     case 'export':
       return `enlarge the volume of ${all} and set \`retainBlocks\` to "all" without \`retainMiB\`, or give the application \`export\` and \`import\`; \`pruneWithoutSnapshots\` frees space too, but then no backup holds the state`;
     case 'store':

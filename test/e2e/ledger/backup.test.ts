@@ -3,6 +3,7 @@
 
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import t from 'tap';
 import { readManifest, writeManifest } from '../../../cli/node/backup-folder.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
@@ -79,7 +80,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   await ok(...rotate);
   let isBusy = true;
   const load = (async () => {
-    while (isBusy) await order(1).then(() => get('node-0', `results/${ordered.at(-1)}`));
+    while (isBusy) await order(1).then(() => pause(200));
   })();
   t.match((await ok(...rotate, '--check')).stdout, /'s certified state.* would restore/, 'under load');
   isBusy = false;
