@@ -48,6 +48,7 @@ Examples:
     )
     .action((path, options) =>
       start(path, options).catch((error) => {
+        if (!absent.includes(errnoOf(error) ?? '')) throw error;
         process.exitCode = complain(error);
       }),
     );
