@@ -26,7 +26,7 @@ t.teardown(() => process.chdir('/'));
 /** These commands make new networks or read single files. `dev` takes --network, but no default. */
 const nowhere =
   `demo, playground, init, keys show, keys seal, keys unseal, genesis assemble, genesis show, genesis accept,
-  sim, member promote, control combine, restore, completion`.split(/,\s+/);
+  sim, member promote, control combine, restore, app serve, completion`.split(/,\s+/);
 
 /** Every other command, with the arguments that it cannot do without. */
 const lines: Readonly<Record<string, readonly string[]>> = {
@@ -35,6 +35,8 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   'token list': [],
   'token revoke': ['ops'],
   'app check': ['app.js', '--replay', 'net.chain'],
+  'app set-aside': [],
+  'app switch': ['2', '--plan'],
   start: ['--app', 'none.js'],
   probe: [],
   submit: ['hello'],
@@ -220,7 +222,7 @@ t.test('the file `tokens` in the directory supplies tokens, unless SYNOD_TOKEN_F
 t.test('the flags of release 0.1.0 still parse', async (t) => {
   const old = {
     '--genesis':
-      /^(submit|follow|export|verify|evidence|audit|status|console|changes|app|grant|param|recover [da]|member [^p]|control s)/,
+      /^(submit|follow|export|verify|evidence|audit|status|console|changes|app c|grant|param|recover [da]|member [^p]|control s)/,
     '--config': /^(why|explain|export|evidence|token|recover accept)/,
     '--http': /^(why|explain|changes|grant list|param|member [^p]|control s)/,
     '--dir': /^dev/,
