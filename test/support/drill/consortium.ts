@@ -1,0 +1,165 @@
+// The parties, the issuer and the shop, and the procedures that they go through together.
+
+import { readFileSync } from 'node:fs';
+import type { Dice } from '../../../sim/random.ts';
+import { laptop, type Said, type Shell, type Site, until } from './machines.ts';
+import { pages } from './pages.ts';
+import { Party, type Software } from './party.ts';
+import type { Release } from './releases.ts';
+import { type Account, Shop } from './shop.ts';
+
+export const FOUNDERS = ['north', 'south', 'east', 'west'];
+
+/** Returns the first key or hash that a command has printed. */
+export const hexIn = ({ stdout }: Said): string => /\b[0-9a-f]{64}\b/.exec(stdout)![0];
+
+/** Does the work at all these parties at the same time. */
+export async function everywhere(parties: readonly Party[], work: (party: Party) => Promise<unknown>): Promise<void> {
+  // After a failure, no work may go on beside the cleanup.
+  for (const end of await Promise.allSettled(parties.map(work))) if (end.status === 'rejected') throw end.reason;
+}
+
+export class Consortium {
+  readonly site: Site;
+  readonly dice: Dice;
+  members: Party[];
+  /** The issuer's laptop. It also keeps the public files, and the shop's key. */
+  readonly issuer: Shell;
+  readonly shop = new Shop();
+  /** New hosts get this release, and this version of the ledger. */
+  software: Software;
+  /** The published hashes of all recoveries. */
+  readonly recoveries: string[] = [];
+  /** For each machine, the number of recoveries that it has been told. */
+  readonly #told = new Map<Shell, number>();
+  #addresses = 0;
+
+  constructor(site: Site, dice: Dice, release: Release) {
+    this.site = site;
+    this.dice = dice;
+    this.software = { release, ledger: 1 };
+    this.members = FOUNDERS.map((name) => new Party(site, name, release));
+    this.issuer = laptop(site, 'issuer', release.folder, 'the issuer');
+  }
+
+  get quorum(): number {
+    const n = this.members.length;
+    return Math.ceil((n + Math.floor((n - 1) / 3) + 1) / 2);
+  }
+
+  /** Returns the last part of an address that no host has had. */
+  newAddress(): number {
+    return ++this.#addresses;
+  }
+
+  /** Draws a member. */
+  anyone(...except: Party[]): Party {
+    return this.dice.pick(this.members.filter((member) => !except.includes(member)));
+  }
+
+  /** Draws a quorum of the members. */
+  signers(): Party[] {
+    return this.dice.shuffled(this.members).slice(0, this.quorum);
+  }
+
+  /** Gives a new machine the genesis document, and the published recoveries. */
+  async introduce(to: Shell): Promise<void> {
+    this.issuer.send('genesis.json', to);
+    await this.tellRecoveries(to);
+  }
+
+  /** Has a machine accept the published recoveries that it has not been told yet. */
+  async tellRecoveries(to: Shell): Promise<void> {
+    for (const HASH of this.recoveries.slice(this.#told.get(to)))
+      await to.run(pages.recover('synod recover accept HASH --network genesis.json', { HASH }));
+    this.#told.set(to, this.recoveries.length);
+  }
+
+  /** Carries a member's epoch proofs to a laptop, as the file `epochs`. */
+  async #bringEpochs(from: Party, to: Shell): Promise<void> {
+    await this.tellRecoveries(to);
+    pages.change('`curl http://REPLICA/v1/epochs`');
+    await to.write('epochs', await until('the epochs are served', () => from.get('/v1/epochs')));
+  }
+
+  /** Carries a change from the author's host through the laptops of a quorum of operators, and back. */
+  async sign(author: Party, file: string): Promise<void> {
+    const sign = pages.change('synod control sign larger.json --key operator.key', { 'larger.json': file });
+    const offline = pages.change('--network genesis.json --epochs FILE', { FILE: 'epochs' });
+    let holder = author.shell;
+    for (const { laptop } of this.signers()) {
+      holder.send(file, laptop);
+      await this.#bringEpochs(author, laptop);
+      await laptop.run(`${sign} ${offline}`);
+      holder = laptop;
+    }
+    holder.send(file, author.shell);
+  }
+
+  async submit(author: Party, file: string): Promise<void> {
+    await author.shell.run(pages.change('synod control submit signed.json', { 'signed.json': file }));
+    await author.shell.quietly(`rm ${file}`);
+  }
+
+  /** Writes a change with a command that ends in `--out FILE`, has it signed, and submits it. */
+  async change(author: Party, command: string): Promise<void> {
+    const file = /--out (\S+)/.exec(command)![1]!;
+    await author.shell.run(command);
+    await this.sign(author, file);
+    await this.submit(author, file);
+  }
+
+  /** The issuer signs a grant offline, and a member submits it. */
+  async grant(client: string, at: Party, options = ''): Promise<void> {
+    const add = pages.access('synod grant add CLIENT --key issuer.key --network genesis.json --out grant.json', {
+      CLIENT: client,
+    });
+    await this.#bringEpochs(at, this.issuer);
+    await this.issuer.quietly('rm -f grant.json');
+    await this.issuer.run(`${add} ${pages.access('--epochs')} epochs ${options}`);
+    this.issuer.send('grant.json', at.shell);
+    await at.shell.run(pages.access('synod grant submit grant.json'));
+  }
+
+  /** Connects the shop, which knows only the genesis document, its key, the founders' addresses and the recoveries. */
+  connectShop(): Promise<void> {
+    const founders = this.members.filter(({ name }) => FOUNDERS.includes(name));
+    return this.shop.connect({
+      genesis: readFileSync(this.issuer.path('genesis.json')),
+      key: this.issuer.read('shop.key'),
+      replicas: founders.map(({ name, address }) => ({ name, url: address })),
+      recoveries: this.recoveries,
+    });
+  }
+
+  /** Waits until `synod why` names such a cause at a member, or none. The cheaper `/v1/verdict` is asked first. */
+  async hearsWhy(at: Party, cause: RegExp | 'healthy'): Promise<void> {
+    const look = async () => {
+      const verdict = `${await at.get('/v1/verdict')}`;
+      if (!(cause === 'healthy' ? /"level":"well"/ : cause).test(verdict)) return false;
+      const { ok, text } = await at.shell.attempt(pages.repair('synod why'));
+      return cause === 'healthy' ? ok : !ok && cause.test(text);
+    };
+    await until(`${at.name} hears ${cause}`, look, 2_000);
+  }
+
+  async isHealthy(): Promise<void> {
+    await everywhere(this.members, (member) => member.isReady());
+    await this.hearsWhy(this.anyone(), 'healthy');
+  }
+
+  provenAccount(): Promise<Account | undefined> {
+    return this.shop.proven(
+      this.members.map(({ api }) => api),
+      this.shop.height,
+    );
+  }
+
+  /** Shows what an operator would look at after a failure. */
+  async showTrouble(): Promise<void> {
+    for (const { root, synod } of this.site.hosts) {
+      await root.attempt('journalctl --no-pager -o cat -n 30 | cut -c 1-500');
+      await synod.attempt('synod why');
+    }
+  }
+}

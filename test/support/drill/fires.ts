@@ -1,0 +1,142 @@
+// Days on which hosts burn, with their disks.
+
+import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
+import { type Consortium, everywhere } from './consortium.ts';
+import { announce, observe, promote } from './members.ts';
+import { next, pages } from './pages.ts';
+import type { Party } from './party.ts';
+
+/** Burns one host. Its successor has the same address or another one. Returns true in the second case. */
+async function burnOne(net: Consortium, party: Party): Promise<boolean> {
+  const hasMoved = net.dice.chance(0.5);
+  await party.host.burn();
+  await net.shop.isServed();
+  await party.getHost(hasMoved ? net.newAddress() : party.host.number, net.software);
+  return hasMoved;
+}
+
+export async function hostBurnt(net: Consortium): Promise<void> {
+  const party = net.anyone();
+  const hasMoved = await burnOne(net, party);
+  const values = { '/backup/north': party.fetchBackup() };
+  const restored = await party.shell.run(pages.restore('synod restore /backup/north --to /var/lib/synod', values));
+  next(restored, 'synod start');
+  await net.tellRecoveries(party.shell);
+  if (hasMoved) await announce(net, party);
+  await party.start();
+  pages.restore("Create the node's [tokens](tokens.md) again.");
+  await party.createToken();
+}
+
+export async function hostAndBackupBurnt(net: Consortium): Promise<void> {
+  const party = net.anyone();
+  const hasMoved = await burnOne(net, party);
+  const author = net.anyone(party);
+  const values = { west: party.name, 'replica.key': await observe(net, party, author) };
+  await author.shell.run(pages.replace('synod member rotate west --key replica.key --out rotate.json', values));
+  await promote(net, party, author, 'rotate.json');
+  if (hasMoved) await announce(net, party);
+}
+
+export const twoHostsBurnt = (net: Consortium) => recover(net, net.dice.shuffled(net.members).slice(0, 2));
+
+export const allHostsBurnt = (net: Consortium) => recover(net, net.members);
+
+/** Follows the five steps of the page. New hosts may have other addresses. */
+async function recover(net: Consortium, burnt: readonly Party[]): Promise<void> {
+  const { members, issuer, shop } = net;
+  for (const { host } of burnt) await host.burn();
+  pages.sdk('A running client stops making progress, so restart it with the hash.');
+  await shop.close();
+
+  const isTotal = burnt.length === members.length;
+  const flags: string[] = [];
+  await everywhere(burnt, async (party) => flags.push(...(await restoreWithNewKey(net, party, isTotal))));
+  await everywhere(members, async (member) => {
+    const file = `${member.name}.memory`;
+    await member.stop();
+    await member.shell.run(pages.recover('synod recover seal --out north.memory', { 'north.memory': file }));
+    member.shell.send(file, issuer);
+    await member.shell.quietly(`rm ${file}`);
+  });
+  await net.tellRecoveries(issuer);
+  const { hash, lastBlock } = await draft(net, flags.join(' '), isTotal);
+
+  let holder = issuer;
+  for (const { shell } of burnt) {
+    holder.send('recovery.json', shell);
+    await shell.run(pages.recover('synod member promote recovery.json --key new.key --at 0'));
+    holder = shell;
+  }
+  for (const { laptop } of net.signers()) {
+    await net.tellRecoveries(laptop);
+    holder.send('recovery.json', laptop);
+    await laptop.run(pages.recover('synod control sign recovery.json --key operator.key'));
+    holder = laptop;
+  }
+  await everywhere(members, async (member) => {
+    holder.send('recovery.json', member.shell);
+    next(await member.shell.run(pages.recover('synod recover accept recovery.json')), 'synod start');
+    await member.start();
+  });
+  await everywhere(burnt, (party) => party.createToken());
+  pages.recover('publish it where your genesis document is');
+  net.recoveries.push(hash);
+
+  // Only the loss of all hosts may lose a payment, and then only one that is newer than every backup.
+  const safe = isTotal ? Math.max(...members.map((each) => each.backedUpTo!)) : shop.height;
+  assert(lastBlock >= safe, `the history goes on from block ${lastBlock}, but block ${safe} was safe`);
+  shop.forgetAbove(lastBlock);
+  for (const party of burnt) party.backedUpTo = null;
+  await net.connectShop();
+  shop.open();
+}
+
+/** Returns the flags that `recover draft` needs for this member. */
+async function restoreWithNewKey(net: Consortium, party: Party, isTotal: boolean): Promise<string[]> {
+  const hasMoved = net.dice.chance(0.25);
+  await party.getHost(hasMoved ? net.newAddress() : party.host.number, net.software);
+  const backup = party.fetchBackup();
+  let restore = pages.recover('synod restore backup/east --to /var/lib/synod --new-key', { 'backup/east': backup });
+  if (isTotal) {
+    sendNewestData(net, party, '/var/tmp/newest/data');
+    const values = { '/backup/east': backup, NEWEST: '/var/tmp/newest' };
+    restore = pages.restore('synod restore /backup/east --to /var/lib/synod --new-key --history NEWEST/data', values);
+  }
+  const restored = await party.shell.run(restore);
+  await net.tellRecoveries(party.shell);
+  const key = /new key: (\w+)/.exec(restored.stdout)![1]!;
+  return [
+    pages.recover('--key east=EAST-PUBLIC-KEY', { east: party.name, 'EAST-PUBLIC-KEY': key }),
+    hasMoved ? pages.recover('--address east=URL', { east: party.name, URL: party.address }) : '',
+  ];
+}
+
+function sendNewestData({ members }: Consortium, to: Party, as: string): void {
+  pages.restore('`log.to` in its `data/backup.json` is the highest');
+  const all = members.flatMap(({ laptop }) =>
+    readdirSync(laptop.path('backups')).map((name) => {
+      const data = `backups/${name}/data`;
+      return { laptop, data, height: JSON.parse(laptop.read(`${data}/backup.json`)).log.to };
+    }),
+  );
+  const { laptop, data } = all.reduce((newest, each) => (each.height > newest.height ? each : newest));
+  laptop.send(data, to.shell, as);
+}
+
+/** Writes `recovery.json` on the issuer's laptop. The tool must say whether blocks are lost. */
+async function draft({ issuer }: Consortium, flags: string, isTotal: boolean) {
+  const values = { '--key east=EAST-PUBLIC-KEY --key west=WEST-PUBLIC-KEY': flags };
+  const line = pages.recover(
+    'synod recover draft *.memory --key east=EAST-PUBLIC-KEY --key west=WEST-PUBLIC-KEY --out recovery.json',
+    values,
+  );
+  await issuer.quietly('rm -f recovery.json');
+  const { text } = await (isTotal ? issuer.attempt(`${line} ${pages.recover('--force')}`) : issuer.run(line));
+  await issuer.quietly('rm *.memory');
+  const lastBlock = Number(/goes on from block (\d+)/.exec(text)?.[1]);
+  assert(text.includes(isTotal ? `blocks above ${lastBlock} are lost` : 'no decided block is lost'), text);
+  assert.doesNotMatch(text, /^first:/m);
+  return { hash: /hash of this recovery: (\w+)/.exec(text)![1]!, lastBlock };
+}

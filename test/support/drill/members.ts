@@ -1,0 +1,125 @@
+// Days on which members, their keys or their addresses change.
+
+import assert from 'node:assert/strict';
+import { type Consortium, hexIn } from './consortium.ts';
+import { until } from './machines.ts';
+import { pages } from './pages.ts';
+import { Party, SETTINGS } from './party.ts';
+
+export async function memberAdded(net: Consortium): Promise<void> {
+  const number = net.newAddress();
+  const [author, newcomer] = [net.anyone(), new Party(net.site, `new-${number}`, net.software.release)];
+  await newcomer.getHost(number, net.software);
+  await net.introduce(newcomer.laptop);
+  const operator = hexIn(await newcomer.laptop.run(pages.found('synod keys generate operator.key')));
+  const key = await observe(net, newcomer, author);
+  const add = pages.change(
+    'synod member add east --key replica.key --operator OPERATOR-PUBLIC-KEY --address ws://10.0.0.5:7000 --out add.json',
+    {
+      east: newcomer.name,
+      'replica.key': key,
+      'OPERATOR-PUBLIC-KEY': operator,
+      'ws://10.0.0.5:7000': newcomer.address,
+    },
+  );
+  await author.shell.run(add);
+  await promote(net, newcomer, author, 'add.json');
+  net.members.push(newcomer);
+}
+
+/** Starts a node with a new key on an empty host, and returns that key when the node has caught up. */
+export async function observe(net: Consortium, party: Party, helper: Party): Promise<string> {
+  const others = net.members.filter((member) => member !== party);
+  pages.change('write a [config](../reference/config.md) with the usual `peers`, beside `genesis.json`');
+  const config = {
+    genesis: 'genesis.json',
+    member: party.name,
+    key: 'replica.key',
+    dataDir: 'data',
+    listen: { host: '0.0.0.0', port: 7000 },
+    http: { host: '0.0.0.0', port: 8000 },
+    peers: Object.fromEntries(others.map(({ name, address }) => [name, address])),
+    ...SETTINGS,
+  };
+  await party.shell.write('config.json', JSON.stringify(config));
+  await net.introduce(party.shell);
+  const key = hexIn(await party.shell.run(pages.change('synod keys generate replica.key --sign-state')));
+  pages.tokens('An observer or a future member needs a grant for its replica key');
+  await net.grant(key, helper);
+  await party.createToken();
+  await party.start(pages.change('--observe'));
+  await party.isReady();
+  return key;
+}
+
+/** The operators sign the author's change, the new key signs last, and the author submits. */
+export async function promote(net: Consortium, party: Party, author: Party, file: string, key = 'replica.key') {
+  await net.sign(author, file);
+  author.shell.send(file, party.shell);
+  const values = { 'add.json': file, 'replica.key': key, HEIGHT: (await party.isReady()).height };
+  await party.shell.run(pages.change('synod member promote add.json --key replica.key --at HEIGHT', values));
+  party.shell.send(file, author.shell);
+  await net.submit(author, file);
+  party.backedUpTo = null;
+}
+
+export async function memberRemoved(net: Consortium): Promise<void> {
+  const leaver = net.anyone();
+  const remove = pages.change('synod member remove east --out remove.json', { east: leaver.name });
+  await net.change(net.anyone(leaver), remove);
+  pages.change("The member's process ends with `not-a-member`.");
+  const journal = 'systemctl is-failed synod && journalctl -u synod -n 20 | grep not-a-member';
+  await until('the process has ended', async () => (await leaver.host.root.quietly(journal)).ok, 1_000);
+  await leaver.host.burn();
+  net.members = net.members.filter((member) => member !== leaver);
+}
+
+export async function memberMoved(net: Consortium): Promise<void> {
+  const mover = net.anyone();
+  const old = mover.host;
+  pages.move('Stop the replica');
+  await mover.stop();
+  await mover.getHost(net.newAddress(), net.software);
+  pages.move('Copy the whole folder');
+  const files = (await old.synod.run('ls -A -I lost+found')).stdout.trim().split('\n');
+  for (const file of files) old.synod.send(file, mover.shell);
+  await old.burn();
+  await mover.shell.run(pages.move('synod repair --moved'));
+  await announce(net, mover);
+  await mover.start();
+}
+
+export function announce(net: Consortium, party: Party): Promise<void> {
+  const values = { west: party.name, 'ws://10.0.0.5:7000': party.address };
+  return net.change(
+    net.anyone(party),
+    pages.replace('synod member address west ws://10.0.0.5:7000 --out move.json', values),
+  );
+}
+
+export async function keyStolen(net: Consortium): Promise<void> {
+  const victim = net.anyone();
+  const { shell } = victim;
+  const config = JSON.parse(shell.read('config.json'));
+  const [oldKey, newKey] = [config.key, `after-${net.shop.height}.key`];
+  const stolen = shell.read(oldKey);
+
+  await shell.run(pages.change('synod keys generate new.key --sign-state', { 'new.key': newKey }));
+  pages.change('Name that key as `nextKey` in the config, and restart the replica.');
+  await victim.editConfig({ nextKey: newKey });
+  await victim.restart();
+  const values = { east: victim.name, 'new.key': newKey };
+  await shell.run(pages.change('synod member rotate east --key new.key --out rotate.json', values));
+  await promote(net, victim, victim, 'rotate.json', newKey);
+  pages.change('name the new key as `key` in the config, and remove `nextKey`');
+  await victim.editConfig({ key: newKey, nextKey: undefined });
+  pages.change('destroy the old key, also in older backups');
+  await shell.run(`rm -rf ${oldKey} /var/backups/synod/*`);
+  // The member must survive its next start.
+  await victim.restart();
+
+  await shell.write('stolen.key', stolen);
+  await shell.quietly('chmod 600 stolen.key');
+  pages.tokens('Streams of other keys fail with `read-refused`.');
+  assert.match((await shell.attempt('synod export --key stolen.key --out loot.chain')).text, /read-refused/);
+}

@@ -1,0 +1,161 @@
+// One party of the consortium: its host, its operator's laptop, and the small chores that many procedures share.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { basename } from 'node:path';
+import { projectPath } from '../../../daemon/own-files.ts';
+import { Host, laptop, type Shell, type Site, until } from './machines.ts';
+import { pages } from './pages.ts';
+import type { Release } from './releases.ts';
+
+export const RETAINED_BLOCKS = 64;
+/** Every config has these fields. */
+export const SETTINGS = {
+  retainBlocks: RETAINED_BLOCKS,
+  ...JSON.parse(`{${pages.application('"appSocket": "/run/synod-app/app.sock"')}}`),
+};
+
+export interface Software {
+  readonly release: Release;
+  /** The highest version of the application. */
+  readonly ledger: number;
+}
+
+/** Returns the application's code, with all versions up to this one. */
+export function ledgerCode(highest: number): string {
+  const versions = Array.from({ length: highest }, (_, i) => i + 1);
+  return readFileSync(projectPath('test/support/drill/ledger.mjs'), 'utf8').replace('[1]', JSON.stringify(versions));
+}
+
+/** The fields of `GET /v1/status` that the drill reads. */
+interface Status {
+  readonly height: number;
+  readonly lowest: number;
+  readonly node: { readonly version: string };
+}
+
+export class Party {
+  readonly name: string;
+  /** It has the operator's key, and a copy of the backups. */
+  readonly laptop: Shell;
+  host!: Host;
+  /** The height that was acknowledged when the newest backup began. Null if no backup has the member's present key. */
+  backedUpTo: number | null = null;
+  readonly #site: Site;
+  #token = '';
+
+  constructor(site: Site, name: string, release: Release) {
+    this.#site = site;
+    this.name = name;
+    this.laptop = laptop(site, name, release.folder, this.operatorPassphrase);
+  }
+
+  get operatorPassphrase(): string {
+    return `the operator of ${this.name}`;
+  }
+
+  get shell(): Shell {
+    return this.host.synod;
+  }
+
+  get address(): string {
+    return `ws://${this.host.ip}:7000`;
+  }
+
+  get api(): { url: string; token: string } {
+    return { url: `http://${this.host.ip}:8000`, token: this.#token };
+  }
+
+  /** Boots an empty host at 10.0.0.`number`, and installs synod and the application. */
+  async getHost(number: number, { release, ledger }: Software): Promise<void> {
+    const passphrase = `the replica of ${this.name}`;
+    this.host = await Host.boot(this.#site, this.name, number, passphrase);
+    const { root } = this.host;
+    await this.install(release);
+    await root.run(pages.install('install -D -m 0600 /dev/null /etc/synod/passphrase'));
+    await root.write(pages.install('/etc/synod/passphrase'), `${passphrase}\n`);
+    await this.installLedger(ledger);
+    await root.run(pages.application('systemctl enable --now synod-app'));
+    await root.run(pages.backUp('systemctl enable --now synod-backup.timer'));
+  }
+
+  async installLedger(highest: number): Promise<void> {
+    const { root } = this.host;
+    await root.write('ledger.js', ledgerCode(highest));
+    await root.run(pages.application('install -D -m 0644 ledger.js /srv/ledger/main.js'));
+  }
+
+  async install({ folder }: Release): Promise<void> {
+    const unpacked = { 'synod-VERSION-linux-x64': `/media/${basename(folder)}` };
+    await this.host.root.run(pages.install('sh synod-VERSION-linux-x64/install.sh', unpacked));
+  }
+
+  /** Does what `synod start` with these options means on a host with the unit. */
+  async start(options = ''): Promise<void> {
+    const { root } = this.host;
+    const setting = pages.install('Environment="START_OPTIONS=--observe"', { '--observe': options });
+    await root.write('/etc/systemd/system/synod.service.d/override.conf', `[Service]\n${setting}\n`);
+    await root.run(`${pages.install('systemctl daemon-reload')}; ${pages.install('systemctl enable --now synod')}`);
+  }
+
+  async stop(): Promise<void> {
+    await this.host.root.run('systemctl stop synod');
+  }
+
+  async restart(): Promise<void> {
+    await this.host.root.run(pages.application('systemctl restart synod'));
+    await this.isReady();
+  }
+
+  async editConfig(fields: object): Promise<void> {
+    const config = { ...JSON.parse(this.shell.read('config.json')), ...fields };
+    this.#site.tell(`${this.name} sets ${JSON.stringify(fields)} in its config`);
+    await this.shell.write('config.json', JSON.stringify(config, null, 2));
+  }
+
+  async createToken(): Promise<void> {
+    const line = pages.found('(umask 077; synod token create ops $NAME --role read,submit >> $NAME/tokens)', {
+      $NAME: '.',
+    });
+    await this.shell.run(line);
+    this.#token = this.shell.read('tokens').trim().split(' ').at(-1)!;
+  }
+
+  /** Does now what the timer does each day, and takes the backups off the host. */
+  async backUp(acknowledged: number): Promise<void> {
+    const { root } = this.host;
+    await root.run(pages.backUp('systemctl start synod-backup'));
+    pages.backUp('Copy that folder to another host.');
+    root.send(pages.backUp('/var/backups/synod'), this.laptop, 'backups');
+    this.backedUpTo = acknowledged;
+  }
+
+  /** Brings the backups to the host, and returns its path there. */
+  fetchBackup(): string {
+    this.laptop.send('backups', this.shell, '/var/tmp/fetched');
+    return '/var/tmp/fetched';
+  }
+
+  /** Returns the answer of the HTTP API, or null if there is no good one. */
+  async get(path: string): Promise<Buffer | null> {
+    const { url, token } = this.api;
+    const request = { headers: { authorization: `Bearer ${token}` }, signal: AbortSignal.timeout(15_000) };
+    try {
+      const answer = await fetch(url + path, request);
+      const body = Buffer.from(await answer.arrayBuffer());
+      return answer.ok ? body : null;
+    } catch {
+      return null;
+    }
+  }
+
+  /** Waits for `/readyz`, and returns the status. Throws if systemd has given the replica up. */
+  isReady(): Promise<Status> {
+    const look = async () => {
+      if (await this.get('/readyz')) return JSON.parse(`${await this.get('/v1/status')}`) as Status | null;
+      assert(!(await this.host.root.quietly('systemctl is-failed synod')).ok, `the replica of ${this.name} has failed`);
+      return null;
+    };
+    return until(`${this.name} is ready`, look, 1_000);
+  }
+}

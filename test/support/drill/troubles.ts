@@ -1,0 +1,44 @@
+// Days on which disks and clocks go wrong.
+
+import assert from 'node:assert/strict';
+import { type Consortium, hexIn } from './consortium.ts';
+import { pages } from './pages.ts';
+
+const HOUR_MS = 3_600_000;
+const FILLER = '/var/lib/somebody-elses-file';
+
+/** Another program fills the disks of one member or of two, to the last byte. */
+export async function diskFull(net: Consortium): Promise<void> {
+  const victims = net.dice.shuffled(net.members).slice(0, net.dice.between(1, 2));
+  for (const { host } of victims) await host.root.attempt(`cat /dev/zero >${FILLER}`);
+  // It depends on the moment whether a replica first sees the full disk, or fails to write.
+  await net.hearsWhy(net.anyone(...victims), /disk-low|member-away|no-quorum/);
+  if (victims.length === 1) await net.shop.isServed();
+  pages.causes('delete other files');
+  pages.repair('make space or repair the disk, and start');
+  for (const victim of victims) {
+    await victim.host.root.run(`rm ${FILLER}`);
+    await victim.host.root.run(pages.install('systemctl enable --now synod'));
+  }
+}
+
+/** One clock is two hours wrong, and then all are fast. Afterwards a new client gets a grant for one hour. */
+export async function wrongClocks(net: Consortium): Promise<void> {
+  const first = net.anyone();
+  first.host.setClockError(net.dice.pick([-2, 2]) * HOUR_MS);
+  await net.hearsWhy(first, /clock-off/);
+  await net.shop.isServed();
+  for (const { host } of net.members) host.setClockError(2 * HOUR_MS);
+  await net.shop.isServed();
+  pages.causes('run NTP');
+  for (const { host } of net.members) host.setClockError(0);
+  await net.shop.isServed();
+
+  const { shell } = first;
+  const file = `guest-${net.shop.height}.key`;
+  const guest = hexIn(await shell.run(`synod keys generate ${file} --unsealed`));
+  const inAnHour = `${new Date(Date.now() + HOUR_MS).toISOString().slice(0, 16)}Z`;
+  await net.grant(guest, first, pages.access('--until 2040-01-31', { '2040-01-31': inAnHour }));
+  const hello = pages.found('synod submit --network $NAME hello', { $NAME: '.' });
+  assert((await shell.run(`${hello} ${pages.found('--key FILE', { FILE: file })}`)).ok);
+}
