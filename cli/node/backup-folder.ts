@@ -1,7 +1,7 @@
 // Reads a backup: its description, the check that it is whole and cannot vote twice, and the numbered backups of `--keep`.
 
 import { createHash, type Hash } from 'node:crypto';
-import { createReadStream, existsSync, lstatSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
+import { createReadStream, existsSync, lstatSync, readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
 import { isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { z } from 'zod';
 import { parseAs } from '../../client/ledger/state-statement.ts';
@@ -91,21 +91,21 @@ export async function openBackup(from: string, find = findNode): Promise<OwnFile
 export async function openHistory(path: string, { genesis }: OwnFiles): Promise<string> {
   const inner = join(newestIn(path), DATA_DIRECTORY);
   const data = existsSync(inner) ? inner : resolve(path);
+  if (existsSync(join(data, MANIFEST_FILE))) refuseLinksIn(data);
   const manifest = readManifest(data);
   if (!manifest?.log) throw refused(`${path} has no log`, 'Give the folder `data` of a `synod backup --with-log`.');
   if (manifest.chainId !== toHex(genesis.chainId))
     throw refused(`${path} is of another chain`, 'Give a backup of a member of this network.');
-  refuseLinksIn(data);
   await verifyFiles(data, (name) => !name.startsWith('../'));
   return data;
 }
 
-/** A backup holds files and directories only. A link could lead to any file of this host. */
-function refuseLinksIn(directory: string): void {
-  for (const name of contentOf(directory)) {
+/** [REC-26] A link could lead to any file of this host. A subfolder is copied as a whole, so its hidden entries count too. */
+function refuseLinksIn(directory: string, names = contentOf(directory)): void {
+  for (const name of names) {
     const path = join(directory, name);
     const entry = lstatSync(path);
-    if (entry.isDirectory()) refuseLinksIn(path);
+    if (entry.isDirectory()) refuseLinksIn(path, readdirSync(path));
     else if (!entry.isFile()) throw refused(`${path} is a link, or not a regular file`);
   }
 }

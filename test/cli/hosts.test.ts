@@ -125,6 +125,18 @@ t.test("[OPS-16] root leaves only files of the node's user", { skip }, async (t)
   t.match(await synod(['doctor', node, '--timeout', '100ms']), { code: 1, stdout: /chown -R 54321 .*tokens\/ops/ });
 });
 
+t.test('[REC-26] a hidden link in a backup does not lead root to another file', async (t) => {
+  const dir = testdir(t);
+  const { node } = await newNode(dir);
+  const victim = join(dir, 'victim');
+  fs.writeFileSync(victim, '');
+  fs.chmodSync(victim, 0o755);
+  await synod(['backup', node, '--out', 'backup'], { cwd: dir });
+  fs.symlinkSync(victim, join(dir, 'backup/data/.synod-link'));
+  const { stderr } = await synod(['restore', 'backup', '--to', 'restored', '--force'], { cwd: dir });
+  t.match([stderr, fs.statSync(victim).mode & 0o777], [/is a link.*\[not-a-backup\]/, 0o755]);
+});
+
 t.test('[OPS-17] the old key may be deleted', async (t) => {
   const dir = testdir(t);
   const { node, at, genesis } = await newNode(dir);
