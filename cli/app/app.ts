@@ -15,8 +15,8 @@ import { offerOwnPackage } from '../../daemon/app/own-package.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { codeOf, readSettings } from '../found/app-option.ts';
-import { checkBackupFolder } from '../node/backup-check.ts';
-import { newestIn } from '../node/backup-folder.ts';
+import { checkHistory } from '../node/backup-check.ts';
+import { openHistory } from '../node/backup-folder.ts';
 import { readChainFile } from '../shared/chain-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { readJsonFile } from '../shared/input-files.ts';
@@ -44,7 +44,7 @@ const define = () =>
     .option('--replay <file>', 'first execute this file of `synod export`, each block under its own version')
     .option('--certified <file>', `the replay must reach this state: ${CERTIFIED_FILE} of a node's data or of a backup`)
     .option('--repair', 'replay the blocks above that state under the highest version')
-    .option('--backup <dir>', "if the log is pruned: first restore this backup's state, and execute its blocks")
+    .option('--backup <data>', "if the log is pruned: first restore a backup's folder `data`, and execute its blocks")
     .option('--settings <file>', 'JSON for the generated blocks (default: that of the last replayed block)')
     .addHelpText('after', examples);
 
@@ -60,9 +60,10 @@ export function appCommand() {
 }
 
 async function check(file: string, options: OptionsOf<typeof define>): Promise<void> {
-  const { blocks: count, killEvery, replay, seed = randomInt(2 ** 32) } = options;
+  const { blocks: count, killEvery, replay, backup, seed = randomInt(2 ** 32) } = options;
   // Generated blocks need no network.
-  const genesis = (replay ?? options.network ?? options.genesis) === undefined ? null : findGenesis(options).genesis;
+  const genesis =
+    (replay ?? backup ?? options.network ?? options.genesis) === undefined ? null : findGenesis(options).genesis;
   if (replay === undefined && options.certified !== undefined) throw usageError('--certified needs --replay');
   if (options.repair && options.certified === undefined) throw usageError('--repair needs --certified');
   const certified = options.certified === undefined ? null : readState(options.certified);
@@ -71,8 +72,10 @@ async function check(file: string, options: OptionsOf<typeof define>): Promise<v
   const samples = await samplesOf(module, { chainId, random: seeded(`samples ${seed}`) });
   const code = await codeOf(module);
   await writeLine(`application ${code.name}, versions ${code.versions.join(', ')}, code ${code.hash}`);
-  if (options.backup !== undefined)
-    await writeLine(`this code restores ${await checkBackupFolder(newestIn(options.backup), { app: module })}`);
+  if (backup !== undefined && genesis !== null) {
+    const dataDir = await openHistory(backup, genesis);
+    await writeLine(`this code restores ${await checkHistory({ genesis, dataDir, app: module })}`);
+  }
   const next = {
     version: Math.max(...code.versions),
     ...(options.settings && { settings: readSettings(options.settings) }),

@@ -63,7 +63,7 @@ async function sourceOf(files: OwnFiles, log: LogStore, options: Options): Promi
   const { dataDir } = files.config;
   const first = contiguousFrom(log);
   if (options.from !== undefined) {
-    const folder = join(await openHistory(options.from, files), STATE_FOLDER);
+    const folder = join(await openHistory(options.from, files.genesis), STATE_FOLDER);
     const saved = readSaved(folder);
     if (saved === null || saved.height + 1 < first)
       throw noSource(`this log begins at block ${first}, and ${options.from} has no state that reaches it`);

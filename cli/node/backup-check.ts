@@ -1,62 +1,71 @@
 // [REC-27] `synod backup --check`: does in a scratch folder what a restored node would do. It changes neither the backup nor any node.
 
-import { copyFileSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { AppProcess } from '../../daemon/app/app-process.ts';
 import { isCertified, readCertified } from '../../daemon/app/certified.ts';
 import { blockHashIn, orderedBlock } from '../../daemon/app/executor.ts';
 import { appHostOf } from '../../daemon/app/host.ts';
 import { readSaved, restoreSaved } from '../../daemon/app/saved-state.ts';
-import type { NodeConfig } from '../../daemon/config.ts';
+import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { asHeight } from '../../protocol/base/types.ts';
+import type { Block } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
-import { storedParameters } from '../../protocol/chain/genesis.ts';
+import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
-import { decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { canDecide, verifyVotes } from '../../protocol/verify/verify-certificate.ts';
+import { decodeCertificate, decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
+import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint } from '../shared/errors.ts';
 import { inspectKeyFile } from '../shared/key-files.ts';
-import { type OwnFiles, withOwnLog } from '../shared/own-keys.ts';
-import { epochsOf } from '../shared/votes.ts';
+import { withOwnLog } from '../shared/own-keys.ts';
 import { blocksInWords, openBackup, readManifest, STATE_FOLDER, verifyFiles } from './backup-folder.ts';
 import { logFilesIn } from './backup-log.ts';
-import { startOptionsOf } from './backup-state.ts';
 
 /** The engines never change these files, so a link serves as a copy. */
 const unchanging = /\.(ldb|sst)$|^bodies-/;
 
-/** Returns what the backup would restore, in words. `app` overrides its config. @throws Complaint */
-export async function checkBackupFolder(
-  from: string,
-  app: Pick<NodeConfig, 'app' | 'appSocket'> = {},
-): Promise<string> {
-  const found = await openBackup(from);
-  const files =
-    (app.app ?? app.appSocket) === undefined
-      ? found
-      : { ...found, config: { ...found.config, app: app.app, appSocket: app.appSocket } };
-  const { config, genesis, keys } = files;
+/** A backup's folder `data`, which holds no secret, and the application that is to restore it. */
+interface History extends Pick<NodeConfig, 'dataDir' | 'app' | 'appSocket' | 'pruneWithoutSnapshots'> {
+  readonly genesis: Genesis;
+  readonly callMsMax?: number;
+}
+
+/** Returns what the backup would restore, in words. @throws Complaint */
+export async function checkBackupFolder(from: string, appSocket?: string): Promise<string> {
+  const { config, genesis, keys } = await openBackup(from);
   await verifyFiles(config.dataDir);
   for (const { path } of keys) inspectKeyFile(path);
-  const epochs = epochsOf(files);
-  const blocks = readManifest(config.dataDir)?.log;
+  const callMsMax = config.limits.appCallMsMax;
+  return checkHistory({ ...config, genesis, callMsMax, appSocket: appSocket ?? config.appSocket });
+}
+
+/** Like `checkBackupFolder`, without the keys. Without an application, it checks only the log. */
+export async function checkHistory(history: History): Promise<string> {
+  const { genesis, dataDir } = history;
+  const { epochsFile, logDir: stored } = dataPaths(dataDir);
+  const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
+  const blocks = readManifest(dataDir)?.log;
   if (!blocks) throw unproven('it has no log, or is of release 0.1.0', 'Make a backup with --with-log.');
   const scratch = mkdtempSync(join(tmpdir(), 'synod-backup-'));
   try {
     const logDir = join(scratch, 'log');
-    for (const name of logFilesIn(config.logDir)) {
+    for (const name of logFilesIn(stored)) {
       mkdirSync(dirname(join(logDir, name)), { recursive: true });
-      (unchanging.test(name) ? symlinkSync : copyFileSync)(join(config.logDir, name), join(logDir, name));
+      (unchanging.test(name) ? symlinkSync : copyFileSync)(join(stored, name), join(logDir, name));
     }
-    return await withOwnLog({ genesis, config: { ...config, logDir } }, null, async ({ log, recovered }) => {
+    return await withOwnLog({ genesis, config: { logDir, retainBlocks: 'all' } }, null, async ({ log, recovered }) => {
       const { epoch } = new Observer({ sha256: native.sha256, genesis }, recovered).document;
       if (epochs.last.epoch < epoch) throw unproven(`it lacks the proof of epoch ${epoch}`);
-      const state = await checkState(files, log, scratch);
+      if (log.head !== blocks.to) throw unproven(`its log ends at block ${log.head}, not at ${blocks.to}`);
+      const state = await checkState({ ...history, epochs, log }, scratch);
       return `${blocksInWords(blocks)}${state}`;
     });
   } finally {
@@ -64,21 +73,26 @@ export async function checkBackupFolder(
   }
 }
 
+type Opened = History & { readonly epochs: EpochChain; readonly log: LogStore };
+
 /** Restores the snapshot beside any running state, and executes the blocks above it. */
-async function checkState(files: OwnFiles, log: LogStore, scratch: string): Promise<string> {
-  const host = appHostOf({ ...files.config, dataDir: scratch });
-  if (host === null) return readBlocks(files, log, null).then(() => '');
-  const folder = join(files.config.dataDir, STATE_FOLDER);
+async function checkState(history: Opened, scratch: string): Promise<string> {
+  const { genesis, log, callMsMax } = history;
+  const host = appHostOf({ ...history, dataDir: scratch });
+  if (host === null) return readBlocks(history, null).then(() => '');
+  const folder = join(history.dataDir, STATE_FOLDER);
   const saved = readSaved(folder);
   const needed = (saved?.height ?? 0) + 1;
+  if (saved === null && contiguousFrom(log) > 1 && history.pruneWithoutSnapshots === true)
+    return readBlocks(history, null).then(() => ", but NOT the application's state (`pruneWithoutSnapshots`)");
   if (needed < contiguousFrom(log))
     throw unproven(`the state needs block ${needed}`, 'Give the application snapshots, or `export` and `import`.');
-  const options = startOptionsOf(files);
+  const options = { chain: { chainId: genesis.chainId, name: genesis.name }, callMsMax };
   try {
     await host.clearDraft('trial');
     if (saved !== null) await restoreSaved(host, 'trial', options, folder, saved);
     const app = await host.start('trial', options);
-    const certified = await readBlocks(files, log, app).finally(() => app.close());
+    const certified = await readBlocks(history, app).finally(() => app.close());
     await host.clearDraft('trial');
     return `, and the application's state (${certified === null ? 'not certified' : `certified at height ${certified}`})`;
   } catch (error) {
@@ -86,19 +100,21 @@ async function checkState(files: OwnFiles, log: LogStore, scratch: string): Prom
     if (error instanceof Complaint) throw error;
     throw unproven(
       printableUpTo(1_000)(reasonOf(error)),
-      `Check that the application (${files.config.app ?? files.config.appSocket}) runs on this host, and that it restores its own snapshots (\`synod app check\`).`,
+      `Check that the application (${history.appSocket ?? history.app}) runs on this host, and that it restores its own snapshots (\`synod app check\`).`,
     );
   }
 }
 
-/** Checks that each block extends the one before. Returns the last height at which the application has a certified hash. */
-async function readBlocks(files: OwnFiles, log: LogStore, app: AppProcess | null): Promise<number | null> {
-  const { dataDir } = files.config;
-  const epochs = epochsOf(files);
+/**
+ * Checks that each block extends the one before, and that the last certificate is valid.
+ * Returns the last height at which the application has a certified hash.
+ */
+async function readBlocks({ dataDir, epochs, log }: Opened, app: AppProcess | null): Promise<number | null> {
   const known = [readSaved(join(dataDir, STATE_FOLDER)), readCertified(dataDir)].flatMap((each) =>
     each !== null && isCertified(each, epochs) ? each : [],
   );
   let certified: number | null = null;
+  let last: { readonly certificate: Bytes; readonly block: Block } | undefined;
   let parent = await blockHashIn(log, contiguousFrom(log) - 1);
   for (let height = contiguousFrom(log) - 1; height <= log.head; height++) {
     if (height >= contiguousFrom(log)) {
@@ -107,6 +123,7 @@ async function readBlocks(files: OwnFiles, log: LogStore, app: AppProcess | null
       if (!block || isRefusal(block) || !parent || !equalBytes(block.header.parent, parent))
         throw unproven(`block ${height} is damaged`);
       parent = block.hash;
+      if (stored.certificate !== null) last = { certificate: stored.certificate, block };
       if (app?.position.height === height - 1) await app.executeCompact(orderedBlock(block, epochs.documents));
     }
     if (app?.position.height !== height || parent === undefined) continue;
@@ -121,7 +138,15 @@ async function readBlocks(files: OwnFiles, log: LogStore, app: AppProcess | null
       certified = height;
     }
   }
+  if (last !== undefined && !decides(last.certificate, last.block, epochs))
+    throw unproven(`no quorum has certified block ${last.block.header.height}`, 'Take the backup of another member.');
   return certified;
+}
+
+function decides(bytes: Bytes, { header, hash }: Block, epochs: EpochChain): boolean {
+  const [certificate, signers] = [decodeCertificate(bytes), epochs.signersOf(header.epoch)];
+  if (isRefusal(certificate) || signers === undefined || !equalBytes(certificate.hash, hash)) return false;
+  return canDecide(certificate, signers) && verifyVotes(certificate, signers) === null;
 }
 
 const unproven = (problem: string, remedy = 'Make the backup again.'): Complaint =>

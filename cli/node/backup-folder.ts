@@ -1,13 +1,21 @@
 // Reads a backup: its description, the check that it is whole and cannot vote twice, and the numbered backups of `--keep`.
 
 import { createHash, type Hash } from 'node:crypto';
-import { createReadStream, existsSync, lstatSync, readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
+import {
+  createReadStream,
+  existsSync,
+  lstatSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  writeFileSync,
+} from 'node:fs';
 import { isAbsolute, join, relative, resolve, sep } from 'node:path';
 import { z } from 'zod';
 import { parseAs } from '../../client/ledger/state-statement.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
-import { NAME_PATTERN } from '../../protocol/chain/genesis.ts';
+import { type Genesis, NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import { contentOf } from '../../storage/files.ts';
 import { Complaint } from '../shared/errors.ts';
 import { findNode } from '../shared/network.ts';
@@ -83,12 +91,12 @@ export async function openBackup(from: string, find = findNode): Promise<OwnFile
     if (!found.quarantined)
       throw refused(`${signState} is not from a backup: it may be older than what the key has signed`);
   }
-  refuseLinksIn(from);
+  for (const folder of [from, config.dataDir]) refuseLinksIn(folder);
   return files;
 }
 
 /** Returns the verified folder `data` of any member's backup. `path` is that folder, the backup, or a folder of numbered backups. */
-export async function openHistory(path: string, { genesis }: OwnFiles): Promise<string> {
+export async function openHistory(path: string, genesis: Genesis): Promise<string> {
   const inner = join(newestIn(path), DATA_DIRECTORY);
   const data = existsSync(inner) ? inner : resolve(path);
   if (existsSync(join(data, MANIFEST_FILE))) refuseLinksIn(data);

@@ -30,7 +30,7 @@ const ANSWER_MS_MAX = 86_400_000;
 /** `chunks` is readable until `use` returns. */
 export type UseState<Result> = (offer: OwnOffer | 'unavailable', chunks?: AsyncIterable<Bytes>) => Promise<Result>;
 
-export const startOptionsOf = ({ config, genesis: { chainId, name } }: OwnFiles): StartOptions => ({
+const startOptionsOf = ({ config, genesis: { chainId, name } }: OwnFiles): StartOptions => ({
   chain: { chainId, name },
   callMsMax: config.limits.appCallMsMax,
 });

@@ -98,7 +98,7 @@ async function backup(node: string | undefined, options: Options): Promise<void>
   const withLog = (options.withLog ?? keep ?? check) !== undefined;
   if (typeof check === 'string' && (out ?? keep ?? node) === undefined) {
     const from = newestIn(check);
-    return writeLine(`${from} would restore ${await checkBackupFolder(from, { appSocket: appSocket })}`);
+    return writeLine(`${from} would restore ${await checkBackupFolder(from, appSocket)}`);
   }
   if (out === undefined || typeof check === 'string' || appSocket !== undefined)
     throw usageError('give --out DIR for a new backup, or only --check BACKUP for one that exists');

@@ -8,7 +8,7 @@ import { join, relative, resolve } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { listenersOf } from '../../daemon/access/roles.ts';
-import { CERTIFIED_FILE, isCertified } from '../../daemon/app/certified.ts';
+import { Anchors, isCertified, readCertified } from '../../daemon/app/certified.ts';
 import { hasApp } from '../../daemon/app/host.ts';
 import { pendingFolder, readSaved } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
@@ -16,6 +16,7 @@ import { SecretKey } from '../../keys/keypair.ts';
 import { readPassphrase } from '../../keys/passphrase.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { contentOf, fillFolder } from '../../storage/files.ts';
+import { Complaint } from '../shared/errors.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { readNode } from '../shared/network.ts';
 import { CONFIG_FILE, createSignState, refuseToOverwrite } from '../shared/network-files.ts';
@@ -24,6 +25,7 @@ import { note, writeLine } from '../shared/output.ts';
 import type { OwnFiles } from '../shared/own-keys.ts';
 import { needPassphrase } from '../shared/passphrase.ts';
 import { epochsOf, votesProblem } from '../shared/votes.ts';
+import { checkHistory } from './backup-check.ts';
 import {
   blocksInWords,
   isInside,
@@ -56,7 +58,10 @@ const define = () =>
       '--history <data>',
       "take the log and the state from the folder `data` of another member's backup, if that is newer",
     )
-    .option('--force', 'restore even if too few members would vote, nobody can be asked, or a file has changed')
+    .option(
+      '--force',
+      'restore even if too few members would vote, nobody can be asked, a file has changed, or the state of --history is not certified',
+    )
     .addHelpText(
       'after',
       `
@@ -84,8 +89,12 @@ export const restoreCommand = () => define().action(restore);
 async function restore(backup: string, { to, passphraseFile: given, newKey, history, force }: Options): Promise<void> {
   const from = newestIn(backup);
   const own = await openBackup(from, readNode);
-  if (force !== true) await verifyFiles(own.config.dataDir);
-  const data = await newerOf(own, history);
+  const doubt = (problem: Error) => {
+    if (force !== true) throw problem;
+    note(`taken as it is: ${problem.message}`);
+  };
+  await verifyFiles(own.config.dataDir).catch(doubt);
+  const data = history === undefined ? own.config.dataDir : await newerOf(own, history, doubt);
   const files = { ...own, config: { ...own.config, epochsFile: dataPaths(data).epochsFile } };
   const { config, genesis, keys } = files;
   if (given !== undefined) await readPassphrase({ from: 'file', path: given });
@@ -102,6 +111,11 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   const secret = newKey === true ? SecretKey.generate() : null;
   await fillFolder(directory, async (draft) => {
     copyBackup(from, config, data, draft);
+    // [REC-29] What another member claims to have signed binds nobody here.
+    const known = readCertified(data);
+    const epochs = epochsOf(files);
+    if (known !== null && isCertified(known, epochs))
+      await new Anchors(join(draft, relative(from, config.dataDir)), epochs).noteCertified(known);
     makePrivate(draft);
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
     writeFileSync(join(draft, CONFIG_FILE), configOf(from, { ...config, key, passphraseFile }));
@@ -137,25 +151,35 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
 }
 
 /** [REC-29] Returns the folder `data` whose log reaches further: the backup's own, or that of `--history`. */
-async function newerOf(own: OwnFiles, history: string | undefined): Promise<string> {
-  const { dataDir } = own.config;
-  if (history === undefined) return dataDir;
-  const other = await openHistory(history, own);
+async function newerOf(own: OwnFiles, history: string, doubt: (problem: Error) => void): Promise<string> {
+  const { genesis, config } = own;
+  const other = await openHistory(history, genesis);
   const headOf = (data: string) => readManifest(data)?.log?.to ?? 0;
-  if (headOf(other) <= headOf(dataDir)) return dataDir;
+  if (headOf(other) <= headOf(config.dataDir)) {
+    note("--history is not used, because the backup's own log reaches as far; a backup without a log always takes it");
+    return config.dataDir;
+  }
+  await checkHistory({ genesis, dataDir: other });
   const epochs = epochsOf({ ...own, config: { ...own.config, ...dataPaths(other) } });
   const saved = readSaved(join(other, STATE_FOLDER));
   if (saved !== null && !isCertified(saved, epochs))
-    note(`the state in ${history} is not certified: you take it on the word of that member`);
+    doubt(
+      new Complaint({
+        code: 'backup-unproven',
+        sentence: `the state in ${history} is not certified, so it rests on the word of that member`,
+        remedy:
+          'Take a backup whose state is certified. If its blocks matter more and you trust that member, add --force.',
+      }),
+    );
   return other;
 }
 
-/** Copies the backup, with the log, the state and the records of `data`. */
+/** Copies the backup, with the log, the state and the epochs of `data`. */
 function copyBackup(from: string, { dataDir }: NodeConfig, data: string, draft: string): void {
   const copy = (path: string, to: string, filter = (_path: string) => true) =>
     cpSync(path, to, { recursive: true, preserveTimestamps: true, filter });
   const target = join(draft, relative(from, dataDir));
-  const history = ['log', 'epochs', CERTIFIED_FILE, STATE_FOLDER];
+  const history = ['log', 'epochs', STATE_FOLDER];
   const skipped = [...history, MANIFEST_FILE].map((name) => join(dataDir, name));
   for (const name of contentOf(from))
     copy(join(from, name), join(draft, name), (path) => !path.endsWith(HOME_SUFFIX) && !skipped.includes(path));

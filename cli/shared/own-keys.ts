@@ -84,7 +84,10 @@ export async function whileLocked<Result>(
 
 /** Opens the log of a stopped node with all startup checks, runs `use`, and closes the log. @throws StorageError */
 export async function withOwnLog<Result>(
-  { config: { logDir, retainBlocks }, genesis: { chainId } }: Pick<OwnFiles, 'config' | 'genesis'>,
+  {
+    config: { logDir, retainBlocks },
+    genesis: { chainId },
+  }: { readonly config: Pick<NodeConfig, 'logDir' | 'retainBlocks'>; readonly genesis: Genesis },
   floor: LogPosition | null,
   use: (own: Awaited<ReturnType<typeof openLogStore>>) => Result | Promise<Result>,
 ): Promise<Result> {

@@ -166,7 +166,7 @@ t.test('the network knows which code it runs', async (t) => {
   await net.stop('node-3');
   await net.ok('backup', 'net/node-3', '--out', 'saved', '--with-log');
   writeFileSync(path('v3.mjs'), source([1, 2, 3], '3'));
-  const restored = await net.synod('app', 'check', 'v3.mjs', '--backup', 'saved');
+  const restored = await net.synod('app', 'check', 'v3.mjs', '--backup', 'saved/data', '--network', 'net/genesis.json');
   t.match(restored.stderr, /is not the certified one/, 'APP-36: from a backup');
   rmSync(path('net/node-3/data/app'), { recursive: true });
   await install(source([1, 2, 3]), 'node-3');

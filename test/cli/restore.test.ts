@@ -1,0 +1,85 @@
+// `synod restore --history` and `backup --check` on hand-made backups: another member's folder proves nothing by itself.
+
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { checkHistory } from '../../cli/node/backup-check.ts';
+import { writeManifest } from '../../cli/node/backup-folder.ts';
+import { withOwnLog } from '../../cli/shared/own-keys.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { CERTIFIED_FILE } from '../../daemon/app/certified.ts';
+import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
+import { SecretKey } from '../../keys/keypair.ts';
+import { saveKey } from '../../keys/keystore.ts';
+import { asEpoch } from '../../protocol/base/types.ts';
+import { Observer } from '../../protocol/engine/observer.ts';
+import { EpochWorld, sha256 } from '../support/core/epoch-world.ts';
+import { synod } from '../support/program.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+
+const world = new EpochWorld().idle(3);
+const { genesis } = world;
+const state = { height: 2, epoch: 0, blockHash: toHex(world.blocks[1]!.block.hash), hash: 'a'.repeat(64) };
+
+/** Writes a folder `data` with these blocks, or with the blocks after a checkpoint. */
+async function history(dataDir: string, blocks = world.blocks, to = 3, after?: EpochWorld['state']) {
+  mkdirSync(dataDir, { recursive: true });
+  await withOwnLog({ genesis, config: { logDir: join(dataDir, 'log'), retainBlocks: 'all' } }, null, async (own) => {
+    const observer = new Observer({ sha256, genesis }, own.recovered);
+    if (after) await own.log.write(observer.install(after));
+    for (const { block, certificate } of blocks) await own.log.write(observer.take(block, certificate));
+  });
+  const log = { from: 1, to, time: null };
+  await writeManifest(dataDir, { chainId: toHex(genesis.chainId), member: 'b', log }, ['log']);
+  return { genesis, dataDir };
+}
+
+const unsigned = world.blocks.map((each) => ({
+  ...each,
+  certificate: { ...each.certificate, signatures: each.certificate.signatures.slice(1) },
+}));
+
+t.test('[REC-27] a log is as long as its description says, and a quorum has signed it', async (t) => {
+  const dir = testdir(t);
+  t.equal(await checkHistory(await history(join(dir, 'true'))), 'blocks 1 to 3');
+  await t.rejects(checkHistory(await history(join(dir, 'short'), world.blocks, 9)), /ends at block 3, not at 9/);
+  await t.rejects(checkHistory(await history(join(dir, 'weak'), unsigned)), /no quorum has certified block 3/);
+});
+
+t.test('[REC-25] with `pruneWithoutSnapshots`, the check accepts a pruned log without a state', async (t) => {
+  const pruned = new EpochWorld().idle(2);
+  const after = pruned.checkpoint();
+  const found = await history(testdir(t), pruned.idle(1).blocks.slice(2), 3, after);
+  await t.rejects(checkHistory({ ...found, app: 'unused' }), /the state needs block 1/);
+  t.match(await checkHistory({ ...found, app: 'unused', pruneWithoutSnapshots: true }), /NOT the application's state/);
+});
+
+t.test("[REC-29] neither blocks nor a state are taken on another member's word", async (t) => {
+  const cwd = testdir(t);
+  const write = (name: string, value: object) => writeFileSync(join(cwd, name), JSON.stringify(value));
+  mkdirSync(join(cwd, 'own/data'), { recursive: true });
+  const secret = SecretKey.generate();
+  await saveKey({ path: join(cwd, 'own/replica.key'), secret, protection: 'none' });
+  const owner = { publicKey: secret.publicKey, chainId: genesis.chainId };
+  await createQuarantined(join(cwd, 'own/data/sign-state'), owner, asEpoch(0));
+  writeFileSync(join(cwd, 'own/genesis.json'), world.document);
+  const net = { listen: { host: '127.0.0.1', port: 7000 }, peers: {} };
+  write('own/config.json', { member: 'a', genesis: 'genesis.json', key: 'replica.key', dataDir: 'data', ...net });
+  const record = { certified: null, signed: state };
+  write(`own/data/${CERTIFIED_FILE}`, record);
+  const restore = (from: string, ...more: string[]) =>
+    synod(['restore', 'own', '--to', 'node', '--new-key', '--history', from, ...more], { cwd });
+
+  await history(join(cwd, 'weak'), unsigned);
+  t.match(await restore('weak', '--force'), { code: 3, stderr: /no quorum has certified/ });
+  await history(join(cwd, 'other'));
+  mkdirSync(join(cwd, 'other/app'));
+  const forged = { ...state, hash: 'f'.repeat(64), statements: [] };
+  write('other/app/snapshot.json', { ...forged, chunks: 0 });
+  write(`other/${CERTIFIED_FILE}`, { certified: forged, signed: { ...state, height: 1e15, epoch: 99 } });
+  t.match(await restore('other'), { code: 3, stderr: /is not certified/ });
+  t.match(await restore('other', '--force'), { code: 0, stderr: /taken as it is: .* not certified/ });
+  t.same(JSON.parse(readFileSync(join(cwd, 'node/data', CERTIFIED_FILE), 'utf8')), record, 'APP-33');
+});
