@@ -14,7 +14,7 @@ import {
 } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Command } from 'commander';
-import { toHex } from '../../crypto/bytes.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { CERTIFIED_FILE, isCertified } from '../../daemon/app/certified.ts';
 import { appHostOf, hasApp } from '../../daemon/app/host.ts';
@@ -190,9 +190,13 @@ async function copyHistory(files: OwnFiles, folder: string) {
     try {
       await demandRoom(config, folder, pinned.bytes);
       if (typeof offer !== 'string' && chunks !== undefined)
-        await writeSaved(join(folder, STATE_FOLDER), offer, chunks).catch((error) => {
-          throw 'syscall' in error ? error : withoutState(printable(reasonOf(error)), 'Run the command again.');
-        });
+        await writeSaved(join(folder, STATE_FOLDER), offer, withRoom(config, folder, pinned.bytes, chunks)).catch(
+          (error) => {
+            throw 'syscall' in error || error instanceof Complaint
+              ? error
+              : withoutState(printable(reasonOf(error)), 'Run the command again.');
+          },
+        );
       await pinned.copyTo(logDir);
     } finally {
       pinned.close();
@@ -251,9 +255,17 @@ async function demandRoom(config: NodeConfig, folder: string, bytes: number): Pr
   if (statSync(folder).dev === statSync(config.dataDir).dev && free - bytes < 2 * reserve)
     throw new Complaint({
       code: 'backup-no-room',
-      sentence: `a copy of the log takes ${Math.ceil(bytes / 2 ** 20)} MiB, which would leave the node's volume nearly full`,
+      sentence: `the backup takes at least ${Math.ceil(bytes / 2 ** 20)} MiB more, which would leave the node's volume nearly full`,
       remedy: 'Give an --out on another volume, or a lower --keep.',
     });
+}
+
+/** Nobody knows the size of a snapshot beforehand, so each chunk must leave room for the log. */
+export async function* withRoom(config: NodeConfig, folder: string, logBytes: number, chunks: AsyncIterable<Bytes>) {
+  for await (const chunk of chunks) {
+    await demandRoom(config, folder, logBytes + chunk.length);
+    yield chunk;
+  }
 }
 
 /** Returns the original config, with the paths of copied files changed to the copies. */

@@ -8,6 +8,7 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { networkInterfaces, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
+import { withRoom } from '../../cli/node/backup.ts';
 import { checkFamily, checkModes } from '../../cli/node/doctor/host.ts';
 import { inspectKeyFile, openKeyFile } from '../../cli/shared/key-files.ts';
 import { findNode } from '../../cli/shared/network.ts';
@@ -135,6 +136,17 @@ t.test('[REC-26] a hidden link in a backup does not lead root to another file', 
   fs.symlinkSync(victim, join(dir, 'backup/data/.synod-link'));
   const { stderr } = await synod(['restore', 'backup', '--to', 'restored', '--force'], { cwd: dir });
   t.match([stderr, fs.statSync(victim).mode & 0o777], [/is a link.*\[not-a-backup\]/, 0o755]);
+});
+
+t.test("a snapshot in a backup does not fill the node's volume", async (t) => {
+  const { node } = await newNode(testdir(t));
+  async function* chunks() {
+    yield new Uint8Array(1);
+    yield { length: 2 ** 60 } as Uint8Array;
+  }
+  const passed = withRoom({ ...findNode(node), diskReserveMiB: 0 }, node, 0, chunks());
+  t.match(await passed.next(), { done: false });
+  await t.rejects(passed.next(), { code: 'backup-no-room' });
 });
 
 t.test('[OPS-17] the old key may be deleted', async (t) => {
