@@ -9,7 +9,6 @@ import { withLastApp } from '../../daemon/app/own-reader.ts';
 import { keepEpochs } from '../../daemon/node/epoch-files.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
 import { acceptedState, openState, packState } from '../../daemon/node/recovery-state.ts';
-import { GuardError } from '../../keys/errors.ts';
 import { bindSignState, openSignState, sealEpoch } from '../../keys/guard/sign-state-file.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
@@ -41,8 +40,9 @@ export async function seal(node: string | undefined, { out, plan }: OptionsOf<ty
   const files = await ownFilesOf(node);
   announceDefault({ network: node });
   const { config, genesis } = files;
-  const isMember = epochsOf(files).last.members.some(({ name }) => name === config.member);
-  if (isMember && (await votesProblem(files)) === null)
+  const known = epochsOf(files).last;
+  const isMember = known.members.some(({ name }) => name === config.member);
+  if (isMember && isByzantine(known.protocol) && (await votesProblem(files)) === null)
     throw unneeded('a quorum of the other members vote', '`synod repair CONFIG` says what this member needs.');
   const hadLog = hasRun(config);
   await withOwnLog(files, null, async (own) => {
@@ -56,7 +56,11 @@ export async function seal(node: string | undefined, { out, plan }: OptionsOf<ty
         `${config.epochsFile} does not lead to epoch ${document.epoch}`,
         'Copy that file of another member here.',
       );
-    if (!isByzantine(last.protocol)) throw new GuardError('guard-memory-lost', { member: config.member });
+    if (!isByzantine(last.protocol))
+      throw impossible(
+        `a recovery needs pbft, not ${last.protocol}`,
+        'Start the members that have their sign-state. While a quorum runs, `synod member rotate` gives the others new keys.',
+      );
     const signers = signersIn(last);
     const key = await votingKey(files, last);
     if (key !== null && document.epoch < epochs.lastRecovered)

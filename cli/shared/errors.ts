@@ -76,7 +76,7 @@ export const complaints = {
   'memory-file-malformed': [usage, 'give the files of `synod recover seal`, as they were written'],
   'recovery-unneeded': [failure, 'a quorum still votes; use `synod repair`'],
   'recovery-without-base': [notProved, 'no given log holds a certified block; find one'],
-  'recovery-impossible': [failure, 'nothing was sealed; too few members have an operator, or the chain has no block'],
+  'recovery-impossible': [failure, 'nothing was sealed; a recovery needs pbft, enough operators, and a block'],
   'recovery-other-key': [failure, 'the config names a key that the recovery does not give to this member'],
   'recovery-loses': [notProved, 'decided blocks may be lost; look for more logs, receipts and exports'],
   'recording-missing': [usage, 'give `data/recorder`, or one of its `.flight` files'],

@@ -35,3 +35,10 @@ t.test('[REC-21] a receipt counts in a PBFT epoch of a chain that began with Raf
   t.match(stdout, /^LOST: block 2, /m, 'no log holds the block that the receipt proves');
   t.notMatch(stdout, 'ignored');
 });
+
+t.test('[REC-35] a crash-fault network is told that it has no recovery', async (t) => {
+  const cwd = testdir(t);
+  await synod(['init', 'net', '--unsealed', '--protocol', 'raft'], { cwd });
+  const { stderr } = await synod(['recover', 'seal', 'net/node-0', '--plan'], { cwd });
+  t.match(stderr, /needs pbft, not raft \[recovery-impossible\]/);
+});

@@ -65,7 +65,7 @@ t.test("[REC-29] neither blocks nor a state are taken on another member's word",
   const owner = { publicKey: secret.publicKey, chainId: genesis.chainId };
   await createQuarantined(join(cwd, 'own/data/sign-state'), owner, asEpoch(0));
   writeFileSync(join(cwd, 'own/genesis.json'), world.document);
-  const net = { listen: { host: '127.0.0.1', port: 7000 }, peers: {} };
+  const net = { listen: { host: '127.0.0.1', port: 7000 }, peers: {}, http: null };
   write('own/config.json', { member: 'a', genesis: 'genesis.json', key: 'replica.key', dataDir: 'data', ...net });
   const record = { certified: null, signed: state };
   write(`own/data/${CERTIFIED_FILE}`, record);
