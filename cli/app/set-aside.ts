@@ -9,7 +9,7 @@ import { isCertified } from '../../daemon/app/certified.ts';
 import { appHostOf } from '../../daemon/app/host.ts';
 import { withLastApp } from '../../daemon/app/own-reader.ts';
 import { Peers } from '../../daemon/app/peers.ts';
-import { dropPending, pendingFolder, readSaved } from '../../daemon/app/saved-state.ts';
+import { dropPending, pendingFolder, readUsable } from '../../daemon/app/saved-state.ts';
 import { confirmedOffer } from '../../daemon/app/snapshots.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -62,17 +62,20 @@ async function setAside(node: string | undefined, options: Options): Promise<voi
 async function sourceOf(files: OwnFiles, log: LogStore, options: Options): Promise<string> {
   const { dataDir } = files.config;
   const first = contiguousFrom(log);
+  const epochs = epochsOf(files);
   if (options.from !== undefined) {
     const folder = join(await openHistory(options.from, files.genesis), STATE_FOLDER);
-    const saved = readSaved(folder);
+    const saved = readUsable(folder, epochs);
     if (saved === null || saved.height + 1 < first)
-      throw noSource(`this log begins at block ${first}, and ${options.from} has no state that reaches it`);
-    if (!isCertified(saved, epochsOf(files)) && options.force !== true)
+      throw noSource(
+        `this log begins at block ${first}, and ${options.from} has no state of this history that reaches it`,
+      );
+    if (!isCertified(saved, epochs) && options.force !== true)
       throw noSource(`the state in ${options.from} is not certified`);
     await dropPending(dataDir);
     await fillFolder(pendingFolder(dataDir), async (draft) => cpSync(folder, draft, { recursive: true }));
   }
-  const pending = readSaved(pendingFolder(dataDir));
+  const pending = readUsable(pendingFolder(dataDir), epochs);
   if (pending !== null && pending.height + 1 >= first) return `the backup's snapshot at height ${pending.height}`;
   if (first <= 1) return 'its own log';
   if (options.force === true) return 'the other nodes, if they have one';

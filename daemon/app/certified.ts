@@ -36,6 +36,10 @@ export function isCertified(state: Certified, { documents }: Pick<EpochChain, 'd
   );
 }
 
+/** True if a recovery has dropped the state's block. */
+export const isDropped = ({ epoch, height }: Anchor, { documents }: Pick<EpochChain, 'documents'>): boolean =>
+  height > (documents[epoch + 1]?.start.height ?? height);
+
 /** The highest state that this node knows to be certified, and the highest above it that this node has signed. */
 export class Anchors {
   readonly isDamaged: boolean;
@@ -88,10 +92,8 @@ export class Anchors {
     return this.#store(this.signed && { signed: null });
   }
 
-  /** Returns null if a recovery has dropped the anchor's block. */
   #kept<Kept extends Anchor>(anchor: Kept | null): Kept | null {
-    const next = anchor && this.#epochs.documents[anchor.epoch + 1];
-    return next && next.start.height < anchor.height ? null : anchor;
+    return anchor && isDropped(anchor, this.#epochs) ? null : anchor;
   }
 
   /** All changes that arrive during one write share the next. */

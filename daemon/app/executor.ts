@@ -221,7 +221,7 @@ export class Executor {
       },
       output: (text) => logger.info({ text: text.trimEnd().slice(0, 4_096) }, 'output of the application'),
     };
-    const saved = await adoptPending(host, options, config.dataDir);
+    const saved = await adoptPending(host, options, config.dataDir, this.#parts.epochs);
     if (saved !== null) logger.info({ height: saved.height }, 'the application was restored from a backup');
     const app = await host.start('state', options);
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;

@@ -6,8 +6,9 @@ import { join } from 'node:path';
 import type { z } from 'zod';
 import { bytesOf, parseAs } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { reasonOf } from '../../storage/errors.ts';
-import { certifiedSchema } from './certified.ts';
+import { certifiedSchema, isDropped } from './certified.ts';
 import { writeEpochNote } from './holds.ts';
 import type { AppHost, Slot, StartOptions } from './host.ts';
 import { offerSchema, restoreInto } from './snapshots.ts';
@@ -26,6 +27,12 @@ export const dropPending = (dataDir: string) => rm(pendingFolder(dataDir), { rec
 export function readSaved(folder: string): SavedState | null {
   const file = join(folder, DESCRIPTION);
   return existsSync(file) ? parseAs(savedSchema, readFileSync(file, 'utf8')) : null;
+}
+
+/** [APP-26] A snapshot above the base of a recovery is of another history. Returns null for it. */
+export function readUsable(folder: string, epochs: Pick<EpochChain, 'documents'>): SavedState | null {
+  const state = readSaved(folder);
+  return state && isDropped(state, epochs) ? null : state;
 }
 
 export async function writeSaved(folder: string, state: SavedState, chunks: AsyncIterable<Bytes>): Promise<void> {
@@ -54,9 +61,14 @@ export async function restoreSaved(
 }
 
 /** [APP-26] Makes a pending snapshot the state, unless the state is as high. Returns the snapshot if it did. */
-export async function adoptPending(host: AppHost, options: StartOptions, dataDir: string): Promise<SavedState | null> {
+export async function adoptPending(
+  host: AppHost,
+  options: StartOptions,
+  dataDir: string,
+  epochs: Pick<EpochChain, 'documents'>,
+): Promise<SavedState | null> {
   const folder = pendingFolder(dataDir);
-  const state = readSaved(folder);
+  const state = readUsable(folder, epochs);
   if (state === null) return null;
   const app = await host.start('state', options);
   await app.close();

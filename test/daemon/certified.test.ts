@@ -8,6 +8,7 @@ import { Anchors, CERTIFIED_FILE, readCertified } from '../../daemon/app/certifi
 import { codeHashOf } from '../../daemon/app/code.ts';
 import { AppHolds, codeHold } from '../../daemon/app/holds.ts';
 import { Recent } from '../../daemon/app/recent.ts';
+import { adoptPending, chunksOf, pendingFolder, writeSaved } from '../../daemon/app/saved-state.ts';
 import { testdir } from '../support/testdir.ts';
 
 const at = (height: number) => ({ height, epoch: 0, blockHash: 'b'.repeat(64), hash: 'a'.repeat(64) });
@@ -28,6 +29,17 @@ t.test('APP-33: only the highest states are kept, until a recovery drops their b
   );
   t.same([anchors.floor, open(dataDir).floor], [0, 9]);
   t.same([heights(open(dataDir, 9)), heights(open(dataDir, 8)), open(dataDir, 4).floor], [[5, 9], [5], 0]);
+});
+
+t.test("APP-26: a backup's snapshot is not restored if a recovery has dropped its block", async (t) => {
+  const dataDir = testdir(t);
+  const state = { ...at(9), statements: [], chunks: 0 };
+  await writeSaved(pendingFolder(dataDir), state, chunksOf(state, null as never));
+  const host = { start: () => Promise.reject(new Error('the restore begins')) };
+  const adoptAfter = (height: number) =>
+    adoptPending(host as never, {} as never, dataDir, { documents: [{}, { start: { height } }] } as never);
+  await t.rejects(adoptAfter(9), /the restore begins/);
+  t.equal(await adoptAfter(8), null);
 });
 
 t.test('APP-33: a write that has failed is repeated', async (t) => {
