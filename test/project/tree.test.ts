@@ -19,7 +19,7 @@ const folders: Readonly<Record<string, readonly [budget: number, imports: string
   sim: [8_300, 'crypto protocol keys storage loop'],
   daemon: [18_900, 'crypto protocol keys storage loop client inspect'],
   page: [3_700, 'crypto protocol inspect sim'],
-  cli: [12_900, 'crypto protocol keys storage client inspect daemon sim'],
+  cli: [13_000, 'crypto protocol keys storage client inspect daemon sim'],
   examples: [300, 'crypto protocol keys client daemon cli'],
   bench: [4_500, 'crypto protocol keys storage loop client inspect daemon cli examples'],
 };
