@@ -109,7 +109,7 @@ t.test('CFT-R-1: a replica that lost its memory does not start under its key, an
   }
   // A backup has no marks: it is there to be read, not to vote.
   const copy = join(folder, 'copy');
-  t.equal((await synod('backup', config, '--out', copy, '--with-log')).code, 0);
+  t.equal((await synod('backup', config, '--out', copy, '--check')).code, 0);
   refused(await synod('start', join(copy, 'config.json')), 'guard-memory-lost', 'a backup');
   // Other losses are detected as in PBFT, but cannot be repaired in this mode.
   renameSync(join(node, 'data', 'log'), join(node, 'data', 'log.lost'));
