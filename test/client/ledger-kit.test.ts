@@ -75,7 +75,7 @@ t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot,
   });
   t.same(refused.hash, hash);
   t.throws(() => state.set('a', 1), { code: 'state-misused' });
-  t.same(new State().open(a), { height: 3, hash });
+  t.same(new State().open(a), { height: 3, hash, chainId, blockHash: block(3).hash });
   const snapshot = await state.snapshots.take();
   async function* chunks(count: number) {
     for (let index = 0; index < count; index++) yield state.snapshots.chunk(snapshot, index);

@@ -74,7 +74,10 @@ for (const protocol of LED)
       t.not(successor, leader);
       t.ok(leads(cluster, successor));
       t.notOk(leads(cluster, leader));
-      const runs = started(cluster).slice(before);
+      // Under Fast Paxos the bundles of two replicas may collide. The leader then begins a classic ballot, without a timeout.
+      const runs = started(cluster)
+        .slice(before)
+        .filter(({ detail }) => !detail.includes('values collide too often'));
       // In PBFT all replicas ask for a view. In the other protocols one starts an election.
       if (protocol === 'pbft') t.ok(runs.every(({ detail }) => detail.includes('"view":1')));
       else
