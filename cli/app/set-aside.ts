@@ -54,13 +54,15 @@ async function setAside(node: string | undefined, options: Options): Promise<voi
     await writeLine(`the old state is in ${await host.setAside()}; delete it when a state is certified again`);
     await writeLine(`next: start the node; its new state comes from ${source}`);
   };
-  if (!hasRun(config)) return move('the other nodes');
+  if (!hasRun(config)) return move(await sourceOf(files, null, options));
   // The lock of the log excludes a running node.
   await withOwnLog(files, null, async ({ log }) => move(await sourceOf(files, log, options)));
 }
 
-async function sourceOf(files: OwnFiles, log: LogStore, options: Options): Promise<string> {
+/** `own` is null if the node has no log yet. */
+async function sourceOf(files: OwnFiles, own: LogStore | null, options: Options): Promise<string> {
   const { dataDir } = files.config;
+  const log = own ?? { lowest: 1, gaps: [], head: 0 };
   const first = contiguousFrom(log);
   const epochs = epochsOf(files);
   if (options.from !== undefined) {
@@ -77,7 +79,7 @@ async function sourceOf(files: OwnFiles, log: LogStore, options: Options): Promi
   }
   const pending = readUsable(pendingFolder(dataDir), epochs);
   if (pending !== null && pending.height + 1 >= first) return `the backup's snapshot at height ${pending.height}`;
-  if (first <= 1) return 'its own log';
+  if (own !== null && first <= 1) return 'its own log';
   if (options.force === true) return 'the other nodes, if they have one';
   const peers = await peersOf(files, options);
   for (const url of peers.urls) {
@@ -86,7 +88,8 @@ async function sourceOf(files: OwnFiles, log: LogStore, options: Options): Promi
       .catch((error) => note(`${url}: ${reasonOf(error)}`));
     if (offer) return `a snapshot of another node, such as ${url}`;
   }
-  throw noSource(`this log begins at block ${first}, and no other node offers a state that enough members confirm`);
+  const lack = own === null ? 'this node has no log' : `this log begins at block ${first}`;
+  throw noSource(`${lack}, and no other node offers a state that enough members confirm`);
 }
 
 async function peersOf(files: OwnFiles, { passphraseFile }: Options): Promise<Peers> {

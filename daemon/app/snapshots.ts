@@ -5,7 +5,7 @@ import { z } from 'zod';
 import type { Snapshot } from '../../client/ledger/application.ts';
 import { bytesOf } from '../../client/ledger/state-statement.ts';
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
-import { contiguousFrom } from '../../protocol/chain/gaps.ts';
+import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
 import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
@@ -104,7 +104,7 @@ async function restoreDraft(ask: Ask, { host, options, peers, replica: { log } }
 }
 
 /** Returns a node's snapshot, with the hash that the members confirm. Throws if there is none that reaches the log. */
-export async function confirmedOffer(ask: Ask, peers: Restoring['peers'], log: Restoring['replica']['log']) {
+export async function confirmedOffer(ask: Ask, peers: Restoring['peers'], log: Extent & { readonly head: number }) {
   // Ask for a recent one: a member that has restarted has no statements for earlier heights.
   const offer = decodeAs(offerSchema, await ask('snapshot', log.head));
   if (offer === null || offer.height + 1 < contiguousFrom(log)) throw new Error('it offers none that reaches this log');

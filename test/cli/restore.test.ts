@@ -83,3 +83,11 @@ t.test("[REC-29] neither blocks nor a state are taken on another member's word",
   t.match(await restore('other', '--force'), { code: 0, stderr: /taken as it is: .* not certified/ });
   t.same(JSON.parse(readFileSync(join(cwd, 'node/data', CERTIFIED_FILE), 'utf8')), record, 'APP-33');
 });
+
+t.test('[APP-27] a node without a log also keeps its state if nobody can supply one', async (t) => {
+  const cwd = testdir(t);
+  await synod(['init', 'net', '--unsealed'], { cwd });
+  const config = join(cwd, 'net/node-0/config.json');
+  writeFileSync(config, JSON.stringify({ ...JSON.parse(readFileSync(config, 'utf8')), app: 'ledger.js' }));
+  t.match(await synod(['app', 'set-aside', config]), { stderr: /has no log.*\[app-no-source\]/ });
+});
