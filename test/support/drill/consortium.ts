@@ -1,5 +1,6 @@
 // The parties, the issuer and the shop, and the procedures that they go through together.
 
+import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { Dice } from '../../../sim/random.ts';
 import { laptop, type Said, type Shell, type Site, until } from './machines.ts';
@@ -109,8 +110,13 @@ export class Consortium {
     await this.submit(author, file);
   }
 
-  /** The issuer signs a grant offline, and a member submits it. */
   async grant(client: string, at: Party, options = ''): Promise<void> {
+    const said = await this.attemptGrant(client, at, options);
+    assert(said.ok, said.text);
+  }
+
+  /** The issuer signs a grant offline, and a member submits it. */
+  async attemptGrant(client: string, at: Party, options: string): Promise<Said> {
     const add = pages.access('synod grant add CLIENT --key issuer.key --network genesis.json --out grant.json', {
       CLIENT: client,
     });
@@ -118,7 +124,7 @@ export class Consortium {
     await this.issuer.quietly('rm -f grant.json');
     await this.issuer.run(`${add} ${pages.access('--epochs')} epochs ${options}`);
     this.issuer.send('grant.json', at.shell);
-    await at.shell.run(pages.access('synod grant submit grant.json'));
+    return at.shell.attempt(pages.access('synod grant submit grant.json'));
   }
 
   /** Connects the shop, which knows only the genesis document, its key, the founders' addresses and the recoveries. */
