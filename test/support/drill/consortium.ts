@@ -1,7 +1,7 @@
 // The parties, the issuer and the shop, and the procedures that they go through together.
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import type { Dice } from '../../../sim/random.ts';
 import { laptop, type Said, type Shell, type Site, until } from './machines.ts';
 import { pages } from './pages.ts';
@@ -125,6 +125,19 @@ export class Consortium {
     await this.issuer.run(`${add} ${pages.access('--epochs')} epochs ${options}`);
     this.issuer.send('grant.json', at.shell);
     return at.shell.attempt(pages.access('synod grant submit grant.json'));
+  }
+
+  /** Carries the folder `data` of the newest backup of any member to a machine. */
+  sendNewestData(to: Shell, as: string): void {
+    pages.restore('`log.to` in its `data/backup.json` is the highest');
+    const all = this.members.flatMap(({ laptop }) =>
+      readdirSync(laptop.path('backups')).map((name) => {
+        const data = `backups/${name}/data`;
+        return { laptop, data, height: JSON.parse(laptop.read(`${data}/backup.json`)).log.to };
+      }),
+    );
+    const { laptop, data } = all.reduce((newest, each) => (each.height > newest.height ? each : newest));
+    laptop.send(data, to, as);
   }
 
   /** Connects the shop, which knows only the genesis document, its key, the founders' addresses and the recoveries. */

@@ -1,7 +1,6 @@
 // Days on which hosts burn, with their disks.
 
 import assert from 'node:assert/strict';
-import { readdirSync } from 'node:fs';
 import { type Consortium, everywhere } from './consortium.ts';
 import { announce, observe, promote } from './members.ts';
 import { next, pages } from './pages.ts';
@@ -27,6 +26,10 @@ export async function hostBurnt(net: Consortium): Promise<void> {
   await party.start();
   pages.restore("Create the node's [tokens](tokens.md) again.");
   await party.createToken();
+  // At the shop's pace, the blocks that end the quarantine would take a minute.
+  await net.hearsWhy(party, /votes again when block/);
+  pages.repair('That takes at most 33 blocks');
+  await net.shop.growChain(33);
 }
 
 export async function hostAndBackupBurnt(net: Consortium): Promise<void> {
@@ -100,7 +103,7 @@ async function restoreWithNewKey(net: Consortium, party: Party, isTotal: boolean
   const backup = party.fetchBackup();
   let restore = pages.recover('synod restore backup/east --to /var/lib/synod --new-key', { 'backup/east': backup });
   if (isTotal) {
-    sendNewestData(net, party, '/var/tmp/newest/data');
+    net.sendNewestData(party.shell, '/var/tmp/newest/data');
     const values = { '/backup/east': backup, NEWEST: '/var/tmp/newest' };
     restore = pages.restore('synod restore /backup/east --to /var/lib/synod --new-key --history NEWEST/data', values);
   }
@@ -111,18 +114,6 @@ async function restoreWithNewKey(net: Consortium, party: Party, isTotal: boolean
     pages.recover('--key east=EAST-PUBLIC-KEY', { east: party.name, 'EAST-PUBLIC-KEY': key }),
     hasMoved ? pages.recover('--address east=URL', { east: party.name, URL: party.address }) : '',
   ];
-}
-
-function sendNewestData({ members }: Consortium, to: Party, as: string): void {
-  pages.restore('`log.to` in its `data/backup.json` is the highest');
-  const all = members.flatMap(({ laptop }) =>
-    readdirSync(laptop.path('backups')).map((name) => {
-      const data = `backups/${name}/data`;
-      return { laptop, data, height: JSON.parse(laptop.read(`${data}/backup.json`)).log.to };
-    }),
-  );
-  const { laptop, data } = all.reduce((newest, each) => (each.height > newest.height ? each : newest));
-  laptop.send(data, to.shell, as);
 }
 
 /** Writes `recovery.json` on the issuer's laptop. The tool must say whether blocks are lost. */

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import type { Consortium } from './consortium.ts';
 import { pages } from './pages.ts';
-import type { Party } from './party.ts';
+import { ledgerCode, type Party } from './party.ts';
 import { laterRelease } from './releases.ts';
 
 export async function synodUpgraded(net: Consortium): Promise<void> {
@@ -28,6 +28,7 @@ export async function applicationUpgraded(net: Consortium): Promise<void> {
     await member.installLedger(version);
     await member.host.root.run(pages.appUpgrade('systemctl restart synod-app'));
   };
+  await checkOnHistory(net, version);
   const early = net.dice.shuffled(net.members);
   const late = early.splice(0, 2);
   for (const member of early) {
@@ -43,4 +44,18 @@ export async function applicationUpgraded(net: Consortium): Promise<void> {
   await net.shop.isServed();
   await net.hearsWhy(author, /lacks the version/);
   for (const member of late) await install(member);
+}
+
+/** No log has the whole history, so the new code is tried on a backup, on a machine without a replica's key. */
+async function checkOnHistory(net: Consortium, version: number): Promise<void> {
+  const { issuer } = net;
+  net.sendNewestData(issuer, 'data');
+  await net.tellRecoveries(issuer);
+  await issuer.write('ledger.js', ledgerCode(version));
+  const check = pages.appUpgrade(
+    'synod app check ledger.js --replay net.chain --certified app-certified.json --network genesis.json',
+    { '--replay net.chain --certified app-certified.json': pages.appUpgrade('--backup data') },
+  );
+  // More generated blocks would only cost time.
+  await issuer.run(`${check} --blocks 2`);
 }
