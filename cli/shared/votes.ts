@@ -3,6 +3,9 @@
 
 import { ClientError } from '../../client/errors.ts';
 import type { Client } from '../../client/index.ts';
+import { isRecovered } from '../../client/net/epochs.ts';
+import { openWebSocket } from '../../client/net/socket.ts';
+import { native } from '../../crypto/native.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { openClient } from './clients.ts';
 import { loadEpochs, ownEpochsFile } from './epochs-file.ts';
@@ -26,7 +29,8 @@ interface Others {
 /** [REC-11] Returns why this member must not enter quarantine now. Null if enough others vote, or if it has no vote in the latest known epoch. */
 export async function votesProblem(files: OwnFiles): Promise<Complaint | null> {
   const { member } = files.config;
-  const { last } = epochsOf(files);
+  const epochs = epochsOf(files);
+  const { last } = epochs;
   if (!isByzantine(last.protocol) || !last.members.some(({ name }) => name === member)) return null;
   const { others, quorum } = await askOthers(files);
   const voting = others.filter(({ quarantined }) => quarantined === false);
@@ -34,8 +38,18 @@ export async function votesProblem(files: OwnFiles): Promise<Complaint | null> {
   const lost = others.filter(({ quarantined }) => quarantined === true).map(({ name }) => name);
   const silent = others.filter(({ quarantined }) => quarantined === null).map(({ name }) => name);
   if (others.length - lost.length < quorum) return tooFew(member, lost, quorum);
-  return unknown(member, silent, quorum);
+  // [REC-36] Members with new keys give no answer that this host believes.
+  const urls = [...files.config.peers.values(), ...last.members.flatMap(({ address }) => address ?? [])];
+  const talk = { epochs, crypto: native, openSocket: openWebSocket, timeoutMs: ASK_MS };
+  return (await isRecovered([...new Set(urls)], talk)) ? recovered(files) : unknown(member, silent, quorum);
 }
+
+const recovered = ({ config }: OwnFiles): Complaint =>
+  new Complaint({
+    refused: 'recovery-unknown',
+    sentence: 'another member says that the network was recovered, and these files do not know that recovery',
+    remedy: `Run \`synod recover accept HASH --network ${config.genesis}\` with each hash that the operators have published. Then run this command again.`,
+  });
 
 const tooFew = (member: string, lost: readonly string[], quorum: number): Complaint =>
   new Complaint({

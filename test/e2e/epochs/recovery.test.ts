@@ -106,6 +106,9 @@ t.test(
     // [REC-36]
     for (const command of [['submit', 'seven'], ['status'], ['why']])
       t.match(await synod(...command, '--network', 'net'), { code: 1, stderr: /\[recovery-unknown\]\n.*accept HASH/ });
+    t.match(await synod('restore', 'backup/node-1', '--to', 'elsewhere'), {
+      stderr: /\[recovery-unknown\]\n.*accept HASH --network \S+backup\/node-1\/genesis\.json/,
+    });
     await ok('recover', 'accept', hash, '--genesis', 'net/genesis.json');
     await ok('submit', '--network', 'net', 'seven', '--receipt', 'seven.receipt');
 
