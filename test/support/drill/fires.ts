@@ -1,7 +1,9 @@
 // Days on which hosts burn, with their disks.
 
 import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
 import { type Consortium, everywhere } from './consortium.ts';
+import { until } from './machines.ts';
 import { announce, observe, promote } from './members.ts';
 import { next, pages } from './pages.ts';
 import type { Party } from './party.ts';
@@ -15,13 +17,28 @@ async function burnOne(net: Consortium, party: Party): Promise<boolean> {
   return hasMoved;
 }
 
+/** Brings the party's backups to its new host, and returns their folder. The newest one learns of later recoveries. */
+async function fetchBackup({ recoveries }: Consortium, { laptop, shell }: Party): Promise<string> {
+  const folder = '/var/tmp/fetched';
+  laptop.send('backups', shell, folder);
+  const BACKUP = `${folder}/${readdirSync(shell.path(folder)).sort().at(-1)}`;
+  for (const HASH of recoveries)
+    await shell.run(pages.restore('synod recover accept HASH --network BACKUP/genesis.json', { HASH, BACKUP }));
+  return folder;
+}
+
 export async function hostBurnt(net: Consortium): Promise<void> {
   const party = net.anyone();
   const hasMoved = await burnOne(net, party);
-  const values = { '/backup/north': party.fetchBackup() };
-  const restored = await party.shell.run(pages.restore('synod restore /backup/north --to /var/lib/synod', values));
-  next(restored, 'synod start');
-  await net.tellRecoveries(party.shell);
+  const values = { '/backup/north': await fetchBackup(net, party) };
+  const restore = pages.restore('synod restore /backup/north --to /var/lib/synod', values);
+  const attempt = async () => {
+    const said = await party.shell.attempt(restore);
+    // On a busy machine the others may answer too late. The remedy is to run the command again.
+    assert(said.ok || said.text.includes('[votes-unknown]'), said.text);
+    return said.ok ? said : null;
+  };
+  next(await until('the backup is restored', attempt), 'synod start');
   if (hasMoved) await announce(net, party);
   await party.start();
   pages.restore("Create the node's [tokens](tokens.md) again.");
@@ -100,7 +117,7 @@ async function recover(net: Consortium, burnt: readonly Party[]): Promise<void> 
 async function restoreWithNewKey(net: Consortium, party: Party, isTotal: boolean): Promise<string[]> {
   const hasMoved = net.dice.chance(0.25);
   await party.getHost(hasMoved ? net.newAddress() : party.host.number, net.software);
-  const backup = party.fetchBackup();
+  const backup = await fetchBackup(net, party);
   let restore = pages.recover('synod restore backup/east --to /var/lib/synod --new-key', { 'backup/east': backup });
   if (isTotal) {
     net.sendNewestData(party.shell, '/var/tmp/newest/data');
@@ -108,7 +125,6 @@ async function restoreWithNewKey(net: Consortium, party: Party, isTotal: boolean
     restore = pages.restore('synod restore /backup/east --to /var/lib/synod --new-key --history NEWEST/data', values);
   }
   const restored = await party.shell.run(restore);
-  await net.tellRecoveries(party.shell);
   const key = /new key: (\w+)/.exec(restored.stdout)![1]!;
   return [
     pages.recover('--key east=EAST-PUBLIC-KEY', { east: party.name, 'EAST-PUBLIC-KEY': key }),

@@ -137,6 +137,7 @@ export class Shell {
 
   /** Carries a file or a folder to another machine. There it replaces `as`, and belongs to the owner of the shell's folder. */
   send(file: string, to: Shell, as = basename(file)): void {
+    if (to === this) return;
     const { uid, gid } = fs.statSync(to.path('.'));
     const script = 'umask 022; rm -rf "$1"; mkdir -p "$(dirname "$1")"; cp -a "$0" "$1"; chown -R "$2" "$1"';
     execFileSync('sh', ['-ec', script, this.path(file), to.path(as), `${uid}:${gid}`]);

@@ -130,12 +130,6 @@ export class Party {
     this.backedUpTo = acknowledged;
   }
 
-  /** Brings the backups to the host, and returns its path there. */
-  fetchBackup(): string {
-    this.laptop.send('backups', this.shell, '/var/tmp/fetched');
-    return '/var/tmp/fetched';
-  }
-
   /** Returns the answer of the HTTP API, or null if there is no good one. */
   async get(path: string): Promise<Buffer | null> {
     const { url, token } = this.api;

@@ -30,6 +30,8 @@ export const balanceAfter = (payments: number): number =>
 export class Shop {
   /** The height of each acknowledged payment, in order. */
   readonly heights: number[] = [];
+  /** The time of the block with the last payment. */
+  time = 0;
   readonly #user = new UserKey(randomBytes(32));
   #request!: ShopRequest;
   #client: Client | null = null;
@@ -56,6 +58,7 @@ export class Shop {
         const number = this.heights.length + 1;
         const receipt = await client.submit(this.#user.sign(chainId, { number, amount: amountOf(number) }));
         this.heights.push(receipt.height);
+        this.time = receipt.time;
       }
     };
     this.#paying = pay().catch((error) => {

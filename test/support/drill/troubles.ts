@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { type Consortium, hexIn } from './consortium.ts';
+import { until } from './machines.ts';
 import { pages } from './pages.ts';
 
 const HOUR_MS = 3_600_000;
@@ -29,7 +30,7 @@ export async function wrongClocks(net: Consortium): Promise<void> {
   await net.hearsWhy(first, /clock-off/);
   await net.shop.isServed();
   for (const { host } of net.members) host.setClockError(2 * HOUR_MS);
-  await net.shop.isServed();
+  await until('a block has the wrong time', () => net.shop.time > Date.now() + HOUR_MS);
   pages.causes('run NTP');
   for (const { host } of net.members) host.setClockError(0);
   await net.shop.isServed();
