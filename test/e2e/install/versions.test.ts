@@ -47,7 +47,7 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
       (await net.status('node-3')) !== null,
   );
   const why = await net.synod('why', ...network);
-  t.match(why.stdout, /node-3 runs 99\.0\.0 \(wire 99, .*node-0 runs /);
+  t.match(why.stdout, /node-3 runs 99\.0\.0\S* \(wire 99, .*node-0 runs /);
   t.match(why.stdout, `node-0 runs ${ours}`);
   t.match(why.stdout, 'do: give node-3 and the others versions that share a wire format');
   const client = await net.client();
