@@ -64,7 +64,7 @@ const isUrgent = (method: Call['method']): boolean => method === 'execute' || me
 export class AppProcess {
   /** After the last call that has returned. */
   position!: Position;
-  /** What the state said of its chain when it was opened, in hex. */
+  /** The chain and the last block that `open` has named, in hex. */
   tie!: { readonly chainId?: string | undefined; readonly blockHash?: string | undefined };
   code!: AppCode;
   /** The optional parts that the application implements. */
