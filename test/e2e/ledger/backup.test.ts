@@ -96,7 +96,10 @@ t.test('a ledger comes back from its backups', async (t) => {
   await writeManifest(path('forged/data'), readManifest(path('forged/data'))!, []);
   t.match(await synod('backup', '--check', 'forged'), { code: 3, stderr: /\[backup-unproven\]/ }, 'REC-27');
 
-  await order(2);
+  await eventually('APP-25: the backup of node-1 holds its log no longer', async () => {
+    await order(1);
+    return (await lowest('node-1')) > 50;
+  });
   for (const name of names) await executed(name);
   await net.stop('node-1');
   t.match((await ok('app', 'set-aside', 'net/node-1')).stdout, /from a snapshot of another node/, 'APP-27');
