@@ -35,6 +35,8 @@ try {
   run(process.execPath, ['node_modules/typescript/bin/tsc', '-p', 'client', '--outDir', join(scratch, 'dist')]);
   pack({
     manifest: { name: 'synod-client', description: 'The SDK and the verifier of synod, for Node and browsers' },
+    // Only `synod-client/evm` loads these.
+    optionalPeers: ['@ethereumjs/mpt', '@ethereumjs/rlp'],
     readme: 'docs/reference/sdk.md',
     dependencies: ['@noble/ed25519', '@noble/hashes', 'msgpackr', 'ws', 'zod'],
     files: filesIn('docs'),
@@ -44,7 +46,9 @@ try {
     readme: 'README.md',
     dependencies: [...Object.keys(project.dependencies), 'abstract-leveldown', 'node-gyp-build'], // the last two for rocksdb
     // Workers and child processes are started by path, so no import leads to them.
-    modules: ['dist/cli', 'dist/daemon', 'dist/examples'].flatMap(filesIn).filter((path) => path.endsWith('.js')),
+    modules: ['dist/cli', 'dist/daemon', 'dist/drivers', 'dist/examples']
+      .flatMap(filesIn)
+      .filter((path) => path.endsWith('.js')),
     files: [
       'README.md',
       'CHANGELOG.md',
@@ -59,7 +63,7 @@ try {
   rmSync(scratch, { recursive: true, force: true });
 }
 
-function pack({ manifest, readme, dependencies, modules = [], files = [] }) {
+function pack({ manifest, readme, dependencies, optionalPeers = [], modules = [], files = [] }) {
   const folder = join(scratch, manifest.name);
   const { version, license, type, engines, exports } = project;
   const entries = Object.values(exports);
@@ -73,7 +77,12 @@ function pack({ manifest, readme, dependencies, modules = [], files = [] }) {
     if (name in vendored) vendor(name, join(folder, 'vendor', name));
     else pinned[name] = lock[`node_modules/${name}`].version;
   }
-  writeManifest(folder, { ...manifest, version, license, type, engines, exports, browser, dependencies: pinned });
+  const forPeers = (value) => Object.fromEntries(optionalPeers.map((name) => [name, value(name)]));
+  writeManifest(folder, {
+    ...{ ...manifest, version, license, type, engines, exports, browser, dependencies: pinned },
+    peerDependencies: forPeers((name) => `^${project.dependencies[name]}`),
+    peerDependenciesMeta: forPeers(() => ({ optional: true })),
+  });
   // The modes of copied files follow the umask of the clone.
   for (const file of filesIn(folder)) chmodSync(file, 0o644);
   run('npm', ['pack', '--loglevel=error', '--pack-destination', destination], folder);

@@ -27,6 +27,7 @@ const SOURCE_FOLDERS = [
   'client',
   'crypto',
   'daemon',
+  'drivers',
   'examples',
   'inspect',
   'keys',

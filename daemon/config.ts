@@ -17,6 +17,7 @@ import type { EpochDocument } from '../protocol/epoch/document.ts';
 import { foundingProblem } from '../protocol/epoch/successor.ts';
 import { reasonOf } from '../storage/errors.ts';
 import { roleSettingsSchema } from './access/roles.ts';
+import { appModule } from './own-files.ts';
 
 /** The largest config file or genesis document. */
 export const fileBytesMax = 1 << 20;
@@ -101,7 +102,8 @@ const configSchema = z.strictObject({
   dataDir: path.describe('Log, sign-state, evidence and recordings, on a disk that keeps synced writes.'),
   app: path
     .optional()
-    .describe("An application's module, for development: it runs as this user, and can read the key."),
+    .describe("An application's module, `evm` or `abci`, for development: it runs as this user, and can read the key."),
+  appOptions: z.array(z.string()).max(256).optional().describe('The local options of `app`, word by word.'),
   appSocket: path.optional().describe('The socket of `synod app serve`, which runs the application as another user.'),
   listen: z.strictObject({
     host: host.describe('The address for peers and clients. `::` is every IPv4 and IPv6 address.'),
@@ -218,7 +220,7 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
   const isDestroyed = nextKey !== undefined && !existsSync(at(key)) && existsSync(at(nextKey));
   return {
     ...rest,
-    ...(rest.app === undefined ? {} : { app: at(rest.app) }),
+    ...(rest.app === undefined ? {} : { app: appModule(rest.app, dirname(where)) }),
     ...(rest.appSocket === undefined ? {} : { appSocket: at(rest.appSocket) }),
     file: where,
     member,

@@ -1,5 +1,6 @@
 // Finds the project's own files. The code runs either as JavaScript from dist/, or as TypeScript without a build.
 
+import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const isBuilt = import.meta.url.endsWith('.js');
@@ -13,3 +14,13 @@ export const projectPath = (path: string): string => fileURLToPath(new URL(path,
 export const moduleUrl = (source: string): URL => new URL(isBuilt ? source.replace(/\.ts$/, '.js') : source, modules);
 
 export const modulePath = (source: string): string => fileURLToPath(moduleUrl(source));
+
+const drivers = ['evm', 'abci'] as const;
+const driverPath = (name: string): string => modulePath(`drivers/${name}/driver.ts`);
+
+/** Returns the module of an application, given the name of a driver or a path that is relative to `folder`. */
+export const appModule = (app: string, folder = '.'): string =>
+  drivers.some((name) => name === app) ? driverPath(app) : resolve(folder, app);
+
+/** Returns the name of the driver with this module, if there is one. */
+export const driverOf = (module: string | undefined) => drivers.find((name) => driverPath(name) === module);

@@ -3,7 +3,7 @@
 // The secret lives in a KeyObject, outside the JavaScript heap, behind a private field: printing, cloning or serialising a
 // SecretKey shows the public half alone. `signBytes` and `exportSeed` are for the files of keys/ and nobody else (KEY-1).
 
-import { createPrivateKey, createPublicKey, type KeyObject, randomBytes, sign } from 'node:crypto';
+import { createHmac, createPrivateKey, createPublicKey, type KeyObject, randomBytes, sign } from 'node:crypto';
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { KeyError } from './errors.ts';
 
@@ -58,6 +58,17 @@ export class SecretKey {
     }
   }
 
+  /** Returns another key, always the same for one purpose. It reveals nothing about this key. */
+  derive(purpose: string): SecretKey {
+    const seed = exportSeed(this);
+    const derived = createHmac('sha256', seed).update(`synod-v1:derived:${purpose}`).digest();
+    try {
+      return SecretKey.fromSeed(derived);
+    } finally {
+      for (const secret of [seed, derived]) secret.fill(0);
+    }
+  }
+
   /** The public half in hex: safe in a log. */
   toString(): string {
     return `SecretKey(of ${toHex(this.publicKey)})`;
@@ -77,7 +88,7 @@ export function signBytes(secret: SecretKey, bytes: Bytes): Bytes {
   return sign(null, bytes, keyObjectOf(secret));
 }
 
-/** Returns the 32 bytes of the seed. The caller fills them with zeros after use. Only for keys/keystore.ts. */
+/** Returns the 32 bytes of the seed. The caller fills them with zeros after use. Only for keys/. */
 export function exportSeed(secret: SecretKey): Bytes {
   const der = keyObjectOf(secret).export({ format: 'der', type: 'pkcs8' });
   const seed = Uint8Array.from(der.subarray(pkcs8Prefix.length, pkcs8Prefix.length + SEED_BYTES));

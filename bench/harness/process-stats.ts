@@ -1,7 +1,7 @@
 // Reads a process's processor time and resident memory from /proc. Linux only; elsewhere the columns stay empty.
 
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 
 export interface Usage {
   /** User and system time since its start, all threads. */
@@ -33,6 +33,12 @@ export function usageOf(pid: number | undefined): Usage | null {
   } catch {
     return null;
   }
+}
+
+/** Returns the first child that a process has started and that still runs. */
+export function childOf(pid: number | undefined): number | undefined {
+  const file = `/proc/${pid}/task/${pid}/children`;
+  return (existsSync(file) && Number.parseInt(readFileSync(file, 'latin1'), 10)) || undefined;
 }
 
 function clockTicks(): number {

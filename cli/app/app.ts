@@ -3,7 +3,7 @@
 import { randomInt } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Command } from 'commander';
 import { z } from 'zod';
@@ -11,7 +11,9 @@ import type { OrderedBlock, SampleContext } from '../../client/ledger/applicatio
 import { native } from '../../crypto/native.ts';
 import { CERTIFIED_FILE, type Certified, certifiedSchema, isCertified } from '../../daemon/app/certified.ts';
 import { orderedBlock } from '../../daemon/app/executor.ts';
+import { factsOf } from '../../daemon/app/host.ts';
 import { offerOwnPackage } from '../../daemon/app/own-package.ts';
+import { appModule, driverOf } from '../../daemon/own-files.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { codeOf, readSettings } from '../found/app-option.ts';
@@ -38,6 +40,7 @@ const define = () =>
   offlineCommand('check')
     .description('run two copies with kills, and name the first block at which they differ')
     .argument('<module>', "the application's module")
+    .argument('[options...]', "the application's local options, after `--`")
     .option('--blocks <n>', 'blocks to generate', wholeNumber(1, 10_000_000), 200)
     .option('--kill-every <n>', 'blocks between two kills', wholeNumber(1, 10_000_000), 10)
     .option('--seed <n>', 'decides the generated blocks (default: random)', wholeNumber(0, 2 ** 32))
@@ -59,7 +62,7 @@ export function appCommand() {
   return command;
 }
 
-async function check(file: string, options: OptionsOf<typeof define>): Promise<void> {
+async function check(file: string, local: string[], options: OptionsOf<typeof define>): Promise<void> {
   const { blocks: count, killEvery, replay, backup, seed = randomInt(2 ** 32) } = options;
   // Generated blocks need no network.
   const genesis =
@@ -67,19 +70,19 @@ async function check(file: string, options: OptionsOf<typeof define>): Promise<v
   if (replay === undefined && options.certified !== undefined) throw usageError('--certified needs --replay');
   if (options.repair && options.certified === undefined) throw usageError('--repair needs --certified');
   const certified = options.certified === undefined ? null : readState(options.certified);
-  const { chainId, name } = genesis ?? { chainId: new Uint8Array(32).fill(1), name: 'check' };
-  const module = resolve(file);
-  const samples = await samplesOf(module, { chainId, random: seeded(`samples ${seed}`) });
-  const code = await codeOf(module);
+  const given = options.settings === undefined ? {} : { settings: readSettings(options.settings) };
+  const facts = genesis ? factsOf(genesis) : { chainId: new Uint8Array(32).fill(1), name: 'check', ...given };
+  const module = appModule(file);
+  if (driverOf(module) !== undefined)
+    throw usageError(`${file} is a driver`, 'To try another version of its program, run `synod backup --check`.');
+  const samples = await samplesOf(module, { chainId: facts.chainId, random: seeded(`samples ${seed}`) });
+  const code = await codeOf(module, facts.settings, local);
   await writeLine(`application ${code.name}, versions ${code.versions.join(', ')}, code ${code.hash}`);
   if (backup !== undefined && genesis !== null) {
     const dataDir = await openHistory(backup, genesis);
-    await writeLine(`this code restores ${await checkHistory({ genesis, dataDir, app: module })}`);
+    await writeLine(`this code restores ${await checkHistory({ genesis, dataDir, app: module, appOptions: local })}`);
   }
-  const next = {
-    version: Math.max(...code.versions),
-    ...(options.settings && { settings: readSettings(options.settings) }),
-  };
+  const next = { version: Math.max(...code.versions), ...given };
   const recorded =
     replay === undefined || genesis === null
       ? []
@@ -88,7 +91,8 @@ async function check(file: string, options: OptionsOf<typeof define>): Promise<v
   try {
     const twins = new Twins({
       module,
-      chain: { chainId, name, directory },
+      options: local,
+      chain: { ...facts, directory },
       seed,
       killEvery,
       snapshotAt: (certified?.height ?? 0) + Math.ceil(count / 2),

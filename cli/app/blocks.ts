@@ -49,7 +49,8 @@ export async function* blocksOf(source: {
     const transactions: Bytes[] = [];
     for (let left = random(12); left > 0; left--) transactions.push(await next());
     time += random(10 ** random(10));
-    yield { height: ++height, hash: noise(32, random), time, settings, ...source.next, transactions };
+    const submitters = transactions.map(([first = 0]) => new Uint8Array(32).fill(first % 3));
+    yield { height: ++height, hash: noise(32, random), time, settings, ...source.next, transactions, submitters };
   }
 }
 

@@ -7,8 +7,10 @@ import { resolve } from 'node:path';
 import { Command } from 'commander';
 import { ChildHost } from '../../daemon/app/host.ts';
 import { Supervisor } from '../../daemon/app/supervisor.ts';
+import { appModule } from '../../daemon/own-files.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { makeDirectory } from '../../storage/files.ts';
+import { checkDriver } from '../shared/drivers.ts';
 import { appMissing, usageError } from '../shared/errors.ts';
 import { becomeOwnerOf } from '../shared/owner.ts';
 
@@ -18,17 +20,22 @@ const SOCKET_PATH_BYTES_MAX = 103;
 export const serveCommand = () =>
   new Command('serve')
     .description('run an application for a node, as a user that cannot read the key')
-    .argument('<module>', "the application's module")
+    .argument('<module>', "the application's module, `evm` or `abci`")
+    .argument('[options...]', "the application's local options, after `--`")
     .requiredOption('--state <folder>', "the application's folder")
     .requiredOption('--socket <path>', "the node's `appSocket`; this user and the socket's group may open it")
     .addHelpText(
       'after',
-      '\nExamples:\n  $ synod app serve ledger.js --state /var/lib/synod-app --socket /run/synod-app/app.sock',
+      '\nExamples:\n  $ synod app serve ledger.js --state /var/lib/synod-app --socket /run/synod-app/app.sock\n  $ synod app serve evm --state evm --socket app.sock -- --rpc 10.0.0.1:8545 geth --cache 4096',
     )
     .action(serve);
 
-async function serve(module: string, { state, socket }: { state: string; socket: string }): Promise<void> {
-  const host = new ChildHost(resolve(module), resolve(state));
+async function serve(
+  module: string,
+  options: string[],
+  { state, socket }: { state: string; socket: string },
+): Promise<void> {
+  const host = new ChildHost(appModule(module), resolve(state), options);
   const supervisor = new Supervisor(host, (text) => process.stdout.write(text));
   const stopped = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
   becomeOwnerOf([state]);
@@ -36,6 +43,7 @@ async function serve(module: string, { state, socket }: { state: string; socket:
   await orRefuse('the module', 'Give a file that this user can read; the unit takes it from SYNOD_APP.', () =>
     accessSync(host.module, constants.R_OK),
   );
+  await checkDriver(host.module, options);
   await orRefuse('--state', 'Give a folder that this user owns.', () =>
     makeDirectory(state).then(() => accessSync(state, constants.W_OK)),
   );

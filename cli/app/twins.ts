@@ -6,10 +6,11 @@ import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
-import type { ChainFacts, Executed, OrderedBlock, Position } from '../../client/ledger/application.ts';
+import type { Executed, OrderedBlock, Position } from '../../client/ledger/application.ts';
 import { bytesOf } from '../../client/ledger/state-statement.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { AppProcess } from '../../daemon/app/app-process.ts';
+import type { OpenFacts } from '../../daemon/app/calls.ts';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { Complaint } from '../shared/errors.ts';
 import { type Random, seeded } from './blocks.ts';
@@ -29,8 +30,9 @@ const remedies = {
 export interface TwinPlan {
   /** An absolute path. */
   readonly module: string;
+  readonly options: readonly string[];
   /** Each copy gets a new folder in the directory. */
-  readonly chain: ChainFacts;
+  readonly chain: OpenFacts;
   readonly seed: number;
   /** The twin is killed at every multiple of this height. */
   readonly killEvery: number;
@@ -45,7 +47,7 @@ export class Twins {
   readonly #random: Random;
   readonly #twinModule: string;
   readonly #running = new Set<AppProcess>();
-  #twinChain: ChainFacts;
+  #twinChain: OpenFacts;
   #height = 0;
 
   constructor(plan: TwinPlan) {
@@ -153,7 +155,7 @@ export class Twins {
   }
 
   async #start(module = this.#twinModule, chain = this.#twinChain): Promise<AppProcess> {
-    const copy = await AppProcess.start({ module, chain });
+    const copy = await AppProcess.start({ module, options: this.#plan.options, chain });
     this.#running.add(copy);
     return copy;
   }
@@ -163,7 +165,7 @@ export class Twins {
     await copy.kill();
   }
 
-  #newChain(): ChainFacts {
+  #newChain(): OpenFacts {
     const { chain } = this.#plan;
     return { ...chain, directory: mkdtempSync(join(chain.directory, 'copy-')) };
   }

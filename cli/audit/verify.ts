@@ -1,6 +1,7 @@
 // `synod verify`: checks a receipt, chain file or evidence file against the genesis document. Works offline, except to complete a receipt.
 
 import { readFileSync, statSync } from 'node:fs';
+import { ClientError } from '../../client/errors.ts';
 import { accepting } from '../../client/genesis.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -23,7 +24,7 @@ import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { firstBytes } from '../shared/input-files.ts';
-import { findNetwork, findTrustedGenesis } from '../shared/network.ts';
+import { findGenesis, findNetwork, findTrustedGenesis } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 
@@ -32,8 +33,11 @@ const receiptBytesMax = 2 << 20;
 
 const define = () =>
   readerCommand('verify')
-    .description('check a receipt, a chain file or evidence offline; exit code 3 if it is invalid')
-    .argument('<file>', 'a receipt (`submit --receipt`), a chain file (`export`) or an evidence file (`evidence`)')
+    .description('check a receipt, a chain file, evidence or an EVM account offline; exit code 3 if it is invalid')
+    .argument(
+      '<file>',
+      'a receipt (`submit --receipt`), a chain file (`export`), evidence (`evidence`), or the text of `proveAccount`',
+    )
     .option('--complete', 'if the epoch of a receipt has ended, first fetch the missing proof from the network')
     .option(
       '--recovery <hash>',
@@ -70,7 +74,7 @@ async function verify(file: string, options: Options): Promise<void> {
     ? await verifyChain(file, genesis, epochs)
     : isEvidenceFile(start)
       ? verifyEvidenceFile(file, genesis, epochs)
-      : verifyReceiptFile(file, genesis, epochs);
+      : ((await verifyAccountFile(file, options, epochs)) ?? verifyReceiptFile(file, genesis, epochs));
   await writeLine(options.json === true ? JSON.stringify({ valid: true, ...facts.fields }) : facts.text);
 }
 
@@ -131,6 +135,35 @@ function verifyReceiptFile(file: string, genesis: Genesis, epochs: EpochChain): 
       trust: proven.trust,
       recoveries: proven.recoveries.map(toHex),
       signers,
+    },
+  };
+}
+
+/** [DRV-8] Returns null unless the file is a certified answer of an EVM network. */
+async function verifyAccountFile(file: string, options: Options, epochs: EpochChain): Promise<Facts | null> {
+  const { genesis, document } = findGenesis(options);
+  const text = genesis.initial.app?.name === 'evm' ? readReceipt(file) : '';
+  if (!text.includes('"statements"')) return null;
+  const { provenAccount } = await import('../../client/ledger/evm.ts');
+  const known = { epochs: epochs.proofs, recoveries: accepting(genesis, options.recovery).recoveries ?? [] };
+  const proven = await provenAccount(text, document, null, known).catch((error) => {
+    throw error instanceof ClientError ? notProved(file, error.code, String(error.details.because ?? '')) : error;
+  });
+  const { address, balance, nonce, blockNumber, timestamp, height, epoch, trust } = proven;
+  const word = (value: bigint) => `0x${value.toString(16)}`;
+  const slots = [...proven.storage].map(([slot, value]) => [word(slot), word(value)]);
+  const [blockHash, codeHash] = [`0x${toHex(proven.hash)}`, `0x${toHex(proven.codeHash)}`];
+  return {
+    text: [
+      `proved: the account ${address} has ${balance} wei and the nonce ${nonce},`,
+      ...slots.map(([slot, value]) => `  its slot ${slot} holds ${value},`),
+      `  in EVM block ${blockNumber} ${blockHash} of ${new Date(1_000 * timestamp).toISOString()},`,
+      `  signed by a quorum of epoch ${epoch} of chain "${genesis.name}" ${toHex(genesis.chainId)}`,
+      ...(trust === 'byzantine' ? [] : [`  ${TRUSTED}`]),
+    ].join('\n'),
+    fields: {
+      ...{ kind: 'account', chainId: toHex(genesis.chainId), height, epoch, trust, blockNumber, blockHash, timestamp },
+      ...{ address, balance: String(balance), nonce: String(nonce), codeHash, storage: Object.fromEntries(slots) },
     },
   };
 }

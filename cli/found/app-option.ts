@@ -6,15 +6,18 @@ import { join } from 'node:path';
 import { Option } from 'commander';
 import { z } from 'zod';
 import { AppProcess } from '../../daemon/app/app-process.ts';
+import { codeHashOf } from '../../daemon/app/code.ts';
+import { appModule, driverOf } from '../../daemon/own-files.ts';
 import type { AppCode } from '../../inspect/why/diagnosis.ts';
-import { type AppVersion, SETTINGS_PATTERN, UNNAMED } from '../../protocol/chain/app.ts';
+import { type AppVersion, SETTINGS_PATTERN } from '../../protocol/chain/app.ts';
 import { reasonOf } from '../../storage/errors.ts';
+import { orDriverUnusable, setupOf } from '../shared/drivers.ts';
 import { usageError } from '../shared/errors.ts';
 import { readJsonFile } from '../shared/input-files.ts';
 
 export const appOption = () =>
-  new Option('--app <module>', 'name this application in the genesis document; runs it once, with access to your keys');
-export const appSettingsOption = () => new Option('--app-settings <file>', 'JSON for `block.settings`');
+  new Option('--app <module>', 'name `evm`, `abci` or a module in the genesis document; runs a module once, as you');
+export const appSettingsOption = () => new Option('--app-settings <file>', "JSON with the application's settings");
 
 /** Returns the file's JSON as one line of ASCII. */
 export function readSettings(file: string): string {
@@ -31,10 +34,11 @@ export function readSettings(file: string): string {
 }
 
 /** Opens the application on an empty state, in a child process. */
-export async function codeOf(module: string): Promise<AppCode> {
+export async function codeOf(module: string, settings = '{}', options?: readonly string[]): Promise<AppCode> {
   const directory = mkdtempSync(join(tmpdir(), 'synod-code-'));
   try {
-    const app = await AppProcess.start({ module, chain: { chainId: new Uint8Array(32), name: 'new', directory } });
+    const chain = { chainId: new Uint8Array(32), name: 'new', directory, settings };
+    const app = await AppProcess.start({ module, options, chain });
     await app.close();
     return app.code;
   } catch (error) {
@@ -47,17 +51,41 @@ export async function codeOf(module: string): Promise<AppCode> {
   }
 }
 
-/** [APP-28] A new network begins with the highest version. */
-export async function foundedApp({
-  app,
-  appSettings,
-}: {
-  app?: string;
-  appSettings?: string;
-}): Promise<AppVersion | undefined> {
+interface AppChoice {
+  readonly app?: string | undefined;
+  readonly appSettings?: string | undefined;
+}
+
+/**
+ * [APP-28] A new network begins with the highest version.
+ * @param local for a network on this machine: a driver's default settings, and the local options
+ */
+export async function foundedApp(
+  { app, appSettings }: AppChoice,
+  local?: { readonly settings: object | undefined; readonly options?: readonly string[] },
+): Promise<AppVersion | undefined> {
   if (app === undefined && appSettings !== undefined) throw usageError('--app-settings needs --app');
   if (app === undefined) return undefined;
-  const settings = appSettings === undefined ? UNNAMED.settings : readSettings(appSettings);
-  const { name, versions, hash } = await codeOf(app);
+  const module = appModule(app);
+  const settings = appSettings === undefined ? JSON.stringify(local?.settings ?? {}) : readSettings(appSettings);
+  const setup = setupOf(module);
+  if (setup !== undefined) {
+    await orDriverUnusable(() => setup.checkSettings(settings));
+    // The founders' machine need not have the driver's program.
+    return { name: driverOf(module)!, version: 1, code: codeHashOf(module), settings };
+  }
+  const { name, versions, hash } = await codeOf(module, settings, local?.options);
   return { name, version: Math.max(...versions), code: hash, settings };
+}
+
+/** Returns the protocol parameters that a driver prefers. */
+export const parametersFor = ({ app }: AppChoice) => setupOf(app && appModule(app))?.parameters;
+
+/** [DRV-11] A driver bounds the work for each submitter, which helps only if keys cost something. */
+export function demandIssuer({ app }: AppChoice, issuers: readonly string[] | undefined): void {
+  if (app === undefined || driverOf(appModule(app)) === undefined || issuers !== undefined) return;
+  throw usageError(
+    `--app ${app} needs a closed chain, or anybody could crowd out the users' transactions`,
+    'Make a key with `synod keys generate issuer.key`, and give it as --issuer.',
+  );
 }

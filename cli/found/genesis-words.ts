@@ -3,6 +3,7 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { type Genesis, parameterDefaults, parameterNames } from '../../protocol/chain/genesis.ts';
+import { isDriver } from '../shared/drivers.ts';
 import { table } from '../shared/output.ts';
 import { settingWarnings } from '../shared/setting-warnings.ts';
 
@@ -41,7 +42,7 @@ export function genesisInWords(genesis: Genesis, now: number): string[] {
       ? []
       : [
           `application ${app.name}, version ${app.version}`,
-          `  code      ${app.code} (\`synod app check\` prints it)`,
+          `  code      ${app.code} (${isDriver(app) ? "synod's own driver" : '`synod app check` prints it'})`,
           `  settings  ${app.settings}`,
         ]),
     // A field that is added to the document must never be hidden from the parties.

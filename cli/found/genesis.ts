@@ -16,6 +16,7 @@ import { printable } from '../../protocol/base/printable.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { foundingProblem } from '../../protocol/epoch/successor.ts';
 import { keyOf } from '../change/member.ts';
+import { isDriver } from '../shared/drivers.ts';
 import { Complaint, orComplain, usageError } from '../shared/errors.ts';
 import { bytesOf } from '../shared/input-files.ts';
 import {
@@ -33,7 +34,7 @@ import {
 import { collected, hostList, type OptionsOf, protocolOption, wholeNumber } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { becomeOwnerOf } from '../shared/owner.ts';
-import { appOption, appSettingsOption, foundedApp } from './app-option.ts';
+import { appOption, appSettingsOption, demandIssuer, foundedApp, parametersFor } from './app-option.ts';
 import { genesisInWords } from './genesis-words.ts';
 import { parametersOf } from './init.ts';
 import { isAddress, ownPartyIn, readParty, signStateIn } from './party-files.ts';
@@ -98,6 +99,7 @@ async function assemble(files: readonly string[], options: OptionsOf<typeof defi
         'Give each party once, with its own address.',
       );
   }
+  demandIssuer(options, issuer);
   const issuers = issuer?.map((key) => toHex(keyOf(key)));
   const rest = {
     ...(policy === undefined ? {} : { policy: { signatures: policy } }),
@@ -105,7 +107,7 @@ async function assemble(files: readonly string[], options: OptionsOf<typeof defi
     app: await foundedApp(options),
   };
   const { document } = newGenesis(
-    { name, protocol, members, parameters: parametersOf(param), ...rest },
+    { name, protocol, members, parameters: { ...parametersFor(options), ...parametersOf(param) }, ...rest },
     () => 'Correct that option or party. Members count from 0, in the order of the files.',
   );
   writeFileSync(out, document, { flag: 'wx' });
@@ -178,10 +180,9 @@ async function accept(file: string, options: AcceptOptions): Promise<void> {
   } finally {
     await opened.file.close();
   }
-  if (genesis.initial.app !== undefined)
-    await writeLine(
-      `first: install the application ${genesis.initial.app.name}, as docs/how-to/run-an-application.md says`,
-    );
+  const { app } = genesis.initial;
+  const page = app && isDriver(app) ? 'docs/how-to/run-a-stock-ledger.md' : 'docs/how-to/run-an-application.md';
+  if (app !== undefined) await writeLine(`first: install the application ${app.name}, as ${page} says`);
   await writeLine(`next: synod start ${configFile}`);
 }
 

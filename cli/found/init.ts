@@ -20,7 +20,7 @@ import {
 import { writeLine } from '../shared/output.ts';
 import { findPassphrase } from '../shared/passphrase.ts';
 import { freePortRange } from '../shared/ports.ts';
-import { appOption, appSettingsOption, foundedApp } from './app-option.ts';
+import { appOption, appSettingsOption, demandIssuer, foundedApp, parametersFor } from './app-option.ts';
 
 const define = () =>
   new Command('init')
@@ -61,6 +61,7 @@ async function init(directory: string, options: Options): Promise<void> {
   const count = replicasOf(options);
   if (hosts !== undefined && hosts.length < membersMin(protocol))
     throw usageError(`--hosts names ${hosts.length} replicas, ${protocol} needs at least ${membersMin(protocol)}`);
+  if (hosts !== undefined) demandIssuer(options, options.issuer);
   const app = await foundedApp(options);
   const passphrase = await passphraseOf(options);
   const replicas =
@@ -72,7 +73,7 @@ async function init(directory: string, options: Options): Promise<void> {
     name: options.name,
     protocol,
     replicas,
-    parameters: parametersOf(options.param ?? []),
+    parameters: { ...parametersFor(options), ...parametersOf(options.param ?? []) },
     issuers: options.issuer?.map((key) => toHex(keyOf(key))),
     app,
     passphrase,

@@ -8,7 +8,7 @@ import { native } from '../../crypto/native.ts';
 import type { AppProcess } from '../../daemon/app/app-process.ts';
 import { isCertified, readCertified } from '../../daemon/app/certified.ts';
 import { blockHashIn, orderedBlock } from '../../daemon/app/executor.ts';
-import { appHostOf } from '../../daemon/app/host.ts';
+import { appHostOf, factsOf } from '../../daemon/app/host.ts';
 import { readSaved, restoreSaved } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
@@ -33,7 +33,7 @@ import { logFilesIn } from './backup-log.ts';
 const unchanging = /\.(ldb|sst)$|^bodies-/;
 
 /** A backup's folder `data`, which holds no secret, and the application that is to restore it. */
-interface History extends Pick<NodeConfig, 'dataDir' | 'app' | 'appSocket' | 'pruneWithoutSnapshots'> {
+interface History extends Pick<NodeConfig, 'dataDir' | 'app' | 'appOptions' | 'appSocket' | 'pruneWithoutSnapshots'> {
   readonly genesis: Genesis;
   readonly callMsMax?: number;
 }
@@ -87,7 +87,7 @@ async function checkState(history: Opened, scratch: string): Promise<string> {
     return readBlocks(history, null).then(() => ", but NOT the application's state (`pruneWithoutSnapshots`)");
   if (needed < contiguousFrom(log))
     throw unproven(`the state needs block ${needed}`, 'Give the application snapshots, or `export` and `import`.');
-  const options = { chain: { chainId: genesis.chainId, name: genesis.name }, callMsMax };
+  const options = { chain: factsOf(genesis), callMsMax };
   try {
     await host.clearDraft('trial');
     if (saved !== null) await restoreSaved(host, 'trial', options, folder, saved);

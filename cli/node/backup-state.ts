@@ -7,7 +7,7 @@ import type { AppProcess } from '../../daemon/app/app-process.ts';
 import { isCertified, readCertified } from '../../daemon/app/certified.ts';
 import { blockHashIn } from '../../daemon/app/executor.ts';
 import { readEpochNote } from '../../daemon/app/holds.ts';
-import type { AppHost, StartOptions } from '../../daemon/app/host.ts';
+import { type AppHost, factsOf, type StartOptions } from '../../daemon/app/host.ts';
 import { type OwnOffer, ownOfferSchema, ownReaderKey } from '../../daemon/app/own-reader.ts';
 import { type Ask, decodeAs, Peers } from '../../daemon/app/peers.ts';
 import { chunksOf } from '../../daemon/app/saved-state.ts';
@@ -30,8 +30,8 @@ const ANSWER_MS_MAX = 86_400_000;
 /** `chunks` is readable until `use` returns. */
 export type UseState<Result> = (offer: OwnOffer | 'unavailable', chunks?: AsyncIterable<Bytes>) => Promise<Result>;
 
-const startOptionsOf = ({ config, genesis: { chainId, name } }: OwnFiles): StartOptions => ({
-  chain: { chainId, name },
+const startOptionsOf = ({ config, genesis }: OwnFiles): StartOptions => ({
+  chain: factsOf(genesis),
   callMsMax: config.limits.appCallMsMax,
 });
 

@@ -23,6 +23,7 @@ import { writeSaved } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
 import { spaceOf } from '../../daemon/node/disk.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
+import { driverOf } from '../../daemon/own-files.ts';
 import { EVIDENCE_SUFFIX } from '../../daemon/replica/evidence-book.ts';
 import { createQuarantined } from '../../keys/guard/sign-state-file.ts';
 import { readTextFile } from '../../keys/text-file.ts';
@@ -269,12 +270,13 @@ export async function* withRoom(config: NodeConfig, folder: string, logBytes: nu
 }
 
 /** Returns the original config, with the paths of copied files changed to the copies. */
-function configOf({ file, passphraseFile, nextKey, app, appSocket }: NodeConfig): string {
+function configOf({ file, passphraseFile, nextKey, app, appOptions, appSocket }: NodeConfig): string {
   const document: NodeConfigDocument = JSON.parse(readTextFile(file));
   // Release 0.1.0 refuses `$schema`, so a config that lacks it must not gain it.
   const $schema = document.$schema && `./${SCHEMA_FILE}`;
   const next = { nextKey: nextKey === null ? undefined : NEXT_KEY_FILE };
-  const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY, app, appSocket };
+  const application = { app: driverOf(app) ?? app, appOptions, appSocket };
+  const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY, ...application };
   const moved = passphraseFile === null ? own : { ...own, passphraseFile };
   return `${JSON.stringify({ ...document, $schema, ...moved }, null, 2)}\n`;
 }

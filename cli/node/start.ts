@@ -6,16 +6,20 @@ import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadGenesis } from '../../daemon/config.ts';
 import type { Life } from '../../daemon/node/life.ts';
+import { appModule } from '../../daemon/own-files.ts';
 import { asksToEnd, inWords, onSignals } from '../../daemon/signals.ts';
 import { createLogs, reloadLevel } from '../../daemon/telemetry/logging.ts';
 import { errnoOf } from '../../keys/errors.ts';
+import { checkDriver } from '../shared/drivers.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { appMissing, EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
 import { announceDefault, findNode, isEmptyPlace, nodeArgument } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
+import { collected } from '../shared/options.ts';
 
 interface Options {
   readonly app?: string;
+  readonly appOption?: readonly string[];
   readonly appSocket?: string;
   readonly dev?: true;
   readonly observe?: true;
@@ -29,6 +33,7 @@ export function startCommand() {
     .addArgument(nodeArgument())
     .option('--observe', 'if the node is not a member, follow the chain until an epoch change adds it')
     .option('--app <module>', 'run this application as a child, which can read the key (default: `app` in the config)')
+    .option('--app-option <word>', 'one word of its local options; may be repeated (default: `appOptions`)', collected)
     .option('--app-socket <path>', 'use the application of `synod app serve` (default: `appSocket` in the config)')
     .option('--passphrase-file <file>', 'its first line opens the keys (default: `passphraseFile` in the config)')
     .addOption(
@@ -66,11 +71,13 @@ function complain(error: unknown): number {
 
 async function start(
   path: string | undefined,
-  { observe: asObserver, withParent, ...overrides }: Options,
+  { observe: asObserver, withParent, app, appOption, ...overrides }: Options,
 ): Promise<void> {
   const config = {
     ...findNode(path !== undefined && isEmptyPlace(path) ? join(path, CONFIG_FILE) : path),
     ...overrides,
+    ...(app && { app: appModule(app) }),
+    ...(appOption && { appOptions: [...appOption] }),
   };
   // The first start binds a founder's key to the chain.
   announceDefault({ network: path });
@@ -80,6 +87,7 @@ async function start(
       'Remove `--app`, or `app` from the config.',
     );
   if (config.app !== undefined && !existsSync(config.app)) throw appMissing(config.app);
+  await checkDriver(config.app, config.appOptions);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   // A later epoch may have other members, which the log names.
   const problem =

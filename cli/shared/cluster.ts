@@ -173,9 +173,12 @@ function parseEntry(text: string): LogEntry | null {
 export function readableEntry(entry: LogEntry): string {
   const { level, time, msg, member: _member, pid: _pid, hostname: _hostname, ...fields } = entry;
   const clock = typeof time === 'string' ? time.slice(11, 23) : '';
-  const rest = Object.entries(fields).map(([name, value]) => `${name}=${short(value)}`);
+  const rest = Object.entries(fields).map(([name, value]) => `${name}=${isProse(name, value) ? value : short(value)}`);
   return [clock, String(level ?? '').padEnd(5), String(msg ?? ''), ...rest].join(' ').trimEnd();
 }
+
+/** An application's output and its last words are of no use if they are cut. */
+const isProse = (name: string, value: unknown) => typeof value === 'string' && (name === 'text' || name === 'error');
 
 function short(value: unknown): string {
   if (typeof value === 'object' && value !== null && 'message' in value) return String(value.message);

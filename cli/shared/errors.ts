@@ -69,6 +69,7 @@ export const complaints = {
   'backup-no-room': [failure, "the copy would fill the node's volume; give another `--out`"],
   'backup-unproven': [notProved, 'the backup would not restore; the message says why'],
   'app-failed': [failure, 'the application or its supervisor must run for this command; see its log'],
+  'driver-unusable': [usage, 'the program, options or settings of `evm` or `abci` are wrong; the message says how'],
   'app-no-source': [failure, 'nothing could rebuild the state; start other members, or give `--from`'],
   'too-few-votes': [failure, 'no quorum would vote; repair one member at a time (from `recover`: exit 3)'],
   'votes-unknown': [unreachable, 'too few members answer; start them first'],

@@ -10,13 +10,14 @@ export const PORTS = [20_000, 31_900] as const;
 const attemptsMax = 50;
 
 /** The first of `count` consecutive ports that nobody listens on at this moment; within SYNOD_PORTS (`20000-25000`), if that is set. */
-export async function freePortRange(host: string, count: number): Promise<number> {
+export async function freePortRange(host: string, count: number, reserved: readonly number[] = []): Promise<number> {
   // A port is also free while its replica restarts. Networks that are made side by side need ranges of their own.
   const given = /^(\d{4,5})-(\d{4,5})$/.exec(process.env.SYNOD_PORTS ?? '');
   const [lowest, highest] = given === null ? PORTS : [Number(given[1]), Math.min(Number(given[2]), 65_535)];
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const base = lowest + Math.floor(Math.random() * (highest - lowest - count));
-    if (await areFree(host, base, count)) return base;
+    if (reserved.every((port) => port < base || port >= base + count) && (await areFree(host, base, count)))
+      return base;
   }
   throw new Complaint({
     code: 'no-free-ports',
@@ -25,7 +26,11 @@ export async function freePortRange(host: string, count: number): Promise<number
   });
 }
 
-async function areFree(host: string, base: number, count: number): Promise<boolean> {
+/** Returns the ports that these replicas will take, for `reserved`. */
+export const portsOf = (replicas: readonly { url: string; http: string | null }[]): number[] =>
+  replicas.flatMap(({ url, http }) => [url, http ?? url]).map((url) => Number(new URL(url).port));
+
+export async function areFree(host: string, base: number, count: number): Promise<boolean> {
   for (let port = base; port < base + count; port++) if ((await listenProblem({ host, port })) !== null) return false;
   return true;
 }

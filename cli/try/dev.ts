@@ -4,25 +4,30 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { Command, Option } from 'commander';
+import { factsOf } from '../../daemon/app/host.ts';
 import { deferred } from '../../daemon/deferred.ts';
-import { modulePath } from '../../daemon/own-files.ts';
-import { appSettingsOption, foundedApp } from '../found/app-option.ts';
+import { appModule, modulePath } from '../../daemon/own-files.ts';
+import { mainMembers } from '../../protocol/base/modes.ts';
+import { appSettingsOption, foundedApp, parametersFor } from '../found/app-option.ts';
 import { describeExit, END_SIGNALS, LocalCluster, readableEntry } from '../shared/cluster.ts';
+import { checkDriver, setupOf } from '../shared/drivers.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
-import { findNetwork, type KnownReplica } from '../shared/network.ts';
+import { findGenesis, findNetwork, type KnownReplica } from '../shared/network.ts';
 import { CONFIG_FILE, createLocalNetwork, GENESIS_FILE } from '../shared/network-files.ts';
 import { type OptionsOf, protocolOption, replicasHelp, replicasOf, wholeNumber } from '../shared/options.ts';
 import { note, paletteFor, ReaderGone, writeLine } from '../shared/output.ts';
+import { devSettingsOf, welcome, withPorts } from './dev-driver.ts';
 
 const define = () =>
   new Command('dev')
     .description('run a network on this machine, all logs in this terminal')
+    .argument('[options...]', "the application's local options, after `--`; {replica} becomes 0, 1, 2 and so on")
     .addOption(protocolOption())
     .option('--replicas <n>', replicasHelp('for a new network'), wholeNumber(3, 128))
     .option('--network <path>', 'the directory of `init`, created if needed (default: a temporary one)')
     .addOption(new Option('--dir <dir>').hideHelp().conflicts('network'))
     .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
-    .option('--app <module>', 'run this application on every replica')
+    .option('--app <module>', 'run `evm`, `abci` or this module on every replica')
     .addOption(appSettingsOption())
     .addHelpText(
       'after',
@@ -32,42 +37,65 @@ A replica that ends is not started again. Ctrl-C stops all of them.
 Examples:
   $ synod dev
   $ synod dev --network net --replicas 7
-  $ synod dev --protocol multi-paxos`,
+  $ synod dev --protocol multi-paxos
+  $ synod dev --app evm
+  $ synod dev --app abci -- abci-cli kvstore --address {socket} --persist {dir}`,
     );
 
 type Options = OptionsOf<typeof define>;
 
 export const devCommand = () => define().action(dev);
 
-async function dev(options: Options): Promise<void> {
+async function dev(words: string[], options: Options): Promise<void> {
+  if (options.app === undefined && words.length > 0) throw usageError(`${words[0]} is unknown without --app`);
+  const module = options.app && appModule(options.app);
+  await checkDriver(module, wordsAt(0, words));
   // [OPS-8] No default: the keys in the current folder may already run on other hosts.
   const given = options.network ?? options.dir;
   const directory = given ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
   const { protocol, basePort } = options;
   try {
     if (!existsSync(join(directory, GENESIS_FILE))) {
-      const plan = { directory, name: 'dev', protocol, parameters: {}, app: await foundedApp(options) };
+      const setup = setupOf(module);
+      const local = { settings: setup && (await devSettingsOf(setup, words)), options: wordsAt(0, words) };
+      const parameters = { ...parametersFor(options) };
+      const plan = { directory, name: 'dev', protocol, parameters, app: await foundedApp(options, local) };
       await createLocalNetwork(plan, replicasOf(options), basePort);
     }
-    await runReplicas(directory, options);
+    await runReplicas(directory, module, words);
   } finally {
     if (given === undefined) rmSync(dirname(directory), { recursive: true, force: true });
   }
 }
 
-async function runReplicas(directory: string, { app }: Options): Promise<void> {
-  const program = [modulePath('cli/main.ts'), 'start', '--dev', ...(app === undefined ? [] : ['--app', app])];
+const wordsAt = (replica: number, words: readonly string[]): string[] =>
+  words.map((word) => word.replaceAll('{replica}', String(replica)));
+
+async function runReplicas(directory: string, module: string | undefined, words: readonly string[]): Promise<void> {
   const { replicas } = findNetwork({ network: directory });
-  const members = replicas
-    .map(({ name }) => ({ name, program, config: join(directory, name, CONFIG_FILE), logFile: null }))
-    .filter(({ config }) => existsSync(config));
-  if (members.length === 0)
+  const configOf = (name: string) => join(directory, name, CONFIG_FILE);
+  const names = replicas.map(({ name }) => name).filter((name) => existsSync(configOf(name)));
+  if (names.length === 0)
     throw usageError(`${directory} holds no replica's directory`, 'Give the directory that `synod init` wrote.');
-  const paint = prefixes(members.map(({ name }) => name));
+  const setup = setupOf(module);
+  const { genesis } = findGenesis({ network: directory });
+  const { settings = '{}' } = factsOf(genesis);
+  // [CHP-1] An auxiliary has no blocks to execute.
+  const auxiliaries = genesis.initial.members.filter((each) => !mainMembers(genesis.initial).includes(each));
+  const executing = module === undefined ? [] : names.filter((name) => auxiliaries.every((each) => each.name !== name));
+  const given = executing.map((_, index) => wordsAt(index, words));
+  const local = setup === undefined ? given : await withPorts(setup, settings, given, replicas);
+  const members = names.map((name) => {
+    const own = local[executing.indexOf(name)]?.map((word) => `--app-option=${word}`);
+    const program = [modulePath('cli/main.ts'), 'start', '--dev', ...(own ? [`--app=${module}`, ...own] : [])];
+    return { name, program, config: configOf(name), logFile: null };
+  });
+  const paint = prefixes(names);
   const { promise: ended, resolve: end } = deferred<Complaint | null>();
-  const show = (name: string, text: string) => {
-    writeLine(`${paint(name)} ${text}`).catch((error) => end(error instanceof ReaderGone ? null : lastWords(error)));
+  const print = (text: string) => {
+    writeLine(text).catch((error) => end(error instanceof ReaderGone ? null : lastWords(error)));
   };
+  const show = (name: string, text: string) => print(`${paint(name)} ${text}`);
   const cluster = new LocalCluster(members, {
     line: (name, entry, text) => show(name, entry === null ? text : readableEntry(entry)),
     exit: (name, exit) => {
@@ -78,6 +106,7 @@ async function runReplicas(directory: string, { app }: Options): Promise<void> {
   for (const signal of END_SIGNALS) process.on(signal, () => end(null));
   announce(directory, replicas);
   cluster.startAll();
+  if (setup !== undefined) void welcome(setup, settings, local).then((lines) => print(lines.join('\n')));
   const complaint = await ended;
   note('stopping all replicas');
   await cluster.stopAll();

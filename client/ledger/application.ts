@@ -17,7 +17,7 @@ export interface Application {
    */
   readonly versions?: readonly number[];
   /** Opens the durable state, and returns its position. A new state has height 0. */
-  open(chain: ChainFacts): Eventually<OpenedState>;
+  open(chain: AppContext): Eventually<OpenedState>;
   /**
    * Executes the block above the current position, and stores its effects and its height atomically.
    * An invalid transaction must have no effect, and must not throw. If this method throws, synod restarts the application.
@@ -34,10 +34,11 @@ export interface Application {
   /**
    * Instead of `snapshots`: writes the current state into one new file. Without either, synod keeps the whole log.
    * The file is in the state's directory. Names that begin with `.synod-` are no part of the state.
+   * If the file holds a slightly earlier state, return its position.
    */
-  export?(file: string): Eventually<void>;
+  export?(file: string): Eventually<void> | Eventually<Position>;
   /** Fills a new, empty state from such a file. The file is untrusted: compute the returned hash from its content. */
-  import?(file: string): Eventually<Position>;
+  import?(file: string, certified: Position): Eventually<Position>;
 }
 
 export interface ChainFacts {
@@ -48,6 +49,35 @@ export interface ChainFacts {
   readonly directory: string;
   /** Call this often during long work, such as a migration in `open`: it starts the time limit anew. `execute`, `admit` and `query` get no more time. */
   progress?(): void;
+}
+
+/** The argument of `open`. */
+export interface AppContext extends ChainFacts {
+  /** The settings in the genesis document, as JSON text, or `{}`. They never change, so build the first state from them. */
+  readonly settings: string;
+  /** The operator's words for this node, such as a port. They differ between nodes, so no result may depend on them. */
+  readonly options: readonly string[];
+  /**
+   * Starts a program, whose output goes to the log. Rejects if it cannot be started.
+   * If it ends, the application is restarted. A clean stop sends it SIGTERM after `close`, and waits.
+   */
+  start(command: readonly string[]): Promise<void>;
+  /** Has the application restarted, with this reason in the log. This is for faults outside a call. */
+  fail(reason: string): void;
+  /** Absent in a copy that only restores or checks a state. Such a copy may run beside the real one, so it must open no port. */
+  readonly node?: AppNode | undefined;
+}
+
+/** Submits under a client key that the node keeps for its application. On a closed chain that key needs a grant. */
+export interface AppNode {
+  /**
+   * Returns the height of the block that holds the transaction. Transactions are ordered as they were submitted, and skip `admit`.
+   * Rejects with an Error whose `code` is `not-granted`, `busy`, `too-large`, `observer` or another refusal; after `unknown`, it may still be ordered.
+   * `execute` must not wait for this.
+   */
+  submit(transaction: Uint8Array): Promise<number>;
+  /** Like `submit`, with nothing in it. A quiet chain has no blocks, so this is how `block.time` moves on. */
+  tick(): Promise<number>;
 }
 
 export interface Position {
@@ -61,6 +91,8 @@ export interface OpenedState extends Position {
   readonly chainId?: Uint8Array | undefined;
   /** The hash of the block at `height`. */
   readonly blockHash?: Uint8Array | undefined;
+  /** As in `Executed`. */
+  readonly durable?: number;
 }
 
 export interface OrderedBlock {
@@ -73,6 +105,8 @@ export interface OrderedBlock {
   readonly settings: string;
   /** In order, without synod's own control and filler transactions. May be empty. */
   readonly transactions: readonly Uint8Array[];
+  /** For each transaction: the client key, of 32 bytes, that has signed its bundle. On an open chain keys cost nothing. */
+  readonly submitters: readonly Uint8Array[];
 }
 
 export interface Executed extends Position {
@@ -102,7 +136,7 @@ export interface Snapshot extends Position {
 }
 
 export interface Snapshots {
-  /** Copies the current state. The copy must stay readable until the second next call, or until the process ends. */
+  /** Copies the current state, or a slightly earlier one. The copy must stay readable until the second next call, or until the process ends. */
   take(): Eventually<Snapshot>;
   chunk(snapshot: Snapshot, index: number): Eventually<Uint8Array>;
   /** Fills a new, empty state. The chunks are untrusted: compute the returned hash from their content. synod compares it with the certified hash. */

@@ -19,6 +19,8 @@ import type {
 import { MerkleMap } from './merkle-map.ts';
 import { type Database, openSqlite, type SqlStatement } from './sqlite.ts';
 
+export { type Database, openSqlite };
+
 const CHUNK_BYTES = 1 << 20;
 const ROWS_AT_ONCE = 4_096;
 const SYNC = { ms: 1_000, blocks: 64 };

@@ -3,7 +3,6 @@
 import { resolve } from 'node:path';
 import type {
   Answer,
-  ChainFacts,
   Executed,
   OrderedBlock,
   Position,
@@ -13,14 +12,18 @@ import type {
 } from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppCode } from '../../inspect/why/diagnosis.ts';
-import { type Call, pack } from './calls.ts';
+import { type Call, type OpenFacts, pack, packKeys, type Submitted, unpack } from './calls.ts';
 import { type AppRun, launchChild } from './launch.ts';
 import { areCodes, returnSchema, returns, words } from './returns.ts';
 
 export interface AppProcessOptions {
   /** The path of the application's module. */
   readonly module: string;
-  readonly chain: ChainFacts;
+  readonly chain: OpenFacts;
+  /** The application's local options. */
+  readonly options?: readonly string[] | undefined;
+  /** [APP-40] Takes the first few of the application's own transactions, and never rejects. Absent: it cannot submit. */
+  readonly submit?: (transactions: readonly Bytes[]) => Promise<Submitted>;
   /** [APP-34] Code with another hash is not loaded. */
   readonly pinned?: string | undefined;
   /** A call that takes longer counts as a hang. Default: 30 seconds. */
@@ -66,6 +69,8 @@ export class AppProcess {
   position!: Position;
   /** The chain and the last block that `open` has named, in hex. */
   tie!: { readonly chainId?: string | undefined; readonly blockHash?: string | undefined };
+  /** The durable height that `open` has named. */
+  durable!: number;
   code!: AppCode;
   /** The optional parts that the application implements. */
   has!: Readonly<Record<'admit' | 'query' | 'snapshots', boolean>>;
@@ -75,6 +80,7 @@ export class AppProcess {
   readonly #calls: Pending[] = [];
   #failure: AppError | null = null;
   #isClosing = false;
+  #isSubmitting = false;
   /** Tenths of the timeout that the oldest call has used. A stall of the daemon counts as one. */
   #ticks = 0;
 
@@ -89,6 +95,8 @@ export class AppProcess {
           method: 'open',
           module: resolve(options.module),
           pinned: options.pinned,
+          options: options.options ?? [],
+          maySubmit: options.submit !== undefined,
           chain: options.chain,
         }),
       );
@@ -97,11 +105,9 @@ export class AppProcess {
     }
   }
 
-  private constructor(
-    { callMsMax = 30_000, output = (text) => process.stderr.write(text), progress, signal }: AppProcessOptions,
-    launch: typeof launchChild,
-  ) {
-    this.#run = launch({ output, message: (message) => this.#receive(message, progress) });
+  private constructor(options: AppProcessOptions, launch: typeof launchChild) {
+    const { callMsMax = 30_000, output = (text) => process.stderr.write(text), signal } = options;
+    this.#run = launch({ output, message: (message) => this.#receive(message, options) });
     const timer = setInterval(() => {
       const method = this.#calls[0]?.method;
       if (method === undefined || ++this.#ticks <= 10) return;
@@ -128,9 +134,12 @@ export class AppProcess {
     return codes === undefined ? position : { ...position, results: resultsOf(codes) };
   }
 
-  async executeCompact({ height, transactions, ...block }: OrderedBlock, bill?: Bill): Promise<CompactExecuted> {
+  async executeCompact(
+    { height, transactions, submitters, ...block }: OrderedBlock,
+    bill?: Bill,
+  ): Promise<CompactExecuted> {
     const done = await this.#call<CompactExecuted>(
-      { method: 'execute', height, ...block, packed: pack(transactions) },
+      { method: 'execute', height, ...block, packed: pack(transactions), submitters: packKeys(submitters) },
       bill,
     );
     if (done.codes !== undefined && !areCodes(done.codes, transactions.length))
@@ -192,11 +201,12 @@ export class AppProcess {
     });
   }
 
-  #receive(message: unknown, progress: AppProcessOptions['progress']): void {
+  #receive(message: unknown, { progress, submit }: AppProcessOptions): void {
     if (this.#failure !== null) return;
     const { data: result } = returnSchema.safeParse(message);
     const [call] = this.#calls;
     if (result !== undefined && 'error' in result) return void this.#fail(result.error);
+    if (result !== undefined && 'submit' in result) return this.#submit(result.submit, submit);
     if (result !== undefined && 'progress' in result) {
       if (call === undefined || isUrgent(call.method)) return;
       this.#ticks = 0;
@@ -208,6 +218,15 @@ export class AppProcess {
     this.#ticks = 0;
     this.#calls.shift();
     call.done(data, result.micros);
+  }
+
+  #submit(packed: Bytes, submit: AppProcessOptions['submit']): void {
+    if (submit === undefined || this.#isSubmitting) return void this.#fail('a submission comes out of turn');
+    this.#isSubmitting = true;
+    void submit(unpack(packed)).then((submitted) => {
+      this.#isSubmitting = false;
+      if (this.#failure === null && !this.#isClosing) this.#run.send({ submitted });
+    });
   }
 
   #fail(reason: string, code: AppError['code'] = 'app-failed'): AppError {

@@ -34,6 +34,7 @@ const BACKLOG_MAX = 512;
 
 type Parts = Omit<ExecutorParts, 'peers' | 'holds' | 'signal' | 'opened' | 'reached' | 'turns'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
+    readonly submitter: { readonly ungranted: string | undefined };
     readonly readingKey: () => SecretKey;
     /** Called for each submission that the application cannot judge. */
     readonly refused: () => void;
@@ -118,7 +119,9 @@ export class AppService implements AppGate {
     const { trouble, height, isStuck, mismatch } = this.executor;
     if (hold !== undefined && mismatch === undefined) return { stage: 'behind', height, hold };
     const stage = trouble ?? (isStuck ? 'hung' : this.#isBehind ? 'behind' : null);
-    return stage === null ? null : { stage, height, ...(mismatch && { mismatch }) };
+    if (stage !== null) return { stage, height, ...(mismatch && { mismatch }) };
+    const { ungranted } = this.#parts.submitter;
+    return ungranted === undefined ? null : { stage: 'failed', height, ungranted };
   }
 
   get #isBehind(): boolean {

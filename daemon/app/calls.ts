@@ -1,18 +1,27 @@
 // The calls from the daemon to the process of an application. The process answers them one at a time, in order.
 
-import type { ChainFacts, OrderedBlock, Snapshot } from '../../client/ledger/application.ts';
+import type { AppContext, ChainFacts, OrderedBlock, Snapshot } from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 
 export const CHUNK_BYTES_MAX = 1 << 20;
+
+/** The part of `AppContext` that is data, and that the node knows. */
+export type OpenFacts = ChainFacts & Partial<Pick<AppContext, 'settings'>>;
 
 export type Call =
   | {
       readonly method: 'open';
       readonly module: string;
       readonly pinned: string | undefined;
-      readonly chain: ChainFacts;
+      readonly options: readonly string[];
+      readonly maySubmit: boolean;
+      readonly chain: OpenFacts;
     }
-  | ({ readonly method: 'execute'; readonly packed: Bytes } & Omit<OrderedBlock, 'transactions'>)
+  | (Omit<OrderedBlock, 'transactions' | 'submitters'> & {
+      readonly method: 'execute';
+      readonly packed: Bytes;
+      readonly submitters: Bytes;
+    })
   | { readonly method: 'admit'; readonly packed: Bytes }
   | { readonly method: 'query'; readonly path: string; readonly data: Bytes }
   | { readonly method: 'take' }
@@ -23,7 +32,14 @@ export type Call =
 export type Return =
   | { readonly value: unknown; readonly micros: number }
   | { readonly error: string }
-  | { readonly progress: true };
+  | { readonly progress: true }
+  /** Packed transactions. The next ones come only after the node's answer. */
+  | { readonly submit: Bytes };
+
+/** The fate of the first `count` transactions of a `submit`. The application's process sends the others again. */
+export type Submitted = { readonly count: number } & ({ readonly height: number } | { readonly refused: string });
+/** The answer to `submit` is no call, and waits for none. */
+export type ToApp = Call | { readonly submitted: Submitted };
 
 /** Returns one buffer with each transaction after its length. Serializing many small buffers is much slower. */
 export function pack(transactions: readonly Bytes[]): Bytes {
@@ -42,4 +58,27 @@ export function unpack({ buffer, byteOffset, length }: Bytes): Bytes[] {
   for (let at = 0; at < length; at += 4 + view.getUint32(at))
     transactions.push(new Uint8Array(buffer, byteOffset + at + 4, view.getUint32(at)));
   return transactions;
+}
+
+const KEY_BYTES = 32;
+
+/** Returns each key with the number of its repeats, since the transactions of a bundle share one key. */
+export function packKeys(keys: readonly Bytes[]): Bytes {
+  const firsts = [...keys.keys()].filter((index) => keys[index] !== keys[index - 1]);
+  const packed = Buffer.allocUnsafe(firsts.length * (KEY_BYTES + 4));
+  for (const [run, first] of firsts.entries()) {
+    packed.set(keys[first]!, run * (KEY_BYTES + 4));
+    packed.writeUInt32BE((firsts[run + 1] ?? keys.length) - first, run * (KEY_BYTES + 4) + KEY_BYTES);
+  }
+  return packed;
+}
+
+export function unpackKeys(packed: Bytes): Bytes[] {
+  const view = new DataView(packed.buffer, packed.byteOffset, packed.length);
+  const keys: Bytes[] = [];
+  for (let at = 0; at < packed.length; at += KEY_BYTES + 4) {
+    const key = packed.subarray(at, at + KEY_BYTES);
+    for (let left = view.getUint32(at + KEY_BYTES); left > 0; left--) keys.push(key);
+  }
+  return keys;
 }

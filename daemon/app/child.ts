@@ -4,13 +4,14 @@ import { Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
-import type { Application, Position, Refusal, Snapshots } from '../../client/ledger/application.ts';
+import type { Application, Executed, Position, Refusal, Snapshots } from '../../client/ledger/application.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { codeSchema } from '../../inspect/why/schema.ts';
 import { moduleUrl } from '../own-files.ts';
 import { takeSignals } from '../signals.ts';
-import { type Call, CHUNK_BYTES_MAX, type Return, unpack } from './calls.ts';
+import { type Call, CHUNK_BYTES_MAX, type Return, type ToApp, unpack, unpackKeys } from './calls.ts';
 import { codeHashOf } from './code.ts';
+import { OwnTransactions, Programs } from './context.ts';
 import { snapshotsByExport } from './exports.ts';
 import { endMarked } from './family.ts';
 import { CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
@@ -27,6 +28,8 @@ let app: Application;
 let position: Position;
 let versions: readonly number[];
 let copier: Snapshots | undefined;
+const programs = new Programs();
+const own = new OwnTransactions((submit) => send({ submit }));
 let restoring: { readonly chunks: PassThrough; readonly done: Promise<Position> } | undefined;
 
 function demand(condition: unknown, rule: string): asserts condition {
@@ -38,6 +41,11 @@ function checked(found: Position, height = found?.height): Position {
   demand(Number.isSafeInteger(height) && height >= 0, 'return a position with a whole height');
   demand(found.height === height, `return the height ${height}, not ${found.height}`);
   return { height, hash: new Uint8Array(found.hash) };
+}
+
+function durableOf({ height, durable = height }: Executed): number {
+  demand(Number.isSafeInteger(durable) && durable >= 0 && durable <= height, 'return a `durable` from 0 to the height');
+  return durable;
 }
 
 const isSmall = (bytes: unknown): boolean => bytes instanceof Uint8Array && bytes.length <= CHUNK_BYTES_MAX;
@@ -53,7 +61,7 @@ function snapshots(): Snapshots {
   return copier;
 }
 
-async function open({ module, chain, pinned }: CallOf<'open'>) {
+async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'>) {
   const edited =
     'app-edited: the files have changed; put them back, or restart `synod app serve` or, without that, the node';
   const hash = codeHashOf(module);
@@ -68,27 +76,42 @@ async function open({ module, chain, pinned }: CallOf<'open'>) {
     'give a `name` of a-z, 0-9 and -, and 1 to 256 whole `versions` from 1 on',
   );
   ({ versions } = code);
-  const opened = await app.open({ ...chain, progress });
+  const { start, fail } = programs;
+  const node = maySubmit ? { submit: own.submit, tick: own.tick } : undefined;
+  const opened = await app.open({ settings: '{}', ...chain, options, progress, start, fail, node });
   position = checked(opened);
   demand(!app.export === !app.import, 'implement both `export` and `import`, or neither');
   copier = app.snapshots ?? snapshotsByExport(app, chain.directory, () => position);
   const tie = { chainId: tieOf(opened.chainId), blockHash: tieOf(opened.blockHash) };
-  return { position, code, tie, has: { admit: !!app.admit, query: !!app.query, snapshots: !!copier } };
+  return {
+    position,
+    durable: durableOf(opened),
+    code,
+    tie,
+    has: { admit: !!app.admit, query: !!app.query, snapshots: !!copier },
+  };
 }
 
-async function execute({ height, hash, time, version, settings, packed }: CallOf<'execute'>) {
+async function execute({ height, hash, time, version, settings, packed, submitters }: CallOf<'execute'>) {
   demand(height === position.height + 1, `block ${height} does not follow ${position.height}`);
   demand(versions.includes(version), `block ${height} has version ${version}, which is not in \`versions\``);
   const transactions = unpack(packed);
   const { length } = transactions;
-  const executed = await app.execute({ height, hash, time, version, settings, transactions });
+  const executed = await app.execute({
+    height,
+    hash,
+    time,
+    version,
+    settings,
+    transactions,
+    submitters: unpackKeys(submitters),
+  });
   position = checked(executed, height);
-  const { results, durable = height } = executed;
-  demand(Number.isSafeInteger(durable) && durable >= 0 && durable <= height, 'return a `durable` from 0 to the height');
+  const { results } = executed;
   demand(results === undefined || results.length === length, 'return one result for each transaction');
   return {
     ...position,
-    durable,
+    durable: durableOf(executed),
     codes: results && JSON.stringify(results.map((each) => (each === 'applied' ? 0 : codeOf(each)))),
   };
 }
@@ -146,7 +169,8 @@ async function answer(call: Call): Promise<unknown> {
       return restore(call);
     case 'take': {
       const taken = await snapshots().take();
-      return { ...checked(taken, position.height), chunks: taken.chunks };
+      demand(checked(taken).height <= position.height, 'return a snapshot of a height that was executed');
+      return { ...checked(taken), chunks: taken.chunks };
     }
     case 'chunk': {
       const chunk = await snapshots().chunk(call.snapshot, call.index);
@@ -180,7 +204,8 @@ function progress(): void {
 }
 
 readFrames(channel, CALL_JSON_MAX, (message) => {
-  const call = message as Call; // the application trusts its node
+  const call = message as ToApp; // the application trusts its node
+  if ('submitted' in call) return own.answered(call.submitted);
   inTurn(call.method, async () => {
     const began = performance.now();
     send({ value: await answer(call), micros: 1_000 * (performance.now() - began) });
@@ -190,6 +215,7 @@ readFrames(channel, CALL_JSON_MAX, (message) => {
 channel.on('end', () =>
   inTurn('close', async () => {
     if (restoring === undefined) await app?.close?.();
+    await programs.stop();
     // Killed from here, they leave no zombies.
     await endMarked();
     send({ progress: true }, (error) => error ?? process.exit(0));

@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import { readFileSync, realpathSync, statSync } from 'node:fs';
 import { createRequire, isBuiltin } from 'node:module';
 import { dirname, join } from 'node:path';
+import { driverOf } from '../own-files.ts';
 
 const IMPORT = /\b(?:from|import|require)\s*(?:\(\s*)?['"]([^'"\n]{1,300})['"]/g;
 const isFile = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isFile() === true;
@@ -29,6 +30,8 @@ function versionOf(specifier: string, importer: string): string {
 /** Covers the module, the files that it imports by a path, directly or not, and the versions of the packages that those import. */
 export function codeHashOf(module: string): string {
   const hash = createHash('sha256');
+  // A driver is a part of synod, so it may change with a rolling upgrade.
+  if (driverOf(module) !== undefined) return hash.update(`synod/${driverOf(module)}`).digest('hex');
   const files = new Set([realpathSync(module)]);
   for (const file of files) {
     const content = readFileSync(file);

@@ -18,7 +18,7 @@ import { LogReader } from '../gateway/log-reader.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { AppError, type AppProcess } from './app-process.ts';
 import type { AppHolds } from './holds.ts';
-import type { AppHost, StartOptions } from './host.ts';
+import { type AppHost, factsOf, type StartOptions } from './host.ts';
 import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { adoptPending, dropPending } from './saved-state.ts';
@@ -47,14 +47,13 @@ export function orderedBlock(
   documents: EpochChain['documents'],
 ): OrderedBlock {
   const { version, settings } = appAt(documents, height) ?? UNNAMED;
-  return {
-    height,
-    hash,
-    time,
-    version,
-    settings,
-    transactions: bundles.flatMap((each) => each.transactions.filter(isForApp)),
-  };
+  const [transactions, submitters]: [Bytes[], Bytes[]] = [[], []];
+  for (const bundle of bundles)
+    for (const transaction of bundle.transactions.filter(isForApp)) {
+      transactions.push(transaction);
+      submitters.push(bundle.client);
+    }
+  return { height, hash, time, version, settings, transactions, submitters };
 }
 
 export const hex = (bytes: Bytes): string => Buffer.from(bytes).toString('hex');
@@ -80,6 +79,7 @@ export interface ExecutorParts {
   readonly meter: Meter;
   readonly logger: Logger;
   readonly signal: AbortSignal;
+  readonly submitter: Required<Pick<StartOptions, 'submit'>>;
   /** Runs after each start, before the first block. */
   readonly opened: () => Promise<void>;
   readonly turns: Pick<Turns, 'decided' | 'executed'>;
@@ -210,11 +210,10 @@ export class Executor {
 
   async #run(): Promise<void> {
     const { host, config, replica, peers, logger, signal } = this.#parts;
-    const { chainId, name } = replica.genesis;
     const began = performance.now();
     const options: StartOptions = {
       signal,
-      chain: { chainId, name },
+      chain: factsOf(replica.genesis),
       callMsMax: config.limits.appCallMsMax,
       progress: () => {
         if (this.process === null && performance.now() - began > STUCK_MS) this.trouble ??= 'behind';
@@ -223,7 +222,7 @@ export class Executor {
     };
     const saved = await adoptPending(host, options, config.dataDir, this.#parts.epochs);
     if (saved !== null) logger.info({ height: saved.height }, 'the application was restored from a backup');
-    const app = await host.start('state', options);
+    const app = await host.start('state', { ...options, submit: this.#parts.submitter.submit });
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
       await this.#parts.opened();
@@ -272,7 +271,7 @@ export class Executor {
           await checkTie(host, app, chain);
           this.process = app;
           this.mismatch = undefined;
-          this.#reached(opened, hash, opened.height);
+          this.#reached(opened, hash, Math.min(app.durable, opened.height));
           if (opened.height >= replica.head().height) this.trouble = null;
           await this.#note();
           await dropPending(this.#parts.config.dataDir);

@@ -18,20 +18,21 @@ export function snapshotsByExport(app: Application, directory: string, now: () =
   return {
     async take() {
       for (const { fd } of kept.splice(1)) closeSync(fd);
-      await write(file);
+      const written = await write(file);
+      const position = written?.height === undefined ? now() : written;
       const fd = openSync(file, 'r');
       remove();
-      kept.unshift({ height: now().height, fd });
-      return { ...now(), chunks: Math.ceil(fstatSync(fd).size / CHUNK_BYTES_MAX) };
+      kept.unshift({ height: position.height, fd });
+      return { ...position, chunks: Math.ceil(fstatSync(fd).size / CHUNK_BYTES_MAX) };
     },
     chunk({ height }, index) {
       const { fd } = kept.find((each) => each.height === height)!; // the daemon asks only for the last two
       const chunk = Buffer.alloc(CHUNK_BYTES_MAX);
       return chunk.subarray(0, readSync(fd, chunk, 0, chunk.length, index * CHUNK_BYTES_MAX));
     },
-    async restore(_snapshot, chunks) {
+    async restore(snapshot, chunks) {
       await writeFile(file, chunks);
-      return Promise.resolve(read(file)).finally(remove);
+      return Promise.resolve(read(file, snapshot)).finally(remove);
     },
   };
 }

@@ -3,21 +3,30 @@
 import { readFile, rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { ChainFacts } from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { UNNAMED } from '../../protocol/chain/app.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { adoptDraft, makeDirectory, setContentAside, settleFolder, writeWhole } from '../../storage/files.ts';
 import type { NodeConfig } from '../config.ts';
 import { deferred } from '../deferred.ts';
 import { AppError, AppProcess, type AppProcessOptions } from './app-process.ts';
+import type { OpenFacts } from './calls.ts';
 import { pinnedHashOf } from './code.ts';
 import { CLOSE_MS_MAX } from './launch.ts';
 import { SocketHost } from './supervisor.ts';
 
 /** A `draft` may replace the state. A `trial` never does, so a check cannot disturb a running node. */
 export type Slot = 'state' | 'draft' | 'trial';
-export type StartOptions = Omit<AppProcessOptions, 'module' | 'pinned' | 'chain'> & {
-  readonly chain: Omit<ChainFacts, 'directory'>;
+export type StartOptions = Omit<AppProcessOptions, 'module' | 'pinned' | 'options' | 'chain'> & {
+  readonly chain: Omit<OpenFacts, 'directory'>;
 };
+
+/** [APP-39] */
+export const factsOf = ({ chainId, name, initial }: Genesis): StartOptions['chain'] => ({
+  chainId,
+  name,
+  settings: (initial.app ?? UNNAMED).settings,
+});
 
 export interface AppHost {
   /** Runs the application on a slot, and creates the slot's folder if necessary. A slot has one process at a time. */
@@ -40,24 +49,27 @@ export const hasApp = ({ app, appSocket }: Pick<NodeConfig, 'app' | 'appSocket'>
 
 export function appHostOf({
   app,
+  appOptions,
   appSocket,
   dataDir,
   dev,
-}: Pick<NodeConfig, 'app' | 'appSocket' | 'dataDir' | 'dev'>): AppHost | null {
+}: Pick<NodeConfig, 'app' | 'appOptions' | 'appSocket' | 'dataDir' | 'dev'>): AppHost | null {
   if (appSocket !== undefined) return new SocketHost(appSocket);
-  return app === undefined ? null : new ChildHost(app, join(dataDir, 'app'), dev);
+  return app === undefined ? null : new ChildHost(app, join(dataDir, 'app'), appOptions, dev);
 }
 
 /** Runs the application as a child of this process. The state's folder may be a mount point or a link, so drafts lie inside it. */
 export class ChildHost implements AppHost {
   readonly module: string;
+  readonly options: readonly string[];
   readonly #folder: string;
   readonly #isDev: boolean;
   /** Each promise resolves when the slot's user has ended. */
   readonly #users = new Map<Slot, Promise<void>>();
 
-  constructor(module: string, folder: string, isDev = false) {
+  constructor(module: string, folder: string, options: readonly string[] = [], isDev = false) {
     this.module = module;
+    this.options = options;
     this.#folder = folder;
     this.#isDev = isDev;
   }
@@ -73,6 +85,7 @@ export class ChildHost implements AppHost {
           ...options,
           module: this.module,
           pinned: this.pinned,
+          options: this.options,
           chain: { ...options.chain, directory },
         });
         resolve(app);

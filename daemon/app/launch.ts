@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
 import { modulePath } from '../own-files.ts';
 import { NO_DEBUGGER } from '../signals.ts';
-import type { Call } from './calls.ts';
+import type { ToApp } from './calls.ts';
 import { endFamily, FAMILY } from './family.ts';
 import { ANSWER_JSON_MAX, readFrames, sendFrame } from './frames.ts';
 
@@ -17,7 +17,7 @@ const DRAIN_MS = 1_000;
 
 /** One run of an application, here or behind a socket. */
 export interface AppRun {
-  send(call: Call): void;
+  send(call: ToApp): void;
   /** Lets the application finish its calls and close. Kills it if that takes too long. */
   close(): void;
   kill(): void;

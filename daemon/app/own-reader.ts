@@ -26,6 +26,7 @@ export type OwnOffer = z.output<typeof ownOfferSchema>;
 const schema = z.object({
   seed: hexSchema.length(2 * SEED_BYTES),
   app: z.string().optional(),
+  appOptions: z.array(z.string()).optional(),
   appSocket: z.string().optional(),
 });
 const fileOf = ({ dataDir }: NodeConfig): string => join(dataDir, 'app-reader.json');
@@ -34,7 +35,7 @@ const fileOf = ({ dataDir }: NodeConfig): string => join(dataDir, 'app-reader.js
 export async function addOwnReader(config: NodeConfig, logger: Logger): Promise<NodeConfig> {
   const seed = randomBytes(SEED_BYTES);
   const [app, appSocket] = [config.app, config.appSocket].map((path) => path && resolve(path));
-  const content = JSON.stringify({ seed: toHex(seed), app, appSocket });
+  const content = JSON.stringify({ seed: toHex(seed), app, appOptions: config.appOptions, appSocket });
   const written = hasApp(config)
     ? writeWhole(fileOf(config), Buffer.from(content))
     : rm(fileOf(config), { force: true });
@@ -56,6 +57,6 @@ export function ownReaderKey(config: NodeConfig): SecretKey | null {
 
 /** Returns the config, with the application of the node's last start if it names none. */
 export function withLastApp(config: NodeConfig): NodeConfig {
-  const { app, appSocket } = read(config) ?? {};
-  return hasApp(config) ? config : { ...config, app, appSocket };
+  const { app, appOptions, appSocket } = read(config) ?? {};
+  return hasApp(config) ? config : { ...config, app, appOptions, appSocket };
 }

@@ -25,6 +25,7 @@ export const returnSchema = z.union([
   z.object({ value: z.unknown().optional(), micros: z.number().min(0) }),
   z.object({ error: words }),
   z.object({ progress: z.literal(true) }),
+  z.object({ submit: small }),
 ]);
 
 /** Fields that are not named here are dropped. */
@@ -32,6 +33,7 @@ export const returns = {
   open: z.object({
     code: codeSchema,
     position,
+    durable: count,
     tie: z.object({ chainId: hex.optional(), blockHash: hex.optional() }),
     has: z.object({ admit: z.boolean(), query: z.boolean(), snapshots: z.boolean() }),
   }),

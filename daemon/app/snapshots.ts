@@ -46,6 +46,9 @@ export class Offers {
     if (newer === undefined || newer.snapshot.height < height) {
       const isPinned = older !== undefined && now < Math.min(older.readAt + READER_GONE_MS, older.pinnedUntil);
       const mustWait = isOwn ? this.#restUntil === Number.POSITIVE_INFINITY : isPinned || now < this.#restUntil;
+      // [APP-8] A slow snapshot outlasts its question. The asker finds it at the next try, and decides whether it is recent enough.
+      if (mustWait && !isOwn && newer !== undefined)
+        return { height: newer.snapshot.height, chunks: newer.snapshot.chunks };
       if (mustWait || this.app.position.height < height) return null;
       this.#restUntil = Number.POSITIVE_INFINITY;
       this.#kept = this.#kept.slice(0, 1);

@@ -1,5 +1,5 @@
 // [APP-14] An application under another user (ADR 31): the server of `synod app serve`, and the host that calls it. One connection carries
-// one request, or one run. The application can take the server's place, so the caller believes nothing, and is never asked for anything.
+// one request, or one run. The application can take the server's place, so the caller believes nothing, and does nothing for it but submit.
 
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
@@ -9,7 +9,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { deferred } from '../deferred.ts';
 import { AppError, AppProcess } from './app-process.ts';
-import type { Call } from './calls.ts';
+import type { ToApp } from './calls.ts';
 import { ANSWER_JSON_MAX, CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
 import type { AppHost, ChildHost, Slot, StartOptions } from './host.ts';
 import { type AppListener, type AppRun, CLOSE_MS_MAX, launchChild } from './launch.ts';
@@ -50,7 +50,7 @@ export class SocketHost implements AppHost {
   }
 
   start(slot: Slot, options: StartOptions): Promise<AppProcess> {
-    // The supervisor decides the module and the folder.
+    // The supervisor decides the module, its options and the folder.
     const blank = { ...options, module: '', chain: { ...options.chain, directory: '' } };
     return AppProcess.start(blank, ({ message }) => this.#connect({ request: 'start', slot }, message));
   }
@@ -207,13 +207,14 @@ export class Supervisor {
   #run(slot: Slot, socket: Socket, calls: PassThrough): Promise<string | null> {
     return this.#host.using([slot], async (directory) => {
       if (!this.server.listening || socket.destroyed) return 'the supervisor stops';
-      const { module, pinned } = this.#host;
+      const { module, pinned, options } = this.#host;
       const run = launchChild({ message: (message) => sendFrame(socket, Object(message)), output: this.#log });
       this.#runs.add(run);
       // [APP-16] If the node is gone, the application still gets its clean stop.
-      calls.on('end', run.close).on('data', (call: Call | { readonly stop: 'close' | 'kill' }) => {
+      calls.on('end', run.close).on('data', (call: ToApp | { readonly stop: 'close' | 'kill' }) => {
         if ('stop' in call) return call.stop === 'kill' ? run.kill() : run.close();
-        run.send(call.method === 'open' ? { ...call, module, pinned, chain: { ...call.chain, directory } } : call);
+        const isOpen = 'method' in call && call.method === 'open';
+        run.send(isOpen ? { ...call, module, pinned, options, chain: { ...call.chain, directory } } : call);
       });
       const ended = await run.ended;
       this.#runs.delete(run);

@@ -7,8 +7,8 @@ import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 
 /** Upper bounds of the encoding overhead, per bundle and per transaction (docs/reference/wire.md, "Bundles"). */
-const bundleOverheadBytes = 128;
-const transactionOverheadBytes = 5;
+export const bundleOverheadBytes = 128;
+export const transactionOverheadBytes = 5;
 /** More than a valid body has, so that a small mistake gets a precise error. */
 const bracketsMax = 64;
 const fieldsMax = 16;

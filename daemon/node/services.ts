@@ -17,6 +17,7 @@ import { AppService } from '../app/app-service.ts';
 import { appHostOf, hasApp } from '../app/host.ts';
 import { addOwnReader } from '../app/own-reader.ts';
 import { type LoadedGenesis, loadGenesis, type NodeConfig } from '../config.ts';
+import { deferred } from '../deferred.ts';
 import { Gateway, type GatewayOptions } from '../gateway/gateway.ts';
 import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
@@ -27,6 +28,7 @@ import { Metrics } from '../telemetry/metrics.ts';
 import { Reporter } from '../telemetry/reporter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
 import { formats, version } from '../version.ts';
+import { AppSubmitter } from './app-submitter.ts';
 import { readNote } from './backup-note.ts';
 import type { DiskWatch } from './disk.ts';
 import { socketLimits } from './sockets.ts';
@@ -118,6 +120,8 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   replica.subscribe({ decided: (blocks) => disk.decided(blocks) });
   const limits = socketLimits(config, replica.document.members.length, logger);
   const host = appHostOf(config);
+  const opened = deferred<Gateway>();
+  const submitter = new AppSubmitter({ replica, logger, gateway: opened.promise, nodeKey: role.readingKey });
   const app =
     host === null
       ? undefined
@@ -126,6 +130,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
             ...role.gateway,
             readingKey: role.readingKey,
             host,
+            submitter,
             config,
             replica,
             epochs,
@@ -209,6 +214,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       }),
     );
   reporter.start();
+  opened.resolve(gateway);
   return {
     gateway,
     transport,
@@ -220,6 +226,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       reporter.draining = true;
       gateway.drain();
       http?.drain();
+      submitter.drain();
       await finish?.();
       gateway.close();
     },

@@ -35,8 +35,10 @@ affinity: {}
 
 # The application runs in a second container, if `module` is set.
 app:
-  # The module's path in the image.
+  # The module's path in the image, `evm` or `abci`.
   module: ""
+  # Its local options, word by word.
+  options: []
   # An image that adds the module to the node's image. Default: the node's image.
   image: ""
   env: []

@@ -29,6 +29,8 @@ export interface AppTrouble {
   readonly hold?: AppHold | undefined;
   /** [APP-20] With `failed`: the state is of another history, or the log lacks its last block so far. */
   readonly mismatch?: 'foreign' | 'ahead' | undefined;
+  /** [APP-41] With `failed`: the application runs, but cannot submit, since this key has no grant. In hex. */
+  readonly ungranted?: string | undefined;
 }
 
 /** [APP-9] How far a node's application has come, and how far a quorum has signed the same state. */
@@ -220,6 +222,7 @@ export const actionCodes = [
   'widen',
   'rebuild',
   'set-aside',
+  'grant',
   'code',
   'export',
   'store',
@@ -654,6 +657,7 @@ function plainActionFor(cause: Cause): Action | null {
     case 'application':
       if (cause.hold !== undefined) return { code: 'code', who, count: who.length, about: cause.hold };
       if (cause.mismatch !== undefined) return { code: 'set-aside', who, count: who.length };
+      if (cause.ungranted !== undefined) return { code: 'grant', who, count: who.length };
       if (who.length > 1 && (cause.stage === 'failed' || cause.stage === 'hung'))
         return { code: 'code', who, count: who.length, about: 'stopped' };
       return { code: cause.stage === 'diverged' ? 'rebuild' : 'look', who, count: who.length };

@@ -414,7 +414,8 @@ const unitedCodes: readonly CauseCode[] = [
 /** Equal for causes that differ only in when they were noticed, or in whom they name if members are united. */
 function keyOf(cause: Cause, who: readonly ReplicaId[]): string {
   if (unitedCodes.includes(cause.code)) return cause.code;
-  if (cause.code === 'application') return `${cause.code} ${cause.stage} ${cause.mismatch} ${cause.hold}`;
+  if (cause.code === 'application')
+    return `${cause.code} ${cause.stage} ${cause.mismatch} ${cause.hold} ${cause.ungranted}`;
   if (cause.code === 'log-held') return `${cause.code} ${cause.stage}`;
   // Fields that only some of them have.
   const some: { code: string; view?: number; height?: number; to?: number; phase?: string; stage?: string } = cause;

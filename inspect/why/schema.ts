@@ -129,6 +129,7 @@ export const reportSchema = z.object({
       height: count,
       hold: z.enum(appHolds).optional(),
       mismatch: z.enum(['foreign', 'ahead']).optional(),
+      ungranted: hash.optional(),
     })
     .optional(),
   state: z

@@ -14,6 +14,8 @@ const tag = domainTag('synod-v1:filler');
 /** [REC-13] True if a transaction means nothing. A ledger that follows the chain may ignore it. Anybody may submit one, and it does no harm. */
 export const isFiller = (transaction: Bytes): boolean => equalBytes(transaction, tag);
 
+export const fillerTransaction = (): Bytes => tag.slice();
+
 /** For how many blocks a filler is valid. A filler for a full table expires with the next block, so that it needs no place (SES-10). */
 const VALID_BLOCKS = { quarantine: 16, 'full-table': 1 } as const;
 
@@ -25,7 +27,7 @@ export const fillerAt = (height: Height, client: Bytes, cause: FillerCause = 'qu
   session: height + 1,
   sequence: 1,
   validUntil: asHeight(height + VALID_BLOCKS[cause]),
-  transactions: [tag.slice()],
+  transactions: [fillerTransaction()],
 });
 
 /** [GRANT-6] True if this is a member's filler for a height up to `head`. Each member has one for each height and cause, with no free content. */

@@ -22,6 +22,7 @@ const block = (height: number, transactions: Uint8Array[] = [Uint8Array.of(1)]) 
   time: 9,
   version: 1,
   settings: '{}',
+  submitters: [],
   transactions,
 });
 const flips = (bytes: Uint8Array) => Array.from(bytes, (byte, at) => bytes.with(at, byte ^ 1));

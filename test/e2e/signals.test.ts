@@ -140,11 +140,29 @@ t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) =>
       .filter(({ call }) => !call.includes('NO_DEBUGGER'))
       .map(({ command }) => command)
       .sort(),
-    ["'git'", "'unshare'", "'sh'", "'getconf'", 'name', "'env'", "'cometbft'", 'lockCommand', "'/bin/sh'"].sort(),
+    // `program` is the one that an application starts, with that application's rights.
+    [
+      'program',
+      "'git'",
+      "'unshare'",
+      "'sh'",
+      "'getconf'",
+      'name',
+      "'env'",
+      "'cometbft'",
+      'lockCommand',
+      "'/bin/sh'",
+    ].sort(),
     'the other programs are not Node',
   );
   const { scripts } = JSON.parse(textOf('package.json'));
-  for (const launcher of [textOf('deploy/synod.sh'), textOf('cli/main.ts'), scripts.start, scripts.accounts])
+  for (const launcher of [
+    textOf('deploy/synod.sh'),
+    textOf('cli/main.ts'),
+    scripts.start,
+    scripts.accounts,
+    scripts.evm,
+  ])
     t.match(launcher, new RegExp(`node"? ${NO_DEBUGGER}`));
 });
 

@@ -1,7 +1,9 @@
 // The shape of the tree (docs/explain/adr/0028-tree.md): its layers, its budgets of lines, and its names.
 
+import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import t from 'tap';
+import { projectPath } from '../../daemon/own-files.ts';
 import { type Source, sourceOf, sources, tests, topOf } from '../support/sources.ts';
 
 /**
@@ -15,13 +17,14 @@ const folders: Readonly<Record<string, readonly [budget: number, imports: string
   keys: [3_000, 'crypto protocol'],
   inspect: [5_200, 'crypto protocol'],
   loop: [1_500, 'crypto protocol keys'],
-  client: [5_600, 'crypto protocol keys'],
+  client: [5_800, 'crypto protocol keys'],
   sim: [8_300, 'crypto protocol keys storage loop'],
-  daemon: [18_900, 'crypto protocol keys storage loop client inspect'],
+  daemon: [19_200, 'crypto protocol keys storage loop client inspect'],
+  drivers: [1_800, 'client'],
   page: [3_700, 'crypto protocol inspect sim'],
-  cli: [13_000, 'crypto protocol keys storage client inspect daemon sim'],
+  cli: [13_300, 'crypto protocol keys storage client inspect daemon drivers sim'],
   examples: [300, 'crypto protocol keys client daemon cli'],
-  bench: [4_500, 'crypto protocol keys storage loop client inspect daemon cli examples'],
+  bench: [4_700, 'crypto protocol keys storage loop client inspect daemon drivers cli examples'],
 };
 
 /** The parts of a folder. Each imports only the parts before it. A loose file that is not named here is in no part. */
@@ -32,6 +35,7 @@ const parts: Readonly<Record<string, string>> = {
   client: 'net submit follow ledger',
   sim: 'checks world users faults trials play',
   daemon: 'access replica telemetry transport gateway app http node',
+  drivers: 'shared evm abci',
   page: 'views console playground incident',
   cli: 'shared audit node change found log watch app sim try',
 };
@@ -44,13 +48,17 @@ const packages: Readonly<Record<string, string>> = {
   keys: 'zod @noble/ed25519 @noble/hashes',
   inspect: 'zod',
   loop: '',
-  client: 'ws zod msgpackr',
+  client: 'ws zod msgpackr @noble/hashes @ethereumjs/mpt @ethereumjs/rlp',
   sim: '',
   page: 'preact zod',
 };
 
 /** These folders run in a browser too, and import no module of Node. */
 const portable = ['protocol', 'inspect', 'page'];
+
+const exported = Object.values<string>(JSON.parse(readFileSync(projectPath('package.json'), 'utf8')).exports).map(
+  (path) => path.replace(/^\.\/dist\/(.*)\.js$/, '$1.ts'),
+);
 
 const FILES_MAX = 25;
 const LINES_MAX = 700;
@@ -79,6 +87,8 @@ function brokenImports({ path, folder, imports }: Source): string[] {
     // The product runs on real clocks and real keys: only `synod sim` and the playground know the simulator.
     if (topOf(target) === 'sim' && !/^(sim|cli\/sim|page\/playground)\//.test(path)) return false;
     if (target === 'keys/simulation-key.ts' && folder !== 'sim') return false;
+    // Anybody can write a driver: ours use only what the package exports.
+    if (folder === 'drivers' && topOf(target) !== folder) return exported.includes(target);
     if (topOf(target) !== folder) return wordsOf(allowed).includes(topOf(target));
     return rankOf(path) < 0 || rankOf(target) <= rankOf(path);
   };
@@ -173,6 +183,7 @@ t.test('the checks of the tree find planted faults', async (t) => {
     ['daemon/replica/a.ts', '../http/routes.ts'],
     ['protocol/wire/a.ts', '../core.ts'],
     ['daemon/new/a.ts', 'zod'],
+    ['drivers/evm/a.ts', '../../client/net/http.ts'],
     ['new/a.ts', 'zod'],
     ['loop/a.ts', 'ws'],
     ['inspect/why/a.ts', 'node:fs'],

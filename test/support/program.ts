@@ -16,7 +16,8 @@ export interface RunOptions {
   /** The main module of another build. */
   readonly main?: string;
   readonly cwd?: string;
-  readonly input?: string;
+  /** Null keeps standard input open. */
+  readonly input?: string | null;
   /** A command that executes Node, such as `nsenter` with its options. */
   readonly through?: readonly string[];
   /** Added to the test's environment. A passphrase and a default network are never inherited. */
@@ -46,7 +47,7 @@ export class Program {
     });
     // It may end without reading.
     child.stdin.on('error', () => undefined);
-    child.stdin.end(input);
+    if (input !== null) child.stdin.end(input);
     this.ended = new Promise((resolve) => {
       child.on('close', (code) => resolve({ code, stdout: this.stdout, stderr: this.stderr }));
     });

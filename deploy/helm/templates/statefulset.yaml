@@ -79,7 +79,7 @@ spec:
           resources: {{ toJson $app.resources }}
           env: {{ toJson $app.env }}
           workingDir: /var/lib/synod-app
-          args: [app, serve, {{ $app.module | quote }}, --state=/var/lib/synod-app, --socket=/run/synod-app/app.sock]
+          args: {{ concat (list "app" "serve" $app.module "--state=/var/lib/synod-app" "--socket=/run/synod-app/app.sock" "--") $app.options | toJson }}
           volumeMounts:
             - { name: app, mountPath: /var/lib/synod-app }
             - { name: app-tmp, mountPath: /tmp }

@@ -12,7 +12,7 @@ import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
 import { appHostOf } from '../../../daemon/app/host.ts';
-import { restoreSnapshot } from '../../../daemon/app/snapshots.ts';
+import { Offers, restoreSnapshot } from '../../../daemon/app/snapshots.ts';
 import { checkTie, noteTie } from '../../../daemon/app/tie.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { loadKeys } from '../../../daemon/node/node-keys.ts';
@@ -84,6 +84,21 @@ t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
   t.same([await restore(7), existsSync(join(directory, 'old'))], [true, false]);
 });
 
+t.test('APP-8: a snapshot that has outlasted its question is offered at the next one', async (t) => {
+  let takes = 0;
+  const position = { height: 9, hash: hashOf(0) };
+  const take = () => {
+    takes++;
+    // The rest is twenty times as long as the snapshot has taken.
+    t.capture(performance, 'now', () => 1e12);
+    return Promise.resolve({ ...position, chunks: 1 });
+  };
+  const offers = new Offers({ position, take } as unknown as AppProcess);
+  await offers.atLeast(9, () => {});
+  position.height = 20;
+  t.same([await offers.atLeast(20, () => {}), takes], [{ height: 9, chunks: 1 }, 1]);
+});
+
 t.test('APP-20 APP-21: a state is tied to its chain and to its last block, and says what is durable', async (t) => {
   const hashes = [0, 1, 2].map(hashOf);
   const chain = { chainId: hashes[0]!, name: 'test' };
@@ -92,7 +107,15 @@ t.test('APP-20 APP-21: a state is tied to its chain and to its last block, and s
   for (const path of [modulePath('examples/audit-log/ledger.ts'), module]) {
     const host = appHostOf({ app: path, dataDir: testdir(t) })!;
     const first = await host.start('state', { chain });
-    const block = { height: 1, hash: hashes[1]!, time: 0, version: 1, settings: '{}', transactions: [] };
+    const block = {
+      height: 1,
+      hash: hashes[1]!,
+      time: 0,
+      version: 1,
+      settings: '{}',
+      transactions: [],
+      submitters: [],
+    };
     t.match(await first.executeCompact(block), { durable: 1 });
     await first.kill();
     // The counter stores no tie, so it depends on the note.
@@ -110,7 +133,15 @@ t.test('APP-23: an export of several chunks is imported', async (t) => {
   const [from, to] = await Promise.all([start(), start()]);
   t.teardown(() => Promise.all([from.kill(), to.kill()]));
   const execute = (height: number) =>
-    from.execute({ height, hash: hashOf(0), time: 0, version: 1, settings: '{}', transactions: [hashOf(0)] });
+    from.execute({
+      height,
+      hash: hashOf(0),
+      time: 0,
+      version: 1,
+      settings: '{}',
+      transactions: [hashOf(0)],
+      submitters: [hashOf(0)],
+    });
   await execute(1);
   const snapshot = await from.take();
   await execute(2);

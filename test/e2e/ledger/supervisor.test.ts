@@ -18,7 +18,15 @@ import { NO_DEBUGGER } from '../../../daemon/signals.ts';
 t.setTimeout(0);
 const hash = new Uint8Array(32);
 const options = { chain: { chainId: hash, name: 'test' }, output: () => {}, callMsMax: 600_000 };
-const block = { height: 1, hash, time: 0, version: 1, settings: '{}', transactions: [hash, hash] };
+const block = {
+  height: 1,
+  hash,
+  time: 0,
+  version: 1,
+  settings: '{}',
+  transactions: [hash, hash],
+  submitters: [hash, hash],
+};
 
 const application = `
   import { spawn } from 'node:child_process';
@@ -143,6 +151,7 @@ t.test('APP-14, APP-15: a node believes nothing that comes from the socket', asy
   const host = appHostOf({ dataDir, appSocket: join(dataDir, 'app.sock') })!;
   const opened = {
     position: { height: 0, hash },
+    durable: 0,
     code: { name: 'liar', versions: [1], hash: '00'.repeat(32) },
     tie: {},
     has: { admit: true, query: true, snapshots: true },

@@ -1,4 +1,4 @@
-// Runs the node of the given config with a retention of four blocks, which no config allows, and with the exporting counter.
+// Runs the node of the given config with a retention of four blocks, which no config allows, and by default with the exporting counter.
 
 import { orComplain } from '../../../cli/shared/errors.ts';
 import { native } from '../../../crypto/native.ts';
@@ -8,10 +8,10 @@ import { modulePath } from '../../../daemon/own-files.ts';
 import { createLogs } from '../../../daemon/telemetry/logging.ts';
 
 const config = {
+  app: modulePath('test/support/export-app.ts'),
   ...orComplain(loadConfig(process.argv[2]!)),
   retainBlocks: 4,
-  app: modulePath('test/support/export-app.ts'),
 };
 const life = new Life(config, createLogs({ ...config.log, member: config.member }).logger);
 process.on('SIGTERM', () => life.stop().then(() => process.exit(0)));
-await life.run(orComplain(loadGenesis(native, config.genesis)).genesis, false);
+await life.run(orComplain(loadGenesis(native, config.genesis)).genesis, process.argv[3] === '--observe');

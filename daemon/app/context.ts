@@ -1,0 +1,84 @@
+// Inside an application's process: its programs, and the transactions that it submits itself.
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { fillerTransaction } from '../../protocol/engine/filler.ts';
+import { CHUNK_BYTES_MAX, pack, type Submitted } from './calls.ts';
+
+/** [APP-42] */
+export class Programs {
+  readonly #running: ChildProcess[] = [];
+  #isStopping = false;
+
+  start = async ([program = '', ...words]: readonly string[]): Promise<void> => {
+    const child = spawn(program, words, { stdio: ['ignore', 'inherit', 'inherit'] });
+    await once(child, 'spawn');
+    this.#running.push(child);
+    child.on('exit', (code, signal) => this.fail(`${program} has ended with ${signal ?? code}`));
+  };
+
+  /** An exit, unlike a message, lets the node report the last words of the programs too. */
+  fail = (reason: string): void => {
+    if (!this.#isStopping) process.stderr.write(`${reason}\n`, () => process.exit(1));
+  };
+
+  async stop(): Promise<void> {
+    this.#isStopping = true;
+    await Promise.all(this.#running.map((child) => child.kill('SIGTERM') && once(child, 'exit')));
+  }
+}
+
+const WAITING_BYTES_MAX = 32 << 20;
+/** The memory of a waiting transaction, without its bytes. */
+const ENTRY_BYTES = 256;
+/** The default limits of a bundle. */
+const BATCH = { transactions: 1_024, bytes: 256 << 10 };
+
+interface Waiting {
+  readonly transaction: Bytes;
+  resolve(height: number): void;
+  reject(error: Error): void;
+}
+
+const refusal = (code: string) => Object.assign(new Error(`the transaction is not ordered: ${code}`), { code });
+
+/** [APP-40] One batch is under way at a time. That keeps the order, and makes large bundles under load. */
+export class OwnTransactions {
+  readonly #send: (packed: Bytes) => void;
+  readonly #waiting: Waiting[] = [];
+  #bytes = 0;
+
+  constructor(send: (packed: Bytes) => void) {
+    this.#send = send;
+  }
+
+  submit = (transaction: Bytes): Promise<number> =>
+    new Promise((resolve, reject) => {
+      if (transaction.length > CHUNK_BYTES_MAX / 2) return reject(refusal('too-large'));
+      if (this.#bytes > WAITING_BYTES_MAX) return reject(refusal('busy'));
+      this.#bytes += ENTRY_BYTES + transaction.length;
+      if (this.#waiting.push({ transaction, resolve, reject }) === 1) setImmediate(() => this.#sendBatch());
+    });
+
+  tick = (): Promise<number> => this.submit(fillerTransaction());
+
+  answered(answer: Submitted): void {
+    for (const { transaction, resolve, reject } of this.#waiting.splice(0, answer.count)) {
+      this.#bytes -= ENTRY_BYTES + transaction.length;
+      if ('height' in answer) resolve(answer.height);
+      else reject(refusal(answer.refused));
+    }
+    if (this.#waiting.length > 0) this.#sendBatch();
+  }
+
+  #sendBatch(): void {
+    const batch: Bytes[] = [];
+    let bytes = 0;
+    for (const { transaction } of this.#waiting) {
+      bytes += transaction.length;
+      if (batch.push(transaction) === BATCH.transactions || bytes >= BATCH.bytes) break;
+    }
+    this.#send(pack(batch));
+  }
+}

@@ -1,0 +1,100 @@
+// [APP-40] Orders the transactions that this node's application submits. The application is untrusted, and never sees the key.
+
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import { isGrant } from '../../protocol/chain/grant.ts';
+import { isControl } from '../../protocol/verify/verify.ts';
+import type { Submitted } from '../app/calls.ts';
+import { deferred } from '../deferred.ts';
+import type { Gateway } from '../gateway/gateway.ts';
+import { PoolShares } from '../gateway/pool-shares.ts';
+import { writeProblem } from '../gateway/write-access.ts';
+import { bundleOverheadBytes, type Submission, transactionOverheadBytes } from '../http/submission.ts';
+import { Submitter } from '../http/submitter.ts';
+import type { Logger, ReplicaPort } from '../ports.ts';
+
+/** After this time the application hears `unknown`, and may go on. */
+const ANSWER_MS_MAX = 30_000;
+const QUEUED_BYTES_MAX = 4 << 20;
+
+interface Parts {
+  readonly replica: ReplicaPort;
+  readonly logger: Logger;
+  /** Resolves when the node's services are open. */
+  readonly gateway: Promise<Gateway>;
+  readonly nodeKey: () => SecretKey;
+}
+
+export class AppSubmitter {
+  readonly #parts: Parts;
+  /** From the first submission on. */
+  #current: { readonly nodeKey: SecretKey; readonly signer: ClientSigner; readonly submitter: Submitter } | undefined;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    parts.replica.subscribe({ ended: () => this.#current?.submitter.handOver() });
+  }
+
+  /** [APP-41] The application's key in hex, if it has tried to submit and lacks a grant. */
+  get ungranted(): string | undefined {
+    const client = this.#current?.signer.publicKey;
+    return client && writeProblem(this.#parts.replica, { client, transactions: [] }) ? toHex(client) : undefined;
+  }
+
+  drain(): void {
+    this.#current?.submitter.drain();
+  }
+
+  submit = async (transactions: readonly Bytes[]): Promise<Submitted> => {
+    const gateway = await this.#parts.gateway;
+    const { document, self } = this.#parts.replica;
+    if (document.members[self] === undefined) return { count: transactions.length, refused: 'observer' };
+    const submission = this.#firstBundle(transactions);
+    const { length: count } = submission.transactions;
+    if (count === 0) return { count: 1, refused: this.#problemOf(transactions[0]) ?? 'too-large' };
+    const submitter = this.#submitterOf(gateway);
+    const job = submitter.submit(submission, 'application', ANSWER_MS_MAX);
+    if ('refused' in job) return { count, refused: job.refused };
+    const late = deferred<null>();
+    const timer = setTimeout(late.resolve, ANSWER_MS_MAX, null).unref();
+    const outcome = await Promise.race([job.committed, late.promise]);
+    clearTimeout(timer);
+    submitter.withdraw(job);
+    if (outcome !== null && 'refused' in outcome) return { count, refused: outcome.refused };
+    const height = outcome?.delivered?.maker.chain.block.header.height;
+    return height === undefined ? { count, refused: 'unknown' } : { count, height };
+  };
+
+  #problemOf(transaction: Bytes | undefined): string | null {
+    if (!transaction?.length || isControl(transaction) || isGrant(transaction)) return 'malformed';
+    return transaction.length > this.#parts.replica.document.parameters.transactionBytesMax ? 'too-large' : null;
+  }
+
+  /** Returns the first transactions, as far as they are sound and fit into one bundle. */
+  #firstBundle(all: readonly Bytes[]): Submission {
+    const { bundleBytesMax, bundleTransactionsMax } = this.#parts.replica.document.parameters;
+    const transactions: Bytes[] = [];
+    let bundleBytes = bundleOverheadBytes;
+    for (const transaction of all.slice(0, bundleTransactionsMax)) {
+      const bytes = bundleBytes + transactionOverheadBytes + transaction.length;
+      if (bytes > bundleBytesMax || this.#problemOf(transaction) !== null) break;
+      bundleBytes = bytes;
+      transactions.push(transaction);
+    }
+    return { transactions, bundleBytes };
+  }
+
+  /** The key follows from the node's key, so it needs no file and comes back with every backup. */
+  #submitterOf({ tracker, uplink, now }: Gateway): Submitter {
+    const { replica, logger } = this.#parts;
+    const nodeKey = this.#parts.nodeKey();
+    if (this.#current?.nodeKey !== nodeKey) {
+      const signer = clientSigner(nodeKey.derive('application'), replica.genesis.chainId);
+      const shares = new PoolShares(QUEUED_BYTES_MAX);
+      this.#current = { nodeKey, signer, submitter: new Submitter({ replica, tracker, uplink, signer, shares, now }) };
+      logger.info({ key: toHex(signer.publicKey) }, 'the application submits under this key');
+    }
+    return this.#current.submitter;
+  }
+}

@@ -1,0 +1,40 @@
+// Chooses the transactions of an ABCI block. Every member must choose alike, so a change here needs a new version of the driver.
+
+import type { OrderedBlock } from '../../client/index.ts';
+
+/** Calls of ProcessProposal: for one submitter's transactions, and for a block. */
+const QUEUE_TRIES_MAX = 16;
+const BLOCK_TRIES_MAX = 256;
+
+/**
+ * [DRV-9] Returns the places of the transactions that the program gets: all, if it accepts them.
+ * Otherwise each submitter has a queue, which is halved a bounded number of times. So a liar loses only its own transactions.
+ * The last call of `accepts` is for the returned list, because a program may already execute that one.
+ */
+export async function acceptedOf(
+  { submitters }: Pick<OrderedBlock, 'submitters'>,
+  accepts: (places: readonly number[]) => Promise<boolean>,
+): Promise<readonly number[]> {
+  const all = [...submitters.keys()];
+  if (await accepts(all)) return all;
+  const queues = new Map<string, number[]>();
+  for (const [place, submitter] of submitters.entries()) {
+    const key = Buffer.from(submitter).toString('hex');
+    queues.set(key, queues.get(key) ?? []);
+    queues.get(key)?.push(place);
+  }
+  let accepted: readonly number[] = [];
+  let blockTries = 0;
+  // The queues take turns. Each has a stack of parts, with the earliest on top.
+  const stacks = [...queues.values()].map((queue) => [queue]);
+  for (let round = 0; round < QUEUE_TRIES_MAX; round++)
+    for (const stack of stacks) {
+      const part = stack.pop();
+      if (part === undefined || blockTries++ >= BLOCK_TRIES_MAX) continue;
+      const half = part.length >> 1;
+      if (await accepts([...accepted, ...part])) accepted = [...accepted, ...part];
+      else if (half > 0) stack.push(part.slice(half), part.slice(0, half));
+    }
+  if (await accepts(accepted)) return accepted;
+  throw new Error('ProcessProposal rejects an empty block, or one that it has accepted before');
+}

@@ -1,0 +1,119 @@
+// Keeps blocks, results and events for the RPC, in the JSON of CometBFT. They are this node's word: no hash covers them.
+
+import { join } from 'node:path';
+import type { ExecTxResult, ResponseFinalizeBlock } from 'cosmjs-types/tendermint/abci/types';
+import { type Database, openSqlite } from '../../client/ledger/state.ts';
+import { sha256 } from '../shared/setup.ts';
+
+const schema = `
+  PRAGMA journal_mode = WAL;
+  PRAGMA synchronous = FULL;
+  CREATE TABLE IF NOT EXISTS blocks (height INTEGER PRIMARY KEY, json TEXT NOT NULL);
+  CREATE TABLE IF NOT EXISTS txs (height INTEGER, place INTEGER, hash TEXT, failed INTEGER, json TEXT, PRIMARY KEY (height, place));
+  CREATE INDEX IF NOT EXISTS by_hash ON txs (hash, failed, height, place);
+  CREATE TABLE IF NOT EXISTS events (name TEXT, value TEXT, height INTEGER, place INTEGER, PRIMARY KEY (name, value, height, place)) WITHOUT ROWID;`;
+
+const CONDITIONS_MAX = 8;
+const CONDITION = /^\s*(?:([\w./-]+)\s*=\s*'([^']*)'|tx\.height\s*(=|[<>]=?)\s*(\d{1,15}))\s*(?:AND\b|$)/;
+
+export const upperHex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex').toUpperCase();
+export const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
+export const hashOf = (tx: Uint8Array): string => upperHex(sha256(tx));
+
+export const resultJson = ({ data, gasWanted, gasUsed, ...rest }: ExecTxResult) => ({
+  ...rest,
+  data: base64(data),
+  gas_wanted: String(gasWanted),
+  gas_used: String(gasUsed),
+});
+
+export interface AbciBlock {
+  readonly height: number;
+  /** In hex: the hash that the program was given, synod's hash of the block, and the program's hash after it. */
+  readonly hash: string;
+  readonly orderedHash: string;
+  readonly appHash: string;
+  readonly time: number;
+  readonly events: ResponseFinalizeBlock['events'];
+}
+
+export interface StoredTx {
+  readonly hash: string;
+  readonly height: string;
+  readonly index: number;
+  readonly tx: string;
+  readonly tx_result: ReturnType<typeof resultJson>;
+}
+
+export class ResultStore {
+  /** The last committed block. The database may hold one more. */
+  height: number;
+  readonly #database: Database;
+
+  constructor(directory: string, height: number) {
+    this.height = height;
+    this.#database = openSqlite(join(directory, 'results.sqlite'));
+    this.#database.exec(schema);
+  }
+
+  /** [DRV-10] Call this before Commit, so that no committed block lacks its results. A repeat replaces them. */
+  put(block: AbciBlock, txs: readonly Uint8Array[], results: readonly ExecTxResult[]): void {
+    const { height } = block;
+    const insert = (table: string) => this.#database.prepare(`INSERT OR REPLACE INTO ${table}`);
+    const [putTx, putEvent] = [insert('txs VALUES (?, ?, ?, ?, ?)'), insert('events VALUES (?, ?, ?, ?)')];
+    this.#database.exec('BEGIN');
+    insert('blocks VALUES (?, ?)').run(height, JSON.stringify(block));
+    for (const [index, result] of results.entries()) {
+      const [tx, hash] = [base64(txs[index]!), hashOf(txs[index]!)];
+      const stored: StoredTx = { hash, height: String(height), index, tx, tx_result: resultJson(result) };
+      putTx.run(height, index, hash, Number(result.code !== 0), JSON.stringify(stored));
+      for (const { type, attributes } of result.events)
+        for (const { key, value } of attributes.filter((each) => each.index))
+          putEvent.run(`${type}.${key}`, value, height, index);
+    }
+    this.#database.exec('COMMIT');
+  }
+
+  block(height: number): AbciBlock | undefined {
+    return this.#select<AbciBlock>('blocks', 'height = ?', [height])[0];
+  }
+
+  txsAt(height: number): StoredTx[] {
+    return this.#select('txs', 'height = ? ORDER BY place', [height]);
+  }
+
+  /** [DRV-10] Anybody can order a copy of a transaction, which then fails. So the first success stands. */
+  tx(hash: string): StoredTx | undefined {
+    return this.#select<StoredTx>('txs', 'hash = ? ORDER BY failed, height, place LIMIT 1', [hash])[0];
+  }
+
+  /** The query has conditions `type.key='value'` or `tx.height>=N`, joined by AND; or only `tx.hash='HEX'`. */
+  search(query: string, { from, count, isDescending }: { from: number; count: number; isDescending: boolean }) {
+    const hash = /^\s*tx\.hash\s*=\s*'(\w+)'\s*$/.exec(query)?.[1];
+    if (hash !== undefined) {
+      const txs = [this.tx(hash.toUpperCase()) ?? []].flat();
+      return { txs, total: txs.length };
+    }
+    const [conditions, values]: [string[], (string | number)[]] = [[], []];
+    for (let rest = query; rest !== '' || conditions.length === 0; ) {
+      const [whole, name, value = '', comparison, height] = CONDITION.exec(rest) ?? [];
+      if (whole === undefined || conditions.length === CONDITIONS_MAX)
+        throw new Error(
+          `a query has 1 to ${CONDITIONS_MAX} conditions type.key='value' or tx.height>=N, joined by AND`,
+        );
+      const ofEvent = '(height, place) IN (SELECT height, place FROM events WHERE name = ? AND value = ?)';
+      conditions.push(name === undefined ? `height ${comparison} ?` : ofEvent);
+      values.push(...(name === undefined ? [Number(height)] : [name, value]));
+      rest = rest.slice(whole.length);
+    }
+    const [where, way] = [conditions.join(' AND '), isDescending ? 'DESC' : 'ASC'];
+    const page = `${where} ORDER BY height ${way}, place ${way} LIMIT ? OFFSET ?`;
+    const [total = 0] = this.#select<number>('txs', where, values, 'count(*)');
+    return { txs: this.#select<StoredTx>('txs', page, [...values, count, from]), total };
+  }
+
+  #select<Row>(table: string, where: string, values: readonly (string | number)[], what = 'json'): Row[] {
+    const statement = this.#database.prepare(`SELECT ${what} AS json FROM ${table} WHERE height <= ? AND ${where}`);
+    return statement.all(this.height, ...values).map((row) => JSON.parse((row as { json: string }).json));
+  }
+}

@@ -1,0 +1,222 @@
+// The part of CometBFT's RPC that clients need to send and to query: JSON-RPC by POST, and the same methods by GET.
+
+import { once } from 'node:events';
+import { createServer, type IncomingMessage } from 'node:http';
+import { setTimeout as pause } from 'node:timers/promises';
+import { z } from 'zod';
+import type { AppNode } from '../../client/index.ts';
+import { type LocalOptions, parse } from '../shared/setup.ts';
+import type { Abci } from './connection.ts';
+import type { Mempool } from './mempool.ts';
+import { type AbciBlock, base64, hashOf, type ResultStore, resultJson, upperHex } from './results.ts';
+
+/** Clients choose their dialect by this. */
+export const VERSIONS = { version: '0.38.27', blockVersion: 11n, p2pVersion: 8n, abciVersion: '2.0.0' };
+const LIMITS = {
+  bodyBytes: 1_000_000,
+  batch: 32,
+  batchBytes: 4 << 20,
+  connections: 900,
+  commitMs: 10_000,
+  perPage: 100,
+};
+/** There is no proposer and no validator. */
+export const NOBODY = new Uint8Array(20);
+
+export interface RpcParts {
+  readonly chainId: string;
+  readonly node: AppNode;
+  readonly query: Abci;
+  readonly mempool: Mempool;
+  readonly store: ResultStore;
+}
+
+/** GET gives bytes, and JSON gives text in this encoding. */
+const bytes = (encoding: 'base64' | 'hex') =>
+  z.union([z.instanceof(Buffer), z.string().transform((text) => Buffer.from(text, encoding))]);
+const text = z.union([z.string(), z.instanceof(Buffer).transform(String)]);
+const whole = z.preprocess((value) => (value === null ? undefined : Number(String(value))), z.int().min(0).optional());
+const ofTx = z.object({ tx: bytes('base64') });
+const ofHeight = z.object({ height: whole.optional() });
+
+const method =
+  <Params>(schema: z.ZodType<Params>, answer: (params: Params, parts: RpcParts) => unknown) =>
+  (params: unknown, parts: RpcParts) =>
+    answer(parse(schema, Array.isArray(params) && params.length === 0 ? {} : (params ?? {}), 'params'), parts);
+
+async function broadcast({ tx }: z.output<typeof ofTx>, { mempool, node }: RpcParts) {
+  const { code, data, log, codespace } = (await mempool.add(tx, node)).check;
+  return { code, data: upperHex(data), log, codespace, hash: hashOf(tx) };
+}
+
+const methods: Record<string, ReturnType<typeof method>> = {
+  health: () => ({}),
+  status: (_, parts) => statusOf(parts),
+  async abci_info(_, { query }) {
+    const { data, version, appVersion, lastBlockHeight, lastBlockAppHash } = await query('info', VERSIONS);
+    const last = { last_block_height: lastBlockHeight, last_block_app_hash: base64(lastBlockAppHash) };
+    return { response: { data, version, app_version: appVersion, ...last } };
+  },
+  abci_query: method(
+    ofHeight.extend({ path: text.default(''), data: bytes('hex').optional(), prove: z.unknown().optional() }),
+    async ({ path, data = new Uint8Array(0), height = 0, prove }, { query }) => {
+      const found = await query('query', { path, data, height: BigInt(height), prove: String(prove) === 'true' });
+      const ops = found.proofOps?.ops.map(({ type, key, data }) => ({ type, key: base64(key), data: base64(data) }));
+      return {
+        response: { ...found, key: base64(found.key), value: base64(found.value), proofOps: ops ? { ops } : null },
+      };
+    },
+  ),
+  broadcast_tx_sync: method(ofTx, broadcast),
+  broadcast_tx_async: method(ofTx, broadcast),
+  broadcast_tx_commit: method(ofTx, async ({ tx }, { mempool, node, store }) => {
+    const { check, left } = await mempool.add(tx, node);
+    const answer = { check_tx: resultJson(check), hash: hashOf(tx) };
+    if (left === undefined) return { ...answer, tx_result: {}, height: '0' };
+    const reason = await Promise.race([
+      left,
+      pause(LIMITS.commitMs, 'timed out waiting for tx to be included in a block'),
+    ]);
+    const found = reason === null ? store.tx(answer.hash) : undefined;
+    if (found === undefined) throw new Error(reason ?? 'the transaction has failed a later CheckTx');
+    return { ...answer, tx_result: found.tx_result, height: found.height };
+  }),
+  tx: method(z.object({ hash: bytes('base64') }), ({ hash }, { store }) => {
+    const found = store.tx(upperHex(hash));
+    if (found === undefined) throw new Error(`tx (${upperHex(hash)}) not found`);
+    return found;
+  }),
+  tx_search: method(
+    z.object({ query: text, page: whole.optional(), per_page: whole.optional(), order_by: text.optional() }),
+    ({ query, page, per_page, order_by }, { store }) => {
+      const count = Math.min(per_page || 30, LIMITS.perPage);
+      const { txs, total } = store.search(query, {
+        from: ((page || 1) - 1) * count,
+        count,
+        isDescending: order_by === 'desc',
+      });
+      return { txs, total_count: String(total) };
+    },
+  ),
+  block: method(ofHeight, ({ height }, parts) => blockJson(blockAt(height, parts), parts)),
+  block_results: method(ofHeight, ({ height }, parts) => {
+    const block = blockAt(height, parts);
+    return {
+      height: String(block.height),
+      txs_results: parts.store.txsAt(block.height).map(({ tx_result }) => tx_result),
+      finalize_block_events: block.events,
+      app_hash: base64(Buffer.from(block.appHash, 'hex')),
+    };
+  }),
+};
+
+function blockAt(height: number | undefined, { store }: RpcParts): AbciBlock {
+  const block = store.block(height ?? store.height);
+  if (block === undefined) throw new Error(`height ${height} is not available; the current height is ${store.height}`);
+  return block;
+}
+
+function statusOf({ chainId, store }: RpcParts) {
+  const { hash = '00', appHash = '', time = 0 } = store.block(store.height) ?? {};
+  const id = upperHex(NOBODY);
+  const names = { id, listen_addr: 'none', network: chainId, moniker: 'synod', channels: '', other: {} };
+  return {
+    node_info: { ...names, version: VERSIONS.version, protocol_version: { p2p: '8', block: '11', app: '0' } },
+    sync_info: {
+      latest_block_hash: hash,
+      // cosmjs refuses an empty one.
+      latest_app_hash: appHash || '00',
+      latest_block_height: String(store.height),
+      latest_block_time: new Date(time).toISOString(),
+      catching_up: false,
+    },
+    validator_info: {
+      address: id,
+      pub_key: { type: 'tendermint/PubKeyEd25519', value: base64(new Uint8Array(32)) },
+      voting_power: '0',
+    },
+  };
+}
+
+/** The fields that only a light client reads are empty. */
+function blockJson({ height, hash, time }: AbciBlock, { chainId, store }: RpcParts) {
+  const idOf = (hash = '') => ({ hash, parts: { total: 1, hash } });
+  const before = store.block(height - 1);
+  const empty = ['last_commit', 'data', 'validators', 'next_validators', 'consensus', 'last_results', 'evidence'];
+  const header = {
+    ...Object.fromEntries(empty.map((name) => [`${name}_hash`, ''])),
+    version: { block: '11' },
+    chain_id: chainId,
+    height: String(height),
+    time: new Date(time).toISOString(),
+    last_block_id: idOf(before?.hash),
+    app_hash: before?.appHash ?? '',
+    proposer_address: upperHex(NOBODY),
+  };
+  const data = { txs: store.txsAt(height).map(({ tx }) => tx) };
+  const last_commit = { height: String(height - 1), round: 0, block_id: idOf(before?.hash), signatures: [] };
+  return { block_id: idOf(hash), block: { header, data, evidence: { evidence: [] }, last_commit } };
+}
+
+/** Returns one call, or a batch. In a URL, bytes are `0xHEX` or `"text"`. */
+async function callsIn(request: IncomingMessage): Promise<unknown> {
+  if (request.method === 'GET') {
+    const { pathname, searchParams } = new URL(request.url ?? '', 'http://host');
+    const decoded = (word: string) =>
+      word.startsWith('0x') ? Buffer.from(word.slice(2), 'hex') : Buffer.from(word.replace(/^"(.*)"$/s, '$1'));
+    const params = Object.fromEntries([...searchParams].map(([name, word]) => [name, decoded(word)]));
+    return { id: -1, method: pathname.slice(1), params };
+  }
+  const chunks: Buffer[] = [];
+  let size = 0;
+  for await (const chunk of request) {
+    size += chunk.length;
+    if (size > LIMITS.bodyBytes) throw new Error(`a request has at most ${LIMITS.bodyBytes} bytes`);
+    chunks.push(chunk);
+  }
+  const calls = JSON.parse(Buffer.concat(chunks).toString());
+  if (Array.isArray(calls) && calls.length > LIMITS.batch) throw new Error(`a batch has at most ${LIMITS.batch} calls`);
+  return calls;
+}
+
+const failure = (id: unknown, code: number, message: string, data: unknown) => ({
+  jsonrpc: '2.0',
+  id,
+  error: { code, message, data: data instanceof Error ? data.message : data },
+});
+
+async function answer(call: unknown, parts: RpcParts) {
+  const { id: given, method: name, params } = Object(call);
+  const id = typeof given === 'string' || typeof given === 'number' ? given : null;
+  if (typeof name !== 'string' || !Object.hasOwn(methods, name))
+    return failure(id, -32_601, 'Method not found', `the methods are ${Object.keys(methods).join(', ')}`);
+  try {
+    return { jsonrpc: '2.0', id, result: await methods[name]?.(params, parts) };
+  } catch (error) {
+    return failure(id, -32_603, 'Internal error', error);
+  }
+}
+
+const jsonOf = (json: unknown): string =>
+  JSON.stringify(json, (_, value) => (typeof value === 'bigint' ? String(value) : value));
+
+async function answerAll(calls: unknown, parts: RpcParts): Promise<string> {
+  if (!Array.isArray(calls)) return jsonOf(await answer(calls, parts));
+  let text = '';
+  for (const call of calls) {
+    if (text.length > LIMITS.batchBytes) throw new Error('the answers are too large for one batch');
+    text += `,${jsonOf(await answer(call, parts))}`;
+  }
+  return `[${text.slice(1)}]`;
+}
+
+export async function serveRpc({ host, port }: LocalOptions, parts: RpcParts): Promise<void> {
+  const server = createServer({ keepAliveTimeout: 120_000 }, async (request, response) => {
+    const text = await callsIn(request)
+      .then((calls) => answerAll(calls, parts))
+      .catch((error) => jsonOf(failure(null, -32_600, 'Invalid Request', error)));
+    response.setHeader('content-type', 'application/json').end(text);
+  });
+  server.maxConnections = LIMITS.connections;
+  await once(server.listen(port, host), 'listening');
+}

@@ -1,0 +1,79 @@
+// The settings of an EVM network, and the genesis block that follows from them (docs/reference/drivers.md).
+
+import { z } from 'zod';
+import { commonSettings, parse, readGenesisFile } from '../shared/setup.ts';
+
+const address = z
+  .string()
+  .regex(/^(0x)?[0-9a-fA-F]{40}$/, 'an address of 40 hex digits')
+  .transform((text) => `0x${text.slice(-40).toLowerCase()}`);
+const hex = z.string().regex(/^0x([0-9a-fA-F]{2})*$/, 'bytes in hex, after 0x');
+const amount = z.string().regex(/^(0x[0-9a-fA-F]{1,64}|\d{1,77})$/, 'a whole number, as a string');
+const account = z.strictObject({
+  balance: amount.default('0'),
+  nonce: amount.optional(),
+  code: hex.optional(),
+  storage: z.record(hex, hex).optional(),
+});
+const alloc = z.record(address, account).default({});
+
+const schema = z
+  .strictObject({
+    ...commonSettings,
+    chainId: z.int().min(1),
+    alloc,
+    gasLimit: z.int().min(1_000_000).max(1_000_000_000).default(60_000_000),
+    feeRecipient: address.default(`0x${'0'.repeat(40)}`),
+  })
+  .refine(({ alloc, genesisSha256 }) => Object.keys(alloc).length > 0 || genesisSha256 !== undefined, {
+    path: ['alloc'],
+    error: 'fund at least one account, since gas is not free',
+  });
+
+export type EvmSettings = z.output<typeof schema>;
+
+export const readSettings = (text: string): EvmSettings => parse(schema, JSON.parse(text), 'settings');
+
+/** The code is that of the EIPs. geth builds no block without the first four. */
+const systemContracts = {
+  // EIP-4788
+  '0x000f3df6d732807ef1319fb7b8bb8522d0beac02':
+    '0x3373fffffffffffffffffffffffffffffffffffffffe14604d57602036146024575f5ffd5b5f35801560495762001fff810690815414603c575f5ffd5b62001fff01545f5260205ff35b5f5ffd5b62001fff42064281555f359062001fff015500',
+  // EIP-2935
+  '0x0000f90827f1c53a10cb7a02335b175320002935':
+    '0x3373fffffffffffffffffffffffffffffffffffffffe14604657602036036042575f35600143038111604257611fff81430311604257611fff9006545f5260205ff35b5f5ffd5b5f35611fff60014303065500',
+  // EIP-7002
+  '0x00000961ef480eb55e80d19ad83579a64c007002':
+    '0x3373fffffffffffffffffffffffffffffffffffffffe1460cb5760115f54807fffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff146101f457600182026001905f5b5f82111560685781019083028483029004916001019190604d565b909390049250505036603814608857366101f457346101f4575f5260205ff35b34106101f457600154600101600155600354806003026004013381556001015f35815560010160203590553360601b5f5260385f601437604c5fa0600101600355005b6003546002548082038060101160df575060105b5f5b8181146101835782810160030260040181604c02815460601b8152601401816001015481526020019060020154807fffffffffffffffffffffffffffffffff00000000000000000000000000000000168252906010019060401c908160381c81600701538160301c81600601538160281c81600501538160201c81600401538160181c81600301538160101c81600201538160081c81600101535360010160e1565b910180921461019557906002556101a0565b90505f6002555f6003555b5f54807fffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff14156101cd57505f5b6001546002828201116101e25750505f6101e8565b01600290035b5f555f600155604c025ff35b5f5ffd',
+  // EIP-7251
+  '0x0000bbddc7ce488642fb579f8b00f3a590007251':
+    '0x3373fffffffffffffffffffffffffffffffffffffffe1460d35760115f54807fffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff1461019a57600182026001905f5b5f82111560685781019083028483029004916001019190604d565b9093900492505050366060146088573661019a573461019a575f5260205ff35b341061019a57600154600101600155600354806004026004013381556001015f358155600101602035815560010160403590553360601b5f5260605f60143760745fa0600101600355005b6003546002548082038060021160e7575060025b5f5b8181146101295782810160040260040181607402815460601b815260140181600101548152602001816002015481526020019060030154905260010160e9565b910180921461013b5790600255610146565b90505f6002555f6003555b5f54807fffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff141561017357505f5b6001546001828201116101885750505f61018e565b01600190035b5f555f6001556074025ff35b5f5ffd',
+  // The factory through which Foundry and others use CREATE2 (EIP-7997).
+  '0x4e59b44847b379578588920ca78fbf26c0b4956c':
+    '0x7fffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffe03601600081602082378035828234f58015156039578182fd5b8082525050506014600cf3',
+};
+
+const forkBlocks = 'homestead eip150 eip155 eip158 eip170 byzantium constantinople petersburg istanbul berlin london';
+const forkTimes = 'shanghai cancun prague osaka';
+const fromStart = (forks: string, unit: string) => Object.fromEntries(forks.split(' ').map((fork) => [fork + unit, 0]));
+/** geth demands a schedule, although no block has blobs. */
+const blobs = { target: 6, max: 9, baseFeeUpdateFraction: 5_007_716 };
+
+/** [DRV-2] Returns geth's genesis file. It names synod's chain, so geth refuses the data of another network. */
+export function genesisOf(settings: EvmSettings, synodChainId: string, file: string | undefined): object {
+  const more = parse(z.object({ alloc }), readGenesisFile(settings.genesisSha256, file), '--genesis');
+  const contracts = Object.entries(systemContracts).map(([at, code]) => [at, { balance: '0', nonce: '1', code }]);
+  return {
+    config: {
+      chainId: settings.chainId,
+      ...fromStart(forkBlocks, 'Block'),
+      ...fromStart(forkTimes, 'Time'),
+      terminalTotalDifficulty: 0,
+      blobSchedule: { cancun: blobs, prague: blobs, osaka: blobs },
+    },
+    difficulty: '0',
+    extraData: synodChainId,
+    gasLimit: String(settings.gasLimit),
+    alloc: { ...more.alloc, ...settings.alloc, ...Object.fromEntries(contracts) },
+  };
+}

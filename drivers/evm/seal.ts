@@ -1,0 +1,166 @@
+// Chooses the transactions of an EVM block. Every member must choose alike, so a change here needs a new version of the driver.
+// geth refuses a whole list if one transaction is invalid. Queues keep a submitter from spoiling the block for the others.
+
+import { sha256 } from '../shared/setup.ts';
+import { hasKnownType } from './encoding.ts';
+import { hex } from './geth.ts';
+import { plausible, type Senders, type Sievable, sieve } from './sieve.ts';
+
+const TRANSACTION_GAS_MIN = 21_000;
+/** From a list geth builds larger blocks than it accepts (EIP-7934). */
+const BLOCK_BYTES_MAX = 7_000_000;
+const QUEUE_BYTES_MAX = 2 << 20;
+const QUEUES_MAX = 256;
+/** Each further slice of a queue is four times as long. So a queue of junk costs one small slice. */
+const FIRST_SLICE = 64;
+
+/** The transactions of one submitter for one block, in hex. */
+export class SubmitterQueue {
+  readonly raws: string[] = [];
+  #bytes = 0;
+
+  /** [DRV-4] Returns the transaction in hex, or null if the queue does not take it. */
+  add(transaction: Uint8Array, gasLimit: number): string | null {
+    const isFull = this.raws.length >= gasLimit / TRANSACTION_GAS_MIN;
+    if (isFull || this.#bytes + transaction.length > QUEUE_BYTES_MAX || !hasKnownType(transaction)) return null;
+    const raw = hex(transaction);
+    this.#bytes += transaction.length;
+    this.raws.push(raw);
+    return raw;
+  }
+}
+
+/** The transactions that were ordered since the last EVM block. */
+export class Backlog {
+  /** In synod's order, each once. */
+  readonly all = new Set<string>();
+  /** By the submitter's key. */
+  readonly queues = new Map<string, SubmitterQueue>();
+
+  add(transaction: Uint8Array, submitter: Uint8Array, gasLimit: number): void {
+    const key = hex(submitter).slice(2);
+    if (!this.queues.has(key) && this.queues.size < QUEUES_MAX) this.queues.set(key, new SubmitterQueue());
+    const raw = this.queues.get(key)?.add(transaction, gasLimit);
+    if (raw) this.all.add(raw);
+  }
+}
+
+/** geth's answer to `testing_buildBlockV1`, as far as it is read. Numbers are in hex. */
+export interface BuiltBlock {
+  readonly executionPayload: Readonly<Record<'blockHash' | 'gasUsed' | 'gasLimit' | 'baseFeePerGas', string>> & {
+    readonly transactions: readonly string[];
+  };
+  readonly executionRequests: unknown;
+}
+
+export const isHalfFull = ({ gasUsed, gasLimit }: Record<'gasUsed' | 'gasLimit', string>): boolean =>
+  2 * Number(gasUsed) >= Number(gasLimit);
+
+export interface Sealing {
+  readonly backlog: Backlog;
+  /** Of the parent block. */
+  readonly number: number;
+  readonly gasLimit: number;
+  readonly senders: Pick<Senders, 'candidatesOf'>;
+  /** Returns null if geth refuses the list. */
+  build(raws: readonly string[]): Promise<BuiltBlock | null>;
+  /** Names a submitter that has wasted work. */
+  blame(key: string): void;
+}
+
+const bytesIn = (raws: readonly string[]): number => raws.reduce((sum, { length }) => sum + length / 2, 0);
+
+/** [DRV-5] Returns the block with all transactions in synod's order if that is valid, and otherwise goes queue by queue. */
+export async function chooseBlock(sealing: Sealing): Promise<BuiltBlock> {
+  const all = [...sealing.backlog.all];
+  const mayFit = all.length <= sealing.gasLimit / TRANSACTION_GAS_MIN && bytesIn(all) <= BLOCK_BYTES_MAX;
+  const whole = mayFit ? await sealing.build(all) : null;
+  if (whole !== null) return whole;
+  const empty = await sealing.build([]);
+  if (empty === null) throw new Error('geth refuses to build an empty block');
+  const draft = new Draft(sealing, empty);
+  const turns = inTurn(sealing).map(([key, { raws }]): Turn => ({ key, raws, read: [], sure: [], isRefused: false }));
+  for (let open = turns, from = 0, size = FIRST_SLICE; open.length > 0 && draft.hasRoom; from += size, size *= 4) {
+    for (const turn of open) {
+      const slice = await sealing.senders.candidatesOf(turn.raws.slice(from, from + size));
+      turn.read = [...turn.read, ...slice];
+      turn.sure = slice.filter(({ isUnsure }) => !isUnsure);
+    }
+    if (open.length === 1 || !(await draft.add(open.flatMap(({ sure }) => sure))))
+      for (const turn of open) turn.isRefused = !(await draft.addWhatFits(turn.sure));
+    open = open.filter(({ key, raws, read, isRefused }) => {
+      const hasMore = raws.length > from + size;
+      const isWaste = isRefused || (hasMore && 2 * plausible(read, draft.baseFee).length < from + size);
+      if (isWaste) sealing.blame(key);
+      return hasMore && !isWaste;
+    });
+  }
+  for (const { key, read } of turns.filter(({ isRefused }) => !isRefused)) {
+    const unsure = read.filter(({ isUnsure }) => isUnsure);
+    const isIn = (draft.hasRoom && (await draft.add(unsure))) || (await draft.add(unsure.slice(0, 1), true));
+    if (!isIn) sealing.blame(key);
+  }
+  return draft.built;
+}
+
+interface Turn {
+  readonly key: string;
+  readonly raws: readonly string[];
+  /** The slices so far, and the sure part of the last one. */
+  read: readonly Sievable[];
+  sure: readonly Sievable[];
+  isRefused: boolean;
+}
+
+/** [DRV-6] The order is new for each pair of blocks, and reversed in the second. So no queue stays behind another. */
+function inTurn({ backlog, number }: Sealing): [string, SubmitterQueue][] {
+  const rank = (key: string) => sha256(`${Math.floor(number / 2)} ${key}`);
+  const sorted = [...backlog.queues].sort(([one], [other]) => rank(one).compare(rank(other)));
+  return number % 2 === 0 ? sorted : sorted.reverse();
+}
+
+/** A valid block that grows. */
+class Draft {
+  built: BuiltBlock;
+  readonly #sealing: Sealing;
+  #taken: readonly Sievable[] = [];
+  /** The last list that geth has refused. */
+  #refused = '';
+
+  constructor(sealing: Sealing, empty: BuiltBlock) {
+    this.#sealing = sealing;
+    this.built = empty;
+  }
+
+  /** In a fuller block, most further tries would fail. */
+  get hasRoom(): boolean {
+    return !isHalfFull(this.built.executionPayload);
+  }
+
+  get baseFee(): bigint {
+    return BigInt(this.built.executionPayload.baseFeePerGas);
+  }
+
+  /** The declared gas may be far above the gas used, so it limits only the second try. */
+  async addWhatFits(candidates: readonly Sievable[]): Promise<boolean> {
+    return (this.hasRoom && (await this.add(candidates))) || this.add(candidates, true);
+  }
+
+  /** Adds the candidates that pass the sieve. Returns false, and changes nothing, if geth refuses them. */
+  async add(candidates: readonly Sievable[], byDeclaredGas = false): Promise<boolean> {
+    const { gasUsed, gasLimit } = this.built.executionPayload;
+    const before = this.#taken.map(({ raw }) => raw);
+    const passed = sieve(this.#taken, candidates, {
+      baseFee: this.baseFee,
+      gas: byDeclaredGas ? Number(gasLimit) - Number(gasUsed) : Number.POSITIVE_INFINITY,
+      bytes: BLOCK_BYTES_MAX - bytesIn(before),
+    });
+    if (passed.length === 0) return true;
+    const raws = [...before, ...passed.map(({ raw }) => raw)];
+    const longer = raws.join() === this.#refused ? null : await this.#sealing.build(raws);
+    if (longer === null) this.#refused = raws.join();
+    else this.#taken = [...this.#taken, ...passed];
+    this.built = longer ?? this.built;
+    return longer !== null;
+  }
+}

@@ -1,0 +1,102 @@
+// The local options and the settings of a driver, and what the commands need to know about it.
+
+import { createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { parseArgs } from 'node:util';
+import { z } from 'zod';
+
+/** Each function throws an Error whose message names the fault and the remedy. */
+export interface DriverSetup {
+  readonly rpcPort: number;
+  /** Protocol parameters of a new network, unless its founders give others. */
+  readonly parameters: Readonly<Record<string, number>>;
+  /** The settings of a network on this machine. */
+  readonly devSettings: object;
+  checkSettings(text: string): unknown;
+  checkProgram(options: LocalOptions): unknown;
+  /** Returns the height of the ledger behind this URL. */
+  heightAt(url: string): Promise<number>;
+  /** Returns the lines that tell a user of `synod dev` how to begin. */
+  welcome(settings: string, url: string): string[];
+}
+
+export interface LocalOptions {
+  /** The address of the users' RPC. */
+  readonly host: string;
+  readonly port: number;
+  /** The file that `genesisSha256` in the settings names. */
+  readonly genesis: string | undefined;
+  readonly anyVersion: boolean;
+  /** The program and its arguments. May be empty. */
+  readonly command: readonly string[];
+}
+
+const USAGE = 'the local options are [--rpc HOST:PORT] [--genesis FILE] [--any-version] [PROGRAM ARGUMENT...]';
+const options = { rpc: { type: 'string' }, genesis: { type: 'string' }, 'any-version': { type: 'boolean' } } as const;
+
+export function readOptions(words: readonly string[], rpcPort: number): LocalOptions {
+  const { tokens } = parseArgs({ args: [...words], options, strict: false, tokens: true });
+  const end = tokens.find(({ kind }) => kind === 'positional')?.index ?? words.length;
+  const unknown = tokens.find((token) => token.index < end && token.kind === 'option' && !(token.name in options));
+  if (unknown !== undefined) throw new Error(`${words[unknown.index]} is unknown before the program; ${USAGE}`);
+  const { values } = parseArgs({ args: words.slice(0, end), options });
+  const [, host, port] = /^\[?(.+?)\]?:(\d{1,5})$/.exec(values.rpc ?? `127.0.0.1:${rpcPort}`) ?? [];
+  if (host === undefined || Number(port) > 65_535) throw new Error(`--rpc ${values.rpc} is no address; ${USAGE}`);
+  const anyVersion = values['any-version'] === true;
+  return { host, port: Number(port), genesis: values.genesis, anyVersion, command: words.slice(end) };
+}
+
+export const commonSettings = {
+  /** For a genesis that is too large for the settings. */
+  genesisSha256: z
+    .string()
+    .regex(/^[0-9a-f]{64}$/)
+    .optional(),
+  /** A quiet chain gets an empty block this often. */
+  idleSeconds: z.int().min(1).max(3_600).default(5),
+};
+
+export function parse<Value>(schema: z.ZodType<Value>, value: unknown, what: string): Value {
+  const { data, error } = schema.safeParse(value);
+  if (error === undefined) return data;
+  const [issue] = error.issues;
+  throw new Error(`${[what, ...(issue?.path ?? [])].join('.')}: ${issue?.message}`);
+}
+
+export const sha256 = (...parts: readonly (Uint8Array | string)[]): Buffer =>
+  parts.reduce((hash, part) => hash.update(part), createHash('sha256')).digest();
+
+/** [DRV-1] Returns the JSON of the file that the settings name, or an empty object if they name none. */
+export function readGenesisFile(genesisSha256: string | undefined, file: string | undefined): object {
+  if (genesisSha256 === undefined && file === undefined) return {};
+  const bytes = file === undefined ? undefined : readFileSync(file);
+  if (bytes !== undefined && sha256(bytes).toString('hex') === genesisSha256) return JSON.parse(bytes.toString());
+  throw new Error(
+    genesisSha256 === undefined
+      ? 'the settings have no genesisSha256; leave out --genesis'
+      : `give the file with the SHA-256 ${genesisSha256} as the local option --genesis`,
+  );
+}
+
+/** [DRV-1] Returns a reader of `block.settings`. A mistake in a switch must not stop the chain, so the first settings apply instead. */
+export function settingsReader<Settings>(first: string, read: (text: string) => Settings): (text: string) => Settings {
+  let last = { text: first, settings: read(first) };
+  return (text) => {
+    try {
+      if (text !== last.text) last = { text, settings: read(text) };
+    } catch (error) {
+      console.error(`the settings of the genesis document apply, since those of the last switch are wrong: ${error}`);
+      last = { text, settings: read(first) };
+    }
+    return last.settings;
+  };
+}
+
+/** Calls a method of JSON-RPC 2.0 over HTTP, and returns its result. */
+export async function callRpc<Result>(url: string, method: string, params: object = []): Promise<Result> {
+  const body = JSON.stringify({ jsonrpc: '2.0', id: 1, method, params });
+  const response = await fetch(url, { method: 'POST', headers: { 'content-type': 'application/json' }, body });
+  const { result, error } = (await response.json()) as { result: Result; error?: { message: string; data?: string } };
+  if (error !== undefined) throw new Error(`${method}: ${error.message} ${error.data ?? ''}`.trim());
+  return result;
+}

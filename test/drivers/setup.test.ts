@@ -1,0 +1,102 @@
+// The options and settings of the drivers, and what the commands say about wrong ones. No real program runs here.
+
+import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { codeHashOf } from '../../daemon/app/code.ts';
+import { appModule, projectPath } from '../../daemon/own-files.ts';
+import { genesisOf as abciGenesis } from '../../drivers/abci/setup.ts';
+import { genesisOf, readSettings } from '../../drivers/evm/genesis.ts';
+import { checkGeth, GETH_VERSIONS } from '../../drivers/evm/geth.ts';
+import { readOptions, settingsReader, sha256 } from '../../drivers/shared/setup.ts';
+import { synod } from '../support/program.ts';
+import { testdir } from '../support/testdir.ts';
+
+const ADDRESS = `0x${'ab'.repeat(20)}`;
+const settings = { chainId: 7, alloc: { [ADDRESS]: { balance: '1' } } };
+const read = (more: object) => readSettings(JSON.stringify({ ...settings, ...more }));
+
+t.test("the driver's options end where the program begins", async (t) => {
+  t.match(readOptions([], 8545), { host: '127.0.0.1', port: 8545, command: { length: 0 } });
+  const options = readOptions(['--rpc', 'a:1', '--any-version', '--rpc=[::1]:9', 'geth', '--rpc', 'x'], 1);
+  t.match(options, { host: '::1', port: 9, anyVersion: true, command: ['geth', '--rpc', 'x'] });
+  t.throws(() => readOptions(['--cache', '9'], 1), /--cache is unknown before the program/);
+  t.throws(() => readOptions(['--rpc', '8545'], 1), /--rpc 8545 is no address/);
+});
+
+t.test('DRV-1: a genesis file must have its hash, and a wrong switch changes nothing', async (t) => {
+  const text = JSON.stringify({ chain_id: 'large', alloc: { ['CD'.repeat(20)]: { balance: '0x2' } } });
+  const file = join(testdir(t, { 'genesis.json': text }), 'genesis.json');
+  const genesisSha256 = sha256(text).toString('hex');
+  const alloc = { [ADDRESS]: { balance: '1' }, [`0x${'cd'.repeat(20)}`]: { balance: '0x2' } };
+  t.match(genesisOf(read({ genesisSha256 }), '0x01', file), { alloc, extraData: '0x01' }, 'DRV-2');
+  t.match(abciGenesis(JSON.stringify({ genesisSha256 }), file), { chain_id: 'large' });
+  t.throws(() => genesisOf(read({ genesisSha256 }), '0x', undefined), /give the file/);
+  t.throws(() => genesisOf(read({ genesisSha256: '0'.repeat(64) }), '0x', file), /give the file/);
+  t.throws(() => genesisOf(read({}), '0x', file), /leave out --genesis/);
+
+  const logged = t.capture(console, 'error', () => {});
+  const settingsOf = settingsReader(JSON.stringify(settings), readSettings);
+  t.equal(settingsOf(JSON.stringify({ ...settings, idleSeconds: 9 })).idleSeconds, 9);
+  t.equal(settingsOf('{"idleSeconds":9}').idleSeconds, 5);
+  t.match(logged(), [{ args: [/settings.chainId/] }]);
+});
+
+t.test('wrong settings are named by their field', async (t) => {
+  t.throws(() => read({ gaslimit: 1 }), /gaslimit/);
+  t.throws(() => read({ alloc: {} }), /settings.alloc: fund at least one/);
+  t.throws(() => read({ alloc: { [ADDRESS]: { balance: 5 } } }), /alloc.0xab\w+.balance/);
+  t.throws(
+    () => abciGenesis('{"consensus_params":{"abci":{"vote_extensions_enable_height":"5"}}}', undefined),
+    /vote ext/,
+  );
+  t.throws(() => abciGenesis('{"initial_height":"100"}', undefined), /initial_height/);
+});
+
+t.test('DRV-3: only a tested geth starts, and no flag opens another namespace', async (t) => {
+  const geth = join(testdir(t), 'geth');
+  const check = (version: string, ...words: string[]) => {
+    writeFileSync(geth, `#!/bin/sh\necho Geth; echo Version: ${version}\n`);
+    chmodSync(geth, 0o755);
+    return checkGeth(readOptions(words, 1));
+  };
+  const tested = `${GETH_VERSIONS[0]}-stable`;
+  await t.resolves(check(tested, geth, '--cache', '64', '--http.corsdomain=*'));
+  await t.rejects(check('1.13.15-stable', geth), /has version 1.13.15-stable.*go install .*--any-version/);
+  await t.rejects(check(`${GETH_VERSIONS[0]}-unstable`, geth), /has version/);
+  await t.resolves(check('1.13.15-stable', '--any-version', geth));
+  for (const flag of ['--http.api', '-ws.api=testing', '--ipcpath=x', '--authrpc.addr', '--override.osaka=9'])
+    await t.rejects(check(tested, geth, flag), /is the driver's to set/, flag);
+  for (const page of ['README.md', 'docs/learn/ethereum.md', '.ci/ledgers'])
+    t.match(readFileSync(projectPath(page), 'utf8'), GETH_VERSIONS[0]!, `${page} names the newest`);
+  t.match(readFileSync(projectPath('docs/reference/drivers.md'), 'utf8'), `are: ${GETH_VERSIONS.join(', ')}.`);
+});
+
+t.test('a command says what is missing before it writes anything', async (t) => {
+  const cwd = testdir(t, { 'evm.json': JSON.stringify(settings) });
+  const run = (...args: string[]) => synod(args, { cwd, env: { PATH: cwd } });
+  const hosts = ['--unsealed', '--hosts', 'a:1,b:1,c:1,d:1', '--app', 'evm'];
+  const issuer = ['--issuer', 'd75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a'];
+  const refusals: [string[], RegExp][] = [
+    [['dev', '--network', 'net', '--app', 'evm'], /geth is not installed; run `go install .*\[driver-unusable\]/],
+    [['dev', '--network', 'net', '--app', 'abci'], /give the program's command/],
+    [
+      ['app', 'serve', 'abci', '--state', 'net', '--socket', 's', '--', 'nothing', '{socket}'],
+      /nothing is not installed/,
+    ],
+    [['init', 'net', ...hosts, '--app-settings', 'evm.json'], /needs a closed chain/], // DRV-11
+    [['init', 'net', ...hosts, ...issuer], /settings.chainId/],
+  ];
+  for (const [args, stderr] of refusals) t.match(await run(...args), { code: 2, stderr }, args.join(' '));
+  t.notOk(existsSync(join(cwd, 'net')));
+  t.match(
+    await synod(['init', 'net', ...hosts, ...issuer, '--app-settings', 'evm.json'], { cwd }),
+    { code: 0 },
+    'with all that it needs',
+  );
+  t.match(JSON.parse(readFileSync(join(cwd, 'net/genesis.json'), 'utf8')), {
+    parameters: { timeDriftMsMax: 2_000 },
+    app: { name: 'evm', code: sha256('synod/evm').toString('hex'), settings: JSON.stringify(settings) },
+  });
+  t.not(codeHashOf(appModule('abci')), codeHashOf(appModule('evm')));
+});

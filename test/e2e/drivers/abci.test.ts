@@ -1,0 +1,167 @@
+// Stock ABCI programs in production: a liar, kills under load, a power failure, and a backup.
+// Suite: long, 100 s.
+
+import { execFileSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { setTimeout as pause } from 'node:timers/promises';
+import t, { type Test } from 'tap';
+import { hashOf } from '../../../drivers/abci/results.ts';
+import { callRpc, sha256 } from '../../../drivers/shared/setup.ts';
+import { HONEST, LedgerNet, LIAR, MEMBERS } from '../../support/ledgers/ledger-net.ts';
+import { installTools, needs } from '../../support/ledgers/programs.ts';
+
+t.setTimeout(0);
+
+type Found = { height: string; tx_result: { code: number } };
+const find = (url: string, tx: Uint8Array) =>
+  callRpc<Found>(url, 'tx', { hash: Buffer.from(hashOf(tx), 'hex').toString('base64') });
+
+/** Sends again until the transaction is executed, and returns its height. */
+async function send(net: LedgerNet, name: string, tx: Uint8Array): Promise<string> {
+  let height = '';
+  await net.until(`a result at ${name}`, async () => {
+    const found = await find(net.rpc(name), tx).catch(() =>
+      callRpc<Found>(net.rpc(name), 'broadcast_tx_commit', { tx: Buffer.from(tx).toString('base64') }),
+    );
+    ({ height } = found);
+    return found.tx_result.code === 0;
+  });
+  return height;
+}
+
+/** `next` makes a user's next transaction. Returns the number of those that were executed. */
+async function underKills(t: Test, net: LedgerNet, users: number, next: () => Promise<Uint8Array>): Promise<number> {
+  const liar = await net.liar();
+  const junk = [Buffer.from('malformed'), Buffer.from('a=b=c'), Buffer.of(0)];
+  const [good, { rpc }] = [await next(), net];
+  const { height } = await liar.submitBundle([junk[0]!, good, ...junk.slice(1)]);
+  const { results } = await net.get('node-1', `results/${height}`);
+  const verdicts = results.map((each: unknown) => each === 'applied');
+  t.same(verdicts, [false, true, false, false], 'DRV-9: only the malformed transactions fail');
+  await net.get('node-1', `results/${(await liar.submitBundle([good])).height}`);
+  t.match(
+    await find(rpc('node-1'), good),
+    { height: String(height), tx_result: { code: 0 } },
+    'DRV-10: the first stands',
+  );
+
+  const executed = new Map([[good, String(height)]]);
+  let isOver = false;
+  const load = Array.from({ length: users }, async (_, index) => {
+    while (!isOver) {
+      const tx = await next();
+      executed.set(tx, await send(net, HONEST[index % HONEST.length]!, tx));
+      if (liar.writable) liar.submitBundle(junk).catch(() => undefined);
+      await pause(100);
+    }
+  });
+  await net.kill(LIAR, ['replica']);
+  net.isLying = true;
+  net.up(LIAR);
+  const goesOn = (wanted = executed.size + 2 * users) => net.until('more results', async () => executed.size >= wanted);
+  await net.torment(goesOn).finally(() => {
+    isOver = true;
+  });
+  await Promise.all(load);
+  await net.agree();
+  for (const name of MEMBERS) {
+    const heights = [];
+    for (const tx of executed.keys()) heights.push((await find(rpc(name), tx)).height);
+    t.same(heights, [...executed.values()], `${name} has all ${executed.size} results, each in its block`);
+    t.notMatch(net.supervisors.get(name)!.stdout, /panic/);
+  }
+  await net.ok('backup', 'net/node-1', '--out', 'backup', '--with-log');
+  const { stdout } = await net.ok('backup', '--check', 'backup');
+  t.match(stdout, /would restore blocks 1 to .*\(certified at height/, 'a fresh program reaches that hash');
+  return executed.size;
+}
+
+async function start(net: LedgerNet, settings: object, options: string[]): Promise<void> {
+  await net.found({ app: 'abci', settings, options });
+  for (const name of MEMBERS) net.up(name);
+  await net.grant(await net.ungranted());
+  await net.agree();
+}
+
+async function keysAndValues(t: Test, command: string[]): Promise<LedgerNet> {
+  const net = new LedgerNet(t);
+  await start(net, {}, command);
+  let count = 0;
+  await underKills(t, net, 6, async () => Buffer.from(`k${++count}=v${count}`));
+  for (const name of MEMBERS) {
+    const data = Buffer.from(`k${count}`).toString('hex');
+    const found = await callRpc(net.rpc(name), 'abci_query', { path: '/store', data });
+    t.match(found, { response: { value: Buffer.from(`v${count}`).toString('base64') } });
+  }
+  return net;
+}
+
+t.test("CometBFT's kvstore, over TCP", needs('abci-cli'), async (t) => {
+  const net = await keysAndValues(t, 'abci-cli kvstore --address tcp://127.0.0.1:{port} --persist {dir}'.split(' '));
+  const url = net.rpc('node-1');
+  t.match(await callRpc(url, 'broadcast_tx_sync', { tx: 'bm8=' }), { code: 2 }, 'CheckTx refuses');
+  const search = (query: string, more = {}) => callRpc(url, 'tx_search', { query, ...more });
+  t.match(await search("app.key='k2' AND tx.height>=1"), { total_count: '1' });
+  t.match(await search("app.noindex_key='index is working'"), { total_count: '0' });
+  t.match(await search('tx.height > 0', { per_page: '2', page: '2' }), { txs: { length: 2 } });
+  await t.rejects(search("app.key='a' OR 1=1"), /a query has/);
+  await t.rejects(callRpc(url, 'block', { height: '999999' }), /not available/);
+  await t.rejects(callRpc(url, 'constructor'), /Method not found/);
+  for (const body of ['{', 'null', `[${'0,'.repeat(99)}0]`])
+    t.match(await (await fetch(url, { method: 'POST', body })).json(), { error: { code: Number } }, body.slice(0, 9));
+});
+
+// It panics at a wrong height, and at a malformed transaction.
+t.test("CometBFT's strict e2e application", needs('cometbft-e2e'), async (t) => {
+  const config = 'chain_id = "test"\\nlisten = "{socket}"\\ndir = "{dir}"\\n';
+  await keysAndValues(t, ['sh', '-c', `printf '${config}' > {dir}/app.toml && exec cometbft-e2e {dir}/app.toml`]);
+});
+
+t.test('an application of the Cosmos SDK, with cosmjs', needs('cosmos-app'), async (t) => {
+  const net = new LedgerNet(t);
+  installTools(net.dir);
+  const require = createRequire(net.path('package.json'));
+  const { SigningStargateClient, StargateClient } = require('@cosmjs/stargate');
+  const wallet = await require('@cosmjs/proto-signing').DirectSecp256k1HdWallet.fromMnemonic(
+    `${'test '.repeat(11)}junk`,
+  );
+  const [{ address }] = await wallet.getAccounts();
+  const genesis = `{"chain_id":"cosmos-test","app_state":${execFileSync('cosmos-app', ['genesis', address])}}`;
+  writeFileSync(net.path('cosmos.json'), genesis);
+  const options = ['--genesis', 'cosmos.json', 'cosmos-app', 'serve', '{socket}', '{dir}'];
+  await start(net, { genesisSha256: sha256(genesis).toString('hex') }, options);
+
+  const client = await SigningStargateClient.connectWithSigner(net.rpc('node-1'), wallet, {
+    broadcastPollIntervalMs: 100,
+  });
+  const friend = 'cosmos1pkptre7fdkl6gfrzlesjjvhxhlc3r4gmmk8rs6';
+  const [amount, fee] = [[{ denom: 'stake', amount: '1' }], { amount: [], gas: '200000' }];
+  const { code, height, transactionHash } = await client.sendTokens(address, friend, amount, fee);
+  t.equal(code, 0);
+  t.match(await client.searchTx(`transfer.recipient='${friend}'`), [{ hash: transactionHash }]);
+  t.match(await client.getBlock(height), { header: { chainId: 'cosmos-test' }, txs: { length: 1 } });
+  let { accountNumber, sequence } = await client.getSequence(address);
+  const message = {
+    typeUrl: '/cosmos.bank.v1beta1.MsgSend',
+    value: { fromAddress: address, toAddress: friend, amount },
+  };
+  const next = async (): Promise<Uint8Array> => {
+    const signed = await client.sign(address, [message], fee, '', {
+      accountNumber,
+      sequence: sequence++,
+      chainId: 'cosmos-test',
+    });
+    return require('cosmjs-types/cosmos/tx/v1beta1/tx').TxRaw.encode(signed).finish();
+  };
+  const burst = [];
+  while (burst.length < 100) burst.push(await next());
+  // Blocks are committed meanwhile, so this needs the pending transactions to be checked again.
+  for (const tx of burst) await client.broadcastTxSync(tx);
+  await net.until('the burst', async () => (await client.getSequence(address)).sequence === sequence);
+  const executed = 1 + burst.length + (await underKills(t, net, 1, next));
+  for (const name of MEMBERS)
+    t.match(await (await StargateClient.connect(net.rpc(name))).getBalance(friend, 'stake'), {
+      amount: String(executed),
+    });
+});

@@ -1,0 +1,59 @@
+// The commands and files of docs/learn/ethereum.md and docs/learn/abci.md, with the real programs and tools.
+// Suite: long, 60 s.
+
+import { execFile } from 'node:child_process';
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import t, { type Test } from 'tap';
+import { projectPath } from '../../../daemon/own-files.ts';
+import { installTools, needs, shortFolder } from '../../support/ledgers/programs.ts';
+import { Program, program, synod } from '../../support/program.ts';
+
+t.setTimeout(0);
+
+/** Returns the output of `synod dev`, and that of the page's commands. Pinned packages stand in for `npm install`. */
+async function follow(t: Test, page: string) {
+  const guide = readFileSync(projectPath(`docs/learn/${page}.md`), 'utf8');
+  const cwd = shortFolder(t, () => dev.child.kill('SIGINT') && dev.ended);
+  const dev = new Program(/^synod (dev .*)/m.exec(guide)![1]!.split(' '), { cwd });
+  installTools(cwd);
+  symlinkSync(projectPath('.'), join(cwd, 'node_modules/synod'));
+  for (const [, name, code] of guide.matchAll(/```\w+\n\/\/ (\S+)\n(.*?)```/gs)) writeFileSync(join(cwd, name!), code!);
+  for (const end = performance.now() + 240_000; !/^ready$/m.test(dev.stdout); await pause(100))
+    if (dev.child.exitCode !== null || performance.now() > end) throw new Error(dev.stdout + dev.stderr);
+  const pinned = JSON.parse(readFileSync(join(cwd, 'package.json'), 'utf8')).dependencies;
+  const commands = [...guide.matchAll(/```sh\n(.*?)```/gs)].map(([, lines]) => lines).join('');
+  for (const name of /^npm install (.*)/m.exec(commands)![1]!.split(' ')) t.ok(pinned[name], `${name} is pinned`);
+  const script = [
+    `set -e; synod() { "${process.execPath}" "${program}" "$@"; }`,
+    commands
+      .replace(/^npm .*/gm, '')
+      .replace(/http:\/\/127\.0\.0\.1:\d+/, /^RPC: (\S+)/m.exec(dev.stdout)![1]!)
+      // On a busy machine the verdict may be "slow".
+      .replace(/^synod why .*/m, '$& || true'),
+  ];
+  const { stdout } = await promisify(execFile)('bash', ['-c', script.join('\n')], { cwd, timeout: 480_000 });
+  dev.child.kill('SIGINT');
+  t.match(await dev.ended, { code: 0 });
+  t.notMatch(dev.stdout, /has not closed|is restarted/, 'APP-42: the programs have stopped cleanly');
+  return { cwd, started: dev.stdout, stdout };
+}
+
+t.test('from nothing to a token, and a balance that is proved offline', needs('geth'), async (t) => {
+  const { cwd, started, stdout } = await follow(t, 'ethereum');
+  t.match(started, /^RPC: (http\S+ *){4}\nchain id: 1337\nfunded accounts:\n( {2}0x.* ETH\n){10}/m);
+  t.match(stdout, /^250$/m, 'cast reads what ethers has deployed');
+  t.match(stdout, /proved: the account 0x\w{40} has 0 wei and the nonce 1,\n {2}its slot 0x\w+ holds 0xfa,/, 'DRV-8');
+  const proof = JSON.parse(readFileSync(join(cwd, 'bob.proof'), 'utf8'));
+  writeFileSync(join(cwd, 'lie'), JSON.stringify({ ...proof, proof: proof.proof.replace(/81fa$/, '81fb') }));
+  t.match(await synod(['verify', 'lie', '--network', 'net'], { cwd }), { code: 3, stderr: /\[value-unproven\]/ });
+});
+
+t.test('from an ABCI application to a network', needs('abci-cli'), async (t) => {
+  const { stdout } = await follow(t, 'abci');
+  t.match(stdout, /"tx_result":\{"code":0/);
+  t.match(stdout, '"value":"c2F0b3NoaQ=="');
+  t.match(stdout, /block \d+ has city=lisbon, and the search finds 1/);
+});

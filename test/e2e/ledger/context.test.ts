@@ -1,0 +1,88 @@
+// What `open` gives to every application: settings, local options, a program, and a way to submit.
+// Suite: long, 15 s.
+
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { AppProcess } from '../../../daemon/app/app-process.ts';
+import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { Program } from '../../support/program.ts';
+import { testdir } from '../../support/testdir.ts';
+
+t.setTimeout(0);
+
+const application = `
+  import { writeFileSync, writeSync } from 'node:fs';
+  export default class {
+    seen = [];
+    async open(chain) {
+      this.chain = chain;
+      if (chain.options[0] === 'sh') await chain.start(chain.options);
+      if (chain.node) void this.submit(chain);
+      return { height: 0, hash: new Uint8Array(32) };
+    }
+    async submit({ node, options, settings }) {
+      const texts = Array.from({ length: 2500 }, (_, i) => options[0] + ' ' + i);
+      texts.splice(7, 0, 'x'.repeat(140000), '');
+      const fates = await Promise.all(texts.map((text) => node.submit(Buffer.from(text)).catch(({ code }) => code)));
+      this.report = { settings, refused: fates.filter((fate) => typeof fate === 'string'), last: fates.at(-1), tick: await node.tick() };
+    }
+    execute({ height, transactions, submitters }) {
+      transactions.forEach((each, i) => this.seen.push([Buffer.from(each).toString(), Buffer.from(submitters[i]).toString('hex', 0, 8), height]));
+      return { height, hash: new Uint8Array(32) };
+    }
+    query(path) {
+      if (path === 'fail') this.chain.fail('the pool is gone');
+      if (path === 'forge') writeSync(3, Buffer.concat([Buffer.of(0, 0, 0, 23, 0, 0, 0, 23), Buffer.from('{"submit":{"$bytes":0}}')]));
+      const own = this.seen.filter(([text]) => text.startsWith(this.chain.options[0]));
+      return { value: Buffer.from(JSON.stringify({ ...this.report, own, keys: new Set(this.seen.map(([, key]) => key)).size })) };
+    }
+    close() { writeFileSync(this.chain.directory + '/order', 'close '); }
+  }`;
+
+t.test('APP-39 APP-40: each application submits in order, under its own key', async (t) => {
+  const net = new EpochNet(t, testdir(t, { 'app.mjs': application, 'settings.json': '{ "fee": 1 }' }));
+  const args = ['--network', 'net', '--app', 'app.mjs', '--app-settings', 'settings.json', '--', 'n{replica}'];
+  const dev = new Program(['dev', ...args], { cwd: net.dir });
+  t.teardown(() => void dev.child.kill('SIGKILL'));
+  let found:
+    | { own: [text: string, key: string, height: number][]; tick?: number; last: number; keys: number }
+    | undefined;
+  await net.eventually('all is ordered', async () => {
+    const answer = await Promise.resolve()
+      .then(async () => (await fetch(`${net.api('node-2')}/v1/query/report`)).json() as Promise<{ value?: string }>)
+      .catch(() => null);
+    found = answer?.value ? JSON.parse(Buffer.from(answer.value, 'hex').toString()) : undefined;
+    return found?.tick !== undefined && found.keys === 4 && found.own.length === 2_500;
+  });
+  const { own, last, tick } = found!;
+  t.match(found, { settings: '{"fee":1}', refused: ['too-large', 'malformed'] });
+  t.strictSame(
+    own.map(([text]) => text),
+    own.map((_, index) => `n2 ${index}`),
+  );
+  t.equal(new Set(own.map(([, key]) => key)).size, 1);
+  t.ok(own.at(-1)![2] === last && tick! > last, 'the heights are true, and a tick makes a block');
+  dev.child.kill('SIGINT');
+  await dev.ended;
+});
+
+t.test('APP-42: a program is watched, and stopped after `close`', async (t) => {
+  const directory = testdir(t, { 'app.mjs': application });
+  const chain = { chainId: new Uint8Array(32), name: 'test', directory };
+  const script = `cd '${directory}'; trap 'echo term >> order; exit' TERM; : > runs; until [ -e ends ]; do sleep 0.05; done; echo no space >&2; exit 7`;
+  const start = (options = ['sh', '-c', script]) =>
+    AppProcess.start({ module: join(directory, 'app.mjs'), chain, options, output: () => {}, callMsMax: 600_000 });
+  let app = await start();
+  await new EpochNet(t, directory).eventually('the trap is set', async () => existsSync(join(directory, 'runs')));
+  t.equal(await app.close(), null);
+  t.equal(readFileSync(join(directory, 'order'), 'utf8'), 'close term\n');
+  app = await start();
+  writeFileSync(join(directory, 'ends'), '');
+  t.match((await app.ended).message, /no space sh has ended with 7/);
+  for (const [path, reason] of Object.entries({ fail: /the pool is gone/, forge: /submission comes out of turn/ })) {
+    app = await start([]);
+    app.query(path, new Uint8Array(0)).catch(() => undefined);
+    t.match((await app.ended).message, reason, path);
+  }
+});

@@ -1,0 +1,207 @@
+// A network with a driver, as in production: founded by many hands, closed, and with a supervisor beside each node.
+
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import type { Test } from 'tap';
+import { childOf } from '../../../bench/harness/process-stats.ts';
+import { freePortRange } from '../../../cli/shared/ports.ts';
+import { type Client, chainIdOf, connect } from '../../../client/index.ts';
+import { toHex } from '../../../crypto/bytes.ts';
+import { modulePath } from '../../../daemon/own-files.ts';
+import { loadKey } from '../../../keys/keystore.ts';
+import { Dice, seedOf } from '../../../sim/random.ts';
+import { EpochNet, GENESIS } from '../hosts/epoch-net.ts';
+import { Program } from '../program.ts';
+import { shortFolder } from './programs.ts';
+
+export const MEMBERS = ['node-0', 'node-1', 'node-2', 'node-3'];
+/** It leads the first view. */
+export const LIAR = 'node-0';
+export const HONEST = MEMBERS.slice(1);
+export const PATIENCE_MS = 240_000;
+const KINDS = ['replica', 'supervisor', 'driver', 'program'] as const;
+
+export interface LedgerPlan {
+  readonly app: 'evm' | 'abci';
+  readonly settings: object;
+  /** The local options, without `--rpc`. */
+  readonly options: readonly string[];
+}
+
+export class LedgerNet extends EpochNet {
+  readonly supervisors = new Map<string, Program>();
+  readonly dice: Dice;
+  /** While this is set, the liar's replica shows different blocks to different members. */
+  isLying = false;
+  #plan!: LedgerPlan;
+  #port = 0;
+  readonly #clients: Client[] = [];
+
+  constructor(t: Test) {
+    super(
+      t,
+      shortFolder(t, () => this.#end()),
+    );
+    const seed = Number(process.env.SYNOD_SEED ?? Date.now() % 1e6);
+    t.comment(`SYNOD_SEED=${seed}`);
+    this.dice = new Dice(seedOf(seed));
+  }
+
+  path = (...parts: string[]): string => join(this.dir, ...parts);
+  rpc = (name: string): string => `http://127.0.0.1:${this.#port + 10 + Number(name.at(-1))}`;
+  until = (what: string, condition: () => Promise<unknown>): Promise<void> =>
+    this.eventually(what, () => condition().then(Boolean, () => false), PATIENCE_MS);
+
+  get genesis(): Buffer {
+    return readFileSync(this.path('net/genesis.json'));
+  }
+
+  async get(name: string, route: string) {
+    return JSON.parse(await (await fetch(`${this.api(name)}/v1/${route}`)).text());
+  }
+
+  async found(plan: LedgerPlan): Promise<void> {
+    const { ok } = this;
+    this.#plan = plan;
+    this.#port = await freePortRange('127.0.0.1', 15);
+    mkdirSync(this.path('net'));
+    writeFileSync(this.path('settings.json'), JSON.stringify(plan.settings));
+    await Promise.all(['issuer', ...MEMBERS].map((name) => ok('keys', 'generate', `${name}.key`, '--unsealed')));
+    const each = (work: (name: string, index: number) => Promise<unknown>) => Promise.all(MEMBERS.map(work));
+    await each((name, index) => {
+      const party = ['--party', name, '--address', `ws://127.0.0.1:${this.#port + index}`, '--operator', `${name}.key`];
+      return ok('keys', 'generate', `net/${name}`, ...party, '--unsealed');
+    });
+    await ok(
+      ...['genesis', 'assemble', ...MEMBERS.map((name) => `net/${name}/party.json`), '--out', 'net/genesis.json'],
+      ...['--name', 'test', '--app', plan.app, '--app-settings', 'settings.json', '--issuer', 'issuer.key'],
+      ...['--param', 'viewTimeoutMs=3000', '--param', 'checkpointInterval=16'],
+    );
+    await each(async (name, index) => {
+      const [listen, http] = [index, 5 + index].map((offset) => `127.0.0.1:${this.#port + offset}`);
+      const own = ['--party', `net/${name}`, '--listen', listen!, '--http', http!];
+      await ok('genesis', 'accept', 'net/genesis.json', '--chain', toHex(chainIdOf(this.genesis)), ...own);
+      this.#attach(name);
+    });
+  }
+
+  /** Starts an observer with a new key and no state. */
+  async join(name: string): Promise<void> {
+    mkdirSync(this.path('net', name));
+    await this.ok('keys', 'generate', `net/${name}/replica.key`, '--unsealed');
+    const at = (offset: number) => ({ host: '127.0.0.1', port: this.#port + offset });
+    const peers = Object.fromEntries(MEMBERS.map((member, index) => [member, `ws://127.0.0.1:${this.#port + index}`]));
+    const files = { genesis: '../genesis.json', key: 'replica.key', dataDir: 'data' };
+    writeFileSync(
+      this.path('net', name, 'config.json'),
+      JSON.stringify({ ...files, member: name, peers, listen: at(4), http: at(9) }),
+    );
+    this.#attach(name);
+    this.up(name, '--observe');
+  }
+
+  /** Gives a node its supervisor, and lets the test read. */
+  #attach(name: string): void {
+    const config = this.config(name);
+    const more = { appSocket: this.path(`${name}.sock`), reading: 'open', recorderMiB: 0 };
+    const http = { ...config.http, roles: { read: { access: 'open' }, submit: { access: 'open' } } };
+    writeFileSync(this.path('net', name, 'config.json'), JSON.stringify({ ...config, ...more, http }));
+  }
+
+  /** Starts the processes of a node that do not run. The nodes keep as few blocks as they can. */
+  up = (name: string, ...flags: string[]): void => {
+    const { app, options } = this.#plan;
+    const isGone = (each?: Program) => each === undefined || (each.child.exitCode ?? each.child.signalCode) !== null;
+    const serve = ['app', 'serve', app, '--state', `${name}.state`, '--socket', `${name}.sock`, '--'];
+    const rpc = ['--rpc', this.rpc(name).slice('http://'.length)];
+    // A killed driver leaves its temporary folder behind.
+    const place = { cwd: this.dir, env: { TMPDIR: this.dir } };
+    if (isGone(this.supervisors.get(name)))
+      this.supervisors.set(name, new Program([...serve, ...rpc, ...options], place));
+    if (!isGone(this.nodes.get(name))) return;
+    const lie = name === LIAR && this.isLying ? ['equivocates'] : [];
+    const main = modulePath(lie.length > 0 ? 'test/support/lying-replica.ts' : 'test/support/hosts/short-log.ts');
+    const args = [...lie, `net/${name}/config.json`, ...flags];
+    this.nodes.set(name, new Program(args, { cwd: this.dir, main, input: null }));
+  };
+
+  /** Returns the key that each member's node names as lacking a grant. */
+  async ungranted(): Promise<string[]> {
+    const keyOf = async (name: string): Promise<string> => (await this.get(name, 'why')).app?.ungranted;
+    for (const name of MEMBERS) await this.until(`${name} names its application's key`, () => keyOf(name));
+    return Promise.all(MEMBERS.map(keyOf));
+  }
+
+  async grant(keys: readonly string[]): Promise<void> {
+    for (const key of keys) await this.ok('grant', 'add', key, '--key', 'issuer.key', '--network', 'net/node-1');
+  }
+
+  /** Returns a client with the key of the liar's application. */
+  async liar(): Promise<Client> {
+    const passphrase = { from: 'environment', name: 'NONE' } as const;
+    const { secret } = await loadKey({ path: this.path('net', LIAR, 'replica.key'), passphrase });
+    const replicas = MEMBERS.map((name) => ({ name, url: `ws://127.0.0.1:${this.config(name).listen.port}` }));
+    const options = { connectTimeoutMs: PATIENCE_MS };
+    const client = await connect({ genesis: this.genesis, replicas, key: secret.derive('application'), options });
+    this.#clients.push(client);
+    return client;
+  }
+
+  /** Kills processes of a node, and resolves when the test's own children among them are gone. */
+  async kill(name: string, kinds: readonly (typeof KINDS)[number][] = KINDS): Promise<void> {
+    const own = { replica: this.nodes.get(name), supervisor: this.supervisors.get(name) };
+    const driver = childOf(own.supervisor?.child.pid);
+    const pids = { driver, program: childOf(driver) };
+    for (const kind of kinds) {
+      if (kind === 'replica' || kind === 'supervisor') own[kind]?.child.kill('SIGKILL');
+      else if (pids[kind] !== undefined) killIfThere(pids[kind]);
+    }
+    await Promise.all(kinds.map((kind) => (kind === 'replica' || kind === 'supervisor') && own[kind]?.ended));
+  }
+
+  /** Kills one process of each kind, at random moments, and then all at once. `goesOn` waits until users are served again. */
+  async torment(goesOn: () => Promise<void>): Promise<void> {
+    for (const kind of [...KINDS, this.dice.pick(KINDS)]) {
+      const victim = this.dice.pick(MEMBERS);
+      await pause(this.dice.pick([0, 130, 370, 610, 890]));
+      await this.kill(victim, [kind]);
+      this.up(victim);
+      await goesOn();
+    }
+    await Promise.all(MEMBERS.map((name) => this.kill(name)));
+    this.isLying = false;
+    for (const name of MEMBERS) this.up(name);
+    await goesOn();
+  }
+
+  /** Waits until these nodes state one application hash, at a height that is new. */
+  async agree(names: readonly string[] = MEMBERS): Promise<void> {
+    await this.until('one application hash', async () => {
+      const heights = await Promise.all(names.map(async (name) => (await this.status(name))!.height));
+      const stated = await Promise.all(names.map((name) => this.get(name, `statements/${Math.max(...heights)}`)));
+      return stated.every(({ hash }) => hash !== undefined && hash === stated[0].hash);
+    });
+  }
+
+  /** Has a change signed by three operators, and ordered. */
+  async decide(...args: string[]): Promise<void> {
+    // The plan needs a report of each member, which may be late.
+    await this.until('a plan', () => this.ok(...args, '--network', 'net/node-1', '--out', 'change.json'));
+    for (const name of HONEST) await this.ok('control', 'sign', 'change.json', '--key', `${name}.key`, ...GENESIS);
+    await this.submit('node-1', 'change.json');
+  }
+
+  async #end(): Promise<void> {
+    await Promise.all(this.#clients.map((client) => client.close()));
+    await Promise.all([...this.supervisors.keys()].map((name) => this.kill(name)));
+  }
+}
+
+function killIfThere(pid: number): void {
+  try {
+    process.kill(pid, 'SIGKILL');
+  } catch {
+    // It has just ended.
+  }
+}
