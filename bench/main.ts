@@ -11,6 +11,7 @@ import { measureCapacity } from './capacity.ts';
 import { type CatchUpResult, measureCatchUp } from './catch-up.ts';
 import { type DelaysResult, measureDelays } from './delays.ts';
 import { type EpochsResult, measureEpochs } from './epochs.ts';
+import { measureEvm } from './evm.ts';
 import { type FailoverResult, measureFailover } from './failover.ts';
 import { MEMBER_ATTACKS, type MemberAttack } from './faulty-member.ts';
 import { drawResults } from './figures.ts';
@@ -39,6 +40,7 @@ const parts = [
   'crowd',
   'application',
   'capacity',
+  'evm',
   ...SWEEPS,
 ] as const;
 const skippedInHaste: readonly string[] = [
@@ -163,12 +165,15 @@ async function bench(options: Options): Promise<void> {
     say('capacity');
     process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
   }
+  // It needs geth, so it runs only if it is named.
+  if (only?.includes('evm')) process.stdout.write(`${await measureEvm(seconds, say)}\n\n`);
   if (wants('member'))
     process.stdout.write(
       `${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, { seconds, viewTimeoutMs }, say)}\n\n`,
     );
   // Those tables need no floors.
-  if (only?.every((part) => ['capacity', 'member', ...SWEEPS].includes(part)) && options.json === undefined) return;
+  if (only?.every((part) => ['capacity', 'member', 'evm', ...SWEEPS].includes(part)) && options.json === undefined)
+    return;
   say('floors');
   const floors = await inDirectory((directory) =>
     measureFloors({

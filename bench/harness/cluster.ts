@@ -11,6 +11,7 @@ import { fetchStatus, type NodeStatus } from '../../cli/shared/replica-http.ts';
 import type { Address, NodeConfigDocument } from '../../daemon/config.ts';
 import { modulePath } from '../../daemon/own-files.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
+import type { AppVersion } from '../../protocol/chain/app.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { type Host, hostAndPort, onLoopback } from './hosts.ts';
 import { type Usage, usageOf } from './process-stats.ts';
@@ -36,6 +37,8 @@ export interface ClusterOptions {
   /** Sizes of the flight recorders, assigned to the replicas in rotation. Empty: the default. */
   readonly recorderMiB: readonly number[];
   readonly limits?: NodeConfigDocument['limits'];
+  /** The application that the genesis document names. */
+  readonly app?: AppVersion | undefined;
   /** More arguments for `synod start`. */
   readonly args?: readonly string[];
   /** A module that each replica loads first. */
@@ -103,7 +106,7 @@ export class BenchCluster {
       // 500 transactions of 1 KiB are one bundle; all else is the default.
       const bundles = hosts === options.replicas ? {} : { bundleBytesMax: 524_288 };
       const parameters = { ...bundles, ...(viewTimeoutMs === null ? {} : { viewTimeoutMs }) };
-      const plan = { directory: join(root, 'net'), name: 'bench', protocol, parameters };
+      const plan = { directory: join(root, 'net'), name: 'bench', protocol, parameters, app: options.app };
       const replicas = hosts.map(({ listen, api }, i) => ({
         name: `node-${i}`,
         listen,
@@ -192,6 +195,10 @@ export class BenchCluster {
     };
   }
 
+  pidOf(name: string): number | undefined {
+    return this.#processes.pidOf(name);
+  }
+
   usage(): ReadonlyMap<string, Usage> {
     const found = new Map<string, Usage>();
     for (const name of this.#started) {
@@ -215,7 +222,7 @@ export class BenchCluster {
 
 const urlOf = (address: Address): string => `ws://${hostAndPort(address)}`;
 
-function setField(config: string, name: keyof NodeConfigDocument, value: unknown): void {
+export function setField(config: string, name: keyof NodeConfigDocument, value: unknown): void {
   const document: object = JSON.parse(readFileSync(config, 'utf8')); // written a line ago
   writeFileSync(config, JSON.stringify({ ...document, [name]: value }));
 }
