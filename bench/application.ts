@@ -8,12 +8,11 @@ import { modulePath } from '../daemon/own-files.ts';
 import { BenchCluster } from './harness/cluster.ts';
 import { median } from './harness/histogram.ts';
 import { pause } from './harness/task.ts';
+import { ACCOUNTS, idOf } from './unsigned-accounts.ts';
 
-const ACCOUNTS = 1_000;
 const BUNDLE = 500;
 const OUTSTANDING = 48;
 const PATIENCE_MS = 300_000;
-const idOf = (index: number) => (index % ACCOUNTS).toString(16).padStart(64, '0');
 
 export async function measureApplication(seconds: number): Promise<string> {
   const bare = await measure(seconds, false);
@@ -79,12 +78,12 @@ async function measure(seconds: number, withApplication: boolean): Promise<{ rat
 
 /** Waits until the application has reached the height. Throws unless it has applied every transfer of the last sender. */
 async function executed(url: string, height: number, sent: number): Promise<void> {
-  const query = `${url}/v1/query/state?data=${Buffer.from(idOf(sent - 1)).toString('hex')}&height=${height}`;
+  const query = `${url}/v1/query/state?data=${Buffer.from(`nonce/${idOf(sent - 1)}`).toString('hex')}&height=${height}`;
   for (const end = performance.now() + PATIENCE_MS; performance.now() < end; await pause(20)) {
     const response = await fetch(query);
     const { value } = (await response.json()) as { value: string };
     if (!response.ok) continue;
-    if (JSON.parse(Buffer.from(value, 'hex').toString()).nonce === Math.ceil(sent / ACCOUNTS)) return;
+    if (JSON.parse(Buffer.from(value, 'hex').toString()) === Math.ceil(sent / ACCOUNTS)) return;
     throw new Error('bench: the application has refused transfers');
   }
   throw new Error(`bench: the application did not reach height ${height}`);

@@ -1,17 +1,17 @@
 // examples/accounts without the check of users' signatures, and with money in every account.
 
-import type { OrderedBlock } from '../client/ledger/application.ts';
-import Accounts, { type Account } from '../examples/accounts/ledger.ts';
+import Accounts from '../examples/accounts/ledger.ts';
+
+export const ACCOUNTS = 1_000;
+export const idOf = (index: number) => (index % ACCOUNTS).toString(16).padStart(64, '0');
 
 export default class UnsignedAccounts extends Accounts {
-  override execute(block: OrderedBlock) {
-    return this.state.execute(block, ({ buffer, byteOffset, length }) => {
-      const bytes = Buffer.from(buffer, byteOffset, length);
-      return this.transfer(bytes.toString('hex', 0, 32), JSON.parse(bytes.toString('utf8', 96)));
-    });
+  override init() {
+    for (let index = 0; index < ACCOUNTS; index++) this.state.set(idOf(index), 1_000_000);
   }
 
-  override account(id: string): Account {
-    return this.state.get(id) ?? { balance: 1_000_000, nonce: 0 };
+  override read({ buffer, byteOffset, length }: Uint8Array) {
+    const bytes = Buffer.from(buffer, byteOffset, length);
+    return { signer: bytes.toString('hex', 0, 32), body: JSON.parse(bytes.toString('utf8', 96)) };
   }
 }

@@ -19,6 +19,12 @@ export const clientSentences = {
   'state-damaged':
     'the stored entries do not match their hash; stop the replica and move the directory of this file aside',
   'state-misused': 'the application has called its State in a wrong way',
+  'value-invalid': 'a ledger may store and report only plain JSON within its limits; check the value before that',
+  'outcome-unproven': 'the proof does not show this outcome; check the transaction, or ask another node',
+  'no-outcome':
+    'no node has proved an outcome, and `details.because` has only their claims; the transaction may have one later, so never sign it again with another nonce',
+  'submit-refused':
+    'the node has not taken the transaction, or has not answered; a faulty node may order it anyway, and submitting the same bytes again is safe',
   'no-key': 'this client was made without a key, so it can read but not submit',
   'client-queue-full': 'too many transactions wait in this client, and nothing was sent; await drained()',
   'transaction-empty': 'a transaction has at least one byte',
@@ -40,8 +46,7 @@ export const clientSentences = {
     "the chain is closed, and this client key has no grant, or one that has ended by the chain's time, which can be ahead of the clocks; ask an issuer to run `synod grant add`",
   'grant-refused':
     'the grant transaction is invalid or outdated, or its issuer has a full list; sign a new one, with a --serial above the one in `synod grant list`',
-  'state-uncertified':
-    'no quorum of the latest known epoch confirms this state; ask again, with the URLs of all members',
+  'state-uncertified': 'no quorum of the latest known epoch confirms this state; ask again, or ask another node',
   'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',
   'outbox-id-reused': 'the id belongs to other bytes or to another chain; use a new id',
   'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',

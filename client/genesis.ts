@@ -1,14 +1,14 @@
 // Reads a genesis document, and checks a receipt against it offline.
 
-import { type Bytes, fromHex } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes, fromHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { asHash } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
-import type { ProvenTransaction } from '../protocol/verify/verify.ts';
+import { EpochChain, type ProvenTransaction, verifyTransactionReceipt } from '../protocol/verify/verify.ts';
 import { ClientError } from './errors.ts';
+import { learnProofs } from './net/epochs.ts';
 import { refuseUnknown } from './options.ts';
-import { verifyReceiptFile } from './submit/receipt.ts';
 
 /** [REC-23] Returns the genesis with these recovery hashes added. */
 export function accepting(genesis: Genesis, recoveries: readonly string[] = []): Genesis {
@@ -28,15 +28,31 @@ export function readGenesis(crypto: Crypto, document: Bytes): Genesis {
 /** Returns the chain id for the bytes of a genesis document. */
 export const chainIdOf = (genesisBytes: Bytes): Bytes => readGenesis(native, genesisBytes).chainId;
 
-/** Returns what the receipt proves. Throws ClientError receipt-invalid or genesis-invalid, so that no caller can overlook a refusal. */
+/**
+ * Returns what the receipt proves. Throws ClientError receipt-invalid or genesis-invalid, so that no caller can overlook a refusal.
+ * @param options.epochs the epochs that the verifier knows: `client.epochs`, or its `proofs`, which are verified at each call
+ */
 export function verifyReceipt(
   text: string,
   genesisBytes: Bytes,
-  options: { readonly recoveries?: readonly string[] } = {},
+  options: { readonly recoveries?: readonly string[]; readonly epochs?: EpochChain | readonly Bytes[] } = {},
 ): ProvenTransaction {
-  refuseUnknown(options, { recoveries: true });
+  refuseUnknown(options, { recoveries: true, epochs: true });
   const genesis = accepting(readGenesis(native, genesisBytes), options.recoveries);
-  const proven = verifyReceiptFile(text, { genesis, crypto: native });
+  const { epochs: known = [] } = options;
+  const epochs = known instanceof EpochChain ? known : new EpochChain({ genesis, crypto: native });
+  if (
+    !equalBytes(epochs.last.chainId, genesis.chainId) ||
+    learnProofs(epochs, known instanceof EpochChain ? [] : known)
+  )
+    throw new ClientError('option-invalid', { option: 'epochs' });
+  const proven = verifyTransactionReceipt(text, { genesis, crypto: native, epochs });
   if ('refused' in proven) throw new ClientError('receipt-invalid', { reason: proven.refused });
   return proven;
+}
+
+/** [WIRE-40] Returns a receipt or another proof without its epoch proofs. Its size is then fixed, and its verifier must know the epochs. */
+export function dropEpochs(text: string): string {
+  const file = JSON.parse(text);
+  return JSON.stringify({ ...file, epochs: 'statements' in file ? [] : undefined });
 }

@@ -10,8 +10,9 @@ export { ClientError, type ClientErrorCode, type ErrorDetails } from './errors.t
 export type { ClientEventName, ClientEvents, Listener } from './events.ts';
 export type { FollowRequest, FollowStream } from './follow/follow.ts';
 export type { FollowedBlock } from './follow/follow-chain.ts';
-export { chainIdOf, verifyReceipt } from './genesis.ts';
+export { chainIdOf, dropEpochs, verifyReceipt } from './genesis.ts';
 export type * from './ledger/application.ts';
+export type { NodeAddress } from './ledger/ask-node.ts';
 export {
   type CertifiedQuery,
   type CertifiedState,
@@ -19,7 +20,16 @@ export {
   type KnownHistory,
   verifyState,
 } from './ledger/certified-state.ts';
+export { LedgerClient, type LedgerRequest, type WithProof } from './ledger/ledger-client.ts';
 export { MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';
+export type { LedgerOutcome } from './ledger/outcome-log.ts';
+export {
+  type OutcomeRequest,
+  type ProvenOutcome,
+  provenOutcome,
+  provenOutcomes,
+  proveOutcome,
+} from './ledger/proven-outcome.ts';
 export { type ProvenValue, provenValue, proveValue, type ValueRequest } from './ledger/proven-value.ts';
 export { readSigned, type Signed } from './ledger/user-transaction.ts';
 export type { ReplicaStatus } from './net/replica-connection.ts';

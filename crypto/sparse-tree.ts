@@ -58,6 +58,20 @@ export async function sparseInclusionProof(
   return hashes.every((hash) => hash !== null) ? hashes : null;
 }
 
+/** As `rangeProof` of tree.ts, in the tree of the first `size` leaves. Null if a frontier or a leaf is missing. */
+export async function sparseRangeProof(tree: SparseTree, { start, end }: Range, size: number): Promise<Bytes[] | null> {
+  const before = await tree.frontier(start);
+  const [left, near] = [
+    Frontier.restore(tree.sha256, before),
+    await leavesOf(tree, { start: before.size, end: start }),
+  ];
+  if (left === undefined || near === null) return null;
+  for (const leaf of near) left.append(leaf);
+  const siblings = siblingsOf(end - 1, size).filter((sibling) => sibling.start >= end);
+  const right = await Promise.all(siblings.map((sibling) => rootOf(tree, sibling)));
+  return right.every((hash) => hash !== null) ? [...left.state().hashes.toReversed(), ...right] : null;
+}
+
 /** The leaves below each hash of an inclusion proof, from the leaf up. */
 function siblingsOf(index: number, size: number): readonly Range[] {
   const siblings: Range[] = [];

@@ -1,8 +1,10 @@
-// `synod verify`: checks a receipt, chain file or evidence file against the genesis document. Works offline, except to complete a receipt.
+// `synod verify`: checks a receipt, a certified answer, a chain file or evidence against the genesis document. Works offline, except to complete a receipt.
 
 import { readFileSync, statSync } from 'node:fs';
 import { ClientError } from '../../client/errors.ts';
 import { accepting } from '../../client/genesis.ts';
+import { bytesOf, certifiedAnswerSchema, parseAs } from '../../client/ledger/state-statement.ts';
+import { learnProofs } from '../../client/net/epochs.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { EVIDENCE_FILE_BYTES_MAX, isEvidenceFile, readEvidenceFile } from '../../inspect/proofs/evidence-file.ts';
@@ -18,6 +20,7 @@ import {
   type Trust,
   verifyTransactionReceipt,
 } from '../../protocol/verify/verify.ts';
+import { RECEIPT_CHARS_MAX } from '../../protocol/verify/verify-receipt.ts';
 import { replaceText } from '../../storage/files.ts';
 import { isChainFile, readChainFile } from '../shared/chain-file.ts';
 import { readerCommand, readerKey, withClient } from '../shared/clients.ts';
@@ -27,16 +30,14 @@ import { firstBytes } from '../shared/input-files.ts';
 import { findGenesis, findNetwork, findTrustedGenesis } from '../shared/network.ts';
 import { collected, type OptionsOf } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
-
-/** More than the largest receipt. */
-const receiptBytesMax = 2 << 20;
+import { verifyAnswer } from './verify-answer.ts';
 
 const define = () =>
   readerCommand('verify')
-    .description('check a receipt, a chain file, evidence or an EVM account offline; exit code 3 if it is invalid')
+    .description('check a receipt, an outcome, a value, a chain file or evidence offline; exit code 3 if it is invalid')
     .argument(
       '<file>',
-      'a receipt (`submit --receipt`), a chain file (`export`), evidence (`evidence`), or the text of `proveAccount`',
+      'a file of `submit --receipt`, `export` or `evidence`, or a proof from the SDK, the HTTP API or the explorer',
     )
     .option('--complete', 'if the epoch of a receipt has ended, first fetch the missing proof from the network')
     .option(
@@ -74,7 +75,7 @@ async function verify(file: string, options: Options): Promise<void> {
     ? await verifyChain(file, genesis, epochs)
     : isEvidenceFile(start)
       ? verifyEvidenceFile(file, genesis, epochs)
-      : ((await verifyAccountFile(file, options, epochs)) ?? verifyReceiptFile(file, genesis, epochs));
+      : ((await verifyAnswerFile(file, options, epochs)) ?? verifyReceiptFile(file, genesis, epochs));
   await writeLine(options.json === true ? JSON.stringify({ valid: true, ...facts.fields }) : facts.text);
 }
 
@@ -91,7 +92,7 @@ async function complete(file: string, options: Options): Promise<EpochChain> {
 }
 
 function readReceipt(file: string): string {
-  if (statSync(file).size > receiptBytesMax) throw notProved(file, 'receipt-malformed', 'larger than any receipt');
+  if (statSync(file).size > RECEIPT_CHARS_MAX) throw notProved(file, 'receipt-malformed', 'larger than any receipt');
   return readTextFile(file);
 }
 
@@ -139,32 +140,26 @@ function verifyReceiptFile(file: string, genesis: Genesis, epochs: EpochChain): 
   };
 }
 
-/** [DRV-8] Returns null unless the file is a certified answer of an EVM network. */
-async function verifyAccountFile(file: string, options: Options, epochs: EpochChain): Promise<Facts | null> {
+/** Returns null unless the file is a certified answer of an application. */
+async function verifyAnswerFile(file: string, options: Options, epochs: EpochChain): Promise<Facts | null> {
   const { genesis, document } = findGenesis(options);
-  const text = genesis.initial.app?.name === 'evm' ? readReceipt(file) : '';
-  if (!text.includes('"statements"')) return null;
-  const { provenAccount } = await import('../../client/ledger/evm.ts');
+  const text = readReceipt(file);
+  const answer = parseAs(certifiedAnswerSchema, text);
+  if (answer === null) return null;
   const known = { epochs: epochs.proofs, recoveries: accepting(genesis, options.recovery).recoveries ?? [] };
-  const proven = await provenAccount(text, document, null, known).catch((error) => {
+  const { lines, fields } = await verifyAnswer(answer, genesis, { text, document, known }).catch((error) => {
     throw error instanceof ClientError ? notProved(file, error.code, String(error.details.because ?? '')) : error;
   });
-  const { address, balance, nonce, blockNumber, timestamp, height, epoch, trust } = proven;
-  const word = (value: bigint) => `0x${value.toString(16)}`;
-  const slots = [...proven.storage].map(([slot, value]) => [word(slot), word(value)]);
-  const [blockHash, codeHash] = [`0x${toHex(proven.hash)}`, `0x${toHex(proven.codeHash)}`];
+  learnProofs(epochs, answer.epochs.map(bytesOf));
+  const recoveries = epochs.recoveriesUpTo(asEpoch(fields.epoch));
+  const chainId = toHex(genesis.chainId);
+  const signed = `signed by a quorum of epoch ${fields.epoch} of chain "${genesis.name}" ${chainId}`;
   return {
     text: [
-      `proved: the account ${address} has ${balance} wei and the nonce ${nonce},`,
-      ...slots.map(([slot, value]) => `  its slot ${slot} holds ${value},`),
-      `  in EVM block ${blockNumber} ${blockHash} of ${new Date(1_000 * timestamp).toISOString()},`,
-      `  signed by a quorum of epoch ${epoch} of chain "${genesis.name}" ${toHex(genesis.chainId)}`,
-      ...(trust === 'byzantine' ? [] : [`  ${TRUSTED}`]),
+      `proved: ${[...lines, signed, ...(fields.trust === 'byzantine' ? [] : [TRUSTED])].join('\n  ')}`,
+      ...recoveriesInWords(epochs, recoveries),
     ].join('\n'),
-    fields: {
-      ...{ kind: 'account', chainId: toHex(genesis.chainId), height, epoch, trust, blockNumber, blockHash, timestamp },
-      ...{ address, balance: String(balance), nonce: String(nonce), codeHash, storage: Object.fromEntries(slots) },
-    },
+    fields: { ...fields, chainId, recoveries: recoveries.map(toHex) },
   };
 }
 
@@ -259,6 +254,8 @@ const otherHistory =
 const remedies: Readonly<Record<string, string>> = {
   'certificate-epoch': unknownEpoch,
   'evidence-epoch': unknownEpoch,
+  'state-uncertified':
+    'Do not trust it. If it lacks its epoch proofs, give --epochs. If its epoch has ended, fetch the proof again.',
   'certificate-span': otherHistory,
   'epoch-fork': otherHistory,
   'rules-unknown': 'The chain has switched to rules that this version does not know. Verify with a later version.',

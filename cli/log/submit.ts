@@ -4,20 +4,32 @@ import { createReadStream, readFileSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
+import { setTimeout as pause } from 'node:timers/promises';
 import { Option } from 'commander';
-import type { Client, Receipt } from '../../client/index.ts';
+import {
+  type Client,
+  ClientError,
+  dropEpochs,
+  type ProvenOutcome,
+  provenOutcome,
+  proveOutcome,
+  type Receipt,
+} from '../../client/index.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
 import { textOf } from '../../keys/text-file.ts';
-import { withClient, within } from '../shared/clients.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import { urlOf, withClient, within } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
-import { announceDefault, findNetwork, networkCommand } from '../shared/network.ts';
+import { announceDefault, findNetwork, type Network, networkCommand } from '../shared/network.ts';
 import { collected, type OptionsOf, timeoutOption } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
+import { note, outcomeWords, writeLine } from '../shared/output.ts';
 
 /** The limit of unanswered transactions, which bounds memory on endless input. */
 const unansweredMax = 8192;
+const RETRY_MS = 500;
 
 const define = () =>
   networkCommand('submit')
@@ -28,10 +40,14 @@ const define = () =>
     .option('--hex', 'the input is hex')
     .option('--key <file>', "the client's key (default: client.key of --network)")
     .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
-    .option('--receipt <file>', 'write the receipt of the one transaction to this file')
+    .option('--receipt <file>', 'write the receipt of the one transaction to this file; with --wait outcome, its proof')
+    .option('--lean', 'leave the epoch proofs out of that file; `synod verify` then needs --epochs')
     .addOption(
-      new Option('--wait <what>', 'until one replica accepts the transaction, or until it has a receipt')
-        .choices(['accepted', 'committed'])
+      new Option(
+        '--wait <what>',
+        "until one replica accepts the transaction, it has a receipt, or the ledger's outcome is proved",
+      )
+        .choices(['accepted', 'committed', 'outcome'])
         .default('committed'),
     )
     .addOption(timeoutOption('for each transaction', '30s'))
@@ -40,11 +56,12 @@ const define = () =>
       'after',
       `
 Prints height, place in the block and SHA-256 of each transaction, in the order given, which is their order in the chain.
-Without arguments and files it reads standard input.
+Without arguments and files it reads standard input. With --wait outcome, the exit code is 1 if the ledger refuses one.
 
 Examples:
   $ synod submit --network net "pay 5 to bob"
   $ echo hello | synod submit --network net --receipt hello.receipt
+  $ synod submit --network net --file payment.signed --wait outcome --receipt payment.proof
   $ synod submit --network net --lines --hex --file transactions.hex`,
     );
 
@@ -61,23 +78,51 @@ async function submit(words: readonly string[], options: Options): Promise<void>
     throw usageError('--receipt needs --wait committed: before that there is no proof');
   const key = await openKeyFile(keyFile, options.passphraseFile);
   await withClient({ network, key, options: { connectTimeoutMs: Math.max(1, options.timeout) } }, (client) =>
-    submitAll(client, transactionsFrom(words, options), options),
+    submitAll(client, transactionsFrom(words, options), options, proverOf(client, network, key, options)),
   );
 }
 
-type Outcome = Receipt | { readonly replica: string };
+type Prover = (receipt: Receipt) => Promise<{ readonly proof: string; readonly outcome: ProvenOutcome }>;
+
+/** Asks the members at the addresses of their client API, so no HTTP API need be reachable. */
+function proverOf({ epochs }: Client, network: Network, key: SecretKey, { timeout }: Options): Prover {
+  return async ({ transaction, height }) => {
+    const { document: genesis, replicas } = network;
+    for (const until = performance.now() + timeout; ; await pause(RETRY_MS)) {
+      const known = { epochs: epochs.proofs, recoveries: network.genesis.recoveries ?? [] };
+      const urls = epochs.last.members
+        .flatMap((member) => urlOf(member, replicas, epochs) ?? [])
+        .map((url) => ({ url, key }));
+      try {
+        const proof = await proveOutcome({ genesis, urls, transaction, height, ...known });
+        return { proof, outcome: provenOutcome(proof, genesis, transaction, known) };
+      } catch (error) {
+        const claims = error instanceof ClientError ? [error.details.because].flat() : [];
+        const refusals = claims.filter((claim) => String(claim).includes('app-refused'));
+        if (refusals.length >= quorumsOf(epochs.last).oneHonest || performance.now() > until) throw error;
+      }
+    }
+  };
+}
+
+type Answered = Receipt | { readonly replica: string };
 
 interface Sent {
   readonly transaction: Bytes;
-  readonly outcome: Promise<Outcome>;
+  readonly outcome: Promise<Answered>;
 }
 
-async function submitAll(client: Client, transactions: AsyncIterable<Bytes>, options: Options): Promise<void> {
+async function submitAll(
+  client: Client,
+  transactions: AsyncIterable<Bytes>,
+  options: Options,
+  prove: Prover,
+): Promise<void> {
   const sent: Sent[] = [];
-  let count = 0;
+  let [count, refused] = [0, 0];
   const printFirst = async () => {
     const first = sent.shift();
-    if (first !== undefined) await report(first, options);
+    if (first !== undefined && (await report(first, options, prove))?.status === 'refused') refused += 1;
   };
   for await (const transaction of transactions) {
     count += 1;
@@ -93,6 +138,13 @@ async function submitAll(client: Client, transactions: AsyncIterable<Bytes>, opt
   if (count === 0)
     throw usageError('there is nothing to submit', 'Give transactions as arguments, files or standard input.');
   while (sent.length > 0) await printFirst();
+  if (refused > 0)
+    throw new Complaint({
+      code: 'outcome-refused',
+      sentence: `the ledger has refused ${refused} of ${count}`,
+      remedy:
+        'Each refusal is proved, and has used up its nonce. Correct the transaction, and sign it with the next nonce.',
+    });
 }
 
 function send(client: Client, transaction: Bytes, { wait, timeout }: Options): Sent['outcome'] {
@@ -103,34 +155,39 @@ function send(client: Client, transaction: Bytes, { wait, timeout }: Options): S
       remedy: '`synod status` shows whether the network makes progress.',
     });
   return wait === 'accepted'
-    ? within<Outcome>(timeout, accepted(client, transaction), late)
-    : within<Outcome>(timeout, client.submit(transaction), late);
+    ? within<Answered>(timeout, accepted(client, transaction), late)
+    : within<Answered>(timeout, client.submit(transaction), late);
 }
 
-async function accepted(client: Client, transaction: Bytes): Promise<Outcome> {
+async function accepted(client: Client, transaction: Bytes): Promise<Answered> {
   const { replica } = await client.submit(transaction, { wait: 'accepted' });
   // Null: the proof overtook the answer.
   return { replica: replica ?? 'a quorum' };
 }
 
-async function report({ transaction, outcome }: Sent, options: Options): Promise<void> {
-  const result = await outcome;
+/** Returns the ledger's outcome, if that was asked for. */
+async function report({ transaction, outcome: answer }: Sent, options: Options, prove: Prover) {
+  const result = await answer;
   const sha256 = toHex(native.sha256(transaction));
   if ('replica' in result) {
     const line = { accepted: result.replica, sha256 };
-    return writeLine(options.json === true ? JSON.stringify(line) : `accepted by ${result.replica}  ${sha256}`);
+    await writeLine(options.json === true ? JSON.stringify(line) : `accepted by ${result.replica}  ${sha256}`);
+    return undefined;
   }
   const { height, index, time } = result;
   const blockHash = toHex(result.blockHash);
+  const { proof, outcome } = options.wait === 'outcome' ? await prove(result) : {};
   if (options.receipt !== undefined) {
-    writeFileSync(options.receipt, `${JSON.stringify(result, null, 2)}\n`);
-    note(`receipt in ${options.receipt}`);
+    const text = proof ?? JSON.stringify(result);
+    writeFileSync(options.receipt, `${JSON.stringify(JSON.parse(options.lean ? dropEpochs(text) : text), null, 2)}\n`);
+    note(`${outcome ? 'proof' : 'receipt'} in ${options.receipt}`);
   }
   await writeLine(
     options.json === true
-      ? JSON.stringify({ height, index, time, blockHash, sha256 })
-      : `height ${height}  index ${index}  ${sha256}`,
+      ? JSON.stringify({ height, index, time, blockHash, sha256, outcome })
+      : `height ${height}  index ${index}  ${sha256}${outcome ? `  in block ${outcome.height} ${outcomeWords(outcome)}` : ''}`,
   );
+  return outcome;
 }
 
 async function* transactionsFrom(words: readonly string[], options: Options): AsyncGenerator<Bytes> {

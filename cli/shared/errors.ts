@@ -93,6 +93,8 @@ export const complaints = {
   'app-check-history': [failure, 'the code gives old blocks another state than a quorum has certified'],
   'app-code-unconfirmed': [failure, 'some members do not report the code or the version of a switch'],
   'app-repair-refused': [failure, 'a repair would begin below a state that may be certified'],
+  'app-check-refused': [failure, 'the application has refused every sample, so the check shows too little'],
+  'outcome-refused': [failure, 'the ledger has refused a submitted transaction, and that is proved'],
   'app-check-fails': [failure, 'the application throws, hangs or returns a malformed answer'],
   'sim-worker-ended': [failure, 'a process of the simulator ended; run its seed alone'],
   'input-invalid': [usage, 'the demo cannot order this Bitcoin block'],

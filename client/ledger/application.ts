@@ -49,6 +49,21 @@ export interface ChainFacts {
   readonly directory: string;
   /** Call this often during long work, such as a migration in `open`: it starts the time limit anew. `execute`, `admit` and `query` get no more time. */
   progress?(): void;
+  /** Call this with each transaction's place in `block.transactions`, and with null after the last. The log then names the one that fails or hangs. */
+  executing?(place: number | null): void;
+  /** Present in a check or a test. Call this with the steps of each block, so that a finding can name a transaction and a key. */
+  trace?(steps: readonly TracedStep[]): void;
+}
+
+export interface TracedStep {
+  /** A transaction's place in `block.transactions`, or the name of a hook or a timer. */
+  readonly name: number | string;
+  /** The written keys, each with its new value as JSON, or with null. */
+  readonly writes?: readonly (readonly [key: string, text: string | null])[];
+  /** As JSON. */
+  outcome?: string;
+  /** The stack of an exception that has become a refusal. */
+  error?: string;
 }
 
 /** The argument of `open`. */
@@ -78,6 +93,8 @@ export interface AppNode {
   submit(transaction: Uint8Array): Promise<number>;
   /** Like `submit`, with nothing in it. A quiet chain has no blocks, so this is how `block.time` moves on. */
   tick(): Promise<number>;
+  /** Returns the lowest block that this node's log keeps, as of the last `execute`. Records about earlier blocks may be dropped. */
+  lowest?(): number;
 }
 
 export interface Position {
@@ -107,6 +124,8 @@ export interface OrderedBlock {
   readonly transactions: readonly Uint8Array[];
   /** For each transaction: the client key, of 32 bytes, that has signed its bundle. On an open chain keys cost nothing. */
   readonly submitters: readonly Uint8Array[];
+  /** For each transaction: its index in the whole block, as a receipt has it. Absent if that is its place in `transactions`. */
+  readonly indexes?: readonly number[] | undefined;
 }
 
 export interface Executed extends Position {
@@ -138,6 +157,8 @@ export interface Snapshot extends Position {
 export interface Snapshots {
   /** Copies the current state, or a slightly earlier one. The copy must stay readable until the second next call, or until the process ends. */
   take(): Eventually<Snapshot>;
+  /** If the copy is made in the background: false while `chunk` would have to wait. synod then goes on with blocks, and asks again. */
+  isReady?(snapshot: Snapshot, index: number): boolean;
   chunk(snapshot: Snapshot, index: number): Eventually<Uint8Array>;
   /** Fills a new, empty state. The chunks are untrusted: compute the returned hash from their content. synod compares it with the certified hash. */
   restore(snapshot: Snapshot, chunks: AsyncIterable<Uint8Array>): Eventually<Position>;

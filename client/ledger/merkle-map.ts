@@ -1,128 +1,169 @@
-// A map with one hash for its whole content, and with proofs of presence and absence. docs/learn/ledger.md defines the format.
+// A map with one hash for its whole content, and with proofs of presence and absence. docs/reference/ledger.md defines the format.
 // It is a crit-bit tree over the hashes of the keys. So its shape depends only on the keys, not on the order of changes.
+// The tree is cut into pages of four bits each, so that it can lie on disk. The cut has no effect on any hash.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import { BoundedCache } from '../../crypto/cache.ts';
 import { native } from '../../crypto/native.ts';
 
-interface Leaf {
-  readonly key: string;
-  readonly path: Bytes;
-  value: string;
-  parent: Branch | null;
-  /** Null if out of date. Then the hashes of all ancestors are null too. */
-  hash: Bytes | null;
+/** A ledger's own keys are strings. synod's keys are lists, so no string can stand for one. */
+export type MapKey = string | readonly [string];
+
+/**
+ * The pages of a tree. The top page has the number 1, and the pages below page n have the numbers 16n to 16n + 15.
+ * A bucket holds leaves, in the order of their paths. An inner page holds the hashes of 31 nodes, of which the last 16 are pages.
+ * The children of its node n are 2n and 2n + 1, and zeros stand for a node without leaves.
+ */
+export interface TreePages {
+  get(id: number): Bytes | undefined;
+  /** An empty page stands for no page. */
+  set(id: number, page: Bytes): unknown;
 }
 
-interface Branch {
-  /** The first bit in which the paths below this branch differ. */
-  readonly bit: number;
-  readonly children: [Node, Node];
-  parent: Branch | null;
-  hash: Bytes | null;
-}
-
-type Node = Leaf | Branch;
-
+const HASH_BYTES = 32;
+/** The hashes of the key and of the value. */
 const LEAF_BYTES = 64;
 const STEP_BYTES = 33;
-/** A large map has 1,024 branches at this bit. */
-const PROGRESS_BIT = 10;
+/** No bucket has this size. */
+const INNER_BYTES = 31 * HASH_BYTES;
+const BUCKET_LEAVES_MAX = 16;
+/** The number of a page below this bit would be no safe integer. */
+const PAGE_BIT_MAX = 48;
+const NOTHING: Bytes = new Uint8Array(0);
+const NO_HASH = new Uint8Array(HASH_BYTES);
 const { sha256 } = native;
 const encoder = new TextEncoder();
 const leafInput = new Uint8Array(65);
 const branchInput = new Uint8Array(66).fill(1);
 const textInput = new Uint8Array(3_072);
 
-/** Maps strings to JSON texts, as `JSON.stringify` returns them. */
+/** Maps strings to JSON texts, as `JSON.stringify` returns them. Everything is in memory. */
 export class MerkleMap {
-  readonly #leaves = new Map<string, Leaf>();
-  #top: Node | null = null;
+  readonly #texts = new Map<string, string>();
+  readonly #changed = new Set<string>();
+  readonly #pages = new Map<number, Bytes>();
 
   get(key: string): string | undefined {
-    return this.#leaves.get(key)?.value;
+    return this.#texts.get(key);
   }
 
   set(key: string, value: string): void {
-    const leaf = this.#leaves.get(key) ?? this.#insert(key);
-    leaf.value = value;
-    invalidate(leaf);
+    this.#texts.set(key, value);
+    this.#changed.add(key);
   }
 
   delete(key: string): void {
-    const leaf = this.#leaves.get(key);
-    if (leaf === undefined) return;
-    this.#leaves.delete(key);
-    if (leaf.parent === null) this.#top = null;
-    else this.#replace(leaf.parent, siblingOf(leaf, leaf.parent));
+    this.#texts.delete(key);
+    this.#changed.add(key);
   }
 
   /** Returns the hash of the content. Only hashes the paths that have changed since the last call. */
-  root(progress?: () => void): Bytes {
-    return this.#top === null ? new Uint8Array(32) : Uint8Array.from(hashOf(this.#top, progress));
+  root(): Bytes {
+    const changes = Array.from(this.#changed, (key) => leafOf(pathOf(key), this.get(key)));
+    this.#changed.clear();
+    return updateTree(this.#pages, changes);
   }
 
   /** Returns a proof of the key's value, or of its absence. */
   prove(key: string): Bytes {
-    if (this.#top === null) return new Uint8Array(0);
-    const leaf = search(this.#top, pathOf(key));
-    const parts = [leaf.path, textHash(leaf.value)];
-    for (let node: Node = leaf; node.parent !== null; node = node.parent)
-      parts.push(Uint8Array.of(node.parent.bit), hashOf(siblingOf(node, node.parent)));
-    return concat(...parts);
+    this.root();
+    return provePath(this.#pages, pathOf(key));
   }
 
   /** Yields all entries, in an order that depends only on the keys. */
   *entries(): Generator<[key: string, value: string]> {
-    const stack = this.#top === null ? [] : [this.#top];
-    for (let node = stack.pop(); node !== undefined; node = stack.pop()) {
-      if ('bit' in node) stack.push(...node.children);
-      else yield [node.key, node.value];
-    }
+    yield* [...this.#texts].sort(([a], [b]) => (a < b ? -1 : 1));
   }
+}
 
-  #insert(key: string): Leaf {
-    const path = pathOf(key);
-    const leaf: Leaf = { key, path, value: '', parent: null, hash: null };
-    this.#leaves.set(key, leaf);
-    if (this.#top === null) {
-      this.#top = leaf;
-      return leaf;
-    }
-    const nearest = search(this.#top, path);
-    let bit = 0;
-    while (bit < 255 && bitOf(path, bit) === bitOf(nearest.path, bit)) bit++;
-    let sibling: Node = nearest;
-    while (sibling.parent !== null && sibling.parent.bit > bit) sibling = sibling.parent;
-    const branch: Branch = { bit, children: [sibling, sibling], parent: null, hash: null };
-    branch.children[bitOf(path, bit)] = leaf;
-    this.#replace(sibling, branch);
-    sibling.parent = branch;
-    leaf.parent = branch;
-    return leaf;
-  }
+/** JSON escapes unpaired surrogates. In plain UTF-8, two such keys would have the same bytes. */
+export const pathOf = (key: MapKey): Bytes => textHash(JSON.stringify(key));
 
-  #replace(old: Node, node: Node): void {
-    const { parent } = old;
-    node.parent = parent;
-    if (parent === null) this.#top = node;
-    else parent.children[parent.children.indexOf(old)] = node;
-    invalidate(parent);
+/** Returns a leaf. Without a text, returns only the path, which as a change removes the leaf. */
+export const leafOf = (path: Bytes, text: string | undefined): Bytes =>
+  text === undefined ? path : concat(path, valueHash(text));
+
+/** Nonces and other small numbers repeat. */
+const shortHashes = new BoundedCache<Bytes>(4_096);
+
+function valueHash(text: string): Bytes {
+  if (text.length > 4) return textHash(text);
+  const hash = shortHashes.get(text) ?? textHash(text);
+  shortHashes.set(text, hash);
+  return hash;
+}
+
+/** Applies results of `leafOf` in order, and returns the hash of this page. @param bit the first that the page branches on */
+export function updateTree(pages: TreePages, changes: readonly Bytes[], id = 1, bit = 0): Bytes {
+  let page = pages.get(id) ?? NOTHING;
+  let below = changes;
+  const isFull = Math.max(changes.length, page.length / LEAF_BYTES) > BUCKET_LEAVES_MAX && bit < PAGE_BIT_MAX;
+  if (page.length !== INNER_BYTES && isFull && changes.length > 0)
+    [page, below] = [new Uint8Array(INNER_BYTES), [...leavesIn(page), ...changes]];
+  if (page.length !== INNER_BYTES) page = changes.reduce(withChange, page);
+  const updateNode = (node: number, at: number, own: readonly Bytes[]): Bytes => {
+    if (own.length === 0) return nodeIn(page, node);
+    const side = (to: 0 | 1) =>
+      updateNode(
+        2 * node + to,
+        at + 1,
+        own.filter((change) => bitOf(change, at) === to),
+      );
+    const hash = node < 16 ? joined(at, side(0), side(1)) : updateTree(pages, own, 16 * id + node - 16, at);
+    page.set(hash, HASH_BYTES * (node - 1));
+    return hash;
+  };
+  const hash = page.length === INNER_BYTES ? updateNode(1, bit, below) : bucketHash(page, 0, page.length, bit);
+  if (changes.length > 0) pages.set(id, isEmpty(hash) ? NOTHING : page);
+  return hash;
+}
+
+/** Returns the leaf with this path. If there is none, returns the path, as `leafOf` does. */
+export function leafAt(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes {
+  const page = pages.get(id) ?? NOTHING;
+  if (page.length === INNER_BYTES)
+    return leafAt(pages, path, 16 * id + ((path[bit >> 3]! >> (4 - (bit & 7))) & 15), bit + 4);
+  for (let at = 0; at < page.length; at += LEAF_BYTES)
+    if (comparePaths(path, page, at) === 0) return page.slice(at, at + LEAF_BYTES);
+  return path;
+}
+
+/** Returns the leaf that a search for the path finds, and then a step for each branch, upwards. */
+export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes {
+  const page = pages.get(id) ?? NOTHING;
+  const steps: Bytes[] = [];
+  if (page.length === INNER_BYTES) {
+    let node = 1;
+    for (; node < 16; bit++) {
+      const wanted = 2 * node + bitOf(path, bit);
+      node = isEmpty(nodeIn(page, wanted)) ? wanted ^ 1 : wanted;
+      if (!isEmpty(nodeIn(page, node ^ 1))) steps.unshift(Uint8Array.of(bit), nodeIn(page, node ^ 1));
+    }
+    return concat(provePath(pages, path, 16 * id + node - 16, bit), ...steps);
   }
+  let [from, to] = [0, page.length];
+  while (to - from > LEAF_BYTES) {
+    const { bit: at, middle } = branchOf(page, from, to, bit);
+    const isRight = bitOf(path, at) === 1;
+    steps.unshift(Uint8Array.of(at), isRight ? bucketHash(page, from, middle, at) : bucketHash(page, middle, to, at));
+    [from, to] = isRight ? [middle, to] : [from, middle];
+  }
+  return concat(page.subarray(from, to), ...steps);
 }
 
 /**
  * [MAP-1] True if the map with this root has this value at the key. A null value claims that the key is absent.
  * The key's own bits choose each side, so a proof can only end at the one leaf that a search for the key finds.
  */
-export function verifyMapProof(root: Bytes, key: string, value: Bytes | null, proof: Bytes): boolean {
-  if (proof.length === 0) return value === null && equalBytes(root, new Uint8Array(32));
+export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, proof: Bytes): boolean {
+  if (proof.length === 0) return value === null && equalBytes(root, NO_HASH);
   const steps = (proof.length - LEAF_BYTES) / STEP_BYTES;
   if (!Number.isInteger(steps) || steps < 0 || steps > 256) return false;
   const path = pathOf(key);
-  const [leafPath, valueHash] = [proof.subarray(0, 32), proof.subarray(32, LEAF_BYTES)];
-  if (equalBytes(leafPath, path) !== (value !== null)) return false;
-  if (value !== null && !equalBytes(valueHash, sha256(value))) return false;
-  let hash = leafHash(leafPath, valueHash);
+  const leaf = proof.subarray(0, LEAF_BYTES);
+  if ((comparePaths(path, leaf, 0) === 0) !== (value !== null)) return false;
+  if (value !== null && !equalBytes(leaf.subarray(HASH_BYTES), sha256(value))) return false;
+  let hash = leafHash(leaf);
   for (let at = LEAF_BYTES; at < proof.length; at += STEP_BYTES) {
     const [bit, sibling] = [proof[at]!, proof.subarray(at + 1, at + STEP_BYTES)];
     hash = bitOf(path, bit) === 0 ? branchHash(bit, hash, sibling) : branchHash(bit, sibling, hash);
@@ -130,38 +171,58 @@ export function verifyMapProof(root: Bytes, key: string, value: Bytes | null, pr
   return equalBytes(hash, root);
 }
 
-/** JSON escapes unpaired surrogates. In plain UTF-8, two such keys would have the same bytes. */
-const pathOf = (key: string): Bytes => textHash(JSON.stringify(key));
-const bitOf = (path: Bytes, bit: number): 0 | 1 => (path[bit >> 3]! & (0x80 >> (bit & 7)) ? 1 : 0);
-const siblingOf = (node: Node, { children }: Branch): Node => children[children[0] === node ? 1 : 0];
+const bitOf = (bytes: Bytes, bit: number, at = 0): 0 | 1 => (bytes[at + (bit >> 3)]! & (0x80 >> (bit & 7)) ? 1 : 0);
+const nodeIn = (page: Bytes, node: number): Bytes => page.slice(HASH_BYTES * (node - 1), HASH_BYTES * node);
+const isEmpty = (hash: Bytes): boolean => equalBytes(hash, NO_HASH);
+const joined = (bit: number, left: Bytes, right: Bytes): Bytes =>
+  isEmpty(left) ? right : isEmpty(right) ? left : branchHash(bit, left, right);
 
-function search(top: Node, path: Bytes): Leaf {
-  let node = top;
-  while ('bit' in node) node = node.children[bitOf(path, node.bit)];
-  return node;
+function comparePaths(path: Bytes, page: Bytes, at: number): number {
+  for (let i = 0; i < HASH_BYTES; i++) if (path[i] !== page[at + i]) return path[i]! - page[at + i]!;
+  return 0;
 }
 
-function invalidate(from: Node | null): void {
-  for (let node = from; node !== null && node.hash !== null; node = node.parent) node.hash = null;
+export function leavesIn(bucket: Bytes): Bytes[] {
+  const leaves: Bytes[] = [];
+  for (let at = 0; at < bucket.length; at += LEAF_BYTES) leaves.push(bucket.subarray(at, at + LEAF_BYTES));
+  return leaves;
 }
 
-function hashOf(node: Node, progress?: () => void): Bytes {
-  if ('bit' in node && node.bit === PROGRESS_BIT) progress?.();
-  node.hash ??=
-    'bit' in node
-      ? branchHash(node.bit, hashOf(node.children[0], progress), hashOf(node.children[1], progress))
-      : leafHash(node.path, textHash(node.value));
-  return node.hash;
+/** Returns the bucket after the change. May change the given bytes. */
+function withChange(bucket: Bytes, change: Bytes): Bytes {
+  let at = 0;
+  while (at < bucket.length && comparePaths(change, bucket, at) > 0) at += LEAF_BYTES;
+  const isThere = at < bucket.length && comparePaths(change, bucket, at) === 0;
+  const leaf = change.length === LEAF_BYTES ? change : NOTHING;
+  if (!isThere || leaf === NOTHING)
+    return concat(bucket.subarray(0, at), leaf, bucket.subarray(isThere ? at + LEAF_BYTES : at));
+  bucket.set(leaf, at);
+  return bucket;
 }
 
-function textHash(text: string): Bytes {
+/** Returns the first bit, from `bit` on, in which two or more leaves differ, and the offset of the first leaf that has it set. */
+function branchOf(bucket: Bytes, from: number, to: number, bit: number): { bit: number; middle: number } {
+  const last = to - LEAF_BYTES;
+  while (bit < 255 && bitOf(bucket, bit, from) === bitOf(bucket, bit, last)) bit++;
+  let middle = from + LEAF_BYTES;
+  while (middle < last && bitOf(bucket, bit, middle) === 0) middle += LEAF_BYTES;
+  return { bit, middle };
+}
+
+function bucketHash(bucket: Bytes, from: number, to: number, fromBit: number): Bytes {
+  if (to - from <= LEAF_BYTES) return to === from ? new Uint8Array(HASH_BYTES) : leafHash(bucket, from);
+  const { bit, middle } = branchOf(bucket, from, to, fromBit);
+  return branchHash(bit, bucketHash(bucket, from, middle, bit), bucketHash(bucket, middle, to, bit));
+}
+
+/** Returns SHA-256 of the text in UTF-8. */
+export function textHash(text: string): Bytes {
   if (3 * text.length > textInput.length) return sha256(encoder.encode(text));
   return sha256(textInput.subarray(0, encoder.encodeInto(text, textInput).written));
 }
 
-function leafHash(path: Bytes, valueHash: Bytes): Bytes {
-  leafInput.set(path, 1);
-  leafInput.set(valueHash, 33);
+function leafHash(bytes: Bytes, at = 0): Bytes {
+  for (let i = 0; i < LEAF_BYTES; i++) leafInput[1 + i] = bytes[at + i]!;
   return sha256(leafInput);
 }
 

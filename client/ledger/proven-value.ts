@@ -36,7 +36,10 @@ export function provenValue<Value = unknown>(
   key: string,
   known: KnownHistory = {},
 ): ProvenValue<Value> {
-  const state = verifyState(text, genesisBytes, known);
+  return valueIn(verifyState(text, genesisBytes, known), key);
+}
+
+export function valueIn<Value>(state: CertifiedState, key: string): ProvenValue<Value> {
   if (!holds(state, key)) throw new ClientError('value-unproven', { key });
   const { unverified, ...facts } = state;
   const { value } = unverified;

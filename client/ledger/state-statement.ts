@@ -24,6 +24,14 @@ export const statementSchema = stateSchema.extend({
 /** The answers of `GET /v1/query/{path}` and `GET /v1/statements/{height}`. */
 export const answerSchema = stateSchema.extend({ value: hexSchema.nullable(), proof: hexSchema.nullable() });
 export const servedSchema = statementSchema.extend({ epochs: z.array(hexSchema) });
+/** The answer of `GET /v1/proofs/{path}`, and a file for `synod verify`. Older files lack the question, which nothing proves. */
+export const certifiedAnswerSchema = answerSchema.extend({
+  path: z.string().optional(),
+  data: hexSchema.optional(),
+  statements: z.array(statementSchema).max(128),
+  epochs: z.array(hexSchema),
+});
+export type CertifiedAnswer = z.output<typeof certifiedAnswerSchema>;
 export type StateAtHeight = z.output<typeof stateSchema>;
 export type StateStatement = z.output<typeof statementSchema>;
 

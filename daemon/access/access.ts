@@ -22,6 +22,7 @@ export const needsReader: Readonly<Record<ClientMessage['kind'], boolean>> = {
   'query-app': true,
   'query-explain': true,
   'query-detail': true,
+  'query-proof': true,
 };
 
 export const hasIssuers = ({ issuers }: EpochDocument): boolean => (issuers?.length ?? 0) > 0;

@@ -1,6 +1,7 @@
 // [APP-1] One run of an application in a child process. Calls may be pipelined. The first failure ends the process and rejects all calls.
 
 import { resolve } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import type {
   Answer,
   Executed,
@@ -13,7 +14,7 @@ import type {
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppCode } from '../../inspect/why/diagnosis.ts';
 import { type Call, type OpenFacts, pack, packKeys, type Submitted, unpack } from './calls.ts';
-import { type AppRun, launchChild } from './launch.ts';
+import { type AppRun, LAST_SEEN, launchChild } from './launch.ts';
 import { areCodes, returnSchema, returns, words } from './returns.ts';
 
 export interface AppProcessOptions {
@@ -60,6 +61,7 @@ interface Pending {
   reject(error: AppError): void;
 }
 
+const CHUNK_PAUSE_MS = 20;
 const CLOSED = 'the application was closed';
 /** [APP-18] Users wait for these calls, so no progress extends their time. */
 const isUrgent = (method: Call['method']): boolean => method === 'execute' || method === 'admit' || method === 'query';
@@ -120,7 +122,9 @@ export class AppProcess {
     this.ended = this.#run.ended.then((reason) => {
       clearInterval(timer);
       signal?.removeEventListener('abort', abort);
-      return this.#reject(new AppError('app-failed', words.parse(reason ?? CLOSED)));
+      const failure = this.#reject(new AppError('app-failed', words.parse(reason ?? CLOSED)));
+      if (failure.code === 'app-hung') failure.message += LAST_SEEN.exec(reason ?? '')?.[0] ?? '';
+      return failure;
     });
   }
 
@@ -135,13 +139,12 @@ export class AppProcess {
   }
 
   async executeCompact(
-    { height, transactions, submitters, ...block }: OrderedBlock,
+    { height, transactions, submitters, indexes, ...block }: OrderedBlock,
     bill?: Bill,
+    lowest = 0,
   ): Promise<CompactExecuted> {
-    const done = await this.#call<CompactExecuted>(
-      { method: 'execute', height, ...block, packed: pack(transactions), submitters: packKeys(submitters) },
-      bill,
-    );
+    const packed = { packed: pack(transactions), submitters: packKeys(submitters), indexes: JSON.stringify(indexes) };
+    const done = await this.#call<CompactExecuted>({ method: 'execute', height, ...block, ...packed, lowest }, bill);
     if (done.codes !== undefined && !areCodes(done.codes, transactions.length))
       throw this.#fail('execute: the results are malformed');
     this.position = { height, hash: done.hash };
@@ -161,8 +164,13 @@ export class AppProcess {
     return this.#call({ method: 'take' }, bill);
   }
 
-  chunk(snapshot: Snapshot, index: number, bill?: Bill): Promise<Bytes> {
-    return this.#call({ method: 'chunk', snapshot, index }, bill);
+  /** [MAP-5] Other calls go on while the chunk is not ready. Throws as soon as `isKept` says that later snapshots have replaced this one. */
+  async chunk(snapshot: Snapshot, index: number, bill?: Bill, isKept = () => true): Promise<Bytes> {
+    for (; isKept(); await pause(CHUNK_PAUSE_MS)) {
+      const chunk = await this.#call<Bytes | null>({ method: 'chunk', snapshot, index, mayPostpone: true }, bill);
+      if (chunk !== null) return chunk;
+    }
+    throw new Error('the snapshot is gone');
   }
 
   /** Make no other call until this one has returned. */

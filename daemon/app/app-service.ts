@@ -2,32 +2,44 @@
 
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type StateAtHeight, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
+import type { Refusal, Result } from '../../client/ledger/application.ts';
+import type { Question } from '../../client/ledger/ask-node.ts';
+import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import {
+  type CertifiedAnswer,
+  type StateAtHeight,
+  type StateStatement,
+  statementPayload,
+} from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import type { AppHold, AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
 import { holdWords } from '../../inspect/why/holds.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
-import type { QueryApp } from '../../protocol/wire/client-messages.ts';
+import { APP_PART_BYTES, type QueryApp, type QueryProof } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Account } from '../access/budget.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { Agreement } from './agreement.ts';
-import type { AppProcess, Bill } from './app-process.ts';
+import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
 import { Anchors, CERTIFIED_FILE } from './certified.ts';
-import { Executor, type ExecutorParts, isForApp } from './executor.ts';
+import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
 import { AppHolds } from './holds.ts';
 import { OWN_READER, type OwnOffer } from './own-reader.ts';
-import { Peers } from './peers.ts';
+import { Certifier, Peers } from './peers.ts';
 import { Recent } from './recent.ts';
+import { areCodes } from './returns.ts';
 import { Offers } from './snapshots.ts';
 import { Turns } from './turns.ts';
 
 const CATCH_UP_MS = 2_000;
 /** A backup opens the log's files within this time after its snapshot. */
 const BACKUP_HOLD_MS = 15_000;
+/** Members may lag, restart or change their epoch, so a proof is tried again for this long. */
+const PROVE_MS_MAX = 3_000;
+const PROVE_PAUSE_MS = 100;
 const MEASURE_MS = 1_000;
 /** Calls that may wait in the application's process. */
 const BACKLOG_MAX = 512;
@@ -48,6 +60,7 @@ export class AppService implements AppGate {
   readonly #anchors: Anchors;
   readonly #holds: AppHolds;
   readonly #peers: Peers;
+  readonly #certifier: Certifier;
   readonly #closing = new AbortController();
   readonly #measuring = setInterval(() => this.#measure(), MEASURE_MS).unref();
   #offers: Offers | null = null;
@@ -60,6 +73,7 @@ export class AppService implements AppGate {
     this.#parts = parts;
     const peers = new Peers(parts.config, parts.epochs, parts.readingKey, signal);
     this.#peers = peers;
+    this.#certifier = new Certifier(peers);
     const anchors = new Anchors(parts.config.dataDir, parts.epochs);
     if (anchors.isDamaged)
       parts.logger.error({ file: CERTIFIED_FILE }, 'the record of certified states is damaged, and begins anew');
@@ -154,8 +168,51 @@ export class AppService implements AppGate {
     return 'busy';
   }
 
-  /** [APP-5] Returns null if the application cannot answer now. */
-  query(path: string, data: Bytes, account: Account) {
+  /** [APP-5] Returns null if the application cannot answer for the height now. */
+  async read({ path, data, height }: Question, account: Account) {
+    const found = await this.#query(path, data, account);
+    if (found === null || 'refused' in found) return this.executor.height < height ? null : found;
+    const state = this.executor.states.get(found.height);
+    if (state === undefined || state.height < height) return null;
+    return { ...state, value: found.value && hex(found.value), proof: found.proof ? hex(found.proof) : null };
+  }
+
+  /** [APP-43] Like `read`, with the statements of a quorum. */
+  async prove(question: Question, account: Account): Promise<CertifiedAnswer | Refusal | null> {
+    for (let tries = 1, until = performance.now() + PROVE_MS_MAX; ; tries++) {
+      const found = await this.read(question, account);
+      if (found === null || 'refused' in found) return found;
+      const { value, proof, ...state } = found;
+      const own = () => {
+        account.charge(this.#peers.urls.length * 2 * account.prices.frame);
+        return this.statement(state.height, account);
+      };
+      const statements = await this.#certifier.certify(state, this.#parts.replica.document, own);
+      if (statements !== null)
+        return { path: question.path, data: hex(question.data), ...found, statements, epochs: [] };
+      if (performance.now() > until || this.#closing.signal.aborted) return null;
+      await pause(tries * PROVE_PAUSE_MS);
+    }
+  }
+
+  /** Returns the results of a block that has so many transactions for the application. Null if they are not kept. */
+  async results(height: number, count: number, account: Account): Promise<Result[] | null> {
+    const codes = this.executor.results.get(height) ?? (await this.#ownText(OWN_PATHS.results, `${height}`, account));
+    return areCodes(codes, count) ? resultsOf(codes) : null;
+  }
+
+  /** Returns the height and the place of a transaction, as the application claims them. */
+  async placeOf(hash: Bytes, account: Account): Promise<number[] | undefined> {
+    const text = await this.#ownText(OWN_PATHS.place, hash, account);
+    return /^\[(\d{1,15}),(\d{1,9})]$/.exec(text)?.slice(1).map(Number);
+  }
+
+  async #ownText(path: string, data: Bytes | string, account: Account): Promise<string> {
+    const found = this.executor.trouble === null ? await this.#query(path, Buffer.from(data), account) : null;
+    return found !== null && 'value' in found ? Buffer.from(found.value ?? []).toString() : '';
+  }
+
+  #query(path: string, data: Bytes, account: Account) {
     const ask = async (bill: Bill) => {
       const app = this.#agreement.difference?.isWrong || this.#holds.stateHold ? null : this.#available;
       return (await app?.query(path, data, bill).catch(() => null)) ?? null;
@@ -187,10 +244,16 @@ export class AppService implements AppGate {
     );
   }
 
-  async answer({ what, height, part }: QueryApp, account: Account, reader: Bytes): Promise<Bytes | null> {
+  async answer(question: QueryApp | QueryProof, account: Account, reader: Bytes): Promise<Bytes | null> {
+    const { height } = question;
     const json = (value: object | string | null) => (value === null ? null : Buffer.from(JSON.stringify(value)));
     // Under load, the asker is often a few blocks ahead of this application.
     if (this.executor.height < height) await this.executor.reach(height, pause(CATCH_UP_MS));
+    if (question.kind === 'query-proof') {
+      const found = json(await this.prove({ ...question, path: Buffer.from(question.path).toString() }, account));
+      return found !== null && found.length > APP_PART_BYTES ? json({ refused: 'too large: ask the HTTP API' }) : found;
+    }
+    const { what, part } = question;
     if (what === 'statement') return json(await this.statement(height, account));
     const app = this.#available;
     if (app === null) return null;

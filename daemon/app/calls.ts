@@ -17,15 +17,18 @@ export type Call =
       readonly maySubmit: boolean;
       readonly chain: OpenFacts;
     }
-  | (Omit<OrderedBlock, 'transactions' | 'submitters'> & {
+  | (Omit<OrderedBlock, 'transactions' | 'submitters' | 'indexes'> & {
       readonly method: 'execute';
       readonly packed: Bytes;
       readonly submitters: Bytes;
+      /** As JSON, because a long text travels more cheaply than a list. */
+      readonly indexes?: string | undefined;
+      readonly lowest?: number;
     })
   | { readonly method: 'admit'; readonly packed: Bytes }
   | { readonly method: 'query'; readonly path: string; readonly data: Bytes }
   | { readonly method: 'take' }
-  | { readonly method: 'chunk'; readonly snapshot: Snapshot; readonly index: number }
+  | { readonly method: 'chunk'; readonly snapshot: Snapshot; readonly index: number; readonly mayPostpone?: true }
   /** One call for each chunk, and then one with null. */
   | { readonly method: 'restore'; readonly snapshot: Snapshot; readonly chunk: Bytes | null };
 

@@ -30,6 +30,10 @@ let versions: readonly number[];
 let copier: Snapshots | undefined;
 const programs = new Programs();
 const own = new OwnTransactions((submit) => send({ submit }));
+/** The block and the index of the transaction that is being executed, or -1. The watching thread reads them. */
+const running = new Float64Array(new SharedArrayBuffer(16)).fill(-1);
+let indexes: readonly number[] | undefined;
+let lowest = 0;
 let restoring: { readonly chunks: PassThrough; readonly done: Promise<Position> } | undefined;
 
 function demand(condition: unknown, rule: string): asserts condition {
@@ -77,8 +81,8 @@ async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'
   );
   ({ versions } = code);
   const { start, fail } = programs;
-  const node = maySubmit ? { submit: own.submit, tick: own.tick } : undefined;
-  const opened = await app.open({ settings: '{}', ...chain, options, progress, start, fail, node });
+  const node = maySubmit ? { submit: own.submit, tick: own.tick, lowest: () => lowest } : undefined;
+  const opened = await app.open({ settings: '{}', ...chain, options, progress, executing, start, fail, node });
   position = checked(opened);
   demand(!app.export === !app.import, 'implement both `export` and `import`, or neither');
   copier = app.snapshots ?? snapshotsByExport(app, chain.directory, () => position);
@@ -92,7 +96,13 @@ async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'
   };
 }
 
-async function execute({ height, hash, time, version, settings, packed, submitters }: CallOf<'execute'>) {
+function executing(place: number | null): void {
+  running[1] = place === null ? -1 : (indexes?.[place] ?? place);
+}
+
+async function execute(call: CallOf<'execute'>) {
+  const { height, hash, time, version, settings, packed, submitters } = call;
+  [running[0], indexes, lowest] = [height, call.indexes && JSON.parse(call.indexes), call.lowest ?? 0];
   demand(height === position.height + 1, `block ${height} does not follow ${position.height}`);
   demand(versions.includes(version), `block ${height} has version ${version}, which is not in \`versions\``);
   const transactions = unpack(packed);
@@ -105,7 +115,9 @@ async function execute({ height, hash, time, version, settings, packed, submitte
     settings,
     transactions,
     submitters: unpackKeys(submitters),
+    ...(indexes && { indexes }),
   });
+  executing(null);
   position = checked(executed, height);
   const { results } = executed;
   demand(results === undefined || results.length === length, 'return one result for each transaction');
@@ -173,6 +185,7 @@ async function answer(call: Call): Promise<unknown> {
       return { ...checked(taken), chunks: taken.chunks };
     }
     case 'chunk': {
+      if (call.mayPostpone && snapshots().isReady?.(call.snapshot, call.index) === false) return null;
       const chunk = await snapshots().chunk(call.snapshot, call.index);
       demand(isSmall(chunk), 'return a chunk of 1 MiB at most');
       return chunk;
@@ -190,7 +203,9 @@ function inTurn(method: string, work: () => Promise<void>): void {
     if (hasFailed) return;
     await work().catch((error) => {
       hasFailed = true;
-      send({ error: `${method}: ${error instanceof Error ? error.stack : String(error)}` });
+      const [height, index = -1] = running;
+      const place = index < 0 ? '' : `block ${height}, transaction ${index}: `;
+      send({ error: `${method}: ${place}${error instanceof Error ? error.stack : String(error)}` });
     });
   });
 }
@@ -223,4 +238,4 @@ channel.on('end', () =>
 );
 // A signal to all processes of a service is for the parent, which then closes this one.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => undefined);
-new Worker(moduleUrl('daemon/app/family.ts'), { workerData: { appParent: Number(process.argv[2]) } });
+new Worker(moduleUrl('daemon/app/family.ts'), { workerData: { appParent: Number(process.argv[2]), running } });

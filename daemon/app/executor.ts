@@ -48,12 +48,26 @@ export function orderedBlock(
 ): OrderedBlock {
   const { version, settings } = appAt(documents, height) ?? UNNAMED;
   const [transactions, submitters]: [Bytes[], Bytes[]] = [[], []];
+  const indexes: number[] = [];
+  let count = 0;
   for (const bundle of bundles)
-    for (const transaction of bundle.transactions.filter(isForApp)) {
+    for (const transaction of bundle.transactions) {
+      count += 1;
+      if (!isForApp(transaction)) continue;
       transactions.push(transaction);
       submitters.push(bundle.client);
+      indexes.push(count - 1);
     }
-  return { height, hash, time, version, settings, transactions, submitters };
+  return {
+    height,
+    hash,
+    time,
+    version,
+    settings,
+    transactions,
+    submitters,
+    ...(indexes.length < count && { indexes }),
+  };
 }
 
 export const hex = (bytes: Bytes): string => Buffer.from(bytes).toString('hex');
@@ -297,7 +311,7 @@ export class Executor {
         this.#parts.turns.executed(header, micros);
       };
       this.#busySince ??= performance.now();
-      app.executeCompact(ordered, bill).then(
+      app.executeCompact(ordered, bill, replica.log.lowest).then(
         ({ codes, durable, ...position }) => {
           this.#busySince = height + 1 < next ? performance.now() : null;
           if (codes !== undefined) this.results.set(height, codes, ENTRY_BYTES + codes.length);

@@ -1,5 +1,7 @@
-// [APP-17] Ends an application's process together with all that it has started. As a thread of that process, this file watches the parent.
+// [APP-17] Ends an application's process together with all that it has started. As a thread of that process, this file watches the parent,
+// and names a transaction that does not end.
 
+import { write } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { setTimeout as pause } from 'node:timers/promises';
 import { workerData } from 'node:worker_threads';
@@ -7,6 +9,9 @@ import { workerData } from 'node:worker_threads';
 /** Descendants inherit this variable, so it also finds those that have left the process group. */
 export const FAMILY = 'SYNOD_APP_FAMILY';
 const ROUNDS_MAX = 50;
+const LOOK_MS = 200;
+/** A slow transaction is named this often. */
+export const REPORT_MS = 1_000;
 
 function kill(pid: number): void {
   try {
@@ -37,7 +42,13 @@ export async function endFamily(leader: number, mark: string): Promise<void> {
 
 // [APP-1] A looping application notices nothing. The parent passes its id, because it may have died before this runs.
 if (workerData?.appParent !== undefined) {
-  while (process.ppid === workerData.appParent) await pause(200);
+  for (let [place, looks] = ['', 0]; process.ppid === workerData.appParent; await pause(LOOK_MS)) {
+    const [height, index] = workerData.running;
+    const now = index < 0 ? '' : `still in block ${height}, transaction ${index}\n`;
+    [place, looks] = [now, now === place ? looks + 1 : 0];
+    // [MAP-7] This thread's `process.stderr` would wait for the main thread.
+    if (place !== '' && looks % (REPORT_MS / LOOK_MS) === 2) write(2, place, () => undefined);
+  }
   await endMarked();
   kill(-process.pid);
 }

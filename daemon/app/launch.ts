@@ -7,13 +7,15 @@ import type { Duplex } from 'node:stream';
 import { modulePath } from '../own-files.ts';
 import { NO_DEBUGGER } from '../signals.ts';
 import type { ToApp } from './calls.ts';
-import { endFamily, FAMILY } from './family.ts';
+import { endFamily, FAMILY, REPORT_MS } from './family.ts';
 import { ANSWER_JSON_MAX, readFrames, sendFrame } from './frames.ts';
 
 /** The time for the calls that wait, and for the application's `close`. */
 export const CLOSE_MS_MAX = 15_000;
 const TAIL_CHARS = 4_096;
 const DRAIN_MS = 1_000;
+/** [MAP-7] The part of a reason that names the transaction during which the process has hung or died. */
+export const LAST_SEEN = /; last seen in block \d+, transaction \d+/;
 
 /** One run of an application, here or behind a socket. */
 export interface AppRun {
@@ -30,11 +32,11 @@ export interface AppListener {
   output(text: string): void;
 }
 
-export function launchChild(listener: AppListener): AppRun {
+export function launchChild(listener: AppListener, variables: Record<string, string> = {}): AppRun {
   const mark = randomUUID();
   const env = Object.entries(process.env).filter(([name]) => !/^SYNOD_|PASSPHRASE|^CREDENTIALS_/i.test(name));
   const child = spawn(process.execPath, [NO_DEBUGGER, modulePath('daemon/app/child.ts'), String(process.pid)], {
-    env: { ...Object.fromEntries(env), [FAMILY]: mark },
+    env: { ...Object.fromEntries(env), ...variables, [FAMILY]: mark },
     // It leads a process group, and gets no signals from the terminal.
     detached: true,
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
@@ -42,6 +44,7 @@ export function launchChild(listener: AppListener): AppRun {
   // Without free file descriptors there are no pipes, and `once` rejects.
   const channel = child.stdio?.[3] as Duplex | undefined;
   let [tail, isClosing] = ['', false];
+  let slow = { words: '', at: 0 };
   let reason: string | undefined;
   let timer: NodeJS.Timeout | undefined;
   const kill = (why?: string) => {
@@ -51,12 +54,15 @@ export function launchChild(listener: AppListener): AppRun {
   for (const stream of [child.stdout, child.stderr]) stream?.setEncoding('utf8').on('data', listener.output);
   child.stderr?.on('data', (text) => {
     tail = (tail + text).slice(-TAIL_CHARS);
+    const named = /^still in (block \d+, transaction \d+)$/m.exec(text)?.[1];
+    if (named !== undefined) slow = { words: `; last seen in ${named}`, at: performance.now() };
   });
   // The exit tells more than the error of a system call.
   channel?.on('error', (error) => 'syscall' in error || kill(error.message));
   if (channel) readFrames(channel, ANSWER_JSON_MAX, listener.message);
   const drained = new Promise((resolve) => child.on('close', resolve));
   const exited = async ([code, signal]: unknown[]) => {
+    const lastSeen = performance.now() - slow.at < 3 * REPORT_MS ? slow.words : '';
     await endFamily(child.pid!, mark); // it has run
     // [APP-18] The last words may still be in the pipe. A process that has escaped may keep that open.
     clearTimeout(timer);
@@ -66,7 +72,7 @@ export function launchChild(listener: AppListener): AppRun {
     await drained;
     clearTimeout(timer);
     if (isClosing && code === 0) return null;
-    return `${reason ?? `the process ended with ${signal ?? code}`}${tail && `; its last words: ${tail.trim()}`}`;
+    return `${reason ?? `the process ended with ${signal ?? code}`}${lastSeen}${tail && `; its last words: ${tail.trim()}`}`;
   };
   return {
     send: (call) => channel?.writable && sendFrame(channel, call),

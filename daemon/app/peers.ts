@@ -2,7 +2,13 @@
 
 import type { z } from 'zod';
 import type { ReplicaAddress } from '../../client/connect.ts';
-import { confirming, parseAs, type StateAtHeight, statementSchema } from '../../client/ledger/state-statement.ts';
+import {
+  confirming,
+  parseAs,
+  type StateAtHeight,
+  type StateStatement,
+  statementSchema,
+} from '../../client/ledger/state-statement.ts';
 import { Conversation } from '../../client/net/conversation.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
@@ -34,8 +40,8 @@ interface Line {
 }
 
 export class Peers {
-  /** By address: an open connection without an unanswered question. */
-  readonly #idle = new Map<string, Line>();
+  /** By address: the open connections without an unanswered question, and the number of the others. */
+  readonly #lines = new Map<string, { readonly idle: Line[]; busy: number }>();
   readonly #config: NodeConfig;
   readonly #epochs: EpochChain;
   readonly #signal: AbortSignal;
@@ -77,14 +83,21 @@ export class Peers {
     return statements.find((state) => state.height === height && isConfirmed(state)) ?? null;
   }
 
-  /** Returns the verified statement of the member at this address. The connection stays open for a while, for the next question. */
-  async statement(url: string, height: number, document: EpochDocument) {
-    const idle = this.#idle.get(url);
-    this.#idle.delete(url);
-    const line = idle ?? (await this.#open(url, STATEMENT_MS_MAX));
+  /**
+   * Returns the verified statement of the member at this address. The connection stays open for a while, for the next question.
+   * Returns null at once if `linesMax` questions to that member are open.
+   */
+  async statement(url: string, height: number, document: EpochDocument, linesMax = Number.POSITIVE_INFINITY) {
+    const lines = this.#lines.get(url) ?? { idle: [], busy: 0 };
+    this.#lines.set(url, lines);
+    if (lines.busy >= linesMax) return null;
+    let line = lines.idle.pop();
+    while (line?.isOpen() === false) line = lines.idle.pop();
+    lines.busy += 1;
+    line ??= await this.#open(url, STATEMENT_MS_MAX);
     const found = decodeAs(statementSchema, await line.ask('statement', height));
-    this.#idle.get(url)?.end();
-    if (line.isOpen()) this.#idle.set(url, line);
+    lines.busy -= 1;
+    if (line.isOpen()) lines.idle.push(line);
     // A liar could pass on a statement that another member signed before its repair.
     const key = line.expected === undefined ? found?.key : toHex(line.expected);
     const member = document.members.find(({ publicKey }) => toHex(publicKey) === key);
@@ -127,7 +140,6 @@ export class Peers {
         ended: () => {
           isOver = true;
           this.#signal.removeEventListener('abort', end);
-          if (this.#idle.get(url)?.end === end) this.#idle.delete(url);
           answer.resolve(null);
         },
       },
@@ -141,5 +153,53 @@ export class Peers {
       return await answer.promise;
     };
     return { ask, end, expected, isOpen: () => !isOver };
+  }
+}
+
+const KEPT_MAX = 64;
+/** Open questions to one member. A silent member must not use up this node's sockets. */
+const QUESTIONS_MAX = 8;
+/** A failed collection is not repeated for this long. */
+const REST_MS = 200;
+
+type Collection = Promise<StateStatement[] | null>;
+
+/** [APP-43] Collects a quorum's statements of one state, for clients that can reach only this node. All askers of a height share the work. */
+export class Certifier {
+  readonly #peers: Pick<Peers, 'urls' | 'statement'>;
+  readonly #kept = new Map<string, Collection>();
+
+  constructor(peers: Pick<Peers, 'urls' | 'statement'>) {
+    this.#peers = peers;
+  }
+
+  /** Returns null if too few members confirm the state now. */
+  certify(state: StateAtHeight, document: EpochDocument, own: () => Promise<StateStatement | null>): Collection {
+    const name = `${document.epoch} ${state.height} ${state.hash}`;
+    const known = this.#kept.get(name);
+    if (known !== undefined) return known;
+    const collection = this.#collect(state, document, own());
+    this.#kept.set(name, collection);
+    if (this.#kept.size > KEPT_MAX) this.#kept.delete(this.#kept.keys().next().value!);
+    void collection.then((found) => found ?? setTimeout(() => this.#kept.delete(name), REST_MS).unref());
+    return collection;
+  }
+
+  /** Returns as soon as a quorum agrees, so slow members delay nothing. */
+  #collect(state: StateAtHeight, document: EpochDocument, own: Promise<StateStatement | null>): Collection {
+    const { promise, resolve } = deferred<StateStatement[] | null>();
+    const found = new Map<string, StateStatement>();
+    const take = (statement: StateStatement | null) => {
+      if (statement?.hash !== state.hash || statement.blockHash !== state.blockHash) return;
+      const { epoch, key, signature } = statement;
+      if (epoch === document.epoch) found.set(key, { ...state, epoch, key, signature });
+      if (found.size === quorumsOf(document).quorum) resolve([...found.values()]);
+    };
+    const answers = [
+      own,
+      ...this.#peers.urls.map((url) => this.#peers.statement(url, state.height, document, QUESTIONS_MAX)),
+    ];
+    void Promise.allSettled(answers.map((answer) => answer.then(take))).then(() => resolve(null));
+    return promise;
   }
 }

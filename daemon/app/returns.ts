@@ -41,7 +41,7 @@ export const returns = {
   admit: z.union([z.literal('sound'), refusal]),
   query: z.union([refusal, position.extend({ value: small.nullable(), proof: small.optional() })]),
   take: position.extend({ chunks: count.max(1 << 20) }),
-  chunk: small,
+  chunk: small.nullable(),
   restore: position.optional(),
 } satisfies Record<Call['method'], z.ZodType>;
 

@@ -25,6 +25,7 @@ const ANSWER_MS_MAX = 60_000;
 const BYTES_PER_MS_MIN = 64;
 /** The pause between two snapshots, as a multiple of the time that the last one took. */
 const REST_FACTOR = 20;
+const COPY_REST_FACTOR = 4;
 /** Readers can keep an old snapshot alive for this long. */
 const PINNED_MS_MAX = 600_000;
 const READER_GONE_MS = 10_000;
@@ -34,6 +35,8 @@ export class Offers {
   readonly app: AppProcess;
   #kept: { readonly snapshot: Snapshot; pinnedUntil: number; readAt: number }[] = [];
   #restUntil = 0;
+  /** True while the newest snapshot is still being written. */
+  #isCopying = false;
 
   constructor(app: AppProcess) {
     this.app = app;
@@ -45,7 +48,9 @@ export class Offers {
     const now = performance.now();
     if (newer === undefined || newer.snapshot.height < height) {
       const isPinned = older !== undefined && now < Math.min(older.readAt + READER_GONE_MS, older.pinnedUntil);
-      const mustWait = isOwn ? this.#restUntil === Number.POSITIVE_INFINITY : isPinned || now < this.#restUntil;
+      const mustWait = isOwn
+        ? this.#restUntil === Number.POSITIVE_INFINITY
+        : isPinned || this.#isCopying || now < this.#restUntil;
       // [APP-8] A slow snapshot outlasts its question. The asker finds it at the next try, and decides whether it is recent enough.
       if (mustWait && !isOwn && newer !== undefined)
         return { height: newer.snapshot.height, chunks: newer.snapshot.chunks };
@@ -55,17 +60,29 @@ export class Offers {
       const snapshot = await this.app.take(bill);
       this.#restUntil = now + REST_FACTOR * (performance.now() - now);
       this.#kept.unshift({ snapshot, pinnedUntil: now + PINNED_MS_MAX, readAt: now });
+      void this.#restAfterCopy(snapshot).catch(() => undefined); // `ended` reports a failure
     }
     const kept = this.#kept[0]!; // found or taken
     if (isOwn) kept.pinnedUntil = Number.POSITIVE_INFINITY;
     return { height: kept.snapshot.height, chunks: kept.snapshot.chunks };
   }
 
+  /** [MAP-5] A copy in the background costs time and disk too, so no stranger may keep one running all the time. */
+  async #restAfterCopy(snapshot: Snapshot): Promise<void> {
+    const began = performance.now();
+    const isNewest = () => this.#kept[0]?.snapshot === snapshot;
+    this.#isCopying = snapshot.chunks > 1;
+    if (!this.#isCopying) return;
+    await this.app.chunk(snapshot, snapshot.chunks - 1, undefined, isNewest);
+    this.#restUntil = Math.max(this.#restUntil, began + COPY_REST_FACTOR * (performance.now() - began));
+    if (isNewest()) this.#isCopying = false;
+  }
+
   async part(height: number, part: number, bill: Bill): Promise<Bytes | null> {
     const kept = this.#kept.find(({ snapshot }) => snapshot.height === height);
     if (kept === undefined || part >= 2 * kept.snapshot.chunks) return null;
     kept.readAt = performance.now();
-    const chunk = await this.app.chunk(kept.snapshot, Math.floor(part / 2), bill);
+    const chunk = await this.app.chunk(kept.snapshot, Math.floor(part / 2), bill, () => this.#kept.includes(kept));
     return part % 2 === 0 ? chunk.subarray(0, APP_PART_BYTES) : chunk.subarray(APP_PART_BYTES);
   }
 }

@@ -2,7 +2,7 @@
 
 import type { Refusal } from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import type { QueryApp } from '../../protocol/wire/client-messages.ts';
+import type { QueryApp, QueryProof } from '../../protocol/wire/client-messages.ts';
 import type { Account } from '../access/budget.ts';
 
 export type AppVerdict = 'sound' | 'busy' | Refusal;
@@ -11,5 +11,5 @@ export type AppVerdict = 'sound' | 'busy' | Refusal;
 export interface AppGate {
   /** The promises resolve in the order of the calls, so the bundles of a session stay in order. */
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict>;
-  answer(question: QueryApp, account: Account, reader: Bytes): Promise<Bytes | null>;
+  answer(question: QueryApp | QueryProof, account: Account, reader: Bytes): Promise<Bytes | null>;
 }

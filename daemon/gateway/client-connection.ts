@@ -15,6 +15,7 @@ import type {
   QueryBundle,
   QueryCheckpoint,
   QueryDetail,
+  QueryProof,
   QueryState,
 } from '../../protocol/wire/client-messages.ts';
 import {
@@ -219,6 +220,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       case 'query-state':
       case 'query-app':
       case 'query-detail':
+      case 'query-proof':
         return this.#queryState(message);
       case 'query-explain': {
         const { sealer, report } = this.#gateway;
@@ -388,11 +390,11 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   /** Queues the query behind all earlier ones. A state is large, so it must not be read faster than the client receives it. */
-  #queryState(question: QueryApp | QueryCheckpoint | QueryDetail | QueryState): void {
+  #queryState(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
     const { limits, state, app, sealer, detail } = this.#gateway;
     const read = async () => {
       if (question.kind === 'query-detail') return detail(question, this.account);
-      return question.kind === 'query-app'
+      return question.kind === 'query-app' || question.kind === 'query-proof'
         ? sealer.seal({
             kind: 'app-here',
             found: (await app?.answer(question, this.account, this.#socket.clientKey)) ?? null,
@@ -410,8 +412,9 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       if (!this.#mayRead()) return this.#end('read-refused');
       this.#sendAsked(answer);
     };
-    // A search for a detail runs jobs of its own, which would wait for this one forever.
-    const run = () => (question.kind === 'query-detail' ? this.account.run(ownTurn).then(job) : this.account.run(job));
+    // These run jobs of their own, which would wait for this one forever.
+    const hasJobs = question.kind === 'query-detail' || question.kind === 'query-proof';
+    const run = () => (hasJobs ? this.account.run(ownTurn).then(job) : this.account.run(job));
     this.#queries = this.#queries.then(run);
   }
 

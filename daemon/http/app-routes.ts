@@ -1,11 +1,14 @@
-// The GET routes about the application: queries, the results of a block, and signed statements.
+// The GET routes about the application: queries, proofs, outcomes, the results of a block, and signed statements.
 
-import { fromHex } from '../../crypto/bytes.ts';
+import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { asHeight } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { resultsOf } from '../app/app-process.ts';
+import type { Account } from '../access/budget.ts';
 import type { AppService } from '../app/app-service.ts';
-import { hex } from '../app/executor.ts';
+import { hex, isForApp } from '../app/executor.ts';
 import { deferred } from '../deferred.ts';
+import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import { type Exchange, isFault, json, type RouteResult, whenSolvent } from './exchange.ts';
 import { integer, parameters } from './parameters.ts';
 import { plainProblem, problem } from './problem.ts';
@@ -14,10 +17,16 @@ const WAIT_MS_MAX = 10_000;
 const unavailable = plainProblem('app-unavailable', { retryAfterSeconds: 1 });
 const notKept = problem('app-not-kept');
 
-export const appResults = (app: AppService | undefined, exchange: Exchange) =>
-  atHeight(app, exchange, ({ executor }, height) => {
-    const [state, codes] = [executor.states.get(height), executor.results.get(height)];
-    return state === undefined || codes === undefined ? notKept : json(200, { ...state, results: resultsOf(codes) });
+/** [OUT-6] The list has a place for every transaction of the block, as a receipt counts them. */
+export const appResults = (app: AppService | undefined, exchange: Exchange, tracker: ReceiptTracker) =>
+  atHeight(app, exchange, async (app, height) => {
+    const block = (await tracker.chain(asHeight(height), exchange.account))?.block;
+    const all = block?.bundles.flatMap(({ transactions }) => transactions) ?? [];
+    const own = block && (await app.results(height, all.filter(isForApp).length, exchange.account));
+    if (!own) return notKept;
+    let place = 0;
+    const results = all.map((transaction) => (isForApp(transaction) ? own[place++]! : null));
+    return json(200, { ...app.executor.states.get(height), height, blockHash: hex(block.hash), results });
   });
 
 export const appStatement = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
@@ -28,22 +37,70 @@ export const appStatement = (app: AppService | undefined, exchange: Exchange, ep
 
 export const appQuery = (app: AppService | undefined, exchange: Exchange) =>
   atHeight(app, exchange, async (app, height) => {
-    const data = fromHex(exchange.query.get('data') ?? '');
-    if (data === undefined) return problem('query-invalid', 'bytes in hex', { field: 'data' });
-    let decoded: string;
-    try {
-      decoded = decodeURIComponent(exchange.path.get('path') ?? '');
-    } catch {
-      return problem('path-invalid', 'percent-encoded UTF-8', { field: 'path' });
-    }
-    const found = await app.query(decoded, data, exchange.account);
+    const question = questionIn(exchange);
+    if (isFault(question)) return question;
+    const found = await app.read({ ...question, height }, exchange.account);
+    return found === null ? unavailable : 'refused' in found ? problem('app-refused', found.refused) : json(200, found);
+  });
+
+export const appProof = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
+  atHeight(app, exchange, async (app, height) => {
+    const [question, known] = [questionIn(exchange), integer(exchange.query.get('epoch'), parameters.epoch)];
+    if (isFault(question)) return question;
+    if (isFault(known)) return known;
+    const found = await app.prove({ ...question, height }, exchange.account);
     if (found === null) return unavailable;
     if ('refused' in found) return problem('app-refused', found.refused);
-    const state = app.executor.states.get(found.height);
-    if (state === undefined || state.height < height) return unavailable;
-    const { value, proof } = found;
-    return json(200, { ...state, value: value && hex(value), proof: proof ? hex(proof) : null });
+    return json(200, { ...found, epochs: epochs.proofs.slice(known).map(hex) });
   });
+
+/** Answers for the transaction in the path, or else with the outcomes from the number `from` on. */
+export const appOutcomes = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
+  atHeight(app, exchange, async (app, height) => {
+    const { path, query, account } = exchange;
+    const [from, known] = [
+      integer(query.get('from'), parameters.number),
+      integer(query.get('epoch'), parameters.epoch),
+    ];
+    const hash = fromHex(path.get('hash') ?? '');
+    if (isFault(from)) return from;
+    if (isFault(known)) return known;
+    if (path.has('hash') && hash?.length !== 32)
+      return problem('path-invalid', 'a hash is 64 characters of hex', { field: 'hash' });
+    const found = await outcomesForm(app, hash?.length ? hash : from, height, account, epochs.proofs.slice(known));
+    return found === null ? unavailable : 'refused' in found ? problem('no-outcome', found.refused) : json(200, found);
+  });
+
+/** Returns the file that proves the outcome of the transaction with this hash, or the outcomes from this number on. */
+export async function outcomesForm(
+  app: Pick<AppService, 'prove'>,
+  wanted: Bytes | number,
+  height: number,
+  account: Account,
+  proofs: readonly Bytes[],
+) {
+  const [path, data] =
+    typeof wanted === 'number' ? [OWN_PATHS.outcomes, Buffer.from(String(wanted))] : [OWN_PATHS.outcome, wanted];
+  const found = await app.prove({ path, data, height }, account);
+  if (found === null || 'refused' in found) return found;
+  try {
+    const lines = Buffer.from(found.value ?? '', 'hex').toString();
+    const outcomes: unknown[] = JSON.parse(`[${lines.replaceAll('\n', ',')}]`);
+    return { outcomes, ...found, epochs: proofs.map(hex) };
+  } catch {
+    return { refused: 'the application has no outcomes' };
+  }
+}
+
+function questionIn({ path, query }: Exchange) {
+  const data = fromHex(query.get('data') ?? '');
+  if (data === undefined) return problem('query-invalid', 'bytes in hex', { field: 'data' });
+  try {
+    return { path: decodeURIComponent(path.get('path') ?? ''), data };
+  } catch {
+    return problem('path-invalid', 'percent-encoded UTF-8', { field: 'path' });
+  }
+}
 
 /** [APP-5] Answers when the application has reached the requested height. */
 async function atHeight<Body>(

@@ -67,19 +67,22 @@ export interface BundleSlice {
   /** Index in the bundle. */
   readonly first: number;
   readonly count: number;
+  /** The receipts leave out the proofs up to this epoch. */
+  readonly known?: number;
 }
 
 /** The limit for all epoch proofs in one answer. Every receipt repeats them. */
 const epochsCharsMax = 16 << 20;
 
 /** True if `count` receipts of this epoch fit into one answer. */
-export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain, 'proofs'>): boolean {
-  const proofs = epochs.proofs.slice(0, epoch);
+export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain, 'proofs'>, known = 0): boolean {
+  const proofs = epochs.proofs.slice(known, epoch);
   return 2 * count * proofs.reduce((bytes, proof) => bytes + proof.length, 0) <= epochsCharsMax;
 }
 
 /** Returns the position of the transactions. Unless `epochs` is null, adds a receipt for each, in the format of `synod verify`. */
-export function committedForm(delivered: Delivered, { first, count }: BundleSlice, epochs: EpochChain | null) {
+export function committedForm(delivered: Delivered, slice: BundleSlice, epochs: EpochChain | null) {
+  const { first, count } = slice;
   const { bundle, receipt, maker } = delivered;
   const { header, hash } = maker.chain.block;
   return {
@@ -91,14 +94,14 @@ export function committedForm(delivered: Delivered, { first, count }: BundleSlic
     blockHash: toHex(hash),
     firstTransaction: receipt.firstTransaction + first,
     transactionCount: count,
-    ...(epochs === null ? {} : { receipts: transactionReceipts(delivered, { first, count }, epochs) }),
+    ...(epochs === null ? {} : { receipts: transactionReceipts(delivered, slice, epochs) }),
   };
 }
 
 /** [WIRE-26] Returns the same as transactionReceipt in protocol/verify/verify.ts. Reuses the block's tree, so each receipt costs O(log n). */
 export function transactionReceipts(
   { bundle, receipt, maker }: Delivered,
-  { first, count }: BundleSlice,
+  { first, count, known = 0 }: BundleSlice,
   epochs: EpochChain,
 ): TransactionReceipt[] {
   const { chain } = maker;
@@ -106,7 +109,7 @@ export function transactionReceipts(
   const { epoch } = chain.certificate;
   const trust = epochs.trustUpTo(epoch);
   const last = epochNeeded(chain.certificate);
-  const proofs = epochs.proofs.slice(0, last).map(toHex);
+  const proofs = epochs.proofs.slice(known, last).map(toHex);
   const recoveries = epochs.recoveriesUpTo(last).map(toHex);
   const shared = {
     synod: 'transaction-receipt',
@@ -125,7 +128,7 @@ export function transactionReceipts(
       index,
       proof: maker.inclusionProof(index).map(toHex),
       transaction: toBase64(transaction),
-      ...(last === 0 ? {} : { epochs: proofs }),
+      ...(proofs.length === 0 ? {} : { epochs: proofs }),
       ...(recoveries.length === 0 ? {} : { recoveries }),
       ...placeField(chain.place),
     };

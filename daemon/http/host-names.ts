@@ -1,8 +1,9 @@
 // Protects the HTTP API from web pages. An open role trusts anyone who reaches its port. A browser on the same host or behind
 // the same firewall reaches the port too, and runs untrusted pages.
 
-import type { IncomingHttpHeaders } from 'node:http';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
+import type { Reply } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';
 
 export class HostNames {
@@ -35,6 +36,15 @@ export class HostNames {
     );
   }
 
+  /** [HTTP-2] Returns the headers that let a page of a named site read the answer. No cookie counts here, so none is allowed. */
+  corsHeaders({ host = '', origin }: IncomingHttpHeaders): [name: string, value: string][] {
+    if (origin === undefined || !this.#isOwnPage(origin, host)) return [];
+    return [
+      ['access-control-allow-origin', origin],
+      ['access-control-expose-headers', 'location, retry-after'],
+    ];
+  }
+
   #isOurs(name: string): boolean {
     if (isIP(name) !== 0 || name === 'localhost' || name.endsWith('.localhost')) return true;
     return name === this.#host || this.#names.has(name);
@@ -45,6 +55,17 @@ export class HostNames {
     const page = new URL(origin);
     return page.host === host.toLowerCase() || this.#names.has(page.hostname);
   }
+}
+
+/** Returns the answer to a browser's question before a request, or null for other requests. A browser sends no token with it. */
+export function preflightReply({ method, headers }: IncomingMessage): Reply | null {
+  if (method !== 'OPTIONS' || headers.origin === undefined) return null;
+  const allowed = {
+    'access-control-allow-headers': 'authorization, content-type, idempotency-key',
+    'access-control-allow-private-network': 'true',
+    'access-control-max-age': '600',
+  };
+  return { status: 200, contentType: 'text/plain', body: '', headers: allowed };
 }
 
 /** Returns `node-0` for `Node-0.:8080`, and `::1` for `[::1]:8080`. */

@@ -31,7 +31,7 @@ import {
   whenSolvent,
   writeReply,
 } from './exchange.ts';
-import { HostNames } from './host-names.ts';
+import { HostNames, preflightReply } from './host-names.ts';
 import { defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
 import { pageRoutes } from './page.ts';
 import { parseQuery } from './parameters.ts';
@@ -146,8 +146,9 @@ export class HttpApi {
       events: this.#events,
       app,
       replica,
+      tracker,
       reads: new BlockRoutes({ replica, reader, tracker, epochs }),
-      why: new Why({ replica, tracker, refusals, report }),
+      why: new Why({ replica, tracker, refusals, report, app }),
       transactions: new Transactions({
         app,
         submitters: this.#submitters,
@@ -300,17 +301,19 @@ export class HttpApi {
     try {
       const answer =
         this.#names.refuse(request.headers) ??
+        preflightReply(request) ??
         ('route' in matched
           ? await this.#ask(listener, matched.route, { request, gone, address, account, ...matched })
           : matched.problem);
       reply = isFault(answer) ? problemReply(answer) : answer;
-      if (!('route' in matched) && matched.allow !== null)
+      if (!('route' in matched) && matched.allow !== null && reply.status === 405)
         reply = { ...reply, headers: { ...reply.headers, allow: matched.allow } };
     } catch (error) {
       // A read error or a bug. Log the cause, but do not show it to the client.
       this.#options.onError?.(error, name);
       reply = problemReply(problem('internal'));
     }
+    for (const [name, value] of this.#names.corsHeaders(request.headers)) response.setHeader(name, value);
     if (request.method === 'POST' ? reply.status >= 400 : reply.status === 401)
       await this.#payRefusal(request, account);
     const status = this.#send(response, reply, 'route' in matched ? matched.route.role : 'public', gone);

@@ -17,7 +17,16 @@ export interface RouteParameter {
 }
 
 export const parameters = {
-  wait: { name: 'wait', words: ['committed', 'accepted'], about: 'Answer when decided, or when taken here.' },
+  wait: {
+    name: 'wait',
+    words: ['committed', 'accepted', 'outcome'],
+    about: 'Answer when decided, when taken here, or with the proved outcomes of up to 16 transactions.',
+  },
+  epoch: {
+    name: 'epoch',
+    min: 0,
+    about: 'An epoch that the verifier knows. The answer leaves out the epoch proofs up to it.',
+  },
   timeout: {
     name: 'timeout',
     min: 1,
@@ -46,6 +55,8 @@ export const parameters = {
     about: 'As in c2sp.org/tlog-tiles: 0/x001/234, 1/000.p/17 or entries/000. Slashes may be escaped.',
   },
   evidence: { name: 'id', pattern: /^([0-9a-f]{32}|new-view-[0-9]{1,16})$/, about: 'An id from the list.' },
+  transaction: { name: 'hash', pattern: /^[0-9a-f]{64}$/, about: 'SHA-256 of the transaction.' },
+  number: { name: 'from', min: 0, about: 'The number of the first outcome. The first of the ledger has 0.' },
   queryPath: { name: 'path', about: 'May contain slashes.' },
   data: { name: 'data', pattern: /^([0-9a-f]{2})*$/, about: 'Bytes for the application, in hex.' },
   atLeast: { name: 'height', min: 0, about: 'The node waits up to ten seconds for at least this height.' },
@@ -59,7 +70,7 @@ export const parameters = {
     name: 'place',
     pattern: /^([1-9][0-9]{0,15}|[0-9a-fA-F]{64})$/,
     about:
-      'A height, or the SHA-256 of a bundle or transaction in hex. A decided transaction is found only in the newest 64 blocks.',
+      'A height, or the SHA-256 of a bundle or transaction in hex. Without an application on `synod/state`, a decided transaction is found only in the newest 64 blocks.',
   },
 } as const satisfies Record<string, RouteParameter>;
 

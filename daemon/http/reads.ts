@@ -104,10 +104,12 @@ export class BlockRoutes {
       if (isFault(first)) return first;
       const count = integer(query.get('count'), { ...parameters.count, max: all - first, fallback: all - first });
       if (isFault(count)) return count;
+      const known = integer(query.get('epoch'), parameters.epoch);
+      if (isFault(known)) return known;
       const withReceipts = receipts !== 'none';
-      if (withReceipts && !receiptsFit(delivered.receipt.certificate.epoch, count, this.#epochs))
+      if (withReceipts && !receiptsFit(delivered.receipt.certificate.epoch, count, this.#epochs, known))
         return problem('query-invalid', 'so many receipts are too large for one answer', { field: 'count' });
-      return json(200, committedForm(delivered, { first, count }, withReceipts ? this.#epochs : null));
+      return json(200, committedForm(delivered, { first, count, known }, withReceipts ? this.#epochs : null));
     });
   }
 

@@ -8,10 +8,11 @@ import { notReadyCodes, type Report } from '../../inspect/why/diagnosis.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { AppService } from '../app/app-service.ts';
+import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
-import { appQuery, appResults, appStatement } from './app-routes.ts';
+import { appOutcomes, appProof, appQuery, appResults, appStatement } from './app-routes.ts';
 import type { Events } from './events.ts';
 import { type Exchange, json, type Route, type RouteResult } from './exchange.ts';
 import { evidenceForm, grantsForm } from './forms.ts';
@@ -35,6 +36,7 @@ export interface RouteParts {
   readonly replica: ReplicaPort;
   readonly app: AppService | undefined;
   readonly reads: BlockRoutes;
+  readonly tracker: ReceiptTracker;
   readonly events: Events;
   readonly why: Why;
   readonly transactions: Transactions;
@@ -80,7 +82,7 @@ const transactions = [
   route('postTransactions', 'submit', '/v1/transactions', {
     summary: 'Submits transactions. They go into one block, consecutively and in this order.',
     description: 'After 202 they may still be ordered, so do not send them again. After 503 a retry is safe.',
-    parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.idempotencyKey],
+    parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.epoch, parameters.idempotencyKey],
     body: { 'application/json': schemas.submission, [BYTES]: binary('The bytes of one transaction.') },
     answer: schemas.committed,
     accepted: schemas.underWay,
@@ -105,6 +107,7 @@ const transactions = [
       'not-granted',
       'control-refused',
       'grant-refused',
+      'app-absent',
       'app-refused',
       'app-unavailable',
       'not-ordered',
@@ -118,7 +121,7 @@ const transactions = [
   }),
   route('getBundle', 'read', '/v1/bundles/{digest}', {
     summary: 'The position of a decided bundle, with receipts.',
-    parameters: [parameters.digest, parameters.first, parameters.count, parameters.receipts],
+    parameters: [parameters.digest, parameters.first, parameters.count, parameters.receipts, parameters.epoch],
     answer: schemas.committed,
     problems: ['path-invalid', 'bundle-not-found'],
     handle: ({ reads }, exchange) => reads.bundle(exchange),
@@ -186,12 +189,34 @@ const replica = [
     problems: [...appProblems, 'app-refused'],
     handle: ({ app }, exchange) => appQuery(app, exchange),
   }),
+  route('getProof', 'read', '/v1/proofs/{path}', {
+    summary: "Asks the application, and adds a quorum's statements. The answer is a file for `synod verify`.",
+    parameters: [parameters.queryPath, parameters.data, parameters.atLeast, parameters.epoch],
+    answer: schemas.certifiedAnswer,
+    problems: [...appProblems, 'app-refused'],
+    handle: ({ app, epochs }, exchange) => appProof(app, exchange, epochs),
+  }),
+  route('getOutcome', 'read', '/v1/outcomes/{hash}', {
+    summary: "A transaction's outcome with its proof, as a file for `synod verify`.",
+    parameters: [parameters.transaction, parameters.atLeast, parameters.epoch],
+    answer: schemas.outcomes,
+    problems: [...appProblems, 'no-outcome'],
+    handle: ({ app, epochs }, exchange) => appOutcomes(app, exchange, epochs),
+  }),
+  route('getOutcomes', 'read', '/v1/outcomes', {
+    summary:
+      'Consecutive outcomes with their proof. To wait for new ones, ask for the height after that of the last answer.',
+    parameters: [parameters.number, parameters.atLeast, parameters.epoch],
+    answer: schemas.outcomes,
+    problems: [...appProblems, 'no-outcome'],
+    handle: ({ app, epochs }, exchange) => appOutcomes(app, exchange, epochs),
+  }),
   route('getResults', 'read', '/v1/results/{height}', {
-    summary: 'The results of a block, without control transactions and fillers.',
+    summary: "This node's claim of the results of a block, by the index of a receipt.",
     parameters: [parameters.executed],
     answer: schemas.results,
     problems: [...appProblems, 'app-not-kept'],
-    handle: ({ app }, exchange) => appResults(app, exchange),
+    handle: ({ app, tracker }, exchange) => appResults(app, exchange, tracker),
   }),
   route('getStatement', 'read', '/v1/statements/{height}', {
     summary: "This member's signed statement of the application hash.",

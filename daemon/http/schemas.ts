@@ -2,7 +2,7 @@
 // schema of the OpenAPI document. The node never parses with them.
 
 import { z } from 'zod';
-import { answerSchema, servedSchema, stateSchema } from '../../client/ledger/state-statement.ts';
+import { answerSchema, certifiedAnswerSchema, servedSchema, stateSchema } from '../../client/ledger/state-statement.ts';
 import { actionCodes, notReadyCodes } from '../../inspect/why/diagnosis.ts';
 import { reportSchema } from '../../inspect/why/schema.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
@@ -49,6 +49,13 @@ export const submission = z.strictObject({ encoding, transactions: z.array(text.
 
 const slice = { bundle: hash.describe('Digest of the bundle.'), firstInBundle: count, transactionCount: int.min(1) };
 
+export const certifiedAnswer = certifiedAnswerSchema;
+export const outcomes = certifiedAnswerSchema.extend({
+  outcomes: z
+    .array(z.unknown())
+    .describe('What `value` holds, for people to read: docs/reference/ledger.md, "Outcomes".'),
+});
+
 export const committed = z.object({
   status: z.literal('committed'),
   ...slice,
@@ -60,6 +67,10 @@ export const committed = z.object({
     .array(transactionReceipt)
     .optional()
     .describe('Absent if not requested, or too large for this answer. Fetch them with GET /v1/bundles/{digest}.'),
+  proofs: z
+    .array(z.union([outcomes, z.object({ unproven: text })]))
+    .optional()
+    .describe('With wait=outcome, for each transaction. If one is missing, ask GET /v1/outcomes/{hash}.'),
 });
 
 export const underWay = z
@@ -119,8 +130,9 @@ export const headers = z.object({
 // ---- the application ------------------------------------------------------------------------------------------------
 
 export const queryAnswer = answerSchema;
-export const results = stateSchema.extend({
-  results: z.array(z.union([z.literal('applied'), z.object({ refused: text })])),
+const result = z.union([z.literal('applied'), z.object({ refused: text })]);
+export const results = stateSchema.partial({ hash: true }).extend({
+  results: z.array(result.nullable()).describe('Null for control transactions, grant transactions and fillers.'),
 });
 export const statement = servedSchema;
 
@@ -307,6 +319,7 @@ export const bundleExplanation = z.object({
   words: text,
   height: count.nullable(),
   index: int.nullable(),
+  result: result.optional().describe("This node's claim of what the application has made of a decided transaction."),
   pool: z
     .object({
       since: time,

@@ -5,8 +5,10 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { Account } from '../access/budget.ts';
-import type { AppGate } from '../gateway/app-gate.ts';
+import type { AppService } from '../app/app-service.ts';
+import type { Delivered } from '../gateway/block-source.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
+import { outcomesForm } from './app-routes.ts';
 import { withBody } from './body.ts';
 import { type Exchange, isFault, json, whenSolvent } from './exchange.ts';
 import { type BundleSlice, committedForm, receiptsFit } from './forms.ts';
@@ -21,10 +23,12 @@ import type { Submitters } from './submitters.ts';
 const bodyOverheadBytes = 16 << 10;
 /** A byte of a body or an answer is scanned, converted and copied. It is charged as this many hashed bytes. */
 const passesPerByte = 8;
+/** Each outcome has a proof of its own. For more, read GET /v1/outcomes. */
+const OUTCOMES_MAX = 16;
 
 export interface TransactionsOptions {
   readonly submitters: Submitters | null;
-  readonly app?: AppGate | undefined;
+  readonly app?: AppService | undefined;
   /** Returns the parameters of the current epoch. */
   readonly parameters: () => Parameters;
   /** For the bodies that are not parsed yet. */
@@ -48,7 +52,10 @@ export class Transactions {
     const wait = word(query.get('wait'), parameters.wait);
     const receipts = word(query.get('receipts'), parameters.receipts);
     const waitMs = integer(query.get('timeout'), parameters.timeout);
+    const known = integer(query.get('epoch'), parameters.epoch);
+    if (isFault(known)) return known;
     if (isFault(wait)) return wait;
+    if (wait === 'outcome' && this.#options.app === undefined) return problem('app-absent');
     if (isFault(receipts)) return receipts;
     if (isFault(waitMs)) return waitMs;
     // Hex is the wider of the two encodings.
@@ -63,7 +70,7 @@ export class Transactions {
       void gone.then(() => resolve(null));
     });
     try {
-      return await this.#follow({ submitter, account, job, wait, withReceipts: receipts === 'each', late });
+      return await this.#follow({ submitter, account, job, wait, withReceipts: receipts === 'each', known, late });
     } finally {
       clearTimeout(timer);
     }
@@ -73,7 +80,7 @@ export class Transactions {
   async #submit(
     submitter: Submitter,
     body: Bytes,
-    { request: { headers }, address, account, bearer }: Exchange,
+    { request: { headers }, query, address, account, bearer }: Exchange,
     waitMs: number,
   ): Promise<Job | Problem> {
     const { prices } = account;
@@ -88,6 +95,8 @@ export class Transactions {
     if (known !== null) return inVain(known);
     const submission = parseSubmission(body, headers['content-type'], this.#options.parameters());
     if (isFault(submission)) return inVain(submission);
+    if (query.get('wait') === 'outcome' && submission.transactions.length > OUTCOMES_MAX)
+      return inVain(problem('transactions-too-many', `at most ${OUTCOMES_MAX} with wait=outcome`, { field: 'wait' }));
     micros += submission.transactions.length * prices.transaction;
     const forbidden = submitter.forbids(submission);
     if (forbidden !== null) return inVain(refusal({ refused: forbidden }));
@@ -113,7 +122,7 @@ export class Transactions {
   }
 
   async #follow(following: Following) {
-    const { account, job, wait, withReceipts, late } = following;
+    const { account, job, wait, withReceipts, known, late } = following;
     const count = job.transactions.length;
     if (wait === 'accepted') {
       const placed = await Promise.race([job.accepted, late]);
@@ -125,17 +134,32 @@ export class Transactions {
     if (committed === null) return this.#late(following);
     if ('refused' in committed) return refusal(committed);
     const { digest, delivered } = committed;
-    const part: BundleSlice = { first: committed.firstInBundle, count };
+    const part: BundleSlice = { first: committed.firstInBundle, count, known };
     if (delivered === null) return underWay('pending', toHex(digest), part);
     const { epochs } = this.#options;
+    const proofs = wait === 'outcome' ? { proofs: await this.#outcomes(following, delivered) } : {};
     // A decided request must never look refused. If memory is short, omit the receipts: the client can fetch them.
     const lean = () => json(200, committedForm(delivered, part, null));
-    if (!withReceipts || !receiptsFit(delivered.receipt.certificate.epoch, count, epochs)) return lean();
+    const hasReceipts = withReceipts && receiptsFit(delivered.receipt.certificate.epoch, count, epochs, known);
+    if (!hasReceipts && wait !== 'outcome') return lean();
     return await whenSolvent(account, () => {
-      const reply = json(200, committedForm(delivered, part, epochs));
+      const reply = json(200, { ...committedForm(delivered, part, hasReceipts ? epochs : null), ...proofs });
       account.charge(passesPerByte * reply.body.length * account.prices.byte);
       return { ...reply, lean };
     });
+  }
+
+  /** Returns a proof for each transaction, or the reason why this node has none now. */
+  async #outcomes({ job, account, known, late }: Following, { maker }: Delivered) {
+    const { app, epochs } = this.#options;
+    const { height } = maker.chain.block.header;
+    await app?.executor.reach(height, late);
+    const proofs = job.transactions.map(async (transaction) => {
+      const hash = createHash('sha256').update(transaction).digest();
+      const found = app && (await outcomesForm(app, hash, height, account, epochs.proofs.slice(known)));
+      return !found || 'refused' in found ? { unproven: found?.refused ?? 'app-unavailable' } : found;
+    });
+    return Promise.all(proofs);
   }
 
   #late({ submitter, job }: Following) {
@@ -151,7 +175,9 @@ interface Following {
   readonly account: Account;
   readonly submitter: Submitter;
   readonly job: Job;
-  readonly wait: 'accepted' | 'committed';
+  readonly wait: 'accepted' | 'committed' | 'outcome';
+  /** The epoch that the client knows. */
+  readonly known: number;
   readonly withReceipts: boolean;
   readonly late: Promise<null>;
 }

@@ -14,6 +14,8 @@ import { costOf } from '../../protocol/engine/pool-limits.ts';
 import { SEARCHED_COST_MAX } from '../../protocol/engine/search.ts';
 import type { Candidate } from '../../protocol/explanation.ts';
 import type { Account } from '../access/budget.ts';
+import type { AppService } from '../app/app-service.ts';
+import { isForApp } from '../app/executor.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { RecentRefusals } from '../gateway/refused.ts';
 import type { ReplicaPort } from '../ports.ts';
@@ -22,13 +24,14 @@ import { problem } from './problem.ts';
 
 /** Explanations that read the log at once. */
 const readsMax = 2;
-/** The number of recent blocks to search for a transaction. Transactions have no index. */
+/** The number of recent blocks to search for a transaction. Only an application has an index of transactions. */
 const blocksSearchedMax = 64;
 
 export interface WhyParts {
   readonly replica: ReplicaPort;
   readonly tracker: Pick<ReceiptTracker, 'chain' | 'find'>;
   readonly refusals: Pick<RecentRefusals, 'of'>;
+  readonly app?: Pick<AppService, 'placeOf' | 'results'> | undefined;
   report(): Report;
 }
 
@@ -143,7 +146,7 @@ export class Why {
 
   async #bundle(asked: Hash, account: Account) {
     const facts = await this.#bundleFacts(asked, account);
-    const { stage, transaction, height, index, pool, refused, digest } = facts;
+    const { stage, transaction, height, index, result, pool, refused, digest } = facts;
     const block = facts.block ?? (height === null ? null : await this.#heightFacts(height, account));
     return {
       replica: this.#named(this.#parts.replica.self),
@@ -154,6 +157,7 @@ export class Why {
       words: bundleWords(facts, this.#speech()),
       height,
       index,
+      result,
       pool,
       refused,
       block: block === null ? null : this.#heightForm(block),
@@ -181,6 +185,9 @@ export class Why {
       const { header } = delivered.maker.chain.block;
       return { ...none, stage: 'decided', height: header.height, index: delivered.receipt.firstTransaction };
     }
+    // A copy of an executed transaction may wait in the pool.
+    const executed = await this.#executedTransaction(asked, account);
+    if (executed !== null) return { ...none, ...executed };
     // For the search in the pool, and for the one in the log.
     account.surcharge(2 * SEARCHED_COST_MAX * account.prices.byte);
     const { digest, transaction, height, pool } = replica.explainBundle(asked);
@@ -194,6 +201,20 @@ export class Why {
     if (refused !== null) return { ...none, stage: refused.code === 'expired' ? 'expired' : 'refused', refused };
     const decided = await this.#decidedTransaction(asked, account);
     return decided === null ? { ...none, digest: null, stage: 'unknown' } : { ...none, ...decided };
+  }
+
+  /** [OUT-3] Asks the application for the transaction's place, and checks that in the log. */
+  async #executedTransaction(asked: Hash, account: Account) {
+    const { app, tracker, replica } = this.#parts;
+    const [height, place = 0] = (await app?.placeOf(asked, account)) ?? [];
+    const block = height === undefined ? undefined : (await tracker.chain(asHeight(height), account))?.block;
+    const own = (block?.bundles ?? [])
+      .flatMap(({ digest, transactions }) => transactions.map((bytes, transaction) => ({ bytes, digest, transaction })))
+      .flatMap((each, index) => (isForApp(each.bytes) ? { ...each, index } : []));
+    const { bytes, ...found } = own[place] ?? { bytes: null };
+    if (block === undefined || bytes === null || !equalBytes(replica.crypto.sha256(bytes), asked)) return null;
+    const result = (await app?.results(block.header.height, own.length, account))?.[place];
+    return { ...found, stage: 'decided' as const, height: block.header.height, result };
   }
 
   /** Searches the newest blocks, for a few milliseconds at most. */

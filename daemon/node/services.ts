@@ -175,7 +175,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
     }),
   );
   const { tracker, refusals } = gateway;
-  const why = new Why({ replica, tracker, refusals, report: () => reporter.report() });
+  const why = new Why({ replica, tracker, refusals, report: () => reporter.report(), app });
   const transport = resources.use(
     await Transport.open({
       ...role.transport,
@@ -195,7 +195,10 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
         ...role.http,
         access,
         app,
-        listen: config.http,
+        // Under `synod dev`, pages on this machine may use the node.
+        listen: config.dev
+          ? { ...config.http, names: [...(config.http.names ?? []), 'localhost', '127.0.0.1'] }
+          : config.http,
         feed: reporter,
         limits: limits.http,
         replica,

@@ -2,7 +2,7 @@
 
 import { ResponseProcessProposal_ProposalStatus as Status } from 'cosmjs-types/tendermint/abci/types';
 import type { AppContext, Application, OrderedBlock, Result } from '../../client/index.ts';
-import { IDLE_LAG_MS, keepTime } from '../shared/program.ts';
+import { IDLE_LAG_MS, keepTime } from '../../client/state/index.ts';
 import { readOptions, settingsReader, sha256 } from '../shared/setup.ts';
 import { type Abci, startProgram } from './connection.ts';
 import { Mempool } from './mempool.ts';

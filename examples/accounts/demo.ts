@@ -1,19 +1,17 @@
 // `npm run accounts`: starts the ledger on four replicas, pays Alice, proves her balance, and serves a page until Ctrl-C.
 
 import { spawn, spawnSync } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { createServer, type IncomingMessage } from 'node:http';
+import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buildSync } from 'esbuild';
-import { chainIdOf, connect, provenValue, proveValue } from 'synod';
+import { LedgerClient, provenValue } from 'synod';
 import { findNetwork } from '../../cli/shared/network.ts';
 import { freePortRange } from '../../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../../daemon/own-files.ts';
 import { NO_DEBUGGER, takeSignals } from '../../daemon/signals.ts';
-import type { Account } from './ledger.ts';
 import { users } from './users.ts';
 
 takeSignals({ hold: false });
@@ -36,32 +34,17 @@ dev.on('exit', (code) => {
 });
 
 const genesis = readFileSync(join(network, 'genesis.json'));
-const { replicas } = findNetwork({ network });
-const urls = replicas.flatMap(({ http }) => http ?? []);
-const client = await connect({
-  genesis,
-  replicas: replicas.map(({ name, url }) => ({ name, url })),
-  key: randomBytes(32),
-  options: { connectTimeoutMs: 120_000 },
-});
-let nonce = 0;
-let height = 0;
+const url = findNetwork({ network }).replicas[0]!.http!; // `init` gives every replica an HTTP API
+const ledger = new LedgerClient({ genesis, url, timeoutMs: 120_000 });
 
-async function pay(to: string): Promise<void> {
-  const receipt = await client.submit(users.bank.sign(chainIdOf(genesis), { to, amount: 5, nonce: nonce++ }));
-  height = Math.max(height, receipt.height);
-}
-
-await pay(users.alice.id);
-const proof = await proveValue({ genesis, urls, key: users.alice.id, height });
-const proven = provenValue<Account>(proof, genesis, users.alice.id);
-console.log(
-  `Alice has ${proven.value?.balance} at height ${proven.height}, checked offline from ${proof.length} bytes.`,
-);
+const paid = await ledger.submit(users.bank.sign(ledger.chainId, { to: users.alice.id, amount: 5, nonce: 0 }));
+const { proof } = await ledger.value(users.alice.id);
+const { value, height } = provenValue(proof, genesis, users.alice.id);
+console.log(`Alice has ${value} at height ${height}: the payment is ${paid.status}, and both facts are proved.`);
 
 const accounts = { Alice: users.alice.id, Bob: users.bob.id, Bank: users.bank.id };
 const sdk = buildSync({
-  entryPoints: [modulePath('client/ledger/proven-value.ts')],
+  entryPoints: [modulePath('client/index.ts')],
   bundle: true,
   format: 'esm',
   write: false,
@@ -71,21 +54,17 @@ const files = new Map<string, Reply>([
   ['/', ['text/html', readFileSync(projectPath('examples/accounts/page.html'))]],
   ['/synod.js', ['text/javascript', sdk.outputFiles[0]!.contents]],
   ['/genesis.json', ['application/json', genesis]],
-  ['/accounts.json', ['application/json', JSON.stringify(accounts)]],
+  ['/demo.json', ['application/json', JSON.stringify({ url, accounts })]],
 ]);
 
-async function reply({ url = '', method, headers }: IncomingMessage): Promise<Reply | undefined> {
-  const key = Object.values(accounts).find((id) => url === `/accounts/${id}`);
-  if (key === undefined) return files.get(url);
-  if (method === 'POST' && headers.origin === origin()) await pay(key);
-  return ['application/json', await proveValue({ genesis, urls, key, height })];
-}
-
-const origin = () => `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-const server = createServer((request, response) => {
-  reply(request).then(
-    (found) => response.writeHead(found ? 200 : 404, { 'content-type': found?.[0] ?? 'text/plain' }).end(found?.[1]),
-    (error) => response.writeHead(502).end(String(error)),
+// The page has its own origin, and talks to one node.
+const server = createServer(({ url = '' }, response) => {
+  const [type = 'text/plain', body] = files.get(url) ?? [];
+  response.writeHead(body ? 200 : 404, { 'content-type': type }).end(body);
+});
+server.listen(0, '127.0.0.1', () => {
+  const { port } = server.address() as AddressInfo;
+  console.log(
+    `Open http://127.0.0.1:${port} to check the balances in your browser, or ${url}/#explorer for the blocks.`,
   );
 });
-server.listen(0, '127.0.0.1', () => console.log(`Open ${origin()} to check the balances in your browser.`));

@@ -10,6 +10,6 @@ export function* samples({ chainId, random }: SampleContext) {
   for (let nonce = 0; ; nonce++) {
     yield users.bank.sign(chainId, { to: users.alice.id, amount: 10, nonce });
     yield users.alice.sign(chainId, { to: users.bob.id, amount: 1 + random(10), nonce });
-    yield users.bob.sign(chainId, { to: users.bob.id, amount: random(100) - 10, nonce: random(4) });
+    yield users.bob.sign(chainId, { to: users.bob.id, amount: random(100) - 10, nonce: random(nonce + 2) });
   }
 }

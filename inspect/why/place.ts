@@ -42,6 +42,8 @@ export interface BundleFacts {
   /** The height of the bundle's block. `index` is the position there of the requested transaction, or of the bundle's first. */
   readonly height: Height | null;
   readonly index: number | null;
+  /** What the application has made of a decided transaction, if it says so. */
+  readonly result?: 'applied' | { readonly refused: string } | undefined;
   readonly pool: Pooled | null;
   /** The last verdict on it at this replica, and when. */
   readonly refused: { readonly code: AdmissionCode | 'bundle-invalid'; readonly at: Millis } | null;
@@ -126,13 +128,18 @@ export function bundleWords(facts: BundleFacts, speech: Speech): string {
     case 'refused':
       return `${it} was refused${ago(refused, speech)}: ${refused === null ? '' : refusals[refused.code]}`;
     case 'decided':
-      return `${it} is decided: block ${height}, index ${index}`;
+      return `${it} is decided: block ${height}, index ${index}${resultWords(facts)}`;
     case 'pooled':
       return pool === null ? `${it} waits` : `${it} ${pooledWords(facts, pool, speech)}`;
     default:
       return `${it} is in a block that is not decided yet: ${block === null ? `block ${height}` : heightWords(block, speech)}`;
   }
 }
+
+const resultWords = ({ result }: BundleFacts): string =>
+  result === undefined
+    ? ''
+    : `; the application has ${result === 'applied' ? 'applied it' : `refused it: ${printable(result.refused)}`}`;
 
 function pooledWords(facts: BundleFacts, pool: Pooled, speech: Speech): string {
   const { primary, self } = facts;

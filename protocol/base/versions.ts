@@ -10,7 +10,7 @@ export const WIRE_BOUND = 2;
 /** The first wire format with offers, outlines and shown votes. */
 export const WIRE_OFFERS = 3;
 
-/** The first wire format with `query-detail`. */
+/** The first wire format with `query-detail` and `query-proof`. */
 export const WIRE_DETAILS = 3;
 
 /** The description that a program gives of itself in its hello. */

@@ -202,7 +202,10 @@ export const certificateForm = ({
 });
 
 /** Returns the certificate of a receipt file, given the protocol of its epoch. */
-export function certificateOf({ certificate }: TransactionReceipt, protocol: OfProtocol): Certificate {
+export function certificateOf(
+  { certificate }: Pick<TransactionReceipt, 'certificate'>,
+  protocol: OfProtocol,
+): Certificate {
   const { epoch, phase, view, height, hash, signatures } = certificate;
   return {
     phase: phase ?? proofOf(protocol).phase,
@@ -313,7 +316,7 @@ export const receiptSchema = z.strictObject({
     .array(z.string().regex(/^(?:[0-9a-f]{2})+$/))
     .min(1)
     .optional()
-    .describe("The epoch proofs from the genesis document to the block's epoch. Absent if none is needed."),
+    .describe("The epoch proofs up to the block's epoch. Those that the verifier knows may be left out."),
   recoveries: z
     .array(hexOf(32))
     .min(1)
@@ -322,8 +325,8 @@ export const receiptSchema = z.strictObject({
   place: inclusionSchema.optional(),
 });
 
-/** More than the largest receipt. */
-export const RECEIPT_CHARS_MAX = 1 << 20;
+/** Enough for the proofs of 30,000 epochs of four members. */
+export const RECEIPT_CHARS_MAX = 64 << 20;
 
 /** Parses a JSON receipt and checks only its form. */
 export function parseReceipt(text: string): TransactionReceipt | VerifyRefusal {
@@ -404,25 +407,28 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
 }
 
 /**
- * [WIRE-40] Returns null if the receipt has exactly the epoch proofs that it needs, in order. A receipt may also have none, for verifiers
- * that already know the epoch.
+ * [WIRE-40] Returns null if the receipt's epoch proofs lead up to the epoch that it needs, in order. A receipt may lack the first ones or
+ * all, for verifiers that know those epochs.
  */
 function learnEpochs(
   { epochs: links, certificate }: TransactionReceipt,
   epochs: EpochChain | undefined,
 ): VerifyRefusal | null {
   if (links === undefined) return null;
-  if (links.length !== epochNeeded(certificate)) return refuseVerify('receipt-malformed', 'receipt', 'epochs');
+  const first = epochNeeded(certificate) - links.length;
+  if (first < 0) return refuseVerify('receipt-malformed', 'receipt', 'epochs');
   if (epochs === undefined) return refuseVerify('certificate-epoch', 'receipt', 'epochs');
   for (const [before, link] of links.entries()) {
-    const known = epochs.add(bytesOf(link));
+    const bytes = bytesOf(link);
+    if (equalBytes(bytes, epochs.proofs[first + before] ?? new Uint8Array(0))) continue;
+    const known = epochs.add(bytes);
     if ('refused' in known) return { ...known, kind: 'receipt', field: `epochs.${known.field}` };
-    if (known.epoch !== before + 1) return refuseVerify('certificate-epoch', 'receipt', `epochs.${before}`);
+    if (known.epoch !== first + before + 1) return refuseVerify('certificate-epoch', 'receipt', `epochs.${before}`);
   }
   return null;
 }
 
-const placeOf = ({ nextLeaf, path }: NonNullable<TransactionReceipt['place']>): EpochInclusion => ({
+export const placeOf = ({ nextLeaf, path }: NonNullable<TransactionReceipt['place']>): EpochInclusion => ({
   nextLeaf: bytesOf(nextLeaf),
   path: path.map((hash) => asHash(bytesOf(hash))),
 });

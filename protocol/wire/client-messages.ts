@@ -77,7 +77,8 @@ export type ClientMessage =
   | QueryState
   | QueryExplain
   | QueryDetail
-  | QueryApp;
+  | QueryApp
+  | QueryProof;
 
 /** The admission results of one turn of the replica's loop: 1 to 1024, under one signature. */
 export interface Admissions {
@@ -192,6 +193,15 @@ export interface QueryApp {
   readonly part: number;
 }
 
+/** Asks the application, for this height or a later one. `app-here` has the answer with the statements of a quorum. */
+export interface QueryProof {
+  readonly kind: 'query-proof';
+  /** In UTF-8. */
+  readonly path: Bytes;
+  readonly data: Bytes;
+  readonly height: Height;
+}
+
 /** A chunk of a snapshot may not fit into a frame, so it travels in two parts. */
 export const APP_PART_BYTES = 1 << 19;
 
@@ -218,7 +228,7 @@ export interface ExplainHere {
   readonly report: Bytes;
 }
 
-/** Answers `query-app`. Null if the node has no such thing. */
+/** Answers `query-app` and `query-proof`. Null if the node has no such thing. */
 export interface AppHere {
   readonly kind: 'app-here';
   readonly found: Bytes | null;

@@ -59,6 +59,7 @@ export const kindNumbers = {
   'query-app': 72,
   'query-explain': 73,
   'query-detail': 74,
+  'query-proof': 75,
   admissions: 96,
   receipts: 97,
   'follow-blocks': 98,

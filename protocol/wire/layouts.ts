@@ -240,6 +240,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   'query-state': chunkAt,
   'query-explain': { nonce },
   'query-detail': { nonce, topic: bytes(1, 64) },
+  'query-proof': { path: bytes(0, 256), data: bytes(0, 1024), height: height() },
   'query-app': { what: word(['statement', 'snapshot', 'part']), height: height(), part: uint() },
 
   admissions: {
@@ -320,6 +321,8 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'app-statement':
     case 'follow-end':
       return { bytesMax: 128, depthMax: 1, valuesMax: 5 };
+    case 'query-proof':
+      return { bytesMax: 1536, depthMax: 1, valuesMax: 4 };
     case 'admissions':
       return { bytesMax: 8 + limit.ADMISSIONS_MAX * 72, depthMax: 3, valuesMax: 2 + limit.ADMISSIONS_MAX * 4 };
     case 'checkpoint-here':

@@ -1,4 +1,4 @@
-// The parts that ledgers share, and the rules of the two examples.
+// The parts that ledgers share, and the rules of the examples.
 // Suite: no build.
 
 import assert from 'node:assert/strict';
@@ -6,11 +6,13 @@ import { join } from 'node:path';
 import t from 'tap';
 import { seeded } from '../../cli/app/blocks.ts';
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
-import { openSqlite } from '../../client/ledger/sqlite.ts';
-import { State } from '../../client/ledger/state.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
+import { openSqlite } from '../../client/state/sqlite.ts';
+import { State } from '../../client/state/state.ts';
+import { TestChain } from '../../client/state/test-chain.ts';
 import Accounts from '../../examples/accounts/ledger.ts';
 import { users } from '../../examples/accounts/users.ts';
+import Auctions, { demoUsers } from '../../examples/auction/ledger.ts';
 import AuditLog from '../../examples/audit-log/ledger.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -79,7 +81,7 @@ t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot,
   t.same(new State().open(a), { height: 3, hash, chainId, blockHash: block(3).hash });
   const snapshot = await state.snapshots.take();
   async function* chunks(count: number) {
-    for (let index = 0; index < count; index++) yield state.snapshots.chunk(snapshot, index);
+    for (let index = 0; index < count; index++) yield await state.snapshots.chunk(snapshot, index);
   }
   const copy = new State();
   copy.open(b);
@@ -87,8 +89,10 @@ t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot,
   t.equal(new State().open(b).height, 0);
   await copy.snapshots.restore(snapshot, chunks(snapshot.chunks));
   t.same(new State().open(b), { height: 3, hash });
-  openSqlite(join(b.directory, 'state.sqlite')).exec(`UPDATE entries SET value = '6' WHERE value = '5'`);
-  t.throws(() => new State().open(b), { code: 'state-damaged' });
+  openSqlite(join(b.directory, 'state.sqlite')).exec(`UPDATE items SET value = '6' WHERE value = '5'`);
+  const damaged = new State();
+  damaged.open(b);
+  t.throws(() => damaged.get('5'), { code: 'state-damaged' }, '[MAP-4]');
 });
 
 t.test("[MAP-3] a user's signature covers every byte and the chain", async (t) => {
@@ -103,18 +107,20 @@ t.test('accounts: no repeat, overdraft, odd amount or payment to oneself makes m
   const ledger = new Accounts();
   ledger.open(chainIn(testdir(t)));
   const gift = bank.sign(chainId, { to: alice.id, amount: 5, nonce: 0 });
-  const odd = [6, -1, 0.5, '1'].map((amount) => alice.sign(chainId, { to: bob.id, amount, nonce: 0 }));
-  ledger.execute(block(1, [gift, gift, ...odd, alice.sign(chainId, { to: alice.id, amount: 5, nonce: 0 })]));
+  const odd = [6, -1, 0.5, '1'].map((amount, nonce) => alice.sign(chainId, { to: bob.id, amount, nonce }));
+  ledger.execute(block(1, [gift, gift, ...odd, alice.sign(chainId, { to: alice.id, amount: 5, nonce: 4 })]));
   t.same(
     [bank, alice, bob].map(({ id }) => ledger.state.get(id)),
-    [{ balance: 999_995, nonce: 1 }, { balance: 5, nonce: 1 }, undefined],
+    [999_995, 5, undefined],
   );
 });
 
 t.test('audit log: revisions have no gaps and never change', async (t) => {
   const log = new AuditLog();
   log.open(chainIn(testdir(t)));
-  const writes = [1, 1, 3, 2].map((revision, i) => alice.sign(chainId, { document: 'a', revision, text: `t${i}` }));
+  const writes = [1, 1, 3, 2].map((revision, i) =>
+    alice.sign(chainId, { document: 'a', revision, text: `t${i}`, nonce: i }),
+  );
   t.same(log.execute(block(1, writes)).results, [
     'applied',
     { refused: 'revision-exists' },
@@ -122,4 +128,23 @@ t.test('audit log: revisions have no gaps and never change', async (t) => {
     'applied',
   ]);
   t.same(log.state.get(`${alice.id}/a/1`), { text: 't0', time: 9, height: 1 });
+});
+
+t.test('auction: the house holds the highest bid, and pays the seller at the deadline', async (t) => {
+  const [seller, first, second] = [demoUsers[0]!, demoUsers[1]!, demoUsers[2]!];
+  const house = new Auctions();
+  const chain = new TestChain(house, { money: { [first.id]: 10, [second.id]: 20 } });
+  chain.submit(seller, { op: 'open', lot: 'vase', endsAt: chain.time + 5 });
+  const bid = (user: typeof first, amount: number) => chain.submit(user, { op: 'bid', lot: 'vase', amount })?.refused;
+  t.same(
+    [bid(first, 9), bid(second, 9), bid(second, 15), bid(first, 16)],
+    [undefined, 'outbid', undefined, 'no-funds'],
+  );
+  chain.time += 5;
+  t.match(chain.block(), [{ timer: 'vase', events: [{ sold: 'vase', price: 15, buyer: second.id }] }]);
+  t.equal(bid(second, 16), 'lot-closed');
+  t.same(
+    demoUsers.map(({ id }) => house.state.get(`money/${id}`)),
+    [15, 10, 5],
+  );
 });

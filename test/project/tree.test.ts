@@ -15,16 +15,16 @@ const folders: Readonly<Record<string, readonly [budget: number, imports: string
   protocol: [23_000, 'crypto'],
   storage: [3_800, 'crypto protocol'],
   keys: [3_000, 'crypto protocol'],
-  inspect: [5_200, 'crypto protocol'],
+  inspect: [5_300, 'crypto protocol'],
   loop: [1_500, 'crypto protocol keys'],
-  client: [5_800, 'crypto protocol keys'],
+  client: [7_700, 'crypto protocol keys'],
   sim: [8_300, 'crypto protocol keys storage loop'],
-  daemon: [19_200, 'crypto protocol keys storage loop client inspect'],
+  daemon: [19_600, 'crypto protocol keys storage loop client inspect'],
   drivers: [1_800, 'client'],
-  page: [3_700, 'crypto protocol inspect sim'],
-  cli: [13_300, 'crypto protocol keys storage client inspect daemon drivers sim'],
+  page: [4_700, 'crypto protocol inspect client sim'],
+  cli: [13_700, 'crypto protocol keys storage client inspect daemon drivers sim'],
   examples: [300, 'crypto protocol keys client daemon cli'],
-  bench: [4_700, 'crypto protocol keys storage loop client inspect daemon drivers cli examples'],
+  bench: [4_800, 'crypto protocol keys storage loop client inspect daemon drivers cli examples'],
 };
 
 /** The parts of a folder. Each imports only the parts before it. A loose file that is not named here is in no part. */
@@ -32,11 +32,11 @@ const parts: Readonly<Record<string, string>> = {
   protocol: 'base chain wire epoch verify explanation.ts engine recording shell.ts pbft crash paxos raft cores.ts',
   keys: 'guard',
   inspect: 'why reports replay proofs',
-  client: 'net submit follow ledger',
+  client: 'net submit follow ledger state',
   sim: 'checks world users faults trials play',
   daemon: 'access replica telemetry transport gateway app http node',
   drivers: 'shared evm abci',
-  page: 'views console playground incident',
+  page: 'views console explorer playground incident',
   cli: 'shared audit node change found log watch app sim try',
 };
 

@@ -99,6 +99,39 @@ t.test('APP-8: a snapshot that has outlasted its question is offered at the next
   t.same([await offers.atLeast(20, () => {}), takes], [{ height: 9, chunks: 1 }, 1]);
 });
 
+t.test('MAP-5: a stranger gets no new snapshot during a copy, and the wait for a replaced one ends', async (t) => {
+  const module = join(
+    testdir(t, {
+      'slow.mjs': `const hash = new Uint8Array(32); let height = 0;
+        export default class { open = () => ({ height, hash }); execute = () => ({ height: ++height, hash });
+          snapshots = { take: () => ({ height, hash, chunks: 2 }), isReady: () => false }; }`,
+    }),
+    'slow.mjs',
+  );
+  const app = await AppProcess.start({ ...optionsIn(join(module, '..')), module });
+  t.teardown(() => app.kill());
+  const offers = new Offers(app);
+  const next = async (height: number, isOwn: boolean) => {
+    await app.execute({
+      height,
+      hash: hashOf(0),
+      time: 0,
+      version: 1,
+      settings: '{}',
+      transactions: [],
+      submitters: [],
+    });
+    return (await offers.atLeast(height, () => {}, isOwn))?.height;
+  };
+  await next(1, false);
+  const waiting = t.rejects(
+    offers.part(1, 2, () => {}),
+    /gone/,
+  );
+  t.same([await next(2, false), await next(3, true), await next(4, true)], [1, 3, 4]);
+  await waiting;
+});
+
 t.test('APP-20 APP-21: a state is tied to its chain and to its last block, and says what is durable', async (t) => {
   const hashes = [0, 1, 2].map(hashOf);
   const chain = { chainId: hashes[0]!, name: 'test' };

@@ -18,7 +18,7 @@ import { Program, synod } from '../../support/program.ts';
 t.setTimeout(600_000);
 
 const cwd = mkdtempSync(join(tmpdir(), 'synod-guide-'));
-const node = (file: string) => promisify(execFile)(process.execPath, [file], { cwd });
+const node = (...words: string[]) => promisify(execFile)(process.execPath, words, { cwd });
 const guide = readFileSync(projectPath('docs/learn/ledger.md'), 'utf8');
 for (const [, name, code] of guide.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs)) writeFileSync(join(cwd, name!), code!);
 writeFileSync(join(cwd, 'package.json'), '{"type":"module"}');
@@ -37,7 +37,7 @@ export default class extends Points {
   }
   open(chain) { this.name = /node-\\d/.exec(chain.directory)[0]; return this.note(super.open(chain)); }
   execute(block) { return this.note(super.execute(block)); }
-  query(path, data) { return { ...super.query(path, data), ...(this.name === 'node-0' && { value: Buffer.from('999') }) }; }
+  async query(path, data) { return { ...(await super.query(path, data)), ...(this.name === 'node-0' && { value: Buffer.from('999') }) }; }
 }`,
 );
 const notes = () =>
@@ -66,7 +66,8 @@ async function reached(height: number): Promise<void> {
 
 try {
   await reached(0);
-  await node('award.js');
+  await node('ledger.test.js');
+  t.match((await node('award.js', urls[1]!)).stdout, /^applied 5/);
   const client = await connect({ genesis, replicas, key: randomBytes(32), options: { connectTimeoutMs: 120_000 } });
   const user = new UserKey(randomBytes(32));
   let height = 0;
@@ -105,6 +106,8 @@ try {
   });
   for (const { child } of running) child.kill('SIGKILL');
   t.match((await node('verify.js')).stdout, /^alice has 5 at height \d+/);
+  for (const [file, words] of Object.entries({ 'award.json': /applied, value 5/, 'alice.json': /holds 5 after/ }))
+    t.match(await synod(['verify', file, '--network', 'net/genesis.json'], { cwd }), { code: 0, stdout: words });
   const replay = ['--replay', 'net.chain', '--genesis', 'net/genesis.json', '--blocks', '8'];
   t.match(await synod(['app', 'check', 'ledger.js', ...replay], { cwd }), {
     code: 0,

@@ -165,6 +165,7 @@ export const samples: readonly Message[] = [
   { kind: 'query-explain', nonce: fx.hashOf(1) },
   { kind: 'query-detail', nonce: fx.hashOf(1), topic: fx.filled(0x61, 64) },
   { kind: 'explain-here', nonce: fx.hashOf(1), report: fx.filled(1, 90) },
+  { kind: 'query-proof', path: fx.filled(0x61, 256), data: fx.filled(1, 1024), height: asHeight(64) },
   { kind: 'app-here', found: null },
   { kind: 'app-here', found: fx.filled(1, 90) },
   { kind: 'app-statement', epoch: asEpoch(1), height: asHeight(64), blockHash: fx.hashOf(1), hash: fx.hashOf(2) },

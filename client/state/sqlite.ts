@@ -1,18 +1,30 @@
 // Opens a SQLite database: with Node's own module from Node 22.13 on, otherwise with the package libsql.
 
 import { createRequire } from 'node:module';
+import type { Bytes } from '../../crypto/bytes.ts';
 import { ClientError } from '../errors.ts';
 
 /** The part that both drivers have in common. */
 export interface Database {
   exec(sql: string): void;
   prepare(sql: string): SqlStatement;
+  close(): void;
 }
 
 export interface SqlStatement {
-  run(...parameters: (string | number)[]): unknown;
-  all(...parameters: (string | number)[]): unknown[];
+  run(...parameters: (string | number | Bytes)[]): unknown;
+  all(...parameters: (string | number)[]): Record<string, unknown>[];
 }
+
+/** Returns the bytes of a BLOB, and none for undefined. libsql returns an ArrayBuffer. */
+export const bytesIn = (column: unknown): Bytes =>
+  column instanceof Uint8Array ? column : new Uint8Array((column ?? []) as ArrayBuffer);
+
+export const statementsOf = <Name extends string>(database: Database, queries: Record<Name, string>) =>
+  Object.fromEntries(Object.entries<string>(queries).map(([name, sql]) => [name, database.prepare(sql)])) as Record<
+    Name,
+    SqlStatement
+  >;
 
 export function openSqlite(path: string): Database {
   return new (driver())(path);

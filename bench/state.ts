@@ -1,0 +1,85 @@
+// The cost of `synod/state` at one size, without a network: a block, a start, a snapshot and a restore. Usage: node state.js [KEYS]
+// Each part runs in a process of its own, so that its memory counts alone.
+
+import { execFileSync } from 'node:child_process';
+import { randomInt } from 'node:crypto';
+import { mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { table } from '../cli/shared/output.ts';
+import { State } from '../client/state/index.ts';
+import { NO_DEBUGGER } from '../daemon/signals.ts';
+import { median } from './harness/histogram.ts';
+
+const [script = '', count = '1000000', part, folder = ''] = process.argv.slice(1);
+const keys = Number(count);
+const chainId = new Uint8Array(32);
+const FILL_KEYS = 200_000;
+
+function opened(name: string) {
+  const state = new State();
+  mkdirSync(join(folder, name), { recursive: true });
+  let { height } = state.open({ chainId, name, directory: join(folder, name) });
+  /** Returns the milliseconds of a block that writes these accounts. */
+  const write = (ids: readonly number[]) => {
+    const began = performance.now();
+    const block = { height: ++height, hash: chainId, time: 0, version: 1, settings: '{}', submitters: [] };
+    state.execute({ ...block, transactions: [chainId] }, () => {
+      for (const id of ids) state.set(`account/${id.toString(16).padStart(64, '0')}`, { balance: height, nonce: id });
+      return 'applied';
+    });
+    return performance.now() - began;
+  };
+  return { state, write, writeAny: (size: number) => write(Array.from({ length: size }, () => randomInt(keys))) };
+}
+
+const summary = (ms: readonly number[]) =>
+  `median ${median(ms).toFixed(2)}, mean ${(ms.reduce((a, b) => a + b) / ms.length).toFixed(2)}, longest ${Math.max(...ms).toFixed(0)}`;
+const peak = () => (process.resourceUsage().maxRSS / 1024).toFixed(0);
+
+async function measure(): Promise<string[][]> {
+  const { state, writeAny } = opened('state');
+  const rows = [['start, with that of Node, ms', performance.now().toFixed(0)]];
+  for (const size of [1, 500])
+    rows.push([`block of ${size} writes, ms`, summary(Array.from({ length: 200 }, () => writeAny(size)))]);
+  let began = performance.now();
+  const snapshot = await state.snapshots.take();
+  rows.push(['taking a snapshot, ms', (performance.now() - began).toFixed(0)]);
+  const waits = [0];
+  for (; !state.snapshots.isReady?.(snapshot, snapshot.chunks - 1); writeAny(1)) {
+    const asked = performance.now();
+    await nextTurn();
+    waits.push(performance.now() - asked);
+  }
+  rows.push(['its copy, beside small blocks, s', ((performance.now() - began) / 1000).toFixed(1)]);
+  rows.push(['wait of a block for the copy, ms', summary(waits.slice(-100_000))], ['peak memory, MiB', peak()]);
+  async function* chunks() {
+    for (let index = 0; index < snapshot.chunks; index++) yield await state.snapshots.chunk(snapshot, index);
+  }
+  began = performance.now();
+  const { hash } = await opened('copy').state.snapshots.restore(snapshot, chunks());
+  if (Buffer.compare(hash, snapshot.hash) !== 0) throw new Error('bench: the restored state differs');
+  rows.push([`restore of ${snapshot.chunks} chunks, s`, ((performance.now() - began) / 1000).toFixed(1)]);
+  rows.push(['peak memory with both states, MiB', peak()]);
+  return [...rows, ['disk, MiB', (statSync(join(folder, 'state/state.sqlite')).size / 2 ** 20).toFixed(0)]];
+}
+
+if (part === 'fill') {
+  const { write } = opened('state');
+  for (let at = 0; at < keys; at += FILL_KEYS) {
+    write(Array.from({ length: Math.min(FILL_KEYS, keys - at) }, (_, i) => at + i));
+    process.stderr.write(`filling: ${Math.min(keys, at + FILL_KEYS)} of ${keys} keys\n`);
+  }
+  // A start then has a journal to apply, as it has after a crash.
+  for (let block = 0; block < 7; block++) write(Array.from({ length: 500 }, () => randomInt(keys)));
+} else if (part === 'measure') console.log(table([['keys', count], ...(await measure())]).join('\n'));
+else {
+  const made = mkdtempSync(join(tmpdir(), 'synod-bench-'));
+  try {
+    for (const each of ['fill', 'measure'])
+      execFileSync(process.execPath, [NO_DEBUGGER, script, count, each, made], { stdio: 'inherit' });
+  } finally {
+    rmSync(made, { recursive: true });
+  }
+}

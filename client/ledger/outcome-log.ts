@@ -1,0 +1,79 @@
+// The log of a ledger's outcomes, and the proof of a range of it (docs/reference/ledger.md, "Formats").
+// One entry of the state holds the log's frontier. So the application hash covers every outcome, and each snapshot carries the log on.
+
+import { type Bytes, concat, fromHex, toHex } from '../../crypto/bytes.ts';
+import { Frontier, type FrontierState, verifyRange } from '../../crypto/merkle.ts';
+import { native } from '../../crypto/native.ts';
+import { LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
+import { textHash, verifyMapProof } from './merkle-map.ts';
+
+export const LOG_KEY = ['outcomes'] as const;
+
+/** The queries that `synod/state` answers for synod itself. */
+export const OWN_PATHS = {
+  /** The data is a transaction's SHA-256. The value is its outcome. */
+  outcome: 'synod/outcome',
+  /** The data is a number in decimal. The value has a line for each outcome from that number on, up to a limit. */
+  outcomes: 'synod/outcomes',
+  /** The data is a height in decimal. The value is a JSON list, with 0 or a refusal's code for each transaction. */
+  results: 'synod/results',
+  /** The data is a transaction's SHA-256. The value is the JSON `[height, place]`, where `place` counts as `block.transactions` does. */
+  place: 'synod/place',
+} as const;
+
+/** A leaf of the log is this as JSON. An outcome with neither `transaction` nor `timer` is that of the block's hook. */
+export interface LedgerOutcome {
+  readonly height: number;
+  /** SHA-256 of the transaction, in hex. */
+  readonly transaction?: string | undefined;
+  readonly timer?: string | undefined;
+  /** The code of the refusal. Absent if the transaction was applied. */
+  readonly refused?: string | undefined;
+  readonly value?: unknown;
+  readonly events?: readonly unknown[] | undefined;
+}
+
+export interface RangeProof {
+  /** The number of the first outcome. The log's first has the number 0. */
+  readonly first: number;
+  /** The hashes that lead from the outcomes to the log's root. */
+  readonly range: readonly Bytes[];
+  /** The state's text at `LOG_KEY`, or '' if the log is empty; and the proof of that entry. */
+  readonly head: string;
+  readonly mapProof: Bytes;
+}
+
+const HEAD_BYTES = 8 + 1 + 4;
+const { sha256 } = native;
+
+export const outcomeLeaf = (line: string): Bytes => textHash(`\0${line}`);
+
+export const headOf = ({ size, hashes }: FrontierState): string => JSON.stringify([size, ...hashes.map(toHex)]);
+
+/** The text must come from `headOf`. */
+export function frontierIn(head: string | undefined): Frontier {
+  const [size, ...hashes] = JSON.parse(head || '[0]');
+  return Frontier.restore(sha256, { size, hashes: hashes.map(fromHex) })!;
+}
+
+export function encodeRangeProof({ first, range, head, mapProof }: RangeProof): Bytes {
+  const lengths = new LayoutWriter(HEAD_BYTES).u64(first).u8(range.length).u32(head.length).done();
+  return concat(lengths, ...range, new TextEncoder().encode(head), mapProof);
+}
+
+/** [OUT-2] Returns the outcomes and their place in the log. Null unless the proof leads from them to this application hash. */
+export function verifyOutcomes(hash: Bytes, lines: Bytes, proof: Bytes) {
+  if (proof.length < HEAD_BYTES) return null;
+  const reader = new LayoutReader(proof);
+  const [first, count, headBytes] = [reader.u64(), reader.u8(), reader.u32()];
+  const range = Array.from({ length: count }, (_, i) => proof.subarray(HEAD_BYTES + 32 * i, HEAD_BYTES + 32 * i + 32));
+  const rest = proof.subarray(HEAD_BYTES + 32 * count);
+  const head = rest.subarray(0, headBytes);
+  if (!verifyMapProof(hash, LOG_KEY, headBytes === 0 ? null : head, rest.subarray(headBytes))) return null;
+  const decoder = new TextDecoder();
+  const log = frontierIn(decoder.decode(head));
+  const texts = lines.length === 0 ? [] : decoder.decode(lines).split('\n');
+  const claim = { sha256, leaves: texts.map(outcomeLeaf), start: first, size: log.size, proof: range };
+  if (!(texts.length === 0 ? first >= log.size : verifyRange({ ...claim, root: log.root() }))) return null;
+  return { first, size: log.size, outcomes: texts.map((text): LedgerOutcome => JSON.parse(text)) };
+}

@@ -1,0 +1,80 @@
+// Proves what a ledger has made of a transaction: a quorum certifies the application hash, which covers the log of outcomes.
+
+import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import type { Trust } from '../../protocol/base/modes.ts';
+import { ClientError } from '../errors.ts';
+import {
+  type CertifiedQuery,
+  type CertifiedState,
+  certifiedQuery,
+  type KnownHistory,
+  verifyState,
+} from './certified-state.ts';
+import { type LedgerOutcome, OWN_PATHS, verifyOutcomes } from './outcome-log.ts';
+
+export interface ProvenOutcome extends LedgerOutcome {
+  readonly status: 'applied' | 'refused';
+  /** The place in the ledger's log of outcomes, from 0. */
+  readonly number: number;
+  /** The epoch whose members have signed. */
+  readonly epoch: number;
+  readonly trust: Trust;
+}
+
+export interface OutcomeRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'check'> {
+  /** The bytes, or their SHA-256 in hex. */
+  readonly transaction: Bytes | string;
+}
+
+/** Returns the SHA-256 of a transaction that is given as bytes, or as that hash in hex. */
+export function hashOfTransaction(transaction: Bytes | string): Bytes {
+  const hash = typeof transaction === 'string' ? fromHex(transaction) : native.sha256(transaction);
+  if (hash?.length !== 32) throw new ClientError('option-invalid', { option: 'transaction' });
+  return hash;
+}
+
+/** [OUT-2] Returns the outcomes in an answer, and the number of the first. @throws ClientError outcome-unproven */
+export function outcomesIn({ hash, epoch, trust, unverified: { value, proof } }: CertifiedState) {
+  const found = value && proof && verifyOutcomes(hash, value, proof);
+  if (!found) throw new ClientError('outcome-unproven');
+  const proven = found.outcomes.map((outcome, offset): ProvenOutcome => {
+    const status = outcome.refused === undefined ? 'applied' : 'refused';
+    return { status, ...outcome, number: found.first + offset, epoch, trust };
+  });
+  return { ...found, proven };
+}
+
+export function outcomeOf(outcomes: readonly ProvenOutcome[], hash: Bytes): ProvenOutcome {
+  const found = outcomes.find(({ transaction }) => transaction === toHex(hash));
+  if (found === undefined) throw new ClientError('outcome-unproven', { transaction: toHex(hash) });
+  return found;
+}
+
+/** Fetches a proof for `provenOutcome`, as JSON text. Skips nodes whose answers are not proved. @throws ClientError no-outcome */
+export async function proveOutcome({ transaction, ...request }: OutcomeRequest): Promise<string> {
+  const data = hashOfTransaction(transaction);
+  let outcomes: readonly LedgerOutcome[] = [];
+  const check = (state: CertifiedState) => {
+    const found = outcomesIn(state);
+    ({ outcomes } = found);
+    return outcomeOf(found.proven, data);
+  };
+  const text = await certifiedQuery({ ...request, path: OWN_PATHS.outcome, data, check }).catch((error) => {
+    throw error.code === 'state-uncertified' ? new ClientError('no-outcome', error.details) : error;
+  });
+  return JSON.stringify({ outcomes, ...JSON.parse(text) });
+}
+
+/** Returns all outcomes that a file proves. Needs no network. @throws ClientError outcome-unproven, state-uncertified */
+export function provenOutcomes(text: string, genesis: Bytes, known: KnownHistory = {}): ProvenOutcome[] {
+  const { outcomes, proven } = outcomesIn(verifyState(text, genesis, known));
+  // A person reads this field, so a file that shows something else there must not pass.
+  const { outcomes: shown = outcomes } = JSON.parse(text);
+  if (JSON.stringify(shown) !== JSON.stringify(outcomes)) throw new ClientError('outcome-unproven');
+  return proven;
+}
+
+/** Returns the outcome of this transaction: its bytes, or their SHA-256 in hex. Throws like `provenOutcomes`. */
+export const provenOutcome = (text: string, genesis: Bytes, transaction: Bytes | string, known?: KnownHistory) =>
+  outcomeOf(provenOutcomes(text, genesis, known), hashOfTransaction(transaction));

@@ -1,0 +1,131 @@
+// The results and outcomes of the blocks that the node's log keeps. No hash covers these tables, and no snapshot holds them.
+
+import { hash } from 'node:crypto';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { BoundedCache } from '../../crypto/cache.ts';
+import { native } from '../../crypto/native.ts';
+import { type SparseTree, sparseRangeProof } from '../../crypto/sparse-tree.ts';
+import type { OrderedBlock, Refusal, Result } from '../ledger/application.ts';
+import { frontierIn, headOf, outcomeLeaf } from '../ledger/outcome-log.ts';
+import { entryOf, type Occurrence, Places } from './places.ts';
+import { type Database, statementsOf } from './sqlite.ts';
+
+/** A row of outcomes has the log's frontier before them. A proof hashes a few rows again. */
+const ROW_OUTCOMES = 32;
+const PAGE = { outcomes: 512, chars: 48 << 10 };
+/** Each block drops the rows of at most this many old blocks. */
+const DROPPED_BLOCKS_MAX = 16;
+
+const schema = `
+  CREATE TABLE IF NOT EXISTS results (height INTEGER PRIMARY KEY, first INTEGER NOT NULL, codes TEXT NOT NULL);
+  CREATE TABLE IF NOT EXISTS outcomes (first INTEGER PRIMARY KEY, head TEXT NOT NULL, lines TEXT NOT NULL);`;
+
+const queries = {
+  putResults: 'INSERT OR REPLACE INTO results VALUES (?, ?, ?)',
+  results: 'SELECT codes FROM results WHERE height = ?',
+  putRow: 'INSERT INTO outcomes VALUES (?, ?, ?)',
+  row: 'SELECT * FROM outcomes WHERE first <= ? ORDER BY first DESC LIMIT 1',
+  oldest: 'SELECT min(first) AS first FROM outcomes',
+  old: `SELECT height, first FROM results WHERE height <= ? ORDER BY height LIMIT ${DROPPED_BLOCKS_MAX + 1}`,
+  dropResults: 'DELETE FROM results WHERE height < ?',
+  dropRows: 'DELETE FROM outcomes WHERE first < ?',
+};
+
+export const transactionHash = (transaction: Bytes): string => hash('sha256', transaction);
+
+/** An outcome as JSON. If it is that of a transaction, also the place and the hash of that. */
+export interface PlacedOutcome {
+  readonly line: string;
+  readonly place?: number;
+  readonly hash?: string;
+}
+
+export class Archive {
+  readonly #sql;
+  readonly #places: Places;
+  readonly #tree: SparseTree = {
+    sha256: native.sha256,
+    roots: new BoundedCache(4_096),
+    frontier: async (size) => frontierIn(this.#sql.row.all(size)[0]?.head as string | undefined).state(),
+    leaves: async (start, end) => this.#lines(start, end).map(outcomeLeaf),
+  };
+
+  constructor(database: Database) {
+    database.exec(schema);
+    this.#sql = statementsOf(database, queries);
+    this.#places = new Places(database);
+  }
+
+  /** Adds a block's outcomes to the log with this head, and returns the new head. */
+  append(head: string | undefined, outcomes: readonly PlacedOutcome[]): string {
+    const log = frontierIn(head);
+    for (let at = 0; at < outcomes.length; at += ROW_OUTCOMES) {
+      const lines = outcomes.slice(at, at + ROW_OUTCOMES).map(({ line }) => line);
+      this.#sql.putRow.run(log.size, headOf(log.state()), lines.join('\n'));
+      for (const line of lines) log.append(outcomeLeaf(line));
+    }
+    return headOf(log.state());
+  }
+
+  /**
+   * Stores a block's results, and the places of its transactions. Drops those of blocks below `lowest`.
+   * @param first the number of the block's first outcome
+   */
+  note(block: OrderedBlock, results: readonly Result[], outcomes: readonly PlacedOutcome[], first: number, lowest = 0) {
+    const { height, transactions } = block;
+    const entries: string[] = [];
+    outcomes.forEach(({ place, hash }, offset) => {
+      if (place !== undefined) entries[place] = entryOf(hash!, true, height, place, first + offset);
+    });
+    results.forEach((result, place) => {
+      entries[place] ??= entryOf(transactionHash(transactions[place]!), result === 'applied', height, place);
+    });
+    this.#places.add(height, entries, lowest);
+    this.#sql.putResults.run(
+      height,
+      first,
+      JSON.stringify(results.map((each) => (each === 'applied' ? 0 : each.refused))),
+    );
+    const [, ...kept] = lowest > 1 ? this.#sql.old.all(lowest) : [];
+    if (kept.length === 0) return;
+    this.#sql.dropResults.run(Number(kept.at(-1)!.height));
+    this.#sql.dropRows.run(Number(kept.at(-1)!.first));
+  }
+
+  /** Returns a JSON list, with 0 or the code of the refusal for each transaction. */
+  results(height: number): string | undefined {
+    return this.#sql.results.all(height)[0]?.codes as string | undefined;
+  }
+
+  /** [OUT-3] */
+  find(hash: string): Occurrence | undefined {
+    const found = this.#places.find(hash);
+    return found && this.results(found.height) !== undefined ? found : undefined;
+  }
+
+  /** Returns up to `count` outcomes from the number `first` on, with their proof in a log of this size. */
+  async range(first: number, count: number, size: number): Promise<{ lines: string[]; range: Bytes[] } | Refusal> {
+    if (first >= size) return { lines: [], range: [] };
+    const lines = this.#lines(first, Math.min(size, first + Math.min(count, PAGE.outcomes)), PAGE.chars);
+    const range =
+      lines.length > 0 && (await sparseRangeProof(this.#tree, { start: first, end: first + lines.length }, size));
+    return range ? { lines, range } : { refused: `pruned: the oldest is ${this.#sql.oldest.all()[0]?.first ?? size}` };
+  }
+
+  /** Returns fewer lines if one is missing, or after `charsMax`. */
+  #lines(start: number, end: number, charsMax = Number.POSITIVE_INFINITY): string[] {
+    const found: string[] = [];
+    for (let chars = 0; start + found.length < end && chars < charsMax; ) {
+      const next = start + found.length;
+      const [row] = this.#sql.row.all(next);
+      const lines = row === undefined ? [] : String(row.lines).split('\n');
+      const wanted = lines.slice(next - Number(row?.first), end - Number(row?.first));
+      if (wanted.length === 0) break;
+      for (const line of wanted) {
+        if (chars < charsMax) found.push(line);
+        chars += line.length;
+      }
+    }
+    return found;
+  }
+}

@@ -1,0 +1,73 @@
+// [MAP-5] A snapshot of a state. It is written to a file between the application's calls, from a view that later blocks do not change.
+
+import { closeSync, openSync, readSync, rmSync, writeFileSync } from 'node:fs';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { openSqlite } from './sqlite.ts';
+import { keyIn } from './stored-map.ts';
+
+const CHUNK_BYTES = 1 << 20;
+const ROWS_AT_ONCE = 256;
+/** Each turn takes a quarter of the time since the last one, so a busy application still finishes the copy. */
+const TURN_MS = { min: 2, max: 50, share: 1 / 4 };
+
+export class StateCopy {
+  readonly height: number;
+  readonly chunks: number;
+  readonly #fd: number;
+  #written = 0;
+  #isWriting = true;
+  #error: unknown;
+
+  /** @param bytes the size of the lines of the database's items */
+  constructor(file: string, height: number, bytes: number) {
+    this.height = height;
+    this.chunks = Math.max(1, Math.ceil(bytes / CHUNK_BYTES));
+    // The file has no name, so it vanishes with this process.
+    this.#fd = openSync(`${file}.copy`, 'w+');
+    rmSync(`${file}.copy`);
+    void this.#write(file)
+      .catch((error) => (this.#error = error))
+      .then(() => (this.#isWriting = false));
+  }
+
+  isReady(index: number): boolean {
+    return !this.#isWriting || this.#written >= (index + 1) * CHUNK_BYTES;
+  }
+
+  async chunk(index: number): Promise<Bytes> {
+    while (!this.isReady(index)) await nextTurn();
+    if (this.#error !== undefined) throw this.#error;
+    const chunk = Buffer.alloc(CHUNK_BYTES);
+    return chunk.subarray(0, readSync(this.#fd, chunk, 0, CHUNK_BYTES, index * CHUNK_BYTES));
+  }
+
+  close(): void {
+    this.#isWriting = false;
+    closeSync(this.#fd);
+  }
+
+  async #write(file: string): Promise<void> {
+    const view = openSqlite(file);
+    try {
+      // The first read fixes the view, before the constructor returns.
+      view.exec('BEGIN');
+      const next = view.prepare(`SELECT key, value FROM items WHERE key > ? ORDER BY key LIMIT ${ROWS_AT_ONCE}`);
+      let until = 0;
+      for (let rows = next.all(''); rows.length > 0 && this.#isWriting; rows = next.all(String(rows.at(-1)!.key))) {
+        const lines = rows.map(({ key, value }) => `${JSON.stringify(keyIn(String(key)))}\t${value}\n`);
+        const bytes = Buffer.from(lines.join(''));
+        writeFileSync(this.#fd, bytes);
+        this.#written += bytes.length;
+        const pausedAt = performance.now();
+        if (pausedAt < until) continue;
+        await nextTurn();
+        const now = performance.now();
+        until = now + Math.min(TURN_MS.max, TURN_MS.min + TURN_MS.share * (now - pausedAt));
+      }
+    } finally {
+      view.exec('ROLLBACK');
+      view.close();
+    }
+  }
+}

@@ -1,0 +1,22 @@
+// Moves the time of a quiet chain on. Such a chain has no blocks, so nothing would happen at a deadline.
+
+import { setTimeout as pause } from 'node:timers/promises';
+import type { AppNode } from '../ledger/application.ts';
+
+const LOOK_MS = 50;
+
+/** Add this to the time of an empty block. Members then tick at different moments, and the first tick serves all. */
+export const IDLE_LAG_MS = 700 * Math.random();
+
+/**
+ * [DRV-13] Ticks whenever the time `dueAt`, in ms, has passed. The primary's clock may be behind, so one tick may not be enough.
+ * The next tick waits until `height` shows that the last one is executed. Otherwise an application that lags would make more work for all.
+ */
+export async function keepTime(node: AppNode, now: () => { height: number; dueAt: number }): Promise<never> {
+  for (let ticked = 0; ; ) {
+    const { height, dueAt } = now();
+    const ms = height < ticked ? LOOK_MS : dueAt - Date.now();
+    if (ms < 0) ticked = await node.tick().catch(() => pause(1_000, 0));
+    await pause(ms < 0 ? 2 * LOOK_MS : Math.min(ms + 2, LOOK_MS));
+  }
+}

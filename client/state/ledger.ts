@@ -1,0 +1,168 @@
+// The base class of a ledger: signed transactions with nonces, timers, and outcomes that users can prove. See docs/learn/ledger.md.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { Application, Executed, OrderedBlock, Refusal, Result, TracedStep } from '../ledger/application.ts';
+import { readSigned, type Signed } from '../ledger/user-transaction.ts';
+import { type PlacedOutcome, transactionHash } from './archive.ts';
+import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
+import { checkedText, NONCES, State, TIMERS } from './state.ts';
+import { misused, type StateContext, Store } from './store.ts';
+import { flawOf, isLocalFault, LEDGER_LIMITS } from './values.ts';
+
+/** Nothing, or `applied`, means applied without a value. A refusal's code has 1 to 64 characters of printable ASCII. */
+// biome-ignore lint/suspicious/noConfusingVoidType: a method may end without `return`
+export type Effect = void | 'applied' | Refusal | { readonly value?: unknown; readonly events?: readonly unknown[] };
+
+/** A refusal, or the JSON object with the value and the events. */
+type Judged = Refusal | string;
+
+const TIME_DIGITS = 16;
+const NAME_AT = TIMERS.length + TIME_DIGITS + 1;
+const timeIn = (key: string): number => Number(key.slice(TIMERS.length, NAME_AT - 1));
+
+/** Write `apply`, and perhaps `init`, `begin` and `timer`. No method may be async. */
+export abstract class Ledger<Value = unknown> implements Application {
+  readonly #store = new Store();
+  readonly state = new State<Value>(this.#store);
+  readonly snapshots = this.state.snapshots;
+  /** The time of the earliest timer. */
+  #dueAt = Number.POSITIVE_INFINITY;
+  #loggedHeight = 0;
+
+  /** Judges a transaction whose signature and nonce are right. A refusal or an exception undoes its writes, but uses up its nonce. */
+  abstract apply(signed: Signed, block: OrderedBlock): Effect;
+
+  /** Writes the first state, from the settings in the genesis document. */
+  init?(settings: Readonly<Record<string, unknown>>): void;
+
+  /** Runs first in each block. An exception here stops the application. */
+  begin?(block: OrderedBlock): Effect;
+
+  /** Runs once for each timer that is due, before the block's transactions. A refusal or an exception undoes its writes. */
+  timer?(name: string, block: OrderedBlock): Effect;
+
+  /** Override this for other signatures. The result must depend only on the bytes, and each signer needs a short name of its own. */
+  read(transaction: Bytes): Signed | Refusal {
+    return readSigned(transaction, this.state.chainId);
+  }
+
+  /** [OUT-5] Sets a timer for a time in milliseconds since 1970. Timers run by time, then by name. A repeated call changes nothing. */
+  schedule(name: string, time: number): void {
+    const key = `${TIMERS}${String(time).padStart(TIME_DIGITS, '0')}/${name}`;
+    if (typeof name !== 'string' || key.length > LEDGER_LIMITS.keyChars || !Number.isSafeInteger(time) || time < 0)
+      throw misused('schedule a short name for a whole number of milliseconds');
+    if (this.timer === undefined) throw misused('write the method timer');
+    this.#store.write(key, 'true');
+  }
+
+  open(chain: StateContext) {
+    const store = this.#store;
+    store.rules = 'hook';
+    const opened = store.open(chain, () => store.step('init', () => this.init?.(JSON.parse(chain.settings ?? '{}'))));
+    this.#lookAhead();
+    if (chain.node !== undefined && this.timer !== undefined)
+      void keepTime(chain.node, () => ({ height: store.height, dueAt: this.#dueAt + IDLE_LAG_MS }));
+    return opened;
+  }
+
+  execute(block: OrderedBlock): Executed {
+    const executed = this.#store.execute(block, (outcomes) => {
+      this.#begin(block, outcomes);
+      this.#store.rules = 'strict';
+      for (const key of this.#timers(LEDGER_LIMITS.timersPerBlock))
+        if (timeIn(key) <= block.time) this.#runTimer(key, block, outcomes);
+      return block.transactions.map((_, place) =>
+        this.#store.step(place, (traced) => this.#transact(place, block, traced, outcomes)),
+      );
+    });
+    this.#lookAhead();
+    return executed;
+  }
+
+  query(path: string, data: Bytes) {
+    return this.state.query(path, data);
+  }
+
+  #timers(limit: number): string[] {
+    return this.timer === undefined ? [] : this.#store.parts.map.keys(TIMERS, undefined, limit);
+  }
+
+  #lookAhead(): void {
+    this.#dueAt = Math.min(...this.#timers(1).map(timeIn));
+  }
+
+  #begin(block: OrderedBlock, outcomes: PlacedOutcome[]): void {
+    if (this.begin === undefined) return;
+    this.#store.rules = 'hook';
+    this.#store.step('begin', (traced) => {
+      const judged = this.#judged(this.begin?.(block));
+      if (judged !== '{}') outcomes.push({ line: this.#settle(`{"height":${block.height}`, judged, 0, traced) });
+    });
+  }
+
+  #runTimer(key: string, block: OrderedBlock, outcomes: PlacedOutcome[]): void {
+    const timer = key.slice(NAME_AT);
+    this.#store.step(`timer ${timer}`, (traced) => {
+      this.#store.write(key, undefined);
+      const judged = this.#guarded(block, traced, () => this.#judged(this.timer?.(timer, block)));
+      const start = `{"height":${block.height},"timer":${JSON.stringify(timer)}`;
+      outcomes.push({ line: this.#settle(start, judged, 1, traced) });
+    });
+  }
+
+  /** [OUT-1] Only the occurrence that uses the nonce has an outcome. So no copy can prove that a paid payment was refused. */
+  #transact(place: number, block: OrderedBlock, traced: TracedStep, outcomes: PlacedOutcome[]): Result {
+    const store = this.#store;
+    const transaction = block.transactions[place]!;
+    const signed = this.#guarded(block, traced, () => this.read(transaction));
+    store.undo(0);
+    if ('refused' in signed) return signed;
+    const key = NONCES + signed.signer;
+    const [nonce, next] = [signed.body.nonce, Number(store.parts.map.get(key) ?? 0)];
+    if (nonce !== next) return { refused: typeof nonce === 'number' && nonce < next ? 'nonce-used' : 'nonce-wrong' };
+    store.write(key, String(next + 1));
+    const isSound = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY) === null;
+    const judged = isSound
+      ? this.#guarded(block, traced, () => this.#judged(this.apply(signed, block)))
+      : { refused: 'malformed' };
+    const hash = transactionHash(transaction);
+    const line = this.#settle(`{"height":${block.height},"transaction":"${hash}"`, judged, 1, traced);
+    outcomes.push({ line, place, hash });
+    return typeof judged === 'string' ? 'applied' : judged;
+  }
+
+  /** Returns the outcome as JSON, given its start. For a refusal, undoes all but the first few writes. */
+  #settle(start: string, judged: Judged, kept: number, traced: TracedStep): string {
+    if (typeof judged !== 'string') this.#store.undo(kept);
+    const rest = typeof judged === 'string' ? judged : JSON.stringify(judged);
+    traced.outcome = rest === '{}' ? `${start}}` : `${start},${rest.slice(1)}`;
+    return traced.outcome;
+  }
+
+  /** [MAP-7] The message of an error may differ between versions of Node, so every error has the same code. */
+  #guarded<Value>(block: OrderedBlock, traced: TracedStep, work: () => Value): Value | Refusal {
+    try {
+      return work();
+    } catch (error) {
+      if (isLocalFault(error) || this.#store.fault !== undefined) throw this.#store.fault ?? error;
+      traced.error = error instanceof Error ? String(error.stack) : 'a value that is no Error';
+      // One line for each block, because strangers choose how often this happens.
+      if (this.#loggedHeight < block.height && this.#store.parts.chain.trace === undefined)
+        process.stderr.write(`block ${block.height}: refused as app-threw: ${traced.error.slice(0, 2_000)}\n`);
+      this.#loggedHeight = block.height;
+      return { refused: 'app-threw' };
+    }
+  }
+
+  /** Returns a copy of a method's result, which later steps cannot change. Throws if the result has another form. */
+  #judged(effect: Effect): Judged {
+    if (effect === undefined || effect === 'applied') return '{}';
+    if (effect instanceof Promise) this.#store.fault ??= misused('no method of a Ledger may be async');
+    const { refused, value, events } = Object(effect);
+    if (typeof refused === 'string' && /^[ -~]{1,64}$/.test(refused)) return { refused };
+    const isKnown =
+      typeof effect === 'object' && Object.keys(effect ?? [0]).every((name) => name === 'value' || name === 'events');
+    if (!isKnown || !Array.isArray(events ?? [])) throw misused('return nothing, { refused } or { value, events }');
+    return checkedText(this.#store, { value, events }, LEDGER_LIMITS.outcomeChars);
+  }
+}

@@ -1,0 +1,90 @@
+// [OUT-3] Finds a transaction by its hash. Hashes are random, so a plain index would cost a page of the disk for each transaction.
+// New entries therefore wait in memory, and are then written as one run of buckets. A search reads one bucket of every run.
+
+import { type Database, statementsOf } from './sqlite.ts';
+
+const RUN_ENTRIES = 1 << 17;
+const BUCKETS = 1_024;
+/** The digits of a hash that are kept. */
+const MARK_CHARS = 16;
+
+const schema = `
+  CREATE TABLE IF NOT EXISTS new_places (height INTEGER PRIMARY KEY, entries TEXT NOT NULL);
+  CREATE TABLE IF NOT EXISTS places (id INTEGER PRIMARY KEY, entries TEXT NOT NULL);
+  CREATE TABLE IF NOT EXISTS runs (height INTEGER PRIMARY KEY);`;
+
+// A run is named by the height of its last block.
+const queries = {
+  note: 'INSERT OR REPLACE INTO new_places VALUES (?, ?)',
+  waiting: 'SELECT entries FROM new_places ORDER BY height',
+  putRun: 'INSERT OR REPLACE INTO runs VALUES (?)',
+  putBucket: `INSERT OR REPLACE INTO places VALUES (? * ${BUCKETS} + ?, ?)`,
+  find: `SELECT entries FROM runs CROSS JOIN places ON id = height * ${BUCKETS} + ? WHERE instr(entries, ?) ORDER BY height DESC LIMIT 1`,
+  dropRuns: 'DELETE FROM runs WHERE height < ?',
+  dropBuckets: `DELETE FROM places WHERE id < ? * ${BUCKETS}`,
+};
+
+export interface Occurrence {
+  readonly height: number;
+  /** Counts as `block.transactions` does. */
+  readonly place: number;
+  /** The number of the outcome in the log. Undefined if this occurrence has none. */
+  readonly number: number | undefined;
+}
+
+const markOf = (hash: string, hadEffect: boolean): string => hash.slice(0, MARK_CHARS) + (hadEffect ? '+' : '-');
+const bucketOf = (entry: string): number => Number.parseInt(entry.slice(0, 3), 16) % BUCKETS;
+
+export const entryOf = (hash: string, hadEffect: boolean, height: number, place: number, number?: number): string =>
+  `${markOf(hash, hadEffect)}${height} ${place} ${number ?? ''}`;
+
+export class Places {
+  readonly #database: Database;
+  readonly #sql;
+  readonly #buckets = Array.from({ length: BUCKETS }, (): string[] => []);
+  #waiting = 0;
+
+  constructor(database: Database) {
+    database.exec(schema);
+    this.#database = database;
+    this.#sql = statementsOf(database, queries);
+    for (const { entries } of this.#sql.waiting.all()) this.#hold(String(entries));
+  }
+
+  /** @param lowest the log has dropped the blocks below this one */
+  add(height: number, entries: readonly string[], lowest: number): void {
+    if (entries.length === 0) return;
+    const text = entries.join('\n');
+    this.#hold(text);
+    if (this.#waiting < RUN_ENTRIES) return void this.#sql.note.run(height, text);
+    for (const [index, bucket] of this.#buckets.entries())
+      this.#sql.putBucket.run(height, index, bucket.splice(0).join('\n'));
+    this.#sql.putRun.run(height);
+    this.#database.exec('DELETE FROM new_places');
+    this.#waiting = 0;
+    this.#sql.dropRuns.run(lowest);
+    this.#sql.dropBuckets.run(lowest);
+  }
+
+  /** Returns the latest occurrence that had an effect, or else the latest of all. */
+  find(hash: string): Occurrence | undefined {
+    const bucket = bucketOf(hash);
+    for (const mark of [markOf(hash, true), markOf(hash, false)]) {
+      const latestIn = (entries: readonly string[] = []) => entries.findLast((entry) => entry.startsWith(mark));
+      const stored = () => String(this.#sql.find.all(bucket, mark)[0]?.entries).split('\n');
+      const [height, place, number] = (latestIn(this.#buckets[bucket]) ?? latestIn(stored()) ?? '')
+        .slice(mark.length)
+        .split(' ');
+      if (height) return { height: Number(height), place: Number(place), number: number ? Number(number) : undefined };
+    }
+    return undefined;
+  }
+
+  /** Parts of one flat text take less memory than the entries as they were built. */
+  #hold(text: string): void {
+    for (const entry of text.split('\n')) {
+      this.#buckets[bucketOf(entry)]!.push(entry);
+      this.#waiting += 1;
+    }
+  }
+}

@@ -1,0 +1,301 @@
+// The database behind `State` and `Ledger`: one transaction for each block, the undoing of a step, queries and snapshots.
+
+import { join } from 'node:path';
+import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { ClientError } from '../errors.ts';
+import type {
+  Answer,
+  AppContext,
+  ChainFacts,
+  Executed,
+  OpenedState,
+  OrderedBlock,
+  Position,
+  Refusal,
+  Result,
+  Snapshot,
+  Snapshots,
+  TracedStep,
+} from '../ledger/application.ts';
+import type { MapKey } from '../ledger/merkle-map.ts';
+import { encodeRangeProof, frontierIn, LOG_KEY, OWN_PATHS } from '../ledger/outcome-log.ts';
+import { Archive, type PlacedOutcome } from './archive.ts';
+import { StateCopy } from './copy.ts';
+import { openSqlite, statementsOf } from './sqlite.ts';
+import { parseLine, StoredMap } from './stored-map.ts';
+
+export type StateContext = ChainFacts & Partial<AppContext>;
+
+const ROWS_AT_ONCE = 8_192;
+const SYNC = { ms: 1_000, blocks: 64 };
+
+// Only a few commits wait for the disk. A power failure may undo the last blocks as a whole, and synod then executes them again.
+const schema = `
+  PRAGMA busy_timeout = 5000;
+  PRAGMA journal_mode = WAL;
+  PRAGMA synchronous = NORMAL;
+  PRAGMA cache_size = -16384;
+  PRAGMA wal_autocheckpoint = 8192;
+  PRAGMA journal_size_limit = ${64 << 20};
+  CREATE TABLE IF NOT EXISTS head (id INTEGER PRIMARY KEY, height INTEGER, hash TEXT, bytes INTEGER, chain TEXT, block TEXT);
+  PRAGMA wal_checkpoint;`;
+
+const queries = {
+  head: 'SELECT * FROM head',
+  move: "INSERT OR REPLACE INTO head VALUES (1, ?, ?, ?, nullif(?, ''), nullif(?, ''))",
+  tables: 'SELECT name FROM sqlite_schema',
+};
+
+export const misused = (remedy: string) => new ClientError('state-misused', { remedy });
+const encoder = new TextEncoder();
+
+export class Store {
+  /** `lax` takes what `JSON.stringify` takes, and `hook` may also write the keys of nonces and timers. */
+  rules: 'lax' | 'hook' | 'strict' = 'lax';
+  /** [MAP-7] An error of the disk, the stack or the memory inside this store. It ends the step, even if the ledger has caught it. */
+  fault: unknown;
+  height = 0;
+  #opened: ReturnType<typeof openParts> | undefined;
+  #hash: Bytes = new Uint8Array(32);
+  #durable = { height: 0, at: Number.NEGATIVE_INFINITY };
+  /** The previous values of the keys that the current step has changed. Null outside a step. */
+  #undo: [key: string, text: string | undefined][] | null = null;
+  #isInTransaction = false;
+  #traced: TracedStep[] | undefined;
+  /** The last two snapshots. */
+  #copies: StateCopy[] = [];
+
+  readonly snapshots: Snapshots = {
+    take: () => this.#take(),
+    isReady: (snapshot, index) => this.#copyOf(snapshot).isReady(index),
+    chunk: (snapshot, index) => this.#copyOf(snapshot).chunk(index),
+    restore: (snapshot, chunks) => this.#restore(snapshot, chunks),
+  };
+
+  get parts() {
+    if (this.#opened === undefined) throw misused('call open first');
+    return this.#opened;
+  }
+
+  /** @param init makes the state of height 0. It runs at every start until a block is stored. */
+  open(chain: StateContext, init?: () => void): OpenedState {
+    this.#opened = openParts(chain);
+    const { map, sql, file } = this.#opened;
+    this.#convert();
+    const [head] = sql.head.all();
+    if (head === undefined) {
+      this.#atomically(() => {
+        map.clear();
+        init?.();
+        this.#hash = map.commit();
+      });
+      return { height: 0, hash: this.#hash };
+    }
+    [this.height, this.#hash] = [Number(head.height), map.reopen(Number(head.bytes))];
+    if (toHex(this.#hash) !== head.hash) throw new ClientError('state-damaged', { path: file });
+    const [chainId, blockHash] = [head.chain, head.block].map((hex) => (hex ? fromHex(String(hex)) : undefined));
+    return { height: this.height, hash: this.#hash, ...(chainId && { chainId, blockHash }) };
+  }
+
+  /** Frees memory, unless a block is under way. Reads fill it too, and a quiet chain has no block that would free it. */
+  trim(): void {
+    if (!this.#isInTransaction && this.parts.map.isFull) this.#atomically(() => this.parts.map.flush());
+  }
+
+  /** Without a text, removes the key. */
+  write(key: string, text: string | undefined): void {
+    if (this.#undo === null) throw misused('write only inside execute');
+    try {
+      this.#undo.push([key, this.parts.map.set(key, text)]);
+    } catch (error) {
+      this.fault ??= error;
+      throw error;
+    }
+  }
+
+  /** Runs one transaction, named by its place, or one hook or timer. */
+  step<Value>(name: number | string, work: (traced: TracedStep) => Value): Value {
+    const { chain, map } = this.parts;
+    chain.executing?.(typeof name === 'number' ? name : null);
+    const traced: TracedStep = { name };
+    this.#undo = [];
+    this.fault = undefined;
+    const value = work(traced);
+    if (this.fault !== undefined) throw this.fault;
+    this.#traced?.push({ ...traced, writes: this.#undo.map(([key]) => [key, map.get(key) ?? null]) });
+    this.#undo = null;
+    return value;
+  }
+
+  /** Takes back the writes of this step, except the first few. */
+  undo(kept: number): void {
+    for (const [key, text] of this.#undo?.splice(kept).reverse() ?? []) this.parts.map.set(key, text);
+  }
+
+  /** [MAP-2] Runs the steps of a block, and stores their writes and outcomes with the height. After an exception, open a new store. */
+  execute(block: OrderedBlock, steps: (outcomes: PlacedOutcome[]) => Result[]): Executed {
+    const { chain, database, map, archive, sql } = this.parts;
+    const { height } = block;
+    const at = performance.now();
+    const isSynced = at - this.#durable.at >= SYNC.ms || height - this.#durable.height >= SYNC.blocks;
+    if (isSynced) database.exec('PRAGMA synchronous = FULL');
+    const results = this.#atomically(() => {
+      const outcomes: PlacedOutcome[] = [];
+      this.#traced = chain.trace && [];
+      const results = steps(outcomes);
+      chain.executing?.(null);
+      chain.trace?.(this.#traced ?? []);
+      const head = map.get(LOG_KEY);
+      if (outcomes.length > 0) map.set(LOG_KEY, archive.append(head, outcomes));
+      // A copy without a node answers no user.
+      if (chain.node) archive.note(block, results, outcomes, frontierIn(head).size, chain.node.lowest?.());
+      this.#hash = map.commit();
+      sql.move.run(height, toHex(this.#hash), map.bytes, toHex(chain.chainId), toHex(block.hash));
+      return results;
+    });
+    if (isSynced) {
+      database.exec('PRAGMA synchronous = NORMAL');
+      this.#durable = { height, at };
+    }
+    this.height = height;
+    return { height, hash: this.#hash, results, durable: this.#durable.height };
+  }
+
+  query(path: string, data: Bytes): Answer | Refusal | Promise<Answer | Refusal> {
+    const { map, archive } = this.parts;
+    this.trim();
+    const text = Buffer.from(data).toString();
+    const answer = (value: string | undefined) => ({ value: value === undefined ? null : encoder.encode(value) });
+    const found = path === OWN_PATHS.place || path === OWN_PATHS.outcome ? archive.find(toHex(data)) : undefined;
+    switch (path) {
+      case 'state':
+        return { ...answer(map.get(text)), proof: map.prove(text) };
+      case OWN_PATHS.results:
+        return answer(archive.results(Number(text) || 0));
+      case OWN_PATHS.place:
+        return answer(found && JSON.stringify([found.height, found.place]));
+      case OWN_PATHS.outcomes:
+        return /^\d{1,15}$/.test(text)
+          ? this.#outcomes(Number(text), Number.POSITIVE_INFINITY)
+          : { refused: 'malformed' };
+      case OWN_PATHS.outcome: {
+        if (found === undefined) return { refused: 'unknown' };
+        if (found.number !== undefined) return this.#outcomes(found.number, 1);
+        return { refused: `uncertified: ${JSON.parse(archive.results(found.height)!)[found.place] || 'applied'}` };
+      }
+      default:
+        return { refused: 'unknown-path' };
+    }
+  }
+
+  async #outcomes(first: number, count: number): Promise<Answer | Refusal> {
+    const { map, archive } = this.parts;
+    const [head = '', mapProof] = [map.get(LOG_KEY), map.prove(LOG_KEY)];
+    const found = await archive.range(first, count, frontierIn(head).size);
+    if ('refused' in found) return found;
+    return {
+      value: encoder.encode(found.lines.join('\n')),
+      proof: encodeRangeProof({ first, range: found.range, head, mapProof }),
+    };
+  }
+
+  #atomically<Value>(work: () => Value): Value {
+    const { database } = this.parts;
+    database.exec('BEGIN');
+    this.#isInTransaction = true;
+    try {
+      const value = work();
+      database.exec('COMMIT');
+      this.#isInTransaction = false;
+      return value;
+    } catch (error) {
+      // The memory no longer agrees with the file. Closing undoes the transaction.
+      this.#opened = undefined;
+      database.close();
+      throw error;
+    }
+  }
+
+  #copyOf({ height }: Snapshot): StateCopy {
+    const copy = this.#copies.findLast((each) => each.height === height);
+    if (copy === undefined) throw misused('take the snapshot first');
+    return copy;
+  }
+
+  #take(): Snapshot {
+    const { map, file } = this.parts;
+    this.#atomically(() => map.flush());
+    if (this.#copies.length === 2) this.#copies.shift()?.close();
+    const copy = new StateCopy(file, this.height, map.bytes);
+    this.#copies.push(copy);
+    return { height: this.height, hash: this.#hash, chunks: copy.chunks };
+  }
+
+  /** [MAP-2] The state stays new unless the content has the snapshot's hash. */
+  async #restore({ height, hash }: Snapshot, chunks: AsyncIterable<Bytes>): Promise<Position> {
+    if (this.height !== 0) throw misused('restore only into a new state');
+    const { map } = this.parts;
+    this.#atomically(() => map.clear());
+    const decoder = new TextDecoder();
+    let rest = '';
+    for await (const chunk of chunks) {
+      const lines = decoder.decode(chunk, { stream: true }).split('\n');
+      lines[0] = rest + lines[0];
+      rest = lines.pop()!;
+      for (let at = 0; at < lines.length; at += ROWS_AT_ONCE)
+        this.#atomically(() => map.load(lines.slice(at, at + ROWS_AT_ONCE).map(parseLine)));
+    }
+    return { height, hash: this.#endLoad({ height, hash }) };
+  }
+
+  /** Returns the hash of the loaded entries. If that is the expected one, they become the state. */
+  #endLoad(expected: OpenedState): Bytes {
+    const { chain, database, map, sql } = this.parts;
+    let hash = this.#hash;
+    for (let part = 0; part < 256; part++) {
+      hash = this.#atomically(() => map.hashLoaded(part));
+      chain.progress?.();
+    }
+    if (!equalBytes(hash, expected.hash)) return hash;
+    const [chainId = '', blockHash = ''] = [expected.chainId, expected.blockHash].map((each) => each && toHex(each));
+    database.exec('PRAGMA synchronous = FULL');
+    sql.move.run(expected.height, toHex(hash), map.bytes, chainId, blockHash);
+    database.exec('PRAGMA synchronous = NORMAL');
+    [this.height, this.#hash] = [expected.height, hash];
+    return hash;
+  }
+
+  /** Takes over the tables of release 0.1.0, which has no tree on disk. A crash leaves them as they were. */
+  #convert(): void {
+    const { chain, database, map, sql, file } = this.parts;
+    const tables = sql.tables.all().map(({ name }) => name);
+    const first = (table: string) =>
+      tables.includes(table) ? database.prepare(`SELECT * FROM ${table}`).all()[0] : null;
+    const [position, tie] = [first('position'), first('tie')];
+    if (position && Number(position.height) > Number(first('head')?.height ?? 0)) {
+      this.#atomically(() => {
+        database.exec('DELETE FROM head');
+        map.clear();
+      });
+      const next = database.prepare(`SELECT key, value FROM entries WHERE key > ? ORDER BY key LIMIT ${ROWS_AT_ONCE}`);
+      for (let rows = next.all(''); rows.length > 0; rows = next.all(String(rows.at(-1)!.key))) {
+        const entries = rows.map(({ key, value }): [MapKey, string] => [JSON.parse(String(key)), String(value)]);
+        this.#atomically(() => map.load(entries));
+        chain.progress?.();
+      }
+      const [hash, chainId, block] = [position.hash, tie?.chain, tie?.block].map((hex) => fromHex(String(hex)));
+      const blockHash = tie?.height === position.height ? block : undefined;
+      if (!equalBytes(this.#endLoad({ height: Number(position.height), hash: hash!, chainId, blockHash }), hash!))
+        throw new ClientError('state-damaged', { path: file });
+    }
+    for (const table of ['position', 'entries', 'tie']) database.exec(`DROP TABLE IF EXISTS ${table}`);
+  }
+}
+
+function openParts(chain: StateContext) {
+  const file = join(chain.directory, 'state.sqlite');
+  const database = openSqlite(file);
+  database.exec(schema);
+  const sql = statementsOf(database, queries);
+  return { chain, file, database, sql, map: new StoredMap(database, file), archive: new Archive(database) };
+}

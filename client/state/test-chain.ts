@@ -1,0 +1,50 @@
+// Runs a ledger in a unit test, without a network.
+
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Bytes } from '../../crypto/bytes.ts';
+import type { UserKey } from '../../keys/user-key.ts';
+import type { TracedStep } from '../ledger/application.ts';
+import type { LedgerOutcome } from '../ledger/outcome-log.ts';
+import type { Ledger } from './ledger.ts';
+import { NONCES } from './state.ts';
+
+let folder: string | undefined;
+
+export class TestChain {
+  readonly chainId = new Uint8Array(32).fill(1);
+  /** The time and the version of the next block. Set them as you need. */
+  time = Date.UTC(2030, 0);
+  version = 1;
+  readonly #ledger: Ledger<unknown>;
+  readonly #settings: string;
+  #steps: readonly TracedStep[] = [];
+  #height = 0;
+
+  /** Opens the ledger on a new state, which is deleted when the process ends. */
+  constructor(ledger: Ledger<unknown>, settings: object = {}) {
+    if (folder === undefined) process.once('exit', () => rmSync(folder!, { recursive: true, force: true }));
+    folder ??= mkdtempSync(join(tmpdir(), 'synod-test-'));
+    this.#ledger = ledger;
+    this.#settings = JSON.stringify(settings);
+    const facts = { chainId: this.chainId, name: 'test', directory: mkdtempSync(join(folder, 'state-')) };
+    ledger.open({ ...facts, settings: this.#settings, trace: (steps) => (this.#steps = steps) });
+  }
+
+  /** Signs the body with the user's next nonce, executes it in a block of its own, and returns its outcome. */
+  submit(user: UserKey, body: Readonly<Record<string, unknown>>): LedgerOutcome | undefined {
+    const nonce = this.#ledger.state.get(NONCES + user.id) ?? 0;
+    return this.block([user.sign(this.chainId, { nonce, ...body })]).find(({ transaction }) => transaction);
+  }
+
+  /** Executes a block, and returns its outcomes, those of timers too. Throws if the ledger has thrown. */
+  block(transactions: readonly Bytes[] = []): LedgerOutcome[] {
+    const { chainId, time, version } = this;
+    const facts = { height: ++this.#height, hash: chainId, time, version, settings: this.#settings };
+    this.#ledger.execute({ ...facts, transactions, submitters: transactions.map(() => chainId) });
+    const error = this.#steps.find((step) => step.error !== undefined)?.error;
+    if (error !== undefined) throw new Error(`the ledger has thrown: ${error}`);
+    return this.#steps.flatMap(({ outcome }) => (outcome === undefined ? [] : JSON.parse(outcome)));
+  }
+}

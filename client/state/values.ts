@@ -1,0 +1,78 @@
+// [MAP-6] The values that a ledger may store or report. Each check gives the same answer on every host, whatever its stack can hold.
+
+/** Sizes count UTF-16 units, like `length`. A value's size is that of its JSON. */
+export const LEDGER_LIMITS = {
+  keyChars: 256,
+  valueChars: 65_536,
+  valueDepth: 64,
+  /** The depth of a signed body. It leaves room to store a part of the body inside another value. */
+  bodyDepth: 32,
+  /** For the `value` and the `events` of one outcome, together. */
+  outcomeChars: 4_096,
+  scanEntries: 1_000,
+  timersPerBlock: 100,
+} as const;
+
+const isPlain = (value: object): boolean =>
+  Array.isArray(value) || (Object.getPrototypeOf(value) ?? Object.prototype) === Object.prototype;
+
+/** Returns why JSON would change the value, or why it is too large. Null if it is sound. A field that is undefined counts as absent. */
+export function flawOf(value: unknown, depthMax: number, charsMax: number): string | null {
+  // Shared parts can make a small object stand for a huge text.
+  let chars = 0;
+  const visit = (part: unknown, depth: number): string | null => {
+    chars += typeof part === 'string' ? 1 + part.length : 1;
+    if (chars > charsMax) return `more than ${charsMax} characters`;
+    if (part === null || typeof part === 'string' || typeof part === 'boolean') return null;
+    if (typeof part === 'number') return Number.isFinite(part) ? null : `${part} is not JSON`;
+    if (typeof part !== 'object' || !isPlain(part))
+      return `${Object.prototype.toString.call(part).slice(8, -1)} is not JSON`;
+    if (depth === depthMax) return `deeper than ${depthMax} levels`;
+    const isList = Array.isArray(part);
+    if (!isList) for (const name in part) chars += name.length;
+    for (const child of isList ? part : Object.values(part)) {
+      const flaw = child === undefined && !isList ? null : visit(child, depth + 1);
+      if (flaw !== null) return flaw;
+    }
+    return null;
+  };
+  return visit(value, 0);
+}
+
+const EXHAUSTED =
+  /^(Maximum (call stack|BigInt) size exceeded|Invalid string length|Array buffer allocation failed|(Map|Set) maximum size exceeded)$/;
+
+/** [MAP-7] True if another host might not have this error: it comes from the stack, the memory or the system. */
+export function isLocalFault(error: unknown, causesLeft = 8): boolean {
+  if (!(error instanceof Error) || causesLeft === 0) return false;
+  if (error instanceof RangeError && EXHAUSTED.test(error.message)) return true;
+  if (error instanceof SyntaxError && error.message.endsWith(': Stack overflow')) return true;
+  const isOfSystem = 'syscall' in error || /^(ERR_)?(SQLITE|MEMORY|STRING_TOO|Z_MEM)/.test(Object(error).code);
+  return isOfSystem || isLocalFault(error.cause, causesLeft - 1);
+}
+
+/** Returns the same as `JSON.stringify`, also for a value that is too deep for the stack. */
+export function textOf(value: unknown): string | undefined {
+  try {
+    return JSON.stringify(value);
+  } catch (error) {
+    if (!isLocalFault(error)) throw error;
+  }
+  const taskOf = (part: unknown): object | string | undefined =>
+    typeof part === 'object' && part && isPlain(part) && typeof Object(part).toJSON !== 'function'
+      ? part
+      : JSON.stringify(part);
+  let text = '';
+  for (const tasks = [taskOf(value)]; tasks.length > 0; ) {
+    const task = tasks.pop() ?? 'null';
+    const isList = Array.isArray(task);
+    text += typeof task === 'string' ? task : isList ? '[' : '{';
+    if (typeof task === 'string') continue;
+    const fields = Object.entries(isList ? [...task] : task).map(([name, part]) => ({ name, task: taskOf(part) }));
+    const kept = fields.filter((field) => isList || field.task !== undefined);
+    tasks.push(isList ? ']' : '}');
+    for (const [index, field] of [...kept.entries()].reverse())
+      tasks.push(field.task, `${index === 0 ? '' : ','}${isList ? '' : `${JSON.stringify(field.name)}:`}`);
+  }
+  return text;
+}

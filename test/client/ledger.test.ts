@@ -1,0 +1,371 @@
+// `Ledger` and its state on disk: outcomes and their proofs, copies, timers, limits, faults, scans, and states of release 0.1.0.
+// Suite: no build.
+
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { mkdtempSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { inflateSync } from 'node:zlib';
+import t, { type Test } from 'tap';
+import { seeded } from '../../cli/app/blocks.ts';
+import type { Answer, OrderedBlock, Refusal } from '../../client/ledger/application.ts';
+import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
+import { OWN_PATHS, verifyOutcomes } from '../../client/ledger/outcome-log.ts';
+import type { Signed } from '../../client/ledger/user-transaction.ts';
+import { type Effect, Ledger, openSqlite, State, TestChain } from '../../client/state/index.ts';
+import { entryOf, Places } from '../../client/state/places.ts';
+import { textOf } from '../../client/state/values.ts';
+import { toHex } from '../../crypto/bytes.ts';
+import { users } from '../../examples/accounts/users.ts';
+import { testdir } from '../support/testdir.ts';
+
+const chainId = new Uint8Array(32).fill(7);
+const sha = (...parts: (Uint8Array | string)[]) =>
+  parts.reduce((hash, part) => hash.update(part), createHash('sha256')).digest();
+const blockOf = (height: number, transactions: Uint8Array[] = [chainId], time = 0): OrderedBlock => ({
+  ...{ height, hash: chainId, time, version: 1, settings: '{}' },
+  ...{ transactions, submitters: [] },
+});
+const nested = (depth: number) => '['.repeat(depth) + ']'.repeat(depth);
+const overflow = (): never => overflow();
+
+type Script = (ledger: Scripted, body: Signed['body']) => unknown;
+
+/** Takes unsigned JSON. */
+class Scripted extends Ledger {
+  script: Script = (_, { refused, n }) => (refused ? { refused } : { value: n });
+
+  override read(bytes: Uint8Array) {
+    return { signer: 'user', body: JSON.parse(Buffer.from(bytes).toString()) };
+  }
+
+  apply({ body }: Signed) {
+    return this.script(this, body) as Effect;
+  }
+}
+
+const json = (body: object) => Buffer.from(JSON.stringify(body));
+
+function opener(t: Test) {
+  const root = testdir(t);
+  const node = { submit: async () => 0, tick: async () => 0, lowest: () => 0 };
+  const newChain = () => ({ chainId, name: 'test', directory: mkdtempSync(join(root, 'state-')), node });
+  const open = (chain = newChain()) => {
+    const ledger = new Scripted();
+    return { ledger, chain, ...ledger.open(chain) };
+  };
+  return { open, newChain, node };
+}
+
+async function proved(hash: Uint8Array, asked: Answer | Refusal | Promise<Answer | Refusal>) {
+  const answer = await asked;
+  return 'refused' in answer ? answer.refused : verifyOutcomes(hash, answer.value!, answer.proof!);
+}
+
+async function copied(from: Pick<State, 'snapshots'>, to: Pick<State, 'snapshots'>, meanwhile = () => {}) {
+  const snapshot = await from.snapshots.take();
+  meanwhile();
+  async function* chunks() {
+    for (let index = 0; index < snapshot.chunks; index++) yield await from.snapshots.chunk(snapshot, index);
+  }
+  assert.deepEqual((await to.snapshots.restore(snapshot, chunks())).hash, snapshot.hash);
+}
+
+/** The root as docs/reference/ledger.md defines it, without pages. */
+function rootOf(entries: Iterable<[string, string]>): string {
+  const hashOf = (leaves: Buffer[][], bit: number): Buffer => {
+    if (leaves.length === 1) return sha(Uint8Array.of(0), ...leaves[0]!);
+    const sides = [0, 1].map((side) => leaves.filter(([path]) => ((path![bit >> 3]! >> (7 - (bit & 7))) & 1) === side));
+    if (sides.some(({ length }) => length === 0)) return hashOf(leaves, bit + 1);
+    return sha(Uint8Array.of(1, bit), ...sides.map((side) => hashOf(side, bit + 1)));
+  };
+  const leaves = Array.from(entries, ([key, text]) => [sha(JSON.stringify(key)), sha(text)]);
+  return leaves.length === 0 ? '00'.repeat(32) : toHex(hashOf(leaves, 0));
+}
+
+t.test(
+  '[MAP-1] [MAP-2] [MAP-5] a state agrees with a model through writes, refusals, scans, restarts and snapshots',
+  async (t) => {
+    const random = seeded('state');
+    const { newChain } = opener(t);
+    const letters = ['\0', '\x01', ' ', '"', '\\', 'a', '\ud7ff', '\udc00', '\uffff', '😀'];
+    const anyKey = (length = random(4)) => Array.from({ length }, () => letters[random(letters.length)]).join('');
+    const order = (key: string) =>
+      Array.from(key, (char) => char.codePointAt(0)!.toString(16).padStart(6, '0')).join('');
+    let [chain, state, model] = [newChain(), new State<number>(), new Map<string, string>()];
+    state.open(chain);
+    for (let height = 1; height <= 60; height++) {
+      const { hash } = state.execute(blockOf(height, [chainId, chainId]), () => {
+        const before = new Map(model);
+        // The last blocks empty the map again.
+        for (const key of height > 56 ? [...model.keys()] : Array.from({ length: random(80) }, () => anyKey())) {
+          const value = height > 56 ? 0 : random(5);
+          for (const each of [state, model]) if (value === 0) each.delete(key);
+          if (value > 0) state.set(key, value);
+          if (value > 0) model.set(key, String(value));
+        }
+        const [prefix, after] = [anyKey(random(2)), random(2) ? anyKey() : undefined];
+        const keys = [...model.keys()].filter(
+          (key) => key.startsWith(prefix) && (after === undefined || order(key) > order(after)),
+        );
+        assert.deepEqual(
+          state.scan({ prefix, limit: 20, ...(after !== undefined && { after }) }),
+          keys
+            .sort((a, b) => (order(a) < order(b) ? -1 : 1))
+            .slice(0, 20)
+            .map((key) => [key, Number(model.get(key))]),
+        );
+        if (random(3) > 0) return 'applied';
+        model = before;
+        return { refused: 'no' };
+      });
+      assert.equal(toHex(hash), rootOf(model));
+      for (const key of ['a', 'aa', '😀 ', 'none']) {
+        const { value, proof } = state.query('state', Buffer.from(key)) as Answer;
+        assert.ok(
+          verifyMapProof(hash, key, value, proof!) &&
+            (value && Buffer.from(value).toString()) === (model.get(key) ?? null),
+        );
+      }
+      const [last, next] = [state, new State<number>()];
+      if (height % 9 === 0) {
+        chain = newChain();
+        next.open(chain);
+        await copied(last, next, () =>
+          last.execute(blockOf(height + 1), () => {
+            last.set('later', 1);
+            return 'applied';
+          }),
+        );
+      } else if (height % 4 === 0) assert.deepEqual(next.open(chain).hash, hash);
+      else continue;
+      state = next;
+    }
+    t.equal(model.size, 0);
+  },
+);
+
+t.test(
+  '[MAP-4] a state that is larger than its memory keeps its hash, and a state of release 0.1.0 is converted',
+  async (t) => {
+    const [chain, map] = [opener(t).newChain(), new MerkleMap()];
+    const entries = Array.from({ length: 9_000 }, (_, i): [string, string] => [
+      `key\0${i}`,
+      `"${'x'.repeat(i % 5_000)}"`,
+    ]);
+    const old = openSqlite(join(chain.directory, 'state.sqlite'));
+    old.exec(
+      `CREATE TABLE entries (key TEXT PRIMARY KEY, value TEXT) WITHOUT ROWID; CREATE TABLE position (height, hash); BEGIN`,
+    );
+    const insert = old.prepare('INSERT INTO entries VALUES (?, ?)');
+    for (const [key, text] of entries) {
+      insert.run(JSON.stringify(key), text);
+      map.set(key, text);
+    }
+    old.exec(`INSERT INTO position VALUES (5, '${rootOf(entries)}'); COMMIT`);
+    const state = new State<string>();
+    t.same(state.open(chain), { height: 5, hash: map.root() });
+    for (const height of [6, 7])
+      state.execute(blockOf(height), () => {
+        for (const [key] of entries) state.set(key, `${state.get(key)}y`);
+        return 'applied';
+      });
+    t.equal(
+      toHex(new State().open(chain).hash),
+      rootOf(entries.map(([key, text]) => [key, `${text.slice(0, -1)}yy"`])),
+    );
+  },
+);
+
+t.test('[OUT-1] [OUT-3] only the occurrence that uses the nonce has an outcome', async (t) => {
+  const { ledger } = opener(t).open();
+  const [refused, paid, early] = [json({ nonce: 0, refused: 'no' }), json({ nonce: 1, n: 5 }), json({ nonce: 9 })];
+  ledger.execute(blockOf(1, [paid, early]));
+  const { results } = ledger.execute(blockOf(2, [paid, refused, paid, paid, refused]));
+  t.same(
+    results,
+    ['nonce-wrong', 'no', null, 'nonce-used', 'nonce-used'].map((code) => (code ? { refused: code } : 'applied')),
+  );
+  const { hash } = ledger.execute(blockOf(3, [paid]));
+  const ask = (bytes: Uint8Array) => proved(hash, ledger.query(OWN_PATHS.outcome, sha(bytes)));
+  t.same(await ask(paid), { first: 1, size: 2, outcomes: [{ height: 2, transaction: toHex(sha(paid)), value: 5 }] });
+  t.match(await ask(refused), { outcomes: [{ refused: 'no' }] });
+  t.same([await ask(early), await ask(chainId)], ['uncertified: nonce-wrong', 'unknown']);
+  ledger.script = ({ state }, { key }) => state.delete(String(key));
+  const resets = ['nonce/user', 'timer/1'].map((key, i) => json({ nonce: 2 + i, key }));
+  t.capture(process.stderr, 'write');
+  t.same(ledger.execute(blockOf(4, resets)).results, Array(2).fill({ refused: 'app-threw' }));
+});
+
+t.test(
+  '[OUT-2] every range of the log has a proof, after a restart, a snapshot and pruning too, and no changed byte passes',
+  async (t) => {
+    const { open, node } = opener(t);
+    const random = seeded('log');
+    let { ledger, chain } = open();
+    let [size, height] = [0, 0];
+    const grow = (blocks: number) =>
+      Array.from({ length: blocks }, () =>
+        ledger.execute(
+          blockOf(
+            ++height,
+            Array.from({ length: random(2) ? 1 : random(90) }, () => json({ nonce: size, n: size++ })),
+          ),
+        ),
+      ).at(-1)!.hash;
+    const from = (hash: Uint8Array, first: number) =>
+      proved(hash, ledger.query(OWN_PATHS.outcomes, Buffer.from(String(first))));
+    const expectAll = async (hash: Uint8Array, oldest: number) => {
+      for (let first = oldest; first <= size; first += 1 + random(12)) {
+        const page = Object(await from(hash, first));
+        assert.deepEqual([page.first, page.size], [first, size]);
+        assert.ok(page.outcomes.every(({ value }: { value: number }, i: number) => value === first + i));
+        if (first === size) continue;
+        const one = await proved(hash, ledger.query(OWN_PATHS.outcome, sha(json({ nonce: first, n: first }))));
+        assert.deepEqual(Object(one).outcomes, page.outcomes.slice(0, 1));
+      }
+      if (oldest > 0) t.equal(await from(hash, oldest - 1), `pruned: the oldest is ${oldest}`);
+    };
+    t.same(await from(open().hash, 0), { first: 0, size: 0, outcomes: [] });
+    let hash = grow(30);
+    ({ ledger } = open(chain));
+    await expectAll(hash, 0);
+    const [source, restoredAt] = [ledger, size];
+    ({ ledger } = open());
+    await copied(source, ledger);
+    await expectAll(grow(9), restoredAt);
+    const [kept, lowest] = [size, height + 1];
+    node.lowest = () => lowest;
+    hash = grow(9);
+    await expectAll(hash, kept);
+
+    const { value, proof } = (await ledger.query(
+      OWN_PATHS.outcome,
+      sha(json({ nonce: kept, n: kept })),
+    )) as Required<Answer>;
+    const flips = (bytes: Uint8Array) => Array.from(bytes, (byte, at) => bytes.with(at, byte ^ 1));
+    t.notOk(flips(proof).some((each) => verifyOutcomes(hash, value!, each)));
+    t.notOk([...flips(value!), new Uint8Array()].some((each) => verifyOutcomes(hash, each, proof)));
+  },
+);
+
+t.test('[OUT-3] a place is found in an earlier run, before later copies, until its run is pruned', async (t) => {
+  const database = openSqlite(':memory:');
+  const hash = toHex(sha('paid'));
+  const flood = (height: number) => Array<string>(1 << 17).fill(entryOf(hash, false, height, 0));
+  let places = new Places(database);
+  places.add(1, [entryOf(hash, true, 1, 2, 0)], 0);
+  places = new Places(database);
+  for (const height of [2, 3]) places.add(height, flood(height), 2);
+  t.same(places.find(hash), { height: 1, place: 2, number: 0 });
+  places.add(4, flood(4), 3);
+  t.same([places.find(hash)?.height, places.find(toHex(sha('other')))], [4, undefined]);
+});
+
+t.test('[MAP-6] [MAP-7] odd values and exceptions refuse one transaction, and use up its nonce', async (t) => {
+  const { ledger } = opener(t).open();
+  t.capture(process.stderr, 'write');
+  const shared = Array.from({ length: 60 }).reduce((part) => [part, part], 0);
+  const values = [
+    Number.NaN,
+    new Map(),
+    new Date(0),
+    1n,
+    undefined,
+    [undefined],
+    () => 1,
+    shared,
+    'x'.repeat(65_536),
+    JSON.parse(nested(65)),
+  ];
+  const scripts: Script[] = [
+    ...values.map(
+      (value): Script =>
+        ({ state }) =>
+          state.set('a', value),
+    ),
+    ({ state }) => state.set('k'.repeat(257), 1),
+    (_, { name }) => (name as string).toLowerCase(),
+    () => new Array(-1),
+    () => inflateSync(chainId),
+    ({ state }) => state.set('a', Array(20_000).fill('x'.repeat(40_000))),
+    () => 'no-funds',
+    () => ({ refuse: 'misspelt' }),
+    () => ({ refused: undefined }),
+    () => ({ events: [{ large: 'x'.repeat(4_096) }] }),
+  ];
+  for (const [nonce, script] of scripts.entries()) {
+    ledger.script = (...given) => {
+      ledger.state.set('before', 1);
+      return script(...given);
+    };
+    t.same(ledger.execute(blockOf(nonce + 1, [json({ nonce })])).results, [{ refused: 'app-threw' }], String(nonce));
+  }
+  const deep = Buffer.from(`{"nonce":${scripts.length},"a":${nested(10_000)}}`);
+  t.same(ledger.execute(blockOf(scripts.length + 1, [deep])).results, [{ refused: 'malformed' }]);
+  t.same(ledger.state.scan(), [['nonce/user', scripts.length + 1]]);
+});
+
+t.test('[MAP-6] without a Ledger, a value has the text of JSON.stringify at any depth', async (t) => {
+  const inner = { a: [1, undefined, Number.NaN, {}, []], b: undefined, c: new Date(0), '"': new Map() };
+  const deep = Array.from({ length: 20_000 }).reduce((part) => [part], inner);
+  t.equal(textOf(deep), nested(20_000).replace('[]', `[${JSON.stringify(inner)}]`));
+});
+
+t.test(
+  '[MAP-7] an error that another host might not have stops the ledger, also if it is caught inside the state',
+  async (t) => {
+    const { open } = opener(t);
+    const caught = (work: () => unknown) => {
+      try {
+        work();
+      } catch {
+        return { refused: 'caught' };
+      }
+      return undefined;
+    };
+    const scripts: Script[] = [
+      overflow,
+      () => 'x'.repeat(2 ** 31),
+      () => readFileSync('/no/such/file'),
+      () => Promise.resolve(),
+      ({ state }) => caught(() => state.set('a', Object.defineProperty({}, 'b', { get: overflow, enumerable: true }))),
+      ({ state }) => caught(() => state.get('stored')),
+    ];
+    for (const script of scripts) {
+      const { ledger, chain } = open();
+      openSqlite(join(chain.directory, 'state.sqlite')).exec(`INSERT INTO items VALUES ('sstored', '1')`);
+      ledger.script = script;
+      t.throws(() => ledger.execute(blockOf(1, [json({ nonce: 0 })])), String(script));
+      t.equal(open(chain).height, 0);
+    }
+  },
+);
+
+t.test('[OUT-5] the first state, the hook, and at most 100 timers in a block, the earliest first', async (t) => {
+  class Clock extends Ledger {
+    override init({ from }: { from?: number }) {
+      for (let i = 149; i >= 0; i--) this.schedule(`t${i}`, from! + i);
+    }
+    override begin({ height }: OrderedBlock): Effect {
+      return height === 1 ? { value: 'first' } : undefined;
+    }
+    override timer(name: string): Effect {
+      this.state.set(name, 1);
+      return name === 't1' ? { refused: 'no' } : undefined;
+    }
+    apply() {}
+  }
+  const ledger = new Clock();
+  const chain = new TestChain(ledger, { from: 10 });
+  chain.time = 9;
+  t.same(chain.block(), [{ height: 1, value: 'first' }]);
+  chain.time = 158;
+  const names = () => chain.block().map(({ timer }) => timer);
+  t.same(
+    names(),
+    Array.from({ length: 100 }, (_, i) => `t${i}`),
+  );
+  t.same([names().length, names().length, ledger.state.get('t0'), ledger.state.get('t1')], [49, 0, 1, undefined]);
+  t.match(chain.submit(users.alice, {}), { transaction: String });
+});
