@@ -38,7 +38,7 @@ Examples:
 
 const define = () =>
   offlineCommand('check')
-    .description('run two copies with kills, and name the first block at which they differ')
+    .description('run two copies with kills, and name the transaction and the key at which they differ')
     .argument('<module>', "the application's module")
     .argument('[options...]', "the application's local options, after `--`")
     .option('--blocks <n>', 'blocks to generate', wholeNumber(1, 10_000_000), 200)
@@ -98,7 +98,9 @@ async function check(file: string, local: string[], options: OptionsOf<typeof de
       snapshotAt: (certified?.height ?? 0) + Math.ceil(count / 2),
       certified,
     });
-    await twins.run(blocksOf({ recorded, next, samples, count, random: seeded(`blocks ${seed}`) }));
+    await twins.run(
+      blocksOf({ recorded, next, samples, chainId: facts.chainId, count, random: seeded(`blocks ${seed}`) }),
+    );
     const { blocks, transactions, changes, kills, snapshots } = twins.counts;
     await writeLine(`no difference in ${blocks} blocks (seed ${seed})`);
     await writeLine(

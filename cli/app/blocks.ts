@@ -1,11 +1,16 @@
 // Makes the blocks of `synod app check` from a seed: samples, repeats, mutations and garbage.
 
 import type { OrderedBlock } from '../../client/ledger/application.ts';
+import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { UserKey } from '../../keys/user-key.ts';
 import { UNNAMED } from '../../protocol/chain/app.ts';
 
 export type Random = (below: number) => number;
+
+/** `samples` has the places of the samples in a generated block. A recorded block lacks it. */
+export type CheckedBlock = OrderedBlock & { readonly samples?: readonly number[] };
 
 export function seeded(seed: string): Random {
   let count = 0;
@@ -21,21 +26,26 @@ export async function* blocksOf(source: {
   /** For the generated blocks. */
   readonly next: { readonly version: number; readonly settings?: string };
   readonly samples: Iterator<Bytes> | AsyncIterator<Bytes> | undefined;
+  readonly chainId: Bytes;
   readonly count: number;
   readonly random: Random;
-}): AsyncGenerator<OrderedBlock> {
+}): AsyncGenerator<CheckedBlock> {
   const { recorded, samples, count, random } = source;
   const seen: Bytes[] = [];
   const remember = (transaction: Bytes) => {
     seen[seen.length < SEEN_MAX ? seen.length : random(SEEN_MAX)] = transaction;
     return transaction;
   };
-  const next = async (): Promise<Bytes> => {
+  const next = async (isSample: () => void): Promise<Bytes> => {
     const sample = random(2) === 0 ? await samples?.next() : undefined;
-    if (sample !== undefined && !sample.done) return remember(sample.value);
+    if (sample !== undefined && !sample.done) {
+      isSample();
+      return remember(sample.value);
+    }
     if (seen.length === 0 || random(3) === 0) return garbage(random);
     const earlier = seen[random(seen.length)]!;
-    return random(3) === 0 ? earlier : mutated(earlier, random);
+    if (random(3) === 0) return earlier;
+    return (random(2) === 0 && signedNonsense(earlier, source.chainId, random)) || mutated(earlier, random);
   };
   let height = 0;
   let settings: string = UNNAMED.settings;
@@ -47,10 +57,20 @@ export async function* blocksOf(source: {
   }
   for (let i = 0; i < count; i++) {
     const transactions: Bytes[] = [];
-    for (let left = random(12); left > 0; left--) transactions.push(await next());
+    const places: number[] = [];
+    for (let left = random(12); left > 0; left--) transactions.push(await next(() => places.push(transactions.length)));
     time += random(10 ** random(10));
     const submitters = transactions.map(([first = 0]) => new Uint8Array(32).fill(first % 3));
-    yield { height: ++height, hash: noise(32, random), time, settings, ...source.next, transactions, submitters };
+    yield {
+      height: ++height,
+      hash: noise(32, random),
+      time,
+      settings,
+      ...source.next,
+      transactions,
+      submitters,
+      samples: places,
+    };
   }
 }
 
@@ -58,6 +78,20 @@ const noise = (length: number, random: Random): Bytes => Uint8Array.from({ lengt
 const oddValue = (random: Random): string => ODD_VALUES[random(ODD_VALUES.length)]!;
 const garbage = (random: Random): Bytes =>
   random(2) === 0 ? Buffer.from(oddValue(random)) : noise(1 + random(200), random);
+
+/** A mutation breaks a signature. So a stranger signs the body with one field odd or missing. Null if the transaction has no signed body. */
+function signedNonsense(transaction: Bytes, chainId: Bytes, random: Random): Bytes | null {
+  const signed = readSigned(transaction, chainId);
+  // A recorded body may be too deep to write again.
+  if ('refused' in signed || transaction.length > 2_000) return null;
+  const names = Object.keys(signed.body);
+  const odd = { [names[random(names.length)] ?? '']: random(6) === 0 ? undefined : JSON.parse(oddValue(random)) };
+  return new UserKey(noise(32, random)).sign(chainId, {
+    ...signed.body,
+    ...odd,
+    ...('nonce' in signed.body && { nonce: 0 }),
+  });
+}
 
 function mutated(bytes: Bytes, random: Random): Bytes {
   const at = random(bytes.length);

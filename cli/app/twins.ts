@@ -1,5 +1,5 @@
 // Runs two copies of an application over the same blocks, and stops at the first difference.
-// The reference only executes. The twin has another clock, answers other calls, is killed, and is replaced by a restored snapshot.
+// The reference only executes. The twin looks like another host, answers other calls, is killed, and is replaced by a restored snapshot.
 
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,20 +11,35 @@ import { bytesOf } from '../../client/ledger/state-statement.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { AppProcess } from '../../daemon/app/app-process.ts';
 import type { OpenFacts } from '../../daemon/app/calls.ts';
+import { launchChild } from '../../daemon/app/launch.ts';
+import { words } from '../../daemon/app/returns.ts';
 import { moduleUrl } from '../../daemon/own-files.ts';
+import { printable } from '../../protocol/base/printable.ts';
 import { Complaint } from '../shared/errors.ts';
-import { type Random, seeded } from './blocks.ts';
+import { type CheckedBlock, type Random, seeded } from './blocks.ts';
+import { partingWords, stepWords } from './parting.ts';
+import { traceIn } from './watched.ts';
 
 const remedies = {
   'app-check-differs':
-    'Use block.time and UTC, no random numbers, and no state that a restart loses or that admit or query changes.',
+    'Use only the block and the state: no clock, locale, host, random number, Math.pow or the like, and no field that a restart loses.',
   'app-check-forgets': 'Store the whole state in chain.directory before execute returns, and load it in open.',
   'app-check-not-atomic': "Store a block's effects and its height in one database transaction.",
   'app-check-snapshot': 'A snapshot must hold the whole state, and restore must hash and store what it reads.',
   'app-check-history':
     'Put each change behind `block.version`, so that blocks of older versions are executed as before.',
-  'app-check-fails':
-    'Return { refused } for an invalid transaction. An exception in execute stops the ledger on every replica.',
+  'app-check-fails': 'Check every field, and return { refused } for an invalid transaction instead of throwing.',
+  'app-check-refused': 'Let `samples` yield transactions that the ledger applies: check their nonces, funds and times.',
+};
+
+/** [APP-44] One clock is before every block, and the other after. The twin has about half of the stack. */
+const copies = {
+  reference: { setup: 'setClock(Date.UTC(2001, 1, 3, 4, 5))', frames: 0, variables: { LC_ALL: 'en_US.UTF-8' } },
+  twin: {
+    setup: `await import("${moduleUrl('cli/app/other-host.ts')}")`,
+    frames: 5_000,
+    variables: { LC_ALL: 'tr_TR.UTF-8', LANG: 'tr_TR.UTF-8', USER: 'twin', HOSTNAME: 'twin' },
+  },
 };
 
 export interface TwinPlan {
@@ -45,33 +60,42 @@ export class Twins {
   readonly counts = { blocks: 0, transactions: 0, changes: 0, kills: 0, snapshots: 0 };
   readonly #plan: TwinPlan;
   readonly #random: Random;
-  readonly #twinModule: string;
+  readonly #referenceChain: OpenFacts;
+  /** The number of samples with each result. */
+  readonly #samples = new Map<string, number>();
   readonly #running = new Set<AppProcess>();
   #twinChain: OpenFacts;
-  #height = 0;
+  #block: CheckedBlock | undefined;
 
   constructor(plan: TwinPlan) {
     this.#plan = plan;
     this.#random = seeded(`kills ${plan.seed}`);
     this.#twinChain = this.#newChain();
-    this.#twinModule = join(plan.chain.directory, 'twin.mjs');
-    const [clock, module] = [moduleUrl('cli/app/other-clock.ts'), pathToFileURL(plan.module)];
-    writeFileSync(this.#twinModule, `import "${clock}";\nexport { default } from "${module}";\n`);
+    this.#referenceChain = this.#newChain();
+    const head = `import { setClock, watched } from "${moduleUrl('cli/app/watched.ts')}";\n`;
+    const load = `(await import("${pathToFileURL(plan.module)}")).default`;
+    for (const [name, { setup, frames }] of Object.entries(copies))
+      writeFileSync(this.#fileOf(name), `${head}${setup};\nexport default watched(${load}, ${frames});\n`);
   }
 
   /** Rejects with a Complaint that names the first block at which the application breaks its contract. */
-  async run(blocks: AsyncIterable<OrderedBlock>): Promise<void> {
+  async run(blocks: AsyncIterable<CheckedBlock>): Promise<void> {
     try {
-      const reference = await this.#start(this.#plan.module, this.#newChain());
+      const reference = await this.#start('reference', this.#referenceChain);
       let twin = await this.#start();
       this.#expect(twin.position, reference.position, 'app-check-differs', 'two new states differ');
-      for await (const block of blocks) {
-        this.#height = block.height;
+      for await (const checked of blocks) {
+        const { samples, ...block } = checked;
+        this.#block = checked;
         twin = await this.#step(reference, twin, block);
         if (block.height === this.#plan.snapshotAt && reference.has.snapshots) {
           await this.#kill(twin);
           twin = await this.#restored(reference);
         }
+      }
+      if (this.#samples.size > 0 && !this.#samples.has('applied')) {
+        const counts = [...this.#samples].slice(0, 5).map(([code, count]) => `${count} as ${printable(code)}`);
+        throw this.#finding('app-check-refused', `every sample was refused: ${counts.join(', ')}`);
       }
     } catch (error) {
       if (error instanceof Complaint) throw error;
@@ -87,6 +111,7 @@ export class Twins {
     const started = performance.now();
     const expected = await reference.execute(block);
     const ms = performance.now() - started;
+    this.#look(expected);
     this.counts.blocks += 1;
     this.counts.transactions += block.transactions.length;
     if (!equalBytes(before.hash, expected.hash)) this.counts.changes += 1;
@@ -116,7 +141,7 @@ export class Twins {
     const next = await this.#start();
     const isDone = next.position.height === block.height;
     if (isDone)
-      this.#expect(
+      this.#expectSame(
         next.position,
         expected,
         'app-check-not-atomic',
@@ -126,11 +151,32 @@ export class Twins {
     return isDone ? next : this.#execute(next, block, expected);
   }
 
+  /** Counts the results of the samples, and fails for an exception. A real history may have those, and nothing can change it. */
+  #look({ results }: Executed): void {
+    const block = this.#block!; // one has been executed
+    if (block.samples === undefined) return;
+    for (const result of block.samples.flatMap((place) => results?.[place] ?? [])) {
+      const code = result === 'applied' ? result : `"${result.refused}"`;
+      this.#samples.set(code, (this.#samples.get(code) ?? 0) + 1);
+    }
+    const step = traceIn(this.#referenceChain.directory).find(({ error }) => error !== undefined);
+    if (step !== undefined)
+      throw this.#finding('app-check-fails', `${stepWords(step.name, block)} has thrown: ${words.parse(step.error)}`);
+  }
+
+  /** Like `#expect`, after both copies have executed the block. */
+  #expectSame(found: Position, expected: Position, code: keyof typeof remedies, sentence: string): void {
+    const traces = () => [traceIn(this.#referenceChain.directory), traceIn(this.#twinChain.directory)] as const;
+    const parting = equalBytes(found.hash, expected.hash) ? null : partingWords(this.#block!, ...traces());
+    if (parting !== null) throw this.#finding('app-check-differs', `the two copies differ: ${parting}`);
+    this.#expect(found, expected, code, sentence);
+  }
+
   async #execute(twin: AppProcess, block: OrderedBlock, expected: Executed): Promise<AppProcess> {
     const found = await twin.execute(block);
-    this.#expect(found, expected, 'app-check-differs', 'the two copies differ');
+    this.#expectSame(found, expected, 'app-check-differs', 'the two copies differ');
     const index = block.transactions.findIndex((_, i) => !isDeepStrictEqual(found.results?.[i], expected.results?.[i]));
-    if (index >= 0) throw this.#finding('app-check-differs', `the results of transaction ${index} differ`);
+    if (index >= 0) throw this.#finding('app-check-differs', `the results of ${stepWords(index, block)} differ`);
     return twin;
   }
 
@@ -154,8 +200,13 @@ export class Twins {
     return this.#reopened(twin, 'app-check-snapshot');
   }
 
-  async #start(module = this.#twinModule, chain = this.#twinChain): Promise<AppProcess> {
-    const copy = await AppProcess.start({ module, options: this.#plan.options, chain });
+  #fileOf(name: string): string {
+    return join(this.#plan.chain.directory, `${name}.mjs`);
+  }
+
+  async #start(name: keyof typeof copies = 'twin', chain = this.#twinChain): Promise<AppProcess> {
+    const options = { module: this.#fileOf(name), options: this.#plan.options, chain };
+    const copy = await AppProcess.start(options, (listener) => launchChild(listener, copies[name].variables));
     this.#running.add(copy);
     return copy;
   }
@@ -183,6 +234,6 @@ export class Twins {
 
   #finding(code: keyof typeof remedies, sentence: string): Complaint {
     const remedy = `${remedies[code]}\n  Repeat the same blocks with --seed ${this.#plan.seed}.`;
-    return new Complaint({ code, sentence: `block ${this.#height}: ${sentence}`, remedy });
+    return new Complaint({ code, sentence: `block ${this.#block?.height ?? 0}: ${sentence}`, remedy });
   }
 }

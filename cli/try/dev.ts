@@ -8,7 +8,7 @@ import { factsOf } from '../../daemon/app/host.ts';
 import { deferred } from '../../daemon/deferred.ts';
 import { appModule, modulePath } from '../../daemon/own-files.ts';
 import { mainMembers } from '../../protocol/base/modes.ts';
-import { appSettingsOption, foundedApp, parametersFor } from '../found/app-option.ts';
+import { appSettingsOption, codeOf, foundedApp, parametersFor } from '../found/app-option.ts';
 import { describeExit, END_SIGNALS, LocalCluster, readableEntry } from '../shared/cluster.ts';
 import { checkDriver, setupOf } from '../shared/drivers.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
@@ -17,6 +17,7 @@ import { CONFIG_FILE, createLocalNetwork, GENESIS_FILE } from '../shared/network
 import { type OptionsOf, protocolOption, replicasHelp, replicasOf, wholeNumber } from '../shared/options.ts';
 import { note, paletteFor, ReaderGone, writeLine } from '../shared/output.ts';
 import { devSettingsOf, welcome, withPorts } from './dev-driver.ts';
+import { replayOnEdits } from './dev-watch.ts';
 
 const define = () =>
   new Command('dev')
@@ -29,6 +30,7 @@ const define = () =>
     .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
     .option('--app <module>', 'run `evm`, `abci` or this module on every replica')
     .addOption(appSettingsOption())
+    .option('--watch', 'when the module is edited, drop the states and replay the chain under the new code')
     .addHelpText(
       'after',
       `
@@ -38,6 +40,7 @@ Examples:
   $ synod dev
   $ synod dev --network net --replicas 7
   $ synod dev --protocol multi-paxos
+  $ synod dev --app ledger.js --watch
   $ synod dev --app evm
   $ synod dev --app abci -- abci-cli kvstore --address {socket} --persist {dir}`,
     );
@@ -49,6 +52,8 @@ export const devCommand = () => define().action(dev);
 async function dev(words: string[], options: Options): Promise<void> {
   if (options.app === undefined && words.length > 0) throw usageError(`${words[0]} is unknown without --app`);
   const module = options.app && appModule(options.app);
+  if (options.watch && (module === undefined || setupOf(module) !== undefined))
+    throw usageError('--watch needs --app with a module of your own');
   await checkDriver(module, wordsAt(0, words));
   // [OPS-8] No default: the keys in the current folder may already run on other hosts.
   const given = options.network ?? options.dir;
@@ -62,7 +67,7 @@ async function dev(words: string[], options: Options): Promise<void> {
       const plan = { directory, name: 'dev', protocol, parameters, app: await foundedApp(options, local) };
       await createLocalNetwork(plan, replicasOf(options), basePort);
     }
-    await runReplicas(directory, module, words);
+    await runReplicas(directory, module, words, options.watch === true);
   } finally {
     if (given === undefined) rmSync(dirname(directory), { recursive: true, force: true });
   }
@@ -71,7 +76,12 @@ async function dev(words: string[], options: Options): Promise<void> {
 const wordsAt = (replica: number, words: readonly string[]): string[] =>
   words.map((word) => word.replaceAll('{replica}', String(replica)));
 
-async function runReplicas(directory: string, module: string | undefined, words: readonly string[]): Promise<void> {
+async function runReplicas(
+  directory: string,
+  module: string | undefined,
+  words: readonly string[],
+  isWatched: boolean,
+): Promise<void> {
   const { replicas } = findNetwork({ network: directory });
   const configOf = (name: string) => join(directory, name, CONFIG_FILE);
   const names = replicas.map(({ name }) => name).filter((name) => existsSync(configOf(name)));
@@ -107,7 +117,13 @@ async function runReplicas(directory: string, module: string | undefined, words:
   announce(directory, replicas);
   cluster.startAll();
   if (setup !== undefined) void welcome(setup, settings, local).then((lines) => print(lines.join('\n')));
+  const stopping = new AbortController();
+  const opens = () => codeOf(module!, settings, wordsAt(0, words));
+  const watching =
+    isWatched && replayOnEdits(module!, cluster, opens, stopping.signal).catch((error) => end(lastWords(error)));
   const complaint = await ended;
+  stopping.abort();
+  await watching;
   note('stopping all replicas');
   await cluster.stopAll();
   if (complaint !== null) throw complaint;

@@ -1,10 +1,15 @@
-// `synod app check` finds planted bugs, and passes sound ledgers.
-// Suite: long, 20 s.
+// `synod app check` finds planted bugs, and passes sound ledgers. Also the other tools of an author: the log of a failure, and `dev --watch`.
+// Suite: long, 60 s.
 
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import t from 'tap';
+import { findNetwork } from '../../cli/shared/network.ts';
+import { LedgerClient } from '../../client/index.ts';
+import { AppProcess } from '../../daemon/app/app-process.ts';
 import { modulePath } from '../../daemon/own-files.ts';
-import { synod } from '../support/program.ts';
+import { Program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(600_000);
@@ -66,3 +71,75 @@ t.test('passes the counter without a bug, and the audit log', async (t) => {
   ])
     t.match(await check(module, 7), { code: 0, stdout: /changed the hash: [1-7], kills: 2, snapshots restored: 1/ });
 });
+
+const ledger = (body: string) => `
+import { hostname } from 'node:os';
+import { Ledger } from 'synod/state';
+export default class extends Ledger {
+  read(bytes) {
+    return String.fromCharCode(...bytes).match(/^\\{"nonce":\\d}$/) ? { signer: 'a', body: { nonce: bytes[9] - 48 } } : { refused: 'odd' };
+  }
+  apply({ body }, block) { const set = (value) => this.state.set('the/key', value); ${body} }
+}
+export function* samples() { for (let nonce = 0; ; nonce++) yield Buffer.from(JSON.stringify({ nonce })); }`;
+const fileOf = (body: string) => join(testdir(t, { 'app.mjs': ledger(body) }), 'app.mjs');
+const parts = /transaction \d+ \(\{"nonce":\d}\) leaves the key "the\/key" .+ in one copy, and .+ in the other/;
+
+t.test('[APP-44] names the transaction and the key', async (t) => {
+  for (const [body, words] of [
+    ['set((1234.5).toLocaleString())', parts],
+    ['set(hostname())', parts],
+    ['set(process.version)', parts],
+    ['set(Math.exp(0.5))', parts],
+    ['set(Date.now() > block.time)', parts],
+    ['const depth = () => { try { return 1 + depth(); } catch { return 0; } }; set(depth() > 8000)', parts],
+    ['return { events: [Math.random()] }', /has the outcome/],
+    ['body.name.trim()', /transaction \d+ \(.*\) has thrown: TypeError.*app-check-fails/s],
+    ["return { refused: 'no' }", /every sample was refused: \d+ as "no".*app-check-refused/s],
+  ] as const)
+    t.match(await check(fileOf(body), 2), { code: 1, stderr: words }, body);
+  const trusting = `import { UserKey } from 'synod'; import { Ledger } from 'synod/state';
+    export default class extends Ledger { apply({ body }) { body.name.trim(); } }
+    export function* samples({ chainId }) { yield new UserKey(chainId).sign(chainId, { name: 'a', nonce: 0 }); }`;
+  t.match(await check(join(testdir(t, { 'app.mjs': trusting }), 'app.mjs'), 100), { stderr: /has thrown: TypeError/ });
+  t.match(await check(modulePath('examples/auction/ledger.ts'), 7), { code: 0 });
+});
+
+t.test('[MAP-7] the reason of a hang or an overflow names the block and the transaction', async (t) => {
+  for (const body of ['for (;;);', 'const deep = () => 1 + deep(); deep()']) {
+    const module = fileOf(body);
+    const chain = { chainId: new Uint8Array(32), name: 'test', directory: join(module, '..') };
+    // The time limit is reached by hand, once the process has named its transaction.
+    const intervals = t.capture(globalThis, 'setInterval', setInterval);
+    const output = (text: string) =>
+      text.includes('still in') && Array.from({ length: 11 }, intervals.calls.at(-1)!.args[0]);
+    const app = await AppProcess.start({ module, chain, output, callMsMax: 600_000 });
+    const transactions = ['odd', '{"nonce":0}'].map((text) => Buffer.from(text));
+    const block = { height: 1, hash: chain.chainId, time: 0, version: 1, settings: '{}', submitters: [] };
+    await t.rejects(app.execute({ ...block, transactions, indexes: [1, 4] }));
+    t.match((await app.ended).message, /block 1, transaction 4/);
+  }
+});
+
+t.test(
+  'dev --watch replays the chain under the edited code, and keeps the old code while the new does not load',
+  async (t) => {
+    const module = fileOf('set(1)');
+    const network = join(module, '../net');
+    const dev = new Program(['dev', '--network', network, '--app', module, '--watch'], { cwd: join(module, '..') });
+    t.teardown(() => (dev.child.kill('SIGTERM') ? dev.ended : undefined));
+    const says = async (text: string) => {
+      while (!dev.stderr.includes(text) && dev.child.exitCode === null) await pause(100);
+    };
+    await says('console:');
+    const { document, replicas } = findNetwork({ network });
+    const client = new LedgerClient({ genesis: document, url: replicas[0]!.http!, timeoutMs: 240_000 });
+    await client.submit(Buffer.from('{"nonce":0}'));
+    writeFileSync(module, ledger('set('));
+    await says('not replayed');
+    t.equal((await client.value('the/key')).value, 1);
+    writeFileSync(module, ledger('set(2)'));
+    await says('replaying');
+    while ((await client.value('the/key')).value !== 2) await pause(100);
+  },
+);

@@ -1,0 +1,38 @@
+// [APP-44] Says in words where two copies of an application have parted.
+
+import { isUtf8 } from 'node:buffer';
+import type { OrderedBlock, TracedStep } from '../../client/ledger/application.ts';
+import { printable } from '../../protocol/base/printable.ts';
+
+/** The body of a signed transaction begins here. */
+const SIGNATURE_END = 96;
+const shortened = (text: string): string => printable(text.length > 160 ? `${text.slice(0, 160)}...` : text);
+
+/** Returns the index and the text of a transaction, or the name of a hook or a timer. */
+export function stepWords(name: TracedStep['name'], { transactions, indexes }: OrderedBlock): string {
+  if (typeof name === 'string') return printable(name);
+  const bytes = Buffer.from(transactions[name] ?? []);
+  const text = bytes.subarray(bytes[SIGNATURE_END] === 0x7b ? SIGNATURE_END : 0);
+  const readable = isUtf8(text) ? text.toString() : `${bytes.length} bytes`;
+  return `transaction ${indexes?.[name] ?? name} (${shortened(readable)})`;
+}
+
+/** Returns null if the traces do not differ. */
+export function partingWords(block: OrderedBlock, expected: readonly TracedStep[], found: readonly TracedStep[]) {
+  for (const [index, step] of expected.entries()) {
+    const other = found[index];
+    if (other === undefined) break;
+    const [ours, theirs] = [new Map(step.writes), new Map(other.writes)];
+    const key = [...ours.keys(), ...theirs.keys()].find((each) => ours.get(each) !== theirs.get(each));
+    const both = (show: (step: TracedStep, writes: typeof ours) => string) =>
+      `${shortened(show(step, ours))} in one copy, and ${shortened(show(other, theirs))} in the other`;
+    const name = stepWords(step.name, block);
+    if (key !== undefined) {
+      const values = both((_, writes) => (writes.has(key) ? (writes.get(key) ?? 'deleted') : 'untouched'));
+      return `${name} leaves the key ${shortened(JSON.stringify(key))} ${values}`;
+    }
+    if (step.outcome !== other.outcome)
+      return `${name} has the outcome ${both(({ outcome }) => outcome?.replace(/"transaction":"\w+",?/, '') ?? 'none')}`;
+  }
+  return null;
+}

@@ -1,0 +1,42 @@
+// Runs inside each copy of `synod app check`: sets its clock, and writes down the steps of its last block.
+
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { AppContext, Application, TracedStep } from '../../client/ledger/application.ts';
+
+const TRACE_FILE = 'synod-trace';
+
+export function setClock(time: number): void {
+  const realNow = Date.now;
+  const shift = time - realNow();
+  Date.now = () => realNow() + shift;
+  globalThis.Date = new Proxy(Date, {
+    apply: () => new Date().toString(),
+    construct: (target, args, subclass) => Reflect.construct(target, args.length === 0 ? [Date.now()] : args, subclass),
+  });
+}
+
+/** Returns the application with a trace. @param frames of the stack that are in use before each block */
+export function watched(App: new () => Application, frames: number) {
+  const deep = <Value>(left: number, work: () => Value): Value => (left === 0 ? work() : deep(left - 1, work));
+  return class {
+    constructor() {
+      const app = new App();
+      const [open, execute] = [app.open.bind(app), app.execute.bind(app)];
+      app.execute = (block) => deep(frames, () => execute(block));
+      app.open = (chain: AppContext) => {
+        const trace = (steps: readonly TracedStep[]) =>
+          writeFileSync(join(chain.directory, TRACE_FILE), JSON.stringify(steps));
+        return open({ ...chain, trace });
+      };
+      // biome-ignore lint/correctness/noConstructorReturn: a subclass would miss methods that are fields
+      return app;
+    }
+  };
+}
+
+/** Returns the steps of the last block in this state's directory. None if the application does not call `trace`. */
+export function traceIn(directory: string): TracedStep[] {
+  const file = join(directory, TRACE_FILE);
+  return existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')) : [];
+}

@@ -1,0 +1,43 @@
+// `synod dev --watch`: when the application's files change, every replica drops its state and executes the chain again.
+
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { CERTIFIED_FILE } from '../../daemon/app/certified.ts';
+import { codeHashOf } from '../../daemon/app/code.ts';
+import { loadConfig } from '../../daemon/config.ts';
+import { reasonOf } from '../../storage/errors.ts';
+import type { LocalCluster } from '../shared/cluster.ts';
+import { orComplain } from '../shared/errors.ts';
+import { note } from '../shared/output.ts';
+
+const LOOK_MS = 300;
+
+/**
+ * Runs until `signal` aborts, and then leaves the replicas alone.
+ * @param opens rejects if the code does not open; the replicas then go on with the old code
+ */
+export async function replayOnEdits(
+  module: string,
+  cluster: LocalCluster,
+  opens: () => Promise<unknown>,
+  signal: AbortSignal,
+): Promise<void> {
+  // An editor may have removed a file for a moment.
+  const look = async () => Promise.resolve(module).then(codeHashOf).catch(reasonOf);
+  for (let seen = await look(); await pause(LOOK_MS, true, { signal }).catch(() => false); ) {
+    const before = seen;
+    seen = await look();
+    if (seen === before) continue;
+    const problem = await opens().then(() => null, reasonOf);
+    note(problem === null ? 'the code has changed: replaying the chain' : `not replayed: ${problem}`);
+    if (problem !== null) continue;
+    await cluster.stopAll();
+    for (const { config } of cluster.members) {
+      const { dataDir } = orComplain(loadConfig(config));
+      // Without that record the replicas sign other hashes for old heights, which is fine only in development.
+      for (const name of [CERTIFIED_FILE, 'app']) rmSync(join(dataDir, name), { recursive: true, force: true });
+    }
+    if (!signal.aborted) cluster.startAll();
+  }
+}
