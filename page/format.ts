@@ -29,3 +29,7 @@ export function count(number: number, noun: string): string {
 export function list(words: readonly string[]): string {
   return words.length < 2 ? (words[0] ?? 'nobody') : `${words.slice(0, -1).join(', ')} and ${words.at(-1)}`;
 }
+
+/** Returns the address of a page of the explorer, such as `#explorer/block/7`. */
+export const explorerAddress = (page: string, name: string | number): string =>
+  `#explorer/${page}/${encodeURIComponent(name).replaceAll('%2F', '/')}`;

@@ -1,4 +1,4 @@
-// The shell of the page: navigation, light and dark, and the three routes. Only the console is part of the first download.
+// The shell of the page: navigation, light and dark, and the routes. Only the console is part of the first download.
 
 import './look.css';
 import { type FunctionComponent, render } from 'preact';
@@ -7,10 +7,11 @@ import { Console } from './console/index.tsx';
 import { capital } from './format.ts';
 import { Headline } from './views/headline.tsx';
 
-const ROUTES = ['console', 'playground', 'incident'] as const;
+const ROUTES = ['console', 'explorer', 'playground', 'incident'] as const;
 type Route = (typeof ROUTES)[number];
 
 const loaders = {
+  explorer: () => import('./explorer/index.tsx').then((part) => part.Explorer).catch(() => NotLoaded),
   playground: () => import('./playground/index.tsx').then((part) => part.Playground).catch(() => NotLoaded),
   incident: () => import('./incident/index.tsx').then((part) => part.Incident).catch(() => NotLoaded),
 };

@@ -1,29 +1,24 @@
-// The chain file that `synod export` writes and `synod verify` reads, for audits and archives. It holds a 16-byte tag, the chain id, the
-// epoch proofs up to the first block's epoch, and one record for each block. That record is the payload of a `follow-blocks` message with
-// the block and its certificate (docs/reference/wire.md). Blocks are streamed, so memory does not grow with the chain.
+// Writes and reads the chain file of `synod export` and `synod verify`. Blocks are streamed, so memory does not grow with the chain.
 
 import { createReadStream } from 'node:fs';
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { blockRecord, CHAIN_TAG, proofRecord, SORTS } from '../../inspect/proofs/chain-records.ts';
 import { LeadingProofs } from '../../inspect/proofs/file-proofs.ts';
-import { domainTag } from '../../protocol/base/layout.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import { ChainVerifier, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
-import { decodePayload, encodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
+import { decodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 
-const tag = domainTag('synod-v1:chain');
 const PREFIX_BYTES = 16 + 32;
-/** Each record has a prefix: one byte for its type, and three for its length. */
-const SORTS = { block: 0, proof: 1 } as const;
 const RECORD_BYTES_MAX = { block: FRAME_BYTES_MAX, proof: EPOCH_PROOF_BYTES_MAX } as const;
 
 /** Does a file with these first bytes claim to be a chain? */
-export const isChainFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
+export const isChainFile = (start: Bytes): boolean => equalBytes(start.subarray(0, CHAIN_TAG.length), CHAIN_TAG);
 
 /** Writes a temporary file and renames it, so a chain file is complete or absent. */
 export class ChainFileWriter {
@@ -41,19 +36,17 @@ export class ChainFileWriter {
   static async create(path: string, genesis: Genesis): Promise<ChainFileWriter> {
     const draft = `${path}.${process.pid}.partial`;
     const writer = new ChainFileWriter(await open(draft, 'wx', 0o644), path, draft);
-    await writer.#write(concat(tag, genesis.chainId));
+    await writer.#write(concat(CHAIN_TAG, genesis.chainId));
     return writer;
   }
 
   /** [WIRE-37] Writes an epoch proof. The proofs precede the first block, in order. */
   async proof(proof: Bytes): Promise<void> {
-    await this.#record('proof', proof);
+    await this.#write(proofRecord(proof));
   }
 
-  async append({ headerBytes, bundles, certificate, place }: StreamedBlock): Promise<void> {
-    if (bundles === null) throw new Error('export: a block without its body');
-    const payload = encodePayload({ kind: 'follow-blocks', blocks: [{ headerBytes, bundles, certificate, place }] });
-    await this.#record('block', payload);
+  async append(block: StreamedBlock): Promise<void> {
+    await this.#write(blockRecord(block));
   }
 
   async commit(): Promise<void> {
@@ -65,12 +58,6 @@ export class ChainFileWriter {
   async abandon(): Promise<void> {
     await this.#file.close();
     await rm(this.#draft, { force: true });
-  }
-
-  async #record(sort: keyof typeof SORTS, bytes: Bytes): Promise<void> {
-    const head = Buffer.alloc(4);
-    head.writeUInt32BE(SORTS[sort] * 2 ** 24 + bytes.length);
-    await this.#write(concat(head, bytes));
   }
 
   async #write(bytes: Bytes): Promise<void> {

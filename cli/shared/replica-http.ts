@@ -14,8 +14,8 @@ import { EpochChain } from '../../protocol/verify/verify.ts';
 import { usageError } from './errors.ts';
 import { note } from './output.ts';
 
-/** More than the largest piece of evidence: two new-views of 128 members. */
-const fileBytesMax = 4 << 20;
+/** More than the largest piece of evidence, and than the proofs of 10,000 epochs. */
+const fileBytesMax = 16 << 20;
 
 const { node, chain, peers } = status.shape;
 
@@ -170,12 +170,18 @@ export const problemWords = (code: string): string =>
   problems[code] ?? accessWords.get(code) ?? 'the connection failed';
 
 async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | null> {
+  const answer = await fetchRaw(url, timeoutMs);
+  return answer !== null && answer.status < 400 ? answer.body : null;
+}
+
+/** Returns null if the answer is missing or too large. */
+export async function fetchRaw(url: string, timeoutMs: number) {
   const request = requestTo(url, timeoutMs);
   try {
     const response = await fetchFromNode(url, request);
     // Read a refusal too, or its connection would stay open.
     const bytes = await boundedBytes(response, fileBytesMax);
-    return response.ok && bytes !== null ? new Uint8Array(bytes) : null;
+    return bytes && { status: response.status, body: new Uint8Array(bytes) };
   } catch {
     return null; // unreachable
   }

@@ -3,8 +3,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { Events } from '../../daemon/http/events.ts';
-import { json, publicRoute } from '../../daemon/http/exchange.ts';
-import { problem } from '../../daemon/http/problem.ts';
+import { json, publicRoute, type Reply } from '../../daemon/http/exchange.ts';
+import { type Problem, problem } from '../../daemon/http/problem.ts';
 import { epochsReply, genesisReply } from '../../daemon/http/routes.ts';
 import { POLL_MS } from '../../daemon/telemetry/poller.ts';
 import { episodeListSchema, tellEpisodes } from '../../inspect/reports/episodes.ts';
@@ -20,7 +20,10 @@ import { watchOf } from '../shared/examine.ts';
 import { findNetwork, type Network } from '../shared/network.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
+import { fetchRaw } from '../shared/replica-http.ts';
 import { agreedProgress, askMembers, progressSchema } from './details.ts';
+
+const RELAY_MS = 5_000;
 
 export function consoleCommand() {
   return readerCommand('console')
@@ -54,6 +57,7 @@ async function serve(options: ReaderOptions & { readonly port: number; readonly 
       const lists = await askMembers(network, key, 'episodes', episodeListSchema);
       return json(200, tellEpisodes(lists, quorumsOf(epochs.last).oneHonest, Date.now()));
     }),
+    ...EXPLORED.map((path) => publicRoute(path, ({ request }) => relay(request.url ?? '', network))),
     publicRoute('/v1/genesis', () => genesisReply(document)),
     publicRoute('/v1/epochs', () => epochsReply(epochs)),
   ]);
@@ -65,6 +69,27 @@ async function serve(options: ReaderOptions & { readonly port: number; readonly 
     if (latest.causes[0]?.code !== before) events.tick();
     await sleep(POLL_MS / 2);
   }
+}
+
+/** The explorer verifies these answers, or marks them as claims. So any node may give them. */
+const EXPLORED = ['blocks', 'blocks/{height}', 'results/{height}', 'proofs/{path}', 'evidence', 'evidence/{id}'].map(
+  (path) => `/v1/${path}`,
+);
+
+/** Returns the first success of the nodes' HTTP APIs, or else the last refusal. */
+async function relay(path: string, { endpoints }: Network) {
+  let last: Reply | Problem = problem(
+    'not-found',
+    "no node's HTTP API answers: see --replica, and `synod token --help`",
+  );
+  // A path with dots could lead the operator's token to another route.
+  if (/(^|\/)(\.|%2e){1,2}([/?#]|$)|\\/i.test(path)) return problem('path-invalid');
+  for (const { http } of endpoints) {
+    const answer = http === null ? null : await fetchRaw(http + path, RELAY_MS);
+    if (answer !== null && answer.status !== 401) last = { ...answer, contentType: 'application/octet-stream' };
+    if (answer?.status === 200) break;
+  }
+  return last;
 }
 
 function changeReader(file: string, { genesis }: Network): () => Control {

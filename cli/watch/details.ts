@@ -73,6 +73,8 @@ export const progressSchema = z.object({
   stage: z.enum(stages),
   words: z.string().transform(printableUpTo(1_000)),
   height: z.int().min(0).nullable(),
+  index: z.int().min(0).nullish(),
+  result: z.union([z.literal('applied'), z.object({ refused: z.string().transform(printableUpTo(64)) })]).optional(),
   block: z
     .object({
       decided: proposed.extend({ certified: z.object({ signers: voters }) }).nullable(),

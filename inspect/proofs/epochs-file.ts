@@ -20,21 +20,25 @@ export function encodeEpochsFile(chainId: Bytes, proofs: readonly Bytes[]): Byte
 
 export type EpochsFileProblem = { readonly refused: string; readonly problem: string; readonly beyond?: EpochDocument };
 
-/** [EPO-11] Returns the epochs that these bytes prove, or the problem. */
-export function decodeEpochsFile(bytes: Bytes, genesis: Genesis): EpochChain | EpochsFileProblem {
+/** [EPO-11] Returns the epochs that these bytes prove, or the problem. @param chain the known epochs, which this call extends */
+export function decodeEpochsFile(
+  bytes: Bytes,
+  genesis: Genesis,
+  chain = new EpochChain({ genesis, crypto: native }),
+): EpochChain | EpochsFileProblem {
   const malformed = (problem: string): EpochsFileProblem => ({ refused: 'epochs-file-malformed', problem });
   if (bytes.length < PREFIX_BYTES || !equalBytes(bytes.subarray(0, 16), tag)) return malformed('not a file of epochs');
   if (!equalBytes(bytes.subarray(16, PREFIX_BYTES), genesis.chainId))
     return { refused: 'epochs-file-other-chain', problem: 'of another chain than the genesis document' };
-  const chain = new EpochChain({ genesis, crypto: native });
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  for (let at = PREFIX_BYTES; at < bytes.length; ) {
+  for (let [at, index] = [PREFIX_BYTES, 0]; at < bytes.length; ) {
     if (at + 4 > bytes.length) return malformed('it ends in the middle of a record');
     const length = view.getUint32(at);
     at += 4;
     if (length > EPOCH_PROOF_BYTES_MAX || at + length > bytes.length)
       return malformed('it ends in the middle of a record');
-    const known = chain.add(bytes.subarray(at, at + length));
+    const proof = bytes.subarray(at, at + length);
+    const known = equalBytes(proof, chain.proofs[index++] ?? tag) ? chain.last : chain.add(proof);
     const { beyond } = chain;
     if (beyond !== null)
       return {

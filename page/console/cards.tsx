@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from 'preact';
 import type { Finding, Picture } from '../../inspect/reports/feed.ts';
-import { duration, list, sentence } from '../format.ts';
+import { duration, explorerAddress, list, sentence } from '../format.ts';
 import type { Tone } from '../model.ts';
 import type { History } from './history.ts';
 
@@ -44,7 +44,11 @@ export function Figures({ picture, blocks }: History) {
       {ms !== null && (
         <Figure name="Time to commit" value={duration(ms)} more={commitMs === null ? 'usually' : usual} />
       )}
-      <Figure name="Last block" value={String(head.height)} more={last ? `${duration(at - last.at)} ago` : ''} />
+      <Figure
+        name="Last block"
+        value={head.height === 0 ? 0 : <a href={explorerAddress('block', head.height)}>{head.height}</a>}
+        more={last ? `${duration(at - last.at)} ago` : ''}
+      />
       {state && (
         <Figure
           name="State certified at"
@@ -57,7 +61,17 @@ export function Figures({ picture, blocks }: History) {
   );
 }
 
-function Figure({ name, value, more, bad = false }: { name: string; value: string; more: string; bad?: boolean }) {
+function Figure({
+  name,
+  value,
+  more,
+  bad = false,
+}: {
+  name: string;
+  value: ComponentChildren;
+  more: string;
+  bad?: boolean;
+}) {
   return (
     <div>
       <dt>{name}</dt>
@@ -67,7 +81,17 @@ function Figure({ name, value, more, bad = false }: { name: string; value: strin
   );
 }
 
-export function Findings({ title, tone, findings }: { title: string; tone: Tone; findings: readonly Finding[] }) {
+export function Findings({
+  title,
+  tone,
+  findings,
+  children,
+}: {
+  title: string;
+  tone: Tone;
+  findings: readonly Finding[];
+  children?: ComponentChildren;
+}) {
   if (findings.length === 0) return null;
   return (
     <Card title={title} tone={tone}>
@@ -76,6 +100,7 @@ export function Findings({ title, tone, findings }: { title: string; tone: Tone;
           {sentence(words)} <span class="mono soft">[{code}]</span>
         </p>
       ))}
+      {children}
     </Card>
   );
 }
@@ -98,6 +123,24 @@ export function Epoch({ epoch, changes }: Picture) {
           </p>
         </div>
       ))}
+    </Card>
+  );
+}
+
+export function TokenForm({ give }: { give: (token: string) => void }) {
+  return (
+    <Card title="Sign in">
+      <form
+        onSubmit={(event) => {
+          event.preventDefault();
+          give(String(new FormData(event.currentTarget).get('token')));
+        }}
+      >
+        <label>
+          Token <input name="token" type="password" autocomplete="off" pattern="synod_[!-~]+" required />
+        </label>{' '}
+        <button type="submit">Open</button>
+      </form>
     </Card>
   );
 }

@@ -3,12 +3,12 @@
 import './console.css';
 import { useEffect, useState } from 'preact/hooks';
 import type { Picture } from '../../inspect/reports/feed.ts';
-import { duration } from '../format.ts';
+import { duration, explorerAddress } from '../format.ts';
 import { TONES, type Verdict } from '../model.ts';
 import { Headline } from '../views/headline.tsx';
 import { Seats } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
-import { Card, Epoch, Figures, Findings } from './cards.tsx';
+import { Card, Epoch, Figures, Findings, TokenForm } from './cards.tsx';
 import { PastTroubles } from './episodes.tsx';
 import { Hearing } from './hearing.tsx';
 import { HISTORY_MS, type History, timelineOf } from './history.ts';
@@ -20,7 +20,7 @@ import { Way } from './way.tsx';
 const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
 
 export function Console() {
-  const { history, lost, heardAt, refusal, giveToken } = useFeed();
+  const { history, lost, heardAt, refusal, signIn } = useFeed();
   const picture = history?.picture;
   const verdict = refusal ? closedVerdict(refusal) : verdictOf(picture, lost, heardAt);
   const title = `${history || lost ? TITLES[verdict.tone] : ''}${picture?.chain.name ?? 'synod'} console`;
@@ -31,7 +31,7 @@ export function Console() {
     <div class={lost ? 'console lost' : 'console'}>
       {picture && <Origin {...picture} />}
       <Headline {...verdict} />
-      {refusal && <TokenForm give={giveToken} />}
+      {refusal && <TokenForm give={signIn} />}
       {history && <Network history={history} lost={lost} />}
       {!history && lost && (
         <p class="more">
@@ -53,24 +53,6 @@ const closedVerdict = (code: string): Verdict => ({
   words: code === 'token-missing' ? 'this console needs a token' : `this node refuses the token (${code})`,
   action: 'ask its operator for a token with the role "read", from "synod token create"',
 });
-
-function TokenForm({ give }: { give: (token: string) => void }) {
-  return (
-    <Card title="Sign in">
-      <form
-        onSubmit={(event) => {
-          event.preventDefault();
-          give(String(new FormData(event.currentTarget).get('token')));
-        }}
-      >
-        <label>
-          Token <input name="token" type="password" autocomplete="off" pattern="synod_[!-~]+" required />
-        </label>{' '}
-        <button type="submit">Open</button>
-      </form>
-    </Card>
-  );
-}
 
 function verdictOf(picture: Picture | undefined, lost: boolean, heardAt: number): Verdict {
   if (picture === undefined)
@@ -95,7 +77,7 @@ function Origin({ chain, source, epoch }: Picture) {
     <p class="origin soft">
       <b>{chain.name}</b>
       <span>{chain.protocol}</span>
-      {epoch > 0 && <span>epoch {epoch}</span>}
+      {epoch > 0 && <a href={explorerAddress('epoch', epoch)}>epoch {epoch}</a>}
       <span class="mono" title={chain.chainId}>
         chain {chain.chainId.slice(0, 8)}
       </span>
@@ -129,7 +111,9 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
       <Seats seats={seats} quorum={quorum} words={picture.level === 'well' ? `a decision takes ${quorum}` : caption} />
       {/* A screen reader announces an accusation only if the region existed before. */}
       <section aria-label="Accusations" aria-live="assertive">
-        <Findings title="Accused members" tone="bad" findings={accusations} />
+        <Findings title="Accused members" tone="bad" findings={accusations}>
+          <a href="#explorer">Check the evidence in the explorer</a>
+        </Findings>
       </section>
       <Figures {...history} />
       <Hearing {...picture} />

@@ -59,7 +59,7 @@ export function Receipt() {
 }
 
 /** An invisible file input covers the area, so the browser handles drops, clicks and keys. */
-function Drop({
+export function Drop({
   title,
   hint,
   file,

@@ -20,6 +20,13 @@ interface Feed {
 
 /** [AUTH-8] Kept only in memory. Nodes behind one proxy share the browser's storage, and nodes on one host share cookies. */
 let token = '';
+export const currentToken = (): string => token;
+export function giveToken(given: string): void {
+  token = given;
+}
+
+/** The refusals after which the page asks for a token. */
+export const TOKEN_CODES = ['token-missing', 'token-unknown', 'role-missing'];
 
 const request = (path: string, signal: AbortSignal): Promise<Response> =>
   fetch(path, { signal, redirect: 'error', headers: token === '' ? {} : { authorization: `Bearer ${token}` } });
@@ -35,7 +42,7 @@ async function* eventsOf({ body }: Response): AsyncGenerator<string> {
   }
 }
 
-export function useFeed(): Feed & { giveToken(token: string): void } {
+export function useFeed(): Feed & { signIn(token: string): void } {
   const [attempt, setAttempt] = useState(0);
   const [feed, setFeed] = useState<Feed>({ history: null, lost: false, heardAt: 0 });
   useLayoutEffect(() => {
@@ -58,7 +65,7 @@ export function useFeed(): Feed & { giveToken(token: string): void } {
       try {
         const response = await request('v1/events', signal);
         const { code = '' } = response.ok ? {} : (await response.json()).error;
-        if (['token-missing', 'token-unknown', 'role-missing'].includes(code)) {
+        if (TOKEN_CODES.includes(code)) {
           clearTimeout(timer);
           return setFeed({ history: null, lost: false, heardAt: 0, refusal: code });
         }
@@ -78,18 +85,19 @@ export function useFeed(): Feed & { giveToken(token: string): void } {
       source?.abort();
     };
   }, [attempt]);
-  const giveToken = (given: string) => {
-    token = given;
+  const signIn = (given: string) => {
+    giveToken(given);
     setAttempt(attempt + 1);
   };
-  return { ...feed, giveToken };
+  return { ...feed, signIn };
 }
 
-/** Rejects unless the server answers with success, and in time. */
+/** Rejects unless the server answers with success, and in time. The error has the server's `code`. */
 export async function ask(path: string): Promise<Response> {
   const response = await request(path, AbortSignal.timeout(ANSWER_MS));
-  if (!response.ok) throw new Error(`HTTP status ${response.status}`);
-  return response;
+  if (response.ok) return response;
+  const { code, message = `HTTP status ${response.status}` } = (await response.json().catch(() => null))?.error ?? {};
+  throw Object.assign(new Error(`the server says: ${String(message).slice(0, 300)}`), { code });
 }
 
 /** Resolves with null if the server gives no answer. */

@@ -5,6 +5,7 @@ import { native as crypto } from '../../crypto/native.ts';
 import { decodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
 import { parseGenesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain, verifyTransactionReceipt } from '../../protocol/verify/verify.ts';
+import { RECEIPT_CHARS_MAX } from '../../protocol/verify/verify-receipt.ts';
 import { count } from '../format.ts';
 import type { Tone } from '../model.ts';
 import { ask } from './source.ts';
@@ -14,9 +15,6 @@ export interface VerifierOutcome {
   readonly title: string;
   readonly lines: readonly string[];
 }
-
-/** More than the largest receipt or genesis document. */
-const FILE_BYTES_MAX = 2 << 20;
 
 const REMEDIES: Record<string, string> = {
   'place-unproven': 'Its epoch has ended. Run "synod verify --complete" to fetch the missing proof.',
@@ -32,7 +30,7 @@ const served = (path: string) =>
 const unchecked = (...lines: string[]): VerifierOutcome => ({ tone: 'warn', title: 'Not checked.', lines });
 
 export async function check(receipt: File, ownGenesis: File | undefined): Promise<VerifierOutcome> {
-  if (Math.max(receipt.size, ownGenesis?.size ?? 0) > FILE_BYTES_MAX)
+  if (Math.max(receipt.size, ownGenesis?.size ?? 0) > RECEIPT_CHARS_MAX)
     return unchecked('The file is larger than any receipt or genesis document. Choose another file.');
   const [bytes, proofs] = await Promise.all([
     ownGenesis ? bytesOf(ownGenesis) : served('v1/genesis'),

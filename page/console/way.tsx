@@ -3,7 +3,7 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { Picture } from '../../inspect/reports/feed.ts';
 import type { BundleStage } from '../../inspect/why/place.ts';
-import { capital, list, sentence } from '../format.ts';
+import { capital, explorerAddress, list, sentence } from '../format.ts';
 import { Card } from './cards.tsx';
 import { askJson } from './source.ts';
 
@@ -30,6 +30,7 @@ interface Answer {
   readonly words: string;
   readonly height: number | null;
   readonly block: Block | null;
+  readonly result?: 'applied' | { readonly refused: string };
   /** From `synod console`: the members that sign this stage, if one of them must be honest, and the answers that go further. */
   readonly confirmedBy?: string[];
   readonly claims?: Answer[];
@@ -90,6 +91,12 @@ function Followed({ digest, picture }: { digest: string; picture: Picture }) {
           “{sentence(words)}”
         </p>
       ))}
+      {answer?.stage === 'decided' && (
+        <p>
+          Decided means ordered, and an application may still refuse.{' '}
+          <a href={explorerAddress('transaction', digest)}>Prove the outcome</a>
+        </p>
+      )}
       <p role="status" class={failed ? 'alarm' : 'unseen'}>
         {failed
           ? 'The server gave no answer. This page keeps asking.'
@@ -122,7 +129,8 @@ function Stations({ answer, picture }: { answer: Answer; picture: Picture }) {
           class={rank(stage) <= rank(answer.stage) ? 'reached' : ''}
           aria-current={stage === answer.stage ? 'step' : undefined}
         >
-          <b>{capital(stage)}</b> <span class="soft small">{details[stage]}</span>
+          <b>{stage === 'decided' && Object(answer.result).refused ? 'Decided, and refused' : capital(stage)}</b>{' '}
+          <span class="soft small">{details[stage]}</span>
         </li>
       ))}
     </ol>

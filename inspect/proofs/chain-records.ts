@@ -1,0 +1,24 @@
+// The bytes of a chain file: a 16-byte tag, the chain id, the epoch proofs up to the first block's epoch, and one record for each block.
+// That record is the payload of a `follow-blocks` message with the block and its certificate (docs/reference/wire.md).
+
+import { type Bytes, concat } from '../../crypto/bytes.ts';
+import { domainTag, LayoutWriter } from '../../protocol/base/layout.ts';
+import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
+import { encodePayload } from '../../protocol/wire/codec.ts';
+
+export const CHAIN_TAG = domainTag('synod-v1:chain');
+/** Each record has a prefix: one byte for its type, and three for its length. */
+export const SORTS = { block: 0, proof: 1 } as const;
+
+const recordOf = (sort: keyof typeof SORTS, bytes: Bytes): Bytes =>
+  concat(new LayoutWriter(4).u32(SORTS[sort] * 2 ** 24 + bytes.length).done(), bytes);
+
+export const proofRecord = (proof: Bytes): Bytes => recordOf('proof', proof);
+
+export function blockRecord({ headerBytes, bundles, certificate, place }: StreamedBlock): Bytes {
+  if (bundles === null) throw new Error('export: a block without its body');
+  return recordOf(
+    'block',
+    encodePayload({ kind: 'follow-blocks', blocks: [{ headerBytes, bundles, certificate, place }] }),
+  );
+}

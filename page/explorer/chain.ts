@@ -1,0 +1,173 @@
+// [EXP-1] Fetches the parts of a chain from the server of this page, and verifies them. A function returns only what it has proved.
+
+import * as z from 'zod';
+import { LedgerClient } from '../../client/ledger/ledger-client.ts';
+import { bytesOf, hexSchema } from '../../client/ledger/state-statement.ts';
+import { toBase64 } from '../../crypto/base64.ts';
+import { type Bytes, concat, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { native as crypto } from '../../crypto/native.ts';
+import { blockRecord, CHAIN_TAG, proofRecord } from '../../inspect/proofs/chain-records.ts';
+import { decodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
+import { readEvidenceFile } from '../../inspect/proofs/evidence-file.ts';
+import { asEpoch, asHash, asHeight } from '../../protocol/base/types.ts';
+import { type BlockHeader, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
+import { type Genesis, parseGenesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import { bodyMarks, transactionTree } from '../../protocol/chain/transaction-tree.ts';
+import { certificateOf, EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
+import { epochNeeded, placeOf, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { decodeBundle } from '../../protocol/wire/codec.ts';
+import { encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
+import { ask, currentToken } from '../console/source.ts';
+
+/** An answer that no honest server gives. */
+export class NotProved extends Error {
+  readonly code: string;
+
+  constructor(code: string) {
+    super(code);
+    this.code = code;
+  }
+}
+
+function proved<Value extends object>(value: Value | { readonly refused: string }): Value {
+  if ('refused' in value) throw new NotProved(value.refused);
+  return value;
+}
+
+const { links, certificate, place } = receiptSchema.shape;
+const headedSchema = z.object({ headerBytes: hexSchema, links: links.default([]), certificate, place });
+const headersSchema = z.object({
+  blocks: z.array(headedSchema.extend({ certificate: certificate.nullable() })).max(256),
+});
+const count = z.int().min(0);
+const bundleSchema = z.object({
+  client: hexSchema.length(64),
+  session: count,
+  sequence: count.min(1),
+  validUntil: count,
+  signature: hexSchema.length(128),
+  transactions: z.array(hexSchema.min(2)).min(1),
+});
+const blockSchema = headedSchema.extend({ bundles: z.array(bundleSchema) });
+
+const bytesAt = async (path: string): Promise<Bytes> => new Uint8Array(await (await ask(path)).arrayBuffer());
+
+export async function jsonAt<Value>(path: string, schema: z.ZodType<Value>): Promise<Value> {
+  const { success, data } = schema.safeParse(await (await ask(path)).json());
+  if (!success) throw new NotProved('answer-malformed');
+  return data;
+}
+
+/** The visitor's own facts, which no server may choose. */
+export interface Trusted {
+  readonly document?: Bytes;
+  readonly recoveries: readonly string[];
+}
+
+export type ProvedBlock = Awaited<ReturnType<ExploredChain['block']>>;
+
+export class ExploredChain {
+  readonly genesis: Genesis;
+  readonly ledger: LedgerClient;
+  readonly epochs: EpochChain;
+
+  static async open(trusted: Trusted): Promise<ExploredChain> {
+    return new ExploredChain(trusted.document ?? (await bytesAt('v1/genesis')), trusted);
+  }
+
+  private constructor(document: Bytes, { recoveries: accepted }: Trusted) {
+    const recoveries = accepted.map((hash) => asHash(bytesOf(hash)));
+    this.genesis = { ...proved(parseGenesis(crypto, document, new TextDecoder().decode(document))), recoveries };
+    const node = { url: new URL('.', location.href).href, token: currentToken(), timeoutMs: 8_000 };
+    this.ledger = new LedgerClient({ ...node, genesis: document, recoveries });
+    this.epochs = this.ledger.epochs;
+  }
+
+  /** The server can withhold epochs, but it cannot invent them, nor take back one that this page knows. */
+  async learnEpochs(): Promise<void> {
+    const known = decodeEpochsFile(await bytesAt('v1/epochs'), this.genesis, this.epochs);
+    if (!(known instanceof EpochChain)) throw new NotProved(known.refused);
+  }
+
+  /** Returns the headers below a height, or the newest ones. The highest comes first. */
+  async headers(limit: number, below?: number): Promise<BlockHeader[]> {
+    const from = below === undefined ? '' : `&from=${Math.max(1, below - limit)}`;
+    const { blocks } = await jsonAt(
+      `v1/blocks?limit=${Math.min(limit, (below ?? limit + 1) - 1)}${from}`,
+      headersSchema,
+    );
+    const headers: BlockHeader[] = [];
+    for (const { certificate, ...block } of blocks.toReversed()) {
+      const [bytes, child] = [bytesOf(block.headerBytes), headers.at(-1)];
+      if (child !== undefined && !equalBytes(child.parent, blockHash(crypto.sha256, bytes)))
+        throw new NotProved('chain-broken');
+      if (child !== undefined)
+        headers.push(decodeHeader(bytes)!); // its hash is proved
+      else if (certificate !== null) headers.push(this.#decided({ ...block, certificate }).header);
+    }
+    return headers;
+  }
+
+  async block(height: number) {
+    const form = await jsonAt(`v1/blocks/${height}`, blockSchema);
+    const decided = this.#decided(form);
+    const context = { sha256: crypto.sha256, parameters: storedParameters };
+    const bundles = form.bundles.map(({ client, validUntil, signature, transactions, ...numbers }) => {
+      const parts = {
+        client: bytesOf(client),
+        validUntil: asHeight(validUntil),
+        transactions: transactions.map(bytesOf),
+      };
+      const payload = encodeBundlePayload({ ...numbers, ...parts });
+      return proved(decodeBundle({ payload, signature: bytesOf(signature) }, context));
+    });
+    const { header } = decided;
+    const { bodyHash, transactionRoot } = bodyMarks(crypto.sha256, bundles);
+    if (header.height !== height) throw new NotProved('another-block');
+    if (!equalBytes(bodyHash, header.bodyHash) || !equalBytes(transactionRoot, header.transactionRoot))
+      throw new NotProved('block-body');
+    const transactions = bundles.flatMap((bundle) => bundle.transactions.map((bytes) => ({ bytes, bundle })));
+    return { ...decided, form, bundles, transactions, document: this.epochs.at(header.epoch)! }; // its members have signed
+  }
+
+  /** Returns a file for `synod verify`. It reaches up to the block that has the certificate. */
+  async chainFile(first: ProvedBlock): Promise<Bytes> {
+    const above = first.form.links.map((_, index) => this.block(first.header.height + 1 + index));
+    const records = [first, ...(await Promise.all(above))].map(({ streamed, bundles }) =>
+      blockRecord({ ...streamed, bundles, certificate: streamed.links.length === 0 ? streamed.certificate : null }),
+    );
+    const proofs = this.epochs.proofs.slice(0, epochNeeded(first.form.certificate));
+    return concat(CHAIN_TAG, this.genesis.chainId, ...proofs.map(proofRecord), ...records);
+  }
+
+  /** Returns a file for `synod verify`. */
+  receipt({ form, bundles, transactions, header }: ProvedBlock, index: number): string {
+    const { headerBytes, links, certificate, place } = form;
+    const last = epochNeeded(certificate);
+    const [trust, recoveries] = [this.epochs.trustUpTo(header.epoch), this.epochs.recoveriesUpTo(last).map(toHex)];
+    return JSON.stringify({
+      ...{ synod: 'transaction-receipt', version: 2, chainId: toHex(header.chainId), header: headerBytes, links },
+      ...{ certificate, index, place, transaction: toBase64(transactions[index]!.bytes) },
+      proof: transactionTree(crypto.sha256, bundles).inclusionProof(index).map(toHex),
+      ...(trust !== 'byzantine' && { trust }),
+      ...(last > 0 && { epochs: this.epochs.proofs.slice(0, last).map(toHex) }),
+      ...(recoveries.length > 0 && { recoveries }),
+    });
+  }
+
+  async evidence(id: string) {
+    const file = await bytesAt(`v1/evidence/${encodeURIComponent(id)}`);
+    return { file, ...proved(readEvidenceFile(file, this.genesis, crypto, this.epochs)) };
+  }
+
+  #decided(form: z.output<typeof headedSchema>) {
+    const { genesis, epochs } = this;
+    const streamed = {
+      headerBytes: bytesOf(form.headerBytes),
+      links: form.links.map(bytesOf),
+      certificate: certificateOf(form, epochs.at(asEpoch(form.certificate.epoch)) ?? genesis.initial),
+      place: form.place === undefined ? null : placeOf(form.place),
+    };
+    return { streamed, ...proved(verifyDecided(streamed, { genesis, crypto, epochs })) };
+  }
+}

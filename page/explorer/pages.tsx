@@ -1,0 +1,362 @@
+// The pages of the explorer. Each is a function that fetches and verifies, and then returns what to show.
+
+import type { ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
+import * as z from 'zod';
+import { readSigned } from '../../client/ledger/user-transaction.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
+import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import { changeInWords } from '../../inspect/why/change.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
+import { asEpoch } from '../../protocol/base/types.ts';
+import { decodeControl, decodeEpochProof } from '../../protocol/verify/verify.ts';
+import { capital, count, explorerAddress, list, sentence } from '../format.ts';
+import { type ExploredChain, jsonAt, NotProved, type ProvedBlock } from './chain.ts';
+import { BytesView, Claimed, dateOf, Facts, Hex, Json, Proved, readingsOf, Save, To, visible } from './parts.tsx';
+
+export interface ExplorerPage {
+  readonly title: string;
+  readonly body: ComponentChildren;
+}
+
+const [BLOCKS, ROWS] = [12, 100];
+const SIGNED_BYTES = 96;
+const resultsSchema = z.object({
+  results: z.array(z.union([z.literal('applied'), z.object({ refused: z.string() }), z.null()])),
+});
+const evidenceSchema = z.object({
+  evidence: z.array(z.object({ id: z.string(), culprit: z.object({ name: z.string() }) })),
+});
+const placeSchema = z.object({
+  stage: z.string(),
+  words: z.string(),
+  height: z.int().nullable(),
+  index: z.int().nullish(),
+});
+
+const hashOf = (bytes: Bytes): string => toHex(native.sha256(bytes));
+
+/** Returns the node's words for each transaction of a block. None if it runs no application, or has dropped them. */
+async function resultsAt(height: number): Promise<string[]> {
+  const { results = [] } = await jsonAt(`v1/results/${height}`, resultsSchema).catch(() => ({ results: [] }));
+  return results.map((each) =>
+    each === null ? 'not for the application' : each === 'applied' ? each : `refused: ${visible(each.refused)}`,
+  );
+}
+
+async function blocks(chain: ExploredChain, below: string): Promise<ExplorerPage> {
+  const { epochs, genesis } = chain;
+  const headers = await chain.headers(BLOCKS, below === '' ? undefined : Number(below));
+  const { evidence } = await jsonAt('v1/evidence', evidenceSchema);
+  const lowest = headers.at(-1)?.height ?? 1;
+  const body = (
+    <>
+      <Proved title="Blocks" trust={epochs.trustUpTo(epochs.last.epoch)}>
+        {headers.length === 0 && <p>The node shows no block.</p>}
+        <ul class="rows">
+          {headers.map(({ height, time, transactionCount }) => (
+            <li key={height}>
+              <To page="block" name={height}>
+                Block {height}
+              </To>
+              <span>{count(transactionCount, 'transaction')}</span>
+              <span class="soft">{dateOf(time)}</span>
+            </li>
+          ))}
+        </ul>
+        <p class="soft small">
+          {lowest > 1 && (
+            <>
+              <To page="blocks" name={lowest}>
+                Earlier blocks
+              </To>
+              .{' '}
+            </>
+          )}
+          Nothing proves that there is no later block or epoch. The latest epoch here is{' '}
+          <To page="epoch" name={epochs.last.epoch} />.
+        </p>
+      </Proved>
+      {evidence.length > 0 && (
+        <Claimed title="Evidence">
+          <ul class="rows">
+            {evidence.map(({ id, culprit }) => (
+              <li key={id}>
+                <To page="evidence" name={id}>
+                  Check an accusation of {visible(culprit.name)}
+                </To>
+              </li>
+            ))}
+          </ul>
+        </Claimed>
+      )}
+    </>
+  );
+  return { title: `The chain "${genesis.name}"`, body };
+}
+
+async function block(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const found = await chain.block(Number(name));
+  const { header, hash, document, form } = found;
+  const nameOf = (id: number) => document.members[id]?.name ?? `member ${id}`;
+  const trust = chain.epochs.trustUpTo(header.epoch);
+  const facts = {
+    Time: dateOf(header.time),
+    Hash: <Hex of={hash} />,
+    'Proposed by': nameOf(header.proposer),
+    'Signed by': list(form.certificate.signatures.map(({ replica }) => nameOf(replica))),
+    Epoch: <To page="epoch" name={header.epoch} />,
+    Neighbours: (
+      <>
+        {header.height > 1 && (
+          <>
+            <To page="block" name={header.height - 1}>
+              Previous
+            </To>{' '}
+            ·{' '}
+          </>
+        )}
+        <To page="block" name={header.height + 1}>
+          Next
+        </To>
+      </>
+    ),
+  };
+  const body = (
+    <>
+      <Proved title="Block" trust={trust}>
+        <Facts of={facts} />
+        <Save name={`block-${header.height}.chain`} label="Save the proof" make={() => chain.chainFile(found)} />
+      </Proved>
+      <Proved title={count(header.transactionCount, 'transaction')} trust={trust}>
+        <Transactions block={found} results={await resultsAt(header.height)} />
+      </Proved>
+    </>
+  );
+  return { title: `Block ${header.height}`, body };
+}
+
+function Transactions({ block: { header, transactions }, results }: { block: ProvedBlock; results: string[] }) {
+  const [shown, setShown] = useState(ROWS);
+  const previewOf = (bytes: Bytes) => {
+    const start = bytes[SIGNED_BYTES] === 0x7b ? SIGNED_BYTES : 0;
+    return readingsOf(bytes.subarray(start, start + 200))[0]![1];
+  };
+  return (
+    <>
+      <ul class="rows">
+        {transactions.slice(0, shown).map(({ bytes }, index) => (
+          <li key={String(index)}>
+            <To page="transaction" name={`${header.height}/${index}`}>
+              Number {index}
+            </To>
+            <span class="mono line">{previewOf(bytes)}</span>
+            {results[index] && <span class="claim stamp small">the node claims: {results[index]}</span>}
+          </li>
+        ))}
+      </ul>
+      {shown < transactions.length && (
+        <button type="button" class="edge" onClick={() => setShown(shown + 10 * ROWS)}>
+          Show more
+        </button>
+      )}
+    </>
+  );
+}
+
+/** The name is HEIGHT/INDEX, or the hash of a transaction or a bundle. */
+async function transaction(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const [height = 0, index = 0] = name.split('/').map(Number);
+  const place = name.includes('/')
+    ? { stage: 'decided', height, index, words: '' }
+    : await jsonAt(`v1/explain/${encodeURIComponent(name)}`, placeSchema);
+  if (place.stage !== 'decided')
+    return { title: 'Not in a block', body: <Claimed title="Transaction">{sentence(visible(place.words))}</Claimed> };
+  const [found, at] = [await chain.block(place.height ?? 0), place.index ?? 0];
+  const { header, transactions } = found;
+  if (transactions[at] === undefined) throw new Error(`block ${header.height} has no transaction ${at}`);
+  const { bytes, bundle } = transactions[at];
+  if (!name.includes('/') && name !== hashOf(bytes) && name !== toHex(bundle.digest))
+    throw new NotProved('another-transaction');
+  const signed = readSigned(bytes, chain.genesis.chainId);
+  const facts = {
+    Place: (
+      <>
+        number {at} in{' '}
+        <To page="block" name={header.height}>
+          block {header.height}
+        </To>
+        , {dateOf(header.time)}
+      </>
+    ),
+    'SHA-256': <span class="mono">{hashOf(bytes)}</span>,
+    'Submitted by': <Hex of={bundle.client} />,
+    'Signed by': 'signer' in signed && <span class="mono">{signed.signer}</span>,
+    'Signed body': 'signer' in signed && <BytesView of={bytes.subarray(SIGNED_BYTES)} />,
+    [count(bytes.length, 'byte')]: <BytesView of={bytes} />,
+  };
+  const body = (
+    <>
+      {await outcomeOf(chain, bytes, header.height, at)}
+      <Proved title="Order" trust={chain.epochs.trustUpTo(header.epoch)}>
+        <Facts of={facts} />
+        <Save name={`${header.height}-${at}.receipt`} label="Save the receipt" make={() => chain.receipt(found, at)} />
+      </Proved>
+    </>
+  );
+  return { title: `Transaction ${hashOf(bytes).slice(0, 8)}`, body };
+}
+
+async function outcomeOf({ ledger }: ExploredChain, bytes: Bytes, height: number, index: number) {
+  const outcome = await ledger.outcome(bytes, { height }).catch((error: Error & { code?: string }) => error);
+  if (outcome instanceof Error) {
+    const claim = (await resultsAt(height))[index];
+    if (outcome.code === 'outcome-unproven') throw new NotProved(outcome.code);
+    return (
+      <Claimed title="Outcome">
+        <p class="value">{claim ? capital(claim) : 'Unknown'}</p>
+        <p class="soft">
+          No outcome is proved. The same bytes may have had an effect in another place, or may have one later.
+        </p>
+      </Claimed>
+    );
+  }
+  const { refused, value, events, trust, proof } = outcome;
+  const facts = {
+    Executed: (
+      <>
+        in{' '}
+        <To page="block" name={outcome.height}>
+          block {outcome.height}
+        </To>
+        {outcome.height !== height && `; the copy in block ${height} had no effect`}
+      </>
+    ),
+    Value: value !== undefined && <Json of={value} />,
+    Events: events !== undefined && <Json of={events} />,
+  };
+  return (
+    <Proved title="Outcome" trust={trust}>
+      <p class="value">{refused === undefined ? 'Applied' : `Refused: ${refused}`}</p>
+      <Facts of={facts} />
+      <Save name={`${hashOf(bytes).slice(0, 8)}.outcome`} label="Save the proof" make={() => proof} />
+    </Proved>
+  );
+}
+
+async function key({ ledger }: ExploredChain, name: string): Promise<ExplorerPage> {
+  const { value, height, trust, proof } = await ledger.value(name);
+  const facts = {
+    Key: <span class="mono">{visible(name)}</span>,
+    Value:
+      value === undefined ? 'The key is absent.' : <BytesView of={new TextEncoder().encode(JSON.stringify(value))} />,
+    'As of': (
+      <>
+        {height === 0 ? (
+          'the first state'
+        ) : (
+          <To page="block" name={height}>
+            block {height}
+          </To>
+        )}
+        ; nothing proves that this is the latest
+      </>
+    ),
+  };
+  const body = (
+    <Proved title="State" trust={trust}>
+      <Facts of={facts} />
+      <Save name="value.proof" label="Save the proof" make={() => proof} />
+    </Proved>
+  );
+  return { title: 'A key of the state', body };
+}
+
+async function epoch({ epochs, genesis }: ExploredChain, name: string): Promise<ExplorerPage> {
+  const document = epochs.at(asEpoch(Number(name)));
+  if (document === undefined) throw new Error(`the node proves no epoch above ${epochs.last.epoch}`);
+  const { epoch, members, start, app, parameters, protocol } = document;
+  const proof = epoch > 0 && decodeEpochProof(epochs.proofs[epoch - 1]!);
+  const control = proof && 'control' in proof && decodeControl(native.sha256, proof.control);
+  const facts = {
+    Begins:
+      epoch === 0 ? (
+        'with the genesis document'
+      ) : (
+        <>
+          after{' '}
+          <To page="block" name={start.height}>
+            block {start.height}
+          </To>
+          , which ends{' '}
+          <To page="epoch" name={epoch - 1}>
+            epoch {epoch - 1}
+          </To>
+        </>
+      ),
+    Change: control && 'body' in control && visible(control.body.changes.map(changeInWords).join('; ')),
+    'Followed by': epoch < epochs.last.epoch && (
+      <To page="epoch" name={epoch + 1}>
+        epoch {epoch + 1}
+      </To>
+    ),
+    Protocol: `${protocol}, with a quorum of ${quorumsOf(document).quorum} of ${members.length}`,
+    Members: members.map((member) => (
+      <p key={member.name}>
+        <b>{member.name}</b> <Hex of={member.publicKey} />
+      </p>
+    )),
+    Application: app && <Json of={app} />,
+    Parameters: <Json of={parameters} />,
+  };
+  const body = (
+    <Proved title="Epoch" trust={epochs.trustUpTo(asEpoch(Math.max(0, epoch - 1)))}>
+      <Facts of={facts} />
+      <Save
+        name={`${epoch}.epochs`}
+        label="Save the proofs"
+        make={() => encodeEpochsFile(genesis.chainId, epochs.proofs.slice(0, epoch))}
+      />
+    </Proved>
+  );
+  return { title: `Epoch ${epoch}`, body };
+}
+
+async function evidence(chain: ExploredChain, id: string): Promise<ExplorerPage> {
+  const { file, pieces } = await chain.evidence(id);
+  const body = (
+    <Proved title="Evidence" trust={chain.epochs.trustUpTo(chain.epochs.last.epoch)}>
+      {pieces.length === 0 && <p>The signatures in this file accuse nobody.</p>}
+      {pieces.map(({ bytes, proven: { culprit, conflict } }) => (
+        <div key={hashOf(bytes)}>
+          <p class="alarm">
+            {culprit.name} {offenceInWords(conflict)}.
+          </p>
+          <Facts
+            of={{ 'Signed by': <Hex of={culprit.publicKey} />, Epoch: <To page="epoch" name={conflict.epoch} /> }}
+          />
+        </div>
+      ))}
+      <Save name="evidence.witness" label="Save the proof" make={() => file} />
+    </Proved>
+  );
+  return { title: 'Evidence', body };
+}
+
+export const pages = new Map(Object.entries({ blocks, block, transaction, key, epoch, evidence }));
+
+/** Returns the address of the page that a search means. A hash may also be a key, so the node's claim decides between those. */
+export async function searched(text: string): Promise<string> {
+  const [, page, name] = /^(block|transaction|key|epoch|evidence) (.*)$/s.exec(text) ?? [];
+  if (page !== undefined) return explorerAddress(page, name!);
+  const word = text.trim().toLowerCase();
+  if (/^\d{1,15}(\/\d+)?$/.test(word)) return explorerAddress(word.includes('/') ? 'transaction' : 'block', word);
+  const { stage } = /^[0-9a-f]{64}$/.test(word)
+    ? await jsonAt(`v1/explain/${word}`, placeSchema)
+    : { stage: 'unknown' };
+  if (stage !== 'unknown') return explorerAddress('transaction', word);
+  const { evidence = [] } = /^[0-9a-f]{32}$/.test(word) ? await jsonAt('v1/evidence', evidenceSchema) : {};
+  return evidence.some(({ id }) => id === word) ? explorerAddress('evidence', word) : explorerAddress('key', text);
+}

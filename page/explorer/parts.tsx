@@ -1,0 +1,132 @@
+// The parts that all pages of the explorer share: addresses, the marks "proved" and "claim", files and bytes.
+
+import type { ComponentChildren } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import type { Trust } from '../../protocol/base/modes.ts';
+import { explorerAddress } from '../format.ts';
+
+/** Control characters and changes of direction could make a stranger's text look like another. */
+export const visible = (text: string): string =>
+  text.replace(/(?![\n\t])[\p{Cc}\p{Cf}]/gu, (char) => `\\u{${char.codePointAt(0)!.toString(16)}}`);
+export const dateOf = (time: number): string => new Date(time).toLocaleString('en-GB', { timeZoneName: 'short' });
+
+export function To({ page, name, children }: { page: string; name: string | number; children?: ComponentChildren }) {
+  return <a href={explorerAddress(page, name)}>{children ?? name}</a>;
+}
+
+interface SheetProps {
+  readonly title: string;
+  readonly children?: ComponentChildren;
+}
+
+/** [EXP-1] Holds only facts that this browser has verified. */
+export function Proved({ title, trust, children }: SheetProps & { readonly trust: Trust }) {
+  const mark = trust === 'byzantine' ? '✓ Proved in this browser' : '✓ Proved, if no member lies';
+  return <Marked {...{ title, mark, children }} kind="proved" />;
+}
+
+export const Claimed = (props: SheetProps) => <Marked {...props} mark="The node's claim" kind="claim" />;
+
+function Marked({ title, mark, kind, children }: SheetProps & { readonly mark: string; readonly kind: string }) {
+  return (
+    <section class={`sheet ${kind}`} aria-label={title}>
+      <div class="title">
+        <h2>{title}</h2>
+        <span class="stamp small">{mark}</span>
+      </div>
+      {children}
+    </section>
+  );
+}
+
+export function Facts({ of }: { of: Readonly<Record<string, ComponentChildren>> }) {
+  const rows = Object.entries(of).filter(([, value]) => value !== undefined && value !== false);
+  return (
+    <dl class="facts">
+      {rows.flatMap(([name, value]) => [<dt key={name}>{name}</dt>, <dd key={`${name}:`}>{value}</dd>])}
+    </dl>
+  );
+}
+
+/** Each level indents every line below it, so a stranger's deep JSON could swell a thousandfold. */
+function indented(value: unknown): string {
+  const text = JSON.stringify(value);
+  return text.length * text.split(/[[{]/).length > 1 << 22 ? text : JSON.stringify(value, null, 2);
+}
+
+export const Hex = ({ of }: { of: Bytes }) => <span class="mono">{toHex(of)}</span>;
+export const Json = ({ of }: { of: unknown }) => <pre class="mono">{visible(indented(of))}</pre>;
+
+export function Save({ name, label, make }: { name: string; label: string; make(): Promise<Bytes> | Bytes | string }) {
+  const [failed, setFailed] = useState(false);
+  const save = async () => {
+    const href = URL.createObjectURL(new Blob([(await make()) as BlobPart]));
+    Object.assign(document.createElement('a'), { href, download: name }).click();
+    setTimeout(() => URL.revokeObjectURL(href), 60_000);
+  };
+  return (
+    <p class="save">
+      <button
+        type="button"
+        class="edge"
+        onClick={() =>
+          save().then(
+            () => setFailed(false),
+            () => setFailed(true),
+          )
+        }
+      >
+        {label}
+      </button>{' '}
+      <span class="soft small" role="status">
+        {failed ? 'The server has not sent all parts. Try again.' : 'for "synod verify"'}
+      </span>
+    </p>
+  );
+}
+
+const attempt = (read: () => string): string | undefined => {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+};
+
+/** Returns the ways in which these bytes can be read, the best first. */
+export function readingsOf(bytes: Bytes): [name: string, text: string][] {
+  const text = attempt(() => new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes));
+  const json = text?.match(/^[[{]/) ? attempt(() => indented(JSON.parse(text))) : undefined;
+  const readings = { JSON: json, Text: text, Hex: toHex(bytes) };
+  return Object.entries(readings).flatMap(([name, each]) => (each === undefined ? [] : [[name, visible(each)]]));
+}
+
+export function BytesView({ of }: { of: Bytes }) {
+  const readings = readingsOf(of);
+  const [chosen, choose] = useState(0);
+  return (
+    <div>
+      {readings.map(([name], index) => (
+        <button key={name} type="button" class="small" aria-pressed={index === chosen} onClick={() => choose(index)}>
+          {name}
+        </button>
+      ))}
+      <pre class="mono">{readings[chosen]?.[1]}</pre>
+    </div>
+  );
+}
+
+/** Runs `load` once. Give the component a new key to load again. */
+export function useLoaded<Value>(load: () => Promise<Value>): { value?: Value; error?: Error & { code?: string } } {
+  const [result, setResult] = useState({});
+  useEffect(
+    () =>
+      void load().then(
+        (value) => setResult({ value }),
+        (error) => setResult({ error }),
+      ),
+    [],
+  );
+  return result;
+}
