@@ -21,8 +21,9 @@ export function fetchFromNode(url: string, { body, ...options }: NodeRequest): P
     const send = target.protocol === 'https:' ? https : http;
     const request = send(target, { ...options, lookup: lookupUntil(options.signal) }, (answer) => {
       const status = answer.statusCode ?? 0;
+      // Node takes a stream as a body, which the types of a browser do not know.
       if (status === 200 || status === 202 || (status >= 400 && status < 600))
-        resolve(new Response(answer, { status }));
+        resolve(new Response(answer as never, { status }));
       else request.destroy(new Error(`unexpected status ${status}`));
     });
     request.on('error', reject).end(body);

@@ -29,9 +29,9 @@ export class NotProved extends Error {
   }
 }
 
-function proved<Value extends object>(value: Value | { readonly refused: string }): Value {
-  if ('refused' in value) throw new NotProved(value.refused);
-  return value;
+function proved<Value extends object>(value: Value): Exclude<Value, { readonly refused: unknown }> {
+  if ('refused' in value) throw new NotProved(String(value.refused));
+  return value as Exclude<Value, { readonly refused: unknown }>;
 }
 
 const { links, certificate, place } = receiptSchema.shape;
