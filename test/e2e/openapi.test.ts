@@ -3,8 +3,12 @@
 // Suite: long, 20 s.
 
 import { createHash, createPublicKey, verify } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
+import { LedgerClient } from '../../client/index.ts';
 import { modulePath } from '../../daemon/own-files.ts';
+import { demoUsers } from '../../examples/auction/ledger.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { world } from '../support/sockets/gateway-world.ts';
@@ -117,6 +121,26 @@ t.test('a network through two epochs', async (t) => {
   t.equal(stuck.status, 202);
   await ask(`/v1/explain/${stuck.body.bundle}`);
   await askAll();
+});
+
+t.test('the proofs of a ledger', async (t) => {
+  const net = new EpochNet(t, testdir(t));
+  const app = modulePath('examples/auction/ledger.ts');
+  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000', '--app', app);
+  const names = ['node-0', 'node-1', 'node-2'];
+  for (const name of names) net.start(name, '--app', app);
+  await net.inEpoch(0, names);
+  const [url, seller] = [net.api('node-0'), demoUsers[0]!];
+  const ledger = new LedgerClient({
+    genesis: readFileSync(join(net.dir, 'net/genesis.json')),
+    url,
+    timeoutMs: 180_000,
+  });
+  const transaction = seller.sign(ledger.chainId, { op: 'open', lot: 'vase', endsAt: Date.now() + 1e9, nonce: 0 });
+  await ledger.submit(transaction);
+  const hash = sha256(Buffer.from(transaction)).toString('hex');
+  for (const path of [`outcomes/${hash}`, 'outcomes', 'proofs/state?data=00'])
+    t.equal((await described(`${url}/v1/${path}`)).status, 200, path);
 });
 
 t.test('answers that an honest PBFT network does not give', async (t) => {

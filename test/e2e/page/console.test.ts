@@ -85,7 +85,7 @@ t.test('the console of a network', async (t) => {
   await shows('Follow a transaction', /Committed by node-.*Decided in block \d+, says node-0.*Not confirmed/);
   const file = (text: string) => ({ name: 'file.json', mimeType: 'application/json', buffer: Buffer.from(text) });
   const choosing = page.waitForEvent('filechooser');
-  await page.keyboard.press('Tab');
+  for (let i = 0; i < 2; i++) await page.keyboard.press('Tab'); // past the link to the outcome
   await page.keyboard.press('Space');
   const chooser = await choosing;
   await chooser.setFiles(file(JSON.stringify(receipts[0])));
