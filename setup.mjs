@@ -121,7 +121,7 @@ function build() {
   const outputs = new Set(sources.map((path) => join(root, 'dist', `${relative(root, path).slice(0, -3)}.js`)));
   const page = join(root, 'dist', 'www');
   for (const name of ['index.html', 'main.js', 'main.css']) outputs.add(join(page, name));
-  outputs.add(oldEntry);
+  outputs.add(oldEntry).add(join(root, 'dist', 'playground.html'));
   // Nothing may stay in dist/ without a source. Another file may still import the deleted one, so compile again.
   for (const path of filesIn(join(root, 'dist'), '.js')) {
     if (outputs.has(path) || path.startsWith(join(page, sep))) continue;
@@ -136,6 +136,7 @@ function build() {
   const inputs = [
     ...sources,
     ...filesIn(join(root, 'page'), ''),
+    join(root, 'docs', 'reference', 'spec.md'), // the course quotes its rules
     join(root, 'tsconfig.json'),
     join(root, 'package-lock.json'),
   ];

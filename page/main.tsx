@@ -6,6 +6,7 @@ import { useEffect, useErrorBoundary, useLayoutEffect, useState } from 'preact/h
 import { Console } from './console/index.tsx';
 import { capital } from './format.ts';
 import { Headline } from './views/headline.tsx';
+import { Top } from './views/top.tsx';
 
 const ROUTES = ['console', 'explorer', 'playground', 'incident'] as const;
 type Route = (typeof ROUTES)[number];
@@ -16,8 +17,15 @@ const loaders = {
   incident: () => import('./incident/index.tsx').then((part) => part.Incident).catch(() => NotLoaded),
 };
 
-// zod would otherwise probe for `eval`, which the content security policy reports as a violation.
-Object.assign(globalThis, { __zod_globalConfig: { jitless: true } });
+// Without a network there is nothing to watch. A host of static files may answer every path with this page.
+if (location.hash === '')
+  void fetch('v1/genesis').then(
+    ({ ok, status, headers }) => {
+      const isAbsent = ok ? !headers.get('content-type')?.includes('json') : status === 403 || status === 404;
+      if (isAbsent && location.hash === '') location.replace('#playground');
+    },
+    () => undefined,
+  );
 render(<Shell />, document.getElementById('page')!);
 
 function Shell() {
@@ -28,11 +36,7 @@ function Shell() {
   }, [route]);
   return (
     <>
-      <header class="top">
-        <span class="mark">
-          <img src="icon.svg" alt="" width={16} height={16} />
-          synod
-        </span>
+      <Top>
         <nav aria-label="Pages">
           {ROUTES.map((each) => (
             <a key={each} href={`#${each}`} aria-current={each === route ? 'page' : undefined}>
@@ -40,10 +44,7 @@ function Shell() {
             </a>
           ))}
         </nav>
-        <button type="button" aria-label="Switch between light and dark" onClick={switchLook}>
-          <span class="half" />
-        </button>
-      </header>
+      </Top>
       <main>
         <Part key={route} route={route} />
       </main>
@@ -80,11 +81,4 @@ function NotLoaded() {
 /** The rest of the fragment belongs to the route. */
 function currentRoute(): Route {
   return ROUTES.find((route) => location.hash.startsWith(`#${route}`)) ?? 'console';
-}
-
-function switchLook(): void {
-  const root = document.documentElement;
-  const look =
-    root.getAttribute('data-look') ?? (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light');
-  root.setAttribute('data-look', look === 'dark' ? 'light' : 'dark');
 }

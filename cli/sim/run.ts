@@ -10,13 +10,14 @@ import { textOf } from '../../keys/text-file.ts';
 import { describeFault, type Fault } from '../../sim/faults/faults.ts';
 import { drawPlan } from '../../sim/plan.ts';
 import { outcomeWords, play } from '../../sim/play/play.ts';
-import { parseScript, SCRIPT_LIMITS, type Script, ScriptError } from '../../sim/play/script.ts';
+import { momentIn, parseScript, SCRIPT_LIMITS, type Script, ScriptError } from '../../sim/play/script.ts';
 import type { Failure, RunOutcome, SimulationOptions } from '../../sim/run.ts';
 import { type Shrunk, shrink } from '../../sim/shrink.ts';
 import { RunTotals, type Totals } from '../../sim/tally.ts';
 import { simulateWithLog } from '../../sim/trials/real-log.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { note, paletteFor, writeLine } from '../shared/output.ts';
+import { filmOf } from './film.ts';
 import { recordTo } from './record.ts';
 import type { SimOptions } from './sim.ts';
 import { simulateAll } from './workers.ts';
@@ -234,10 +235,15 @@ class Progress {
 }
 
 /** Runs a script from the playground. Returns the exit code: 1 if the chain forked, a check failed, or the run ended early. */
-export async function runScript(source: string, { json, trace }: SimOptions): Promise<number> {
-  if (json && trace) throw usageError('--trace and --json exclude each other');
+export async function runScript(source: string, { json, trace, svg }: SimOptions): Promise<number> {
+  if ([json, trace, svg].filter(Boolean).length > 1) throw usageError('--trace, --json and --svg exclude each other');
   const lines: string[] = [];
-  const run = play(await read(source), trace ? (line) => void lines.push(line) : null);
+  const { script, moment } = await read(source);
+  const run = play(script, trace ? (line) => void lines.push(line) : null);
+  if (svg) {
+    await writeLine(filmOf(run, Math.min(run.ms, moment ?? run.ms)));
+    return 0;
+  }
   const { ms, digest, failure, isBeyondPromise } = run;
   const fork = run.fork && { height: run.fork.height, culprits: run.fork.culprits.map(({ member }) => member.name) };
   lines.push(outcomeWords(run), `${ms} simulated ms, ${run.flights.length} messages, trace ${digest}`);
@@ -245,12 +251,11 @@ export async function runScript(source: string, { json, trace }: SimOptions): Pr
   return fork === null && failure === null && ms >= run.script.ms ? 0 : 1;
 }
 
-async function read(source: string): Promise<Script> {
+async function read(source: string): Promise<{ readonly script: Script; readonly moment: number | null }> {
   try {
     const isLink = /^https?:|protocol=/.test(source);
-    return parseScript(
-      isLink ? source : textOf(await buffer(createReadStream(source, { end: SCRIPT_LIMITS.characters }))),
-    );
+    const text = isLink ? source : textOf(await buffer(createReadStream(source, { end: SCRIPT_LIMITS.characters })));
+    return { script: parseScript(text), moment: momentIn(text) };
   } catch (error) {
     if (error instanceof ScriptError) throw usageError(error.message);
     throw usageError('--script: cannot read that file. Give a link from the playground, or a file that holds one.');

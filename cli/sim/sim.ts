@@ -42,11 +42,11 @@ const define = () =>
       'how a protocol works, as a chart of its messages: a decision, the crash of the leader, its return',
     )
     .addOption(
-      new Option('--svg', 'like --explain, as a picture: a decision and a failover').implies({ explain: true }),
+      new Option('--svg', 'like --explain, as a picture; with --script, a moving picture of that run up to its moment'),
     )
     .addOption(
       new Option('--script <url|file>', 'run a link from the playground, or a file that holds one').conflicts(
-        'seed seeds protocol n f ms realSignatures changes faults record explain svg'.split(' '),
+        'seed seeds protocol n f ms realSignatures changes faults record explain'.split(' '),
       ),
     )
     .option('--json', 'the result as one JSON object on standard output')
@@ -81,7 +81,7 @@ async function sim(options: SimOptions): Promise<void> {
   }
   if (options.n !== undefined && options.n < membersMin(options.protocol))
     throw usageError(`--n ${options.n}: ${options.protocol} needs at least ${membersMin(options.protocol)} replicas`);
-  if (options.explain === true) return explain(options);
+  if (options.explain === true || options.svg === true) return explain(options);
   if (options.seed !== undefined && options.seeds !== undefined)
     throw usageError('--seed and --seeds exclude each other');
   for (const [flag, value] of [

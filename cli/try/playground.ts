@@ -4,6 +4,7 @@ import { copyFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { PAGE_FOLDER, pageFiles } from '../../daemon/http/page.ts';
+import { projectPath } from '../../daemon/own-files.ts';
 import { contentOf, fillFolder } from '../../storage/files.ts';
 import { usageError } from '../shared/errors.ts';
 import { writeLine } from '../shared/output.ts';
@@ -11,7 +12,7 @@ import { portOption, servePage } from '../shared/page-server.ts';
 
 export function playgroundCommand() {
   return new Command('playground')
-    .description('break a simulated network in your browser')
+    .description('learn Paxos, Raft and PBFT by playing them in your browser')
     .addOption(portOption().conflicts('out'))
     .option('--out <dir>', 'write the files for any web server, and exit')
     .addHelpText('after', '\nExamples:\n  $ synod playground\n  $ synod playground --out site')
@@ -28,7 +29,8 @@ async function playground({ port, out }: { readonly port: number; readonly out?:
   if (contentOf(out).length > 0) throw usageError(`${out} is not empty`, 'Give a new or empty directory.');
   const copy = async (draft: string) => {
     for (const name of files) await copyFile(join(PAGE_FOLDER, name), join(draft, name));
+    await copyFile(projectPath('dist/playground.html'), join(draft, 'playground.html'));
   };
   await fillFolder(out, copy, 0o755);
-  await writeLine(`Serve ${out} with any web server, and open index.html#playground.`);
+  await writeLine(`Serve ${out} with any web server. ${join(out, 'playground.html')} also opens from disk.`);
 }

@@ -2,19 +2,28 @@
 
 import { isBetweenViews } from '../../inspect/why/diagnosis.ts';
 import { hue } from '../format.ts';
-import { along, HEIGHT, placesOf, Ring } from '../playground/stage.tsx';
+import '../playground/playground.css';
+import { along, placesOf } from '../../inspect/circle.ts';
+import { Ring } from '../views/ring.tsx';
 import { useWidth } from '../views/time-axis.tsx';
 import type { Moment } from './player.ts';
 
 /** More replicas than this would overlap. */
 export const DRAWN_MAX = 8;
 
+const HEIGHT = 420;
+
 /** `names` determines the colours. */
 export function Picture({ moment, names, isPbft }: { moment: Moment; names: readonly string[]; isPbft: boolean }) {
   const { seats, frame, frames, member } = moment;
   const [ref, pixels] = useWidth();
   const width = Math.max(pixels, seats.length > 4 ? 520 : 340);
-  const points = placesOf(seats.length, width);
+  const points = placesOf(seats.length, {
+    middle: width / 2,
+    reach: Math.min(width / 2 - 84, seats.length > 4 ? 240 : 190),
+    top: 90,
+    bottom: HEIGHT - 90,
+  });
   const self = seats.findIndex(({ name }) => name === member);
   const colourOf = (id: number) => hue(names.indexOf(seats[id]!.name));
   const shown = seats

@@ -1,28 +1,34 @@
 // Runs a script on the real cores, under the simulator's checks, and records all that a page draws. An act never changes what happened
 // before it. So to go back and do something else, run a changed script.
 
-import { ascii, toHex } from '../../crypto/bytes.ts';
-import { hasLeader, isByzantine } from '../../protocol/base/modes.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { hasLeader, isByzantine, mainsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import type { Ready } from '../../protocol/core.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { Audit, type Culprit } from '../../protocol/verify/audit.ts';
 import { EpochChain, encodeEpochProof } from '../../protocol/verify/epoch-chain.ts';
-import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
+import { describeMessage, valueIn } from '../../protocol/wire/describe.ts';
+import type { ReplicaMessage, ReplicaPledge, SignedMessage } from '../../protocol/wire/replica-messages.ts';
 import { CheckFailure } from '../failure.ts';
-import { SimClient } from '../users/clients.ts';
 import { Operators } from '../users/operators.ts';
 import { Cluster, calm } from '../world/cluster.ts';
 import { SimDisk } from '../world/disk.ts';
 import { fair } from '../world/network.ts';
-import { standInCrypto, standInKey } from '../world/signatures.ts';
+import { standInCrypto } from '../world/signatures.ts';
+import { Alice, blockName, type Payment, paymentIn } from './payments.ts';
 import type { Act, Script } from './script.ts';
 import { Thief } from './thief.ts';
 
 /** The time between two frames. An act takes effect at the next frame. */
 export const FRAME_MS = 20;
+/** Every message takes this long, and so does every synced write. So one can count both from a time. */
+export const [DELAY_MS, WRITE_MS] = [50, 10];
 const SUBMIT_MS = 600;
+/** Alice tries another replica after this time if hers is down, and all of them after a view timeout. */
 const RETRY_MS = 400;
+export const TIMEOUT_MS = 900;
 /** The client pauses while this many transactions wait. */
 const WAITING_MAX = 8;
 const WARM_UP_MS = 2_000;
@@ -35,7 +41,22 @@ export interface Flight {
   readonly at: number;
   readonly until: number;
   readonly signed: SignedMessage<ReplicaMessage>;
+  /** True if the receiver was sent the same before. */
+  readonly isRepeat: boolean;
   lost: boolean;
+}
+
+/** Alice, or the operators, hand a transaction to a replica. It arrives after `DELAY_MS`. */
+export interface Handover extends Payment {
+  readonly at: number;
+  readonly to: number;
+}
+
+/** A vote, at the moment when its replica begins to write it. */
+export interface TimedPledge {
+  readonly at: number;
+  readonly id: number;
+  readonly pledge: ReplicaPledge;
 }
 
 export interface PlayFrame {
@@ -53,10 +74,12 @@ export interface Decision {
   readonly id: number;
   readonly height: number;
   readonly hash: string;
-  readonly proposer: number;
   /** The signers of the commit certificate, if the block has one. */
   readonly commits: readonly number[];
-  readonly transactions: number;
+  readonly name: string;
+  readonly payments: readonly Payment[];
+  /** True if the replica's key was stolen. */
+  readonly isLiar: boolean;
 }
 
 export interface Run {
@@ -65,11 +88,19 @@ export interface Run {
   readonly ms: number;
   readonly frames: readonly PlayFrame[];
   readonly flights: readonly Flight[];
-  /** Of honest replicas only. */
+  readonly handovers: readonly Handover[];
+  /** The thief's payments to Eve, each from the moment of its proposal. */
+  readonly doubles: readonly (Payment & { readonly at: number })[];
+  /** Without repeats. */
+  readonly pledges: readonly TimedPledge[];
+  /** What each proposed block holds, by its hash in hex. */
+  readonly names: ReadonlyMap<string, string>;
   readonly decisions: readonly Decision[];
   readonly transactions: readonly { readonly at: number; readonly doneAt: number | null }[];
   readonly invented: ReadonlySet<string>;
   readonly fork: { readonly height: number; readonly culprits: readonly Culprit[] } | null;
+  /** The liars that an audit of all arrived messages convicts. */
+  readonly culprits: readonly Culprit[];
   /** The check that failed. Unless `isBeyondPromise`, this is a bug in synod. */
   readonly failure: string | null;
   /** True if more keys were stolen than the protocol tolerates. */
@@ -86,31 +117,43 @@ class Player {
   readonly #script: Script;
   readonly #cluster: Cluster;
   readonly #thief: Thief;
-  readonly #client: SimClient;
+  readonly #alice: Alice;
+  readonly #handovers: Handover[] = [];
+  readonly #doubles: Run['doubles'][number][] = [];
+  readonly #said = new Set<string>();
+  readonly #pledges: TimedPledge[] = [];
+  readonly #names = new Map<string, string>();
   readonly #cut = new Set<string>();
   readonly #flights: Flight[] = [];
   readonly #decisions: Decision[] = [];
-  readonly #transactions: { at: number; doneAt: number | null; bundle: SignedBundle }[] = [];
+  readonly #transactions: { at: number; doneAt: number | null; to: number; bundle: SignedBundle }[] = [];
   #hasJoined = false;
   #isJoinerLost = false;
 
   constructor(script: Script) {
     const { protocol, n, seed } = script;
     // A small window shortens the quarantine (REC-3).
-    const parameters = { window: 2, viewTimeoutMs: 900, heartbeatMs: 200, checkpointInterval: 16 };
+    const parameters = { window: 2, viewTimeoutMs: TIMEOUT_MS, heartbeatMs: 200, checkpointInterval: 16 };
     const cluster = new Cluster({ protocol, n, seed, parameters, spare: 1, operators: true });
     this.#script = script;
     this.#cluster = cluster;
-    this.#thief = new Thief(cluster);
-    this.#client = new SimClient(cluster.genesis, 'client', 1, standInKey('client'));
+    this.#alice = new Alice(cluster.genesis);
+    this.#thief = new Thief(cluster, this.#alice);
     // In crash-fault mode a replica without its disk refuses to start.
     cluster.forgives = ({ guard }, error) => guard.quarantined && String(error).includes('CFT-R-1');
     cluster.crash(n);
+    cluster.watch = (id, ready) => this.#observe(id, ready);
     cluster.run(WARM_UP_MS);
     // Slow links keep the rounds of a decision apart.
-    cluster.faults = { ...calm, delayMs: [45, 60], writeMs: [8, 14], inOrder: true };
+    cluster.faults = { ...calm, delayMs: [DELAY_MS, DELAY_MS], writeMs: [WRITE_MS, WRITE_MS], inOrder: true };
     cluster.network.watch = (from, to, signed, ms) => {
-      const flight = { from, to, signed, at: this.#now, until: this.#now + ms, lost: false };
+      const { message } = signed;
+      const isRepeat = this.#isRepeat(`${from} ${to}`, message);
+      const flight = { from, to, signed, isRepeat, at: this.#now, until: this.#now + ms, lost: false };
+      const block = message.kind === 'pre-prepare' ? message.block : valueIn(message);
+      if (block !== null) this.#names.set(toHex(block.hash), blockName(block));
+      if (block?.bundles[0] && this.#thief.invented.has(toHex(block.hash)))
+        this.#doubles.push({ ...paymentIn(block.bundles[0]), at: this.#now });
       this.#flights.push(flight);
       cluster.after(ms, () => {
         flight.lost = cluster.network.isCut(from, to) || cluster.nodes[to]!.core === null;
@@ -133,7 +176,7 @@ class Player {
     try {
       for (;;) {
         this.#collect();
-        const isOver = checks.forks.length > 0 || isSpent();
+        const isOver = this.#forkedAt !== undefined || isSpent();
         while (!isOver && acts[0] !== undefined && acts[0].at <= this.#now) this.#act(acts.shift()!);
         frames.push(this.#frame());
         if (isOver || this.#now >= script.ms) break;
@@ -145,20 +188,33 @@ class Player {
       failure = `${error.check}: ${error.message}`;
       frames.push(this.#frame());
     }
-    const [fork] = checks.forks;
+    const [height, culprits] = [this.#forkedAt, this.#thief.invented.size > 0 ? this.#culprits() : []];
     return {
       script,
       ms: (frames.length - 1) * FRAME_MS,
       frames,
       flights: this.#flights,
+      handovers: this.#handovers,
+      doubles: this.#doubles,
+      pledges: this.#pledges,
+      names: this.#names,
       decisions: this.#decisions,
       transactions: this.#transactions,
       invented: this.#thief.invented,
-      fork: fork === undefined ? null : { height: fork.height, culprits: this.#culprits() },
+      fork: height === undefined ? null : { height, culprits },
+      culprits,
       failure,
       isBeyondPromise: checks.mayFork,
       digest: trace.digest(),
     };
+  }
+
+  /** Of two mains, Cheap Paxos may have only one honest one. A client believes the other one too. */
+  get #forkedAt(): number | undefined {
+    if (this.#script.protocol !== 'cheap-paxos' || this.#thief.invented.size === 0)
+      return this.#cluster.checks.forks[0]?.height;
+    const { chain } = this.#cluster;
+    return this.#decisions.find(({ height, hash }) => (chain.get(height) ?? hash) !== hash)?.height;
   }
 
   #act({ verb, ids: [id = 0, other = 0] }: Act): void {
@@ -166,6 +222,11 @@ class Player {
     const node = cluster.nodes[id]!;
     if (id === n && (!node.wasMember || this.#isJoinerLost)) return;
     switch (verb) {
+      case 'pay':
+      case 'double':
+        return this.#send(this.#alice[verb](), id);
+      case 'hold':
+        return void thief.holds.add(id);
       case 'kill':
         return cluster.crash(id);
       case 'start':
@@ -185,7 +246,7 @@ class Player {
       case 'undeceive':
         return void thief.deceived.delete(id);
       case 'miss':
-        return void thief.misses.set(id, node.core?.explain().view ?? 0);
+        return void thief.misses.set(id, null);
       case 'conspire':
         return thief.conspire();
       case 'cut':
@@ -200,35 +261,75 @@ class Player {
         if (this.#hasJoined) return;
         this.#hasJoined = true;
         cluster.boot(n);
-        this.#transactions.push({ at: this.#now, doneAt: null, bundle: new Operators(cluster).add(n) });
+        this.#send(new Operators(cluster).add(n), this.#first);
     }
   }
 
-  /** The client sends a transaction to the leader first, and retransmits it to all replicas. */
+  /** The replica to which Alice turns by herself. */
+  get #first(): number {
+    const mains = this.#mains;
+    return hasLeader(this.#script) && mains.includes(this.#cluster.primary) ? this.#cluster.primary : (mains[0] ?? 0);
+  }
+
+  /** The running replicas, without auxiliaries. */
+  get #mains(): number[] {
+    const mains: readonly number[] = mainsOf(this.#cluster.latestEpoch);
+    return this.#cluster.live().filter((id) => mains.includes(id));
+  }
+
+  #send(bundle: SignedBundle, to: number): void {
+    this.#transactions.push({ at: this.#now, doneAt: null, to, bundle });
+    this.#hand(bundle, to);
+  }
+
+  #hand(bundle: SignedBundle, to: number): void {
+    this.#handovers.push({ ...paymentIn(bundle), at: this.#now, to });
+    this.#cluster.after(DELAY_MS, () => this.#cluster.submit(to, bundle));
+  }
+
+  /** If the script has no payment, Alice pays regularly. She repeats a payment until it is decided. */
   #submit(): void {
     const [cluster, now] = [this.#cluster, this.#now];
-    const waiting = () => this.#transactions.filter(({ doneAt }) => doneAt === null);
-    if (now % SUBMIT_MS === 100 && waiting().length < WAITING_MAX) {
-      const bundle = this.#client.bundle([ascii(`payment ${now}`)], { validUntil: 900 });
-      this.#transactions.push({ at: now, doneAt: null, bundle });
+    const waiting = this.#transactions.filter(({ doneAt }) => doneAt === null);
+    const isRegular = !this.#script.acts.some(({ verb }) => verb === 'pay');
+    if (isRegular && now % SUBMIT_MS === 100 && waiting.length < WAITING_MAX)
+      this.#send(this.#alice.pay(), this.#first);
+    for (const each of waiting) {
+      const ms = now - each.at;
+      const isLate = ms > 0 && ms % (4 * RETRY_MS) === 0;
+      const isLost = ms > 0 && ms % RETRY_MS === 0 && !cluster.nodes[each.to]!.isUp;
+      if (isLost) each.to = this.#first;
+      for (const id of isLate ? this.#mains : isLost ? [each.to] : []) this.#hand(each.bundle, id);
     }
-    for (const { at, bundle } of waiting()) {
-      if ((now - at) % RETRY_MS !== 0) continue;
-      const first = hasLeader(this.#script) ? [cluster.primary] : cluster.live().slice(0, 1);
-      for (const id of at === now ? first : cluster.live()) cluster.submit(id, bundle);
+  }
+
+  /** Notes the message. A promise counts once for each ballot, whatever it reports, and a proposal is the primary's prepare. */
+  #isRepeat(way: string, message: ReplicaMessage | ReplicaPledge): boolean {
+    const { kind } = message;
+    if (kind === 'status') return false;
+    const vote = (view: number, hash: Bytes) => `prepare ${view} ${toHex(hash)}`;
+    let said = kind === 'promise' ? `promise ${message.ballot}` : describeMessage(message as ReplicaMessage);
+    if (kind === 'pre-prepare' || kind === 'prepare')
+      said = vote(message.view, 'block' in message ? message.block.hash : message.hash);
+    if (kind === 'forward') said += message.bundles.map(({ digest }) => toHex(digest));
+    const name = `${way} ${'epoch' in message ? message.epoch : ''} ${said}`;
+    return this.#said.size === this.#said.add(name).size;
+  }
+
+  #observe(id: number, { pledges, deliver }: Ready): void {
+    const [at, isLiar] = [this.#now, this.#cluster.byzantine.has(id)];
+    for (const { pledge } of pledges) if (!this.#isRepeat(`${id}`, pledge)) this.#pledges.push({ at, id, pledge });
+    for (const { block, certificate } of deliver) {
+      const commits = certificate?.phase === 'commit' ? certificate.signatures.map(({ replica }) => replica) : [];
+      const content = { hash: toHex(block.hash), name: blockName(block), payments: block.bundles.map(paymentIn) };
+      this.#decisions.push({ at, id, isLiar, commits, height: block.header.height, ...content });
     }
   }
 
   #collect(): void {
-    const [cluster, at] = [this.#cluster, this.#now];
-    for (const [id, delivered] of cluster.delivered.entries())
-      for (const { block, certificate } of delivered.splice(0)) {
-        const { height, proposer, transactionCount: transactions } = block.header;
-        const commits = certificate?.phase === 'commit' ? certificate.signatures.map(({ replica }) => replica) : [];
-        this.#decisions.push({ commits, at, id, height, proposer, transactions, hash: toHex(block.hash) });
-      }
     for (const each of this.#transactions)
-      if (each.doneAt === null && cluster.placeOf(toHex(each.bundle.digest)) !== undefined) each.doneAt = at;
+      if (each.doneAt === null && this.#cluster.placeOf(toHex(each.bundle.digest)) !== undefined)
+        each.doneAt = this.#now;
   }
 
   #frame(): PlayFrame {

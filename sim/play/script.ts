@@ -7,6 +7,9 @@ export const SCRIPT_LIMITS = { characters: 4_096, acts: 100, replicas: 7, ms: 60
 
 /** The number of replicas that each verb names. docs/learn/playground.md explains the verbs. */
 const VERBS = {
+  pay: 1,
+  double: 1,
+  hold: 1,
   kill: 1,
   start: 1,
   forget: 1,
@@ -49,14 +52,17 @@ export class ScriptError extends Error {
 
 export const act = (at: number, verb: Verb, ...ids: number[]): Act => ({ at, verb, ids });
 
-/** False for the verbs that need PBFT's messages. */
-export const applies = (verb: Verb, protocol: Protocol): boolean =>
-  isByzantine(protocol) || !['miss', 'conspire'].includes(verb);
+/** False if the verb needs messages that the protocol lacks. */
+export function applies(verb: Verb, protocol: Protocol): boolean {
+  if (verb === 'hold') return protocol === 'basic-paxos';
+  return verb === 'miss' ? protocol !== 'raft' : verb !== 'conspire' || isByzantine(protocol);
+}
 
-export function scriptText({ protocol, n, seed, ms, acts }: Script): string {
+/** @param moment the time at which a page opens the run */
+export function scriptText({ protocol, n, seed, ms, acts }: Script, moment?: number): string {
   const list = acts.map(({ at, verb, ids }) => [at, verb, ...ids].join('.')).join('_');
   // The version comes last, so a truncated link is refused.
-  return `protocol=${protocol}&n=${n}&seed=${seed}&ms=${ms}&acts=${list}&v=1`;
+  return `protocol=${protocol}&n=${n}&seed=${seed}&ms=${ms}&acts=${list}${moment === undefined ? '' : `&at=${moment}`}&v=1`;
 }
 
 /** Parses a link, or only its query. Throws a ScriptError. */
@@ -84,10 +90,20 @@ export function parseScript(text: string): Script {
   return { protocol, n, seed, ms, acts: acts.sort((a, b) => a.at - b.at) };
 }
 
+/** Returns the time at which a link opens, or null. */
+export const momentIn = (text: string): number | null => JSON.parse(/&at=(0|[1-9]\d{0,4})&/.exec(text)?.[1] ?? 'null');
+
 const isVerb = (word: string): word is Verb => Object.hasOwn(VERBS, word);
 
 function whole(name: string, text: string | null, min: number, max: number): number {
   const value = Number(text);
   if (/^\d{1,10}$/.test(text ?? '') && value >= min && value <= max) return value;
   throw new ScriptError(`${name} must be a whole number from ${min} to ${max}`);
+}
+
+/** Returns the script of a run that is written as its protocol, its number of replicas and its acts. */
+export function scriptOf(run: string, ms: number): Script {
+  const [protocol, n, acts] = run.split(' ');
+  const last = Math.max(1_000, ms, ...(acts ?? '').split('_').map((each) => Number.parseInt(each, 10)));
+  return parseScript(`protocol=${protocol}&n=${n}&seed=1&ms=${last}&acts=${acts}&v=1`);
 }

@@ -110,6 +110,8 @@ export class Cluster {
   readonly evidence: { readonly at: ReplicaId; readonly culprit: ReplicaId }[] = [];
   readonly events: ClusterEvent[] = [];
   tamper: Tamper | null = null;
+  /** If set, receives each step's output, that of liars too. */
+  watch: ((id: number, ready: Ready) => void) | null = null;
   /** Replicas that the adversary controls. Their output is not checked. If such a core throws, its process just ends. */
   readonly byzantine = new Set<number>();
   /** Replicas that unknowingly run on an older disk. The checks allow them to contradict their earlier signatures. */
@@ -518,6 +520,7 @@ export class Cluster {
 
   #observe(replica: SimReplica, ready: Ready): void {
     const { id } = replica;
+    this.watch?.(id, ready);
     if (!this.byzantine.has(id)) this.checks.kept(id, ready);
     this.#modelOf(replica)?.stepped(id, ready);
     if (this.#hasHistory) {

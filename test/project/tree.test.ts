@@ -18,11 +18,11 @@ const folders: Readonly<Record<string, readonly [budget: number, imports: string
   inspect: [5_300, 'crypto protocol'],
   loop: [1_500, 'crypto protocol keys'],
   client: [7_700, 'crypto protocol keys'],
-  sim: [8_300, 'crypto protocol keys storage loop'],
+  sim: [8_900, 'crypto protocol keys storage loop'],
   daemon: [19_600, 'crypto protocol keys storage loop client inspect'],
   drivers: [1_800, 'client'],
-  page: [4_700, 'crypto protocol inspect client sim'],
-  cli: [13_700, 'crypto protocol keys storage client inspect daemon drivers sim'],
+  page: [5_300, 'crypto protocol inspect client sim'],
+  cli: [13_800, 'crypto protocol keys storage client inspect daemon drivers sim'],
   examples: [300, 'crypto protocol keys client daemon cli'],
   bench: [4_800, 'crypto protocol keys storage loop client inspect daemon drivers cli examples'],
 };
@@ -50,7 +50,7 @@ const packages: Readonly<Record<string, string>> = {
   loop: '',
   client: 'ws zod msgpackr @noble/hashes @ethereumjs/mpt @ethereumjs/rlp',
   sim: '',
-  page: 'preact zod',
+  page: 'preact zod synod:sources',
 };
 
 /** These folders run in a browser too, and import no module of Node. */

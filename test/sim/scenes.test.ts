@@ -2,8 +2,9 @@
 // Suite: long, 20 s.
 
 import t, { type Test } from 'tap';
-import { frameAt, safetyOf, verdictOf } from '../../page/playground/reading.ts';
+import { safetyOf, verdictOf } from '../../page/playground/reading.ts';
 import { protocols } from '../../protocol/base/modes.ts';
+import { frameAt, walletsAt } from '../../sim/play/moment.ts';
 import { play, type Run } from '../../sim/play/play.ts';
 import { canRun, SCENE_NAMES, type SceneName, sceneOf } from '../../sim/play/scenes.ts';
 import { type Act, act } from '../../sim/play/script.ts';
@@ -28,25 +29,26 @@ function orders(t: Test, run: Run): void {
 function breaks(t: Test, run: Run): void {
   t.notOk(safetyOf(run, frameAt(run, run.ms)).isSafe);
   const { protocol } = run.script;
-  if (protocol !== 'cheap-paxos') return void t.same(culprits(run), protocol === 'pbft' ? [0, 2] : []);
-  const hashes = (id: number) =>
-    run.frames.flatMap(({ replicas }) =>
-      replicas[id]!.explanation.height === 3 ? [`${replicas[id]!.explanation.hash}`] : [],
-    );
-  t.equal(new Set([...hashes(0), ...hashes(1)]).size, 2, 'the mains hold different chains');
+  t.same(culprits(run), protocol === 'pbft' ? [0, 2] : []);
+  t.same(
+    walletsAt(run, run.ms).map(({ state }) => state),
+    ['paid', 'paid'],
+  );
 }
 
 const claims: Record<SceneName, (t: Test, run: Run) => void> = {
   well(t, run) {
     orders(t, run);
-    t.same(
-      run.frames.map((frame) => verdictOf(run, frame)).find(({ tone }) => tone !== 'good'),
-      undefined,
+    const told = run.frames.map((frame) => verdictOf(run, frame).words).join(' ');
+    const { protocol } = run.script;
+    t.match(
+      told,
+      { pbft: /primary.*certificate/, raft: /term.*committed/ }[protocol as string] ?? /acceptors.*learners/,
     );
   },
   dies(t, run) {
     orders(t, run);
-    t.same([run.decisions[0]?.proposer, last(run, 0)], [0, undefined]);
+    t.same([run.decisions.some(({ at }) => at > 2_000), last(run, 0)], [true, undefined]);
   },
   stories(t, run) {
     t.ok(run.invented.size > 0);
@@ -59,22 +61,27 @@ const claims: Record<SceneName, (t: Test, run: Run) => void> = {
       run.decisions.filter(({ at }) => at > 1_200 && at < 3_400),
       [],
     );
-    t.equal(verdictOf(run, frameAt(run, 3_000)).tone, 'bad');
+    t.match(verdictOf(run, frameAt(run, 3_000)).words, /waits|silent|passes/);
   },
   forgets(t, run) {
     orders(t, run);
-    if (run.script.protocol !== 'pbft') return void t.equal(last(run, 3), undefined);
-    t.equal(frameAt(run, 2_000).replicas[3]?.explanation.phase, 'quarantine');
+    if (run.script.protocol !== 'pbft') return void t.equal(last(run, 1), undefined);
+    t.equal(frameAt(run, 2_000).replicas[1]?.explanation.phase, 'quarantine');
     const vote = run.flights.find(
-      ({ at, from, signed }) => at > 1_200 && from === 3 && signed.message.kind === 'prepare',
+      ({ at, from, signed }) => at > 1_200 && from === 1 && signed.message.kind === 'prepare',
     );
     t.ok(vote !== undefined && vote.at > 4_000);
   },
   joins(t, run) {
     orders(t, run);
-    t.equal(last(run, 4)?.epoch, 1);
+    t.equal(last(run, run.script.n)?.epoch, 1);
   },
-  carried: orders, // script.test.ts follows the block through the view change
+  collision(t, run) {
+    orders(t, run);
+    const sign = run.script.protocol === 'fast-paxos' ? 'accept' : 'reject';
+    t.ok(run.flights.some(({ signed }) => signed.message.kind === sign));
+  },
+  carried: orders, // course.test.ts follows the block through the view change
   fork: breaks,
 };
 
@@ -83,7 +90,10 @@ for (const protocol of protocols)
     t.test(`${protocol}: ${name}`, async (t) => {
       const run = play(sceneOf(name, protocol).script);
       t.equal(run.failure, null);
-      t.ok(run.frames.every((frame) => !/undefined|NaN/.test(verdictOf(run, frame).words)));
+      const told = run.frames.flatMap((frame) => [verdictOf(run, frame).words, safetyOf(run, frame).words]);
+      const foreign = { pbft: /ballot|acceptor|term /, raft: /ballot|acceptor|primary|view/ }[protocol as string];
+      for (const wrong of [/undefined|NaN/, foreign ?? /primary|view|certificate|term /])
+        t.notMatch([sceneOf(name, protocol).claim, ...new Set(told)].join('\n'), wrong);
       claims[name](t, run);
     });
 

@@ -1,4 +1,4 @@
-// The playground in Chromium, as static files below a path, under a strict content security policy.
+// The playground in Chromium, as static files below a path, under a strict content security policy, and as one file from disk.
 // Suite: long, 30 s.
 
 import { once } from 'node:events';
@@ -6,9 +6,11 @@ import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import axe from 'axe-core';
 import t from 'tap';
 import { projectPath } from '../../../daemon/own-files.ts';
+import { CHAPTERS } from '../../../page/playground/course.ts';
 import { play } from '../../../sim/play/play.ts';
 import { sceneOf } from '../../../sim/play/scenes.ts';
 import { scriptText } from '../../../sim/play/script.ts';
@@ -22,11 +24,11 @@ const TYPES: Record<string, string> = {
   css: 'text/css',
   svg: 'image/svg+xml',
 };
-/** A folder for screenshots. docs/playground.png is its guide.png. */
+/** A folder for screenshots. docs/playground.png is its course.png. */
 const { SYNOD_SCREENSHOTS: screenshots } = process.env;
 
 t.setTimeout(600_000);
-t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
+t.test('the course, the race, the game and a scene', { timeout: 600_000 }, async (t) => {
   const server = createServer(async ({ url = '' }, response) => {
     const [, name, type = ''] = /^\/any\/path\/([\w-]+\.(\w+))$/.exec(url) ?? [];
     const body = await readFile(projectPath(`dist/www/${name}`)).catch(() => null);
@@ -35,14 +37,16 @@ t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
   }).listen(0, '127.0.0.1');
   t.teardown(() => void server.close());
   await once(server, 'listening');
-  const base = `http://127.0.0.1:${(server.address() as AddressInfo).port}/any/path/index.html#playground`;
+  const base = `http://127.0.0.1:${(server.address() as AddressInfo).port}/any/path/index.html`;
   const browser = await launchBrowser();
   t.teardown(() => browser.close());
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, reducedMotion: 'reduce' });
   page.setDefaultTimeout(60_000);
   page.on('pageerror', (error) => t.error(error));
-  page.on('console', (message) => message.type() === 'error' && t.fail(message.text()));
+  // The page asks for a network before it opens on the course.
+  page.on('console', (message) => message.type() === 'error' && !/404/.test(message.text()) && t.fail(message.text()));
   const button = (name: string | RegExp) => page.getByRole('button', { name, exact: true });
+  const link = (name: string) => page.getByRole('link', { name, exact: true });
   const sees = (text: string) => page.getByText(text).first().waitFor();
   const inspect = async (name: string) => {
     if (screenshots) await page.screenshot({ path: join(screenshots, `${name}.png`), fullPage: true });
@@ -57,20 +61,28 @@ t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
 
   await page.goto(base);
   await page.evaluate(axe.source);
-  for (let step = 1; step < 5; step++) await button('Next').click();
-  await sees('The same trick fails');
-  await page.getByRole('slider').fill('840');
-  await button(/^node-1, .*prepares 2/).waitFor();
-  await inspect('guide');
-  await button('Play').click();
-  await button(/^node-2, decided block 2/).waitFor();
-  for (let step = 5; step < 7; step++) await button('Next').click();
-  await page.setViewportSize({ width: 375, height: 740 });
-  await inspect('phone');
-  await page.setViewportSize({ width: 1280, height: 800 });
-  await button('Next').click();
-  await button('Now try to break it').click();
+  await sees('Alice has a coin');
+  await page.goto(`${base}#playground/course/byzantine/4`);
+  await page.getByLabel('Votes').getByText('1 missing').waitFor();
+  await inspect('course');
+  await button(/^node-2/).click();
+  await button('Kill').click();
+  await sees('You have changed this run');
+  await link('Next').click();
+  await sees('A second vote');
+  await link('Rules and code').click();
+  await sees('export function onPrePrepare');
+  await inspect('source');
 
+  await link('Race').click();
+  await page.getByLabel('Fast Paxos').getByText('Decided after 110 ms').waitFor();
+  await link('A liar').click();
+  await page.getByLabel('PBFT').getByText('Only Bob is paid').waitFor();
+  t.equal(await page.getByText('Forked').count(), 5);
+  await inspect('race');
+
+  await link('Game').click();
+  await link('4 Fork four').click();
   await page.emulateMedia({ colorScheme: 'dark' });
   const pick = (group: string, name: string) =>
     page.getByRole('group', { name: group }).getByRole('button', { name }).click();
@@ -80,10 +92,10 @@ t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
   await sees('Try one more key');
   await pick('Steal', 'node-1');
   await button('Attack').click();
-  await sees('You won, with 2 of 4 keys');
+  await sees('You won');
   t.match(await page.getByLabel('Proofs').textContent(), /node-0 signed two.*node-1 signed two/);
   await inspect('game');
-  const file = join(testdir(t, { link: await page.getByLabel('Link to this run').inputValue() }), 'link');
+  const file = join(testdir(t, { link: await page.getByLabel('Link to this moment').inputValue() }), 'link');
   for (const source of [page.url(), file]) {
     const { code, stdout } = await synod(['sim', '--script', source, '--json']);
     t.equal(code, 1);
@@ -92,19 +104,22 @@ t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
 
   await page.getByRole('link', { name: 'Scenes' }).click();
   await page.getByLabel('Protocol').selectOption('raft');
-  await button('A member joins').click();
+  await page.getByLabel('Scene', { exact: true }).selectOption('joins');
   await page.getByRole('slider').fill('2000');
   await button(/^node-0/).click();
   await button('Kill').click();
   await button('node-0, down').waitFor();
   await page.getByRole('slider').fill('1940');
-  await button('Cut node-1 to node-2').click();
+  await button('Cut node-1 to node-2').press('Enter');
+  t.match(page.url(), /raft.*acts=1100.join_1940.cut.1.2&/, 'an earlier act replaces the future');
   await button(/^node-3/).press('Enter');
   await button('Make it lie').waitFor();
-  t.match(page.url(), /raft.*acts=1100.join_1940.cut.1.2&/, 'an earlier act replaces the future');
   await inspect('scene');
 
-  await page.goto(`${base}?protocol=pbft&n=999&v=1`);
+  await page.goto(`${base}#playground/scenes?${scriptText(sceneOf('dies', 'raft').script, 1_700)}`);
+  await sees('timers run out');
+  t.equal(await page.getByRole('slider').inputValue(), '1700', 'a link opens at its moment');
+  await page.goto(`${base}#playground?protocol=pbft&n=999&v=1`);
   await sees('script-invalid');
 
   const minute = { ...sceneOf('dies', 'pbft').script, ms: 60_000 };
@@ -113,8 +128,32 @@ t.test('the guide, a scene and the game', { timeout: 600_000 }, async (t) => {
   const spent = async () =>
     (await session.send('Performance.getMetrics')).metrics.find(({ name }) => name === 'ProcessTime')!.value;
   const before = await spent();
-  await page.goto(`${base}?${scriptText(minute)}`);
+  await page.goto(`${base}#playground?${scriptText(minute)}`);
+  await page.getByRole('slider').and(page.locator('[max="60000"]')).waitFor();
   const digest = await page.textContent('.digest');
   t.comment(`60 simulated seconds took ${((await spent()) - before).toFixed(2)} s of processor time`);
   t.equal(digest, play(minute).digest, 'Chromium and Node have the same trace');
+
+  await page.setViewportSize({ width: 375, height: 700 });
+  await page.goto(pathToFileURL(projectPath('dist/playground.html')).href);
+  page.on('request', (request) => t.fail(`the file asks for ${request.url()}`));
+  await page.evaluate(axe.source);
+  await inspect('phone');
+  for (const { title, steps, question } of CHAPTERS) {
+    for (const [index] of steps.entries()) {
+      await sees(`${title} ${index + 1} of`);
+      const { y, height } = (await page.locator('.stage').boundingBox())!;
+      t.ok(y + height <= 700, `${title} ${index + 1}: the sentence and the picture are on the first screen`);
+      await link('Next').click();
+    }
+    for (const choice of Object.keys(question.choices)) {
+      await button(choice).click();
+      await page.locator('.sentence :is(.right, .wrong)').waitFor();
+      if (await page.locator('.sentence .right').count()) break;
+      await link('Read the question again').click();
+      await page.locator('.sentence .wrong').waitFor({ state: 'detached' });
+    }
+    await page.getByRole('link', { name: /Next chapter|On to the race/ }).click();
+  }
+  await sees('Alice hands one payment');
 });

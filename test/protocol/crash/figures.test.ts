@@ -6,6 +6,8 @@ import t from 'tap';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { mainsOf, membersMin, type Protocol, protocols, quorumsOf } from '../../../protocol/base/modes.ts';
 import { fastQuorum } from '../../../protocol/base/quorum.ts';
+import { play } from '../../../sim/play/play.ts';
+import { countsAt, raceScript } from '../../../sim/play/race.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster, calm } from '../../../sim/world/cluster.ts';
 
@@ -122,6 +124,17 @@ t.test('docs/explain/protocols.md says what the simulator measures', async (t) =
   if (process.env.FAMILY_PAGE === 'write') writeFileSync(page, written.slice(0, from) + table + written.slice(to));
   else t.equal(written.slice(from, to), table, 'FAMILY_PAGE=write puts them there');
   t.match(head[0], /message delays/);
+});
+
+t.test('the race of the playground counts what the table says', async (t) => {
+  for (const protocol of protocols) {
+    const cells = new RegExp(`^\\| \`${protocol}\` \\| \\d.*`, 'm').exec(readFileSync(page, 'utf8'))![0].split('|');
+    const [delays, writes, messages] = [6, 7, 9].map((column) => Number(cells[column]));
+    const run = play(raceScript('well', protocol));
+    // The table counts the messages from the leader on.
+    const forwarded = Number(!['basic-paxos', 'fast-paxos'].includes(protocol));
+    t.has(countsAt(run, run.ms), { delays, writes, messages: messages! + forwarded }, protocol);
+  }
 });
 
 t.test('CHP-1: an auxiliary receives no message of a decision while the mains are healthy', async (t) => {

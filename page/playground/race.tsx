@@ -1,0 +1,103 @@
+// The race: the same payment under all six protocols, side by side.
+
+import { useMemo } from 'preact/hooks';
+import type { Protocol } from '../../protocol/base/modes.ts';
+import { walletsAt } from '../../sim/play/moment.ts';
+import { play, type Run } from '../../sim/play/play.ts';
+import { countsAt, HEATS, type Heat, raceScript } from '../../sim/play/race.ts';
+import { PROTOCOL_TITLES } from '../../sim/play/scenes.ts';
+import { scriptText } from '../../sim/play/script.ts';
+import { Controls, useClock } from './clock.tsx';
+import { Stage } from './stage.tsx';
+import type { PlaygroundVisit } from './visit.ts';
+
+const HEAT_WORDS: Readonly<Record<Heat, { title: string; text: string; to: number }>> = {
+  well: {
+    title: 'All is well',
+    text: 'Alice hands one payment to node-1, which does not lead. Each network is sized for two faults.',
+    to: 440,
+  },
+  dead: {
+    title: 'A dead leader',
+    text: 'The same payment, but node-0 dies at that moment. A protocol that needs its leader must wait for a timer.',
+    to: 1_700,
+  },
+  liar: {
+    title: 'A liar',
+    text: 'Alice hands the payment to node-0, which leads and lies: it shows two replicas “pay Eve”.',
+    to: 1_700,
+  },
+};
+
+const TOLERATES: Readonly<Record<Protocol, string>> = {
+  'basic-paxos': '2 of 5 may crash; proposers can duel',
+  'multi-paxos': '2 of 5 may crash',
+  raft: '2 of 5 may crash',
+  'cheap-paxos': '2 of 5 may crash, but not every working main',
+  'fast-paxos': '2 of 5 may crash; fast only while 4 run',
+  pbft: '2 of 7 may crash or lie',
+};
+
+export function Race({ visit }: { visit: PlaygroundVisit }) {
+  const heat = HEATS.find((each) => each === visit.path[1]) ?? 'well';
+  const protocols = Object.keys(PROTOCOL_TITLES) as Protocol[];
+  const runs = useMemo(() => protocols.map((protocol) => play(raceScript(heat, protocol))), [heat]);
+  const clock = useClock(useMemo(() => ({ from: 80, to: HEAT_WORDS[heat].to, at: 80, plays: true }), [visit]));
+  return (
+    <>
+      <nav class="chapters named" aria-label="Heats">
+        {HEATS.map((each) => (
+          <a key={each} href={`#playground/race/${each}`} aria-current={each === heat ? 'step' : undefined}>
+            {HEAT_WORDS[each].title}
+          </a>
+        ))}
+      </nav>
+      <h1 class="heat">{HEAT_WORDS[heat].text}</h1>
+      <Controls {...clock} />
+      <div class="race">
+        {runs.map((run) => (
+          <Lane key={run.script.protocol} run={run} heat={heat} at={Math.min(run.ms, clock.at)} />
+        ))}
+      </div>
+      <p class="soft small">
+        A message takes 50 ms here, a synced write 10 ms, and a timer 900 ms. Delays and writes are those in sequence,
+        until Alice’s replica has decided. Heartbeats and repeats are not counted.
+      </p>
+    </>
+  );
+}
+
+function Lane({ run, heat, at }: { run: Run; heat: Heat; at: number }) {
+  const { protocol } = run.script;
+  const { ms, isDone, delays, writes, messages } = countsAt(run, at);
+  const paid = walletsAt(run, at)
+    .filter(({ state }) => state === 'paid')
+    .map(({ owner }) => owner);
+  const result =
+    paid.length > 1
+      ? 'Forked: both are paid'
+      : heat === 'liar' && paid[0]
+        ? `Only ${paid[0]} is paid`
+        : isDone
+          ? `Decided after ${ms} ms`
+          : `${ms} ms`;
+  const counts = heat === 'well' ? { delays, 'synced writes': writes, messages } : { messages };
+  return (
+    <section class={paid.length > 1 ? 'sheet unsafe' : 'sheet'} aria-label={PROTOCOL_TITLES[protocol]}>
+      <h2>
+        <a href={`#playground/scenes?${scriptText(run.script)}`}>{PROTOCOL_TITLES[protocol]}</a>
+      </h2>
+      <Stage run={run} at={at} view="small" />
+      <p class={isDone || paid.length > 0 ? 'do' : 'do soft'}>{result}</p>
+      <dl>
+        {Object.entries(counts).map(([name, value]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+          </div>
+        ))}
+      </dl>
+      <p class="soft small">{TOLERATES[protocol]}</p>
+    </section>
+  );
+}

@@ -1,0 +1,27 @@
+// The address of the playground holds the run and its moment, so every run is a link, and the browser's Back button undoes an act.
+
+import { useMemo } from 'preact/hooks';
+import { play, type Run } from '../../sim/play/play.ts';
+import { type Act, SCRIPT_LIMITS, type Script, scriptText } from '../../sim/play/script.ts';
+
+/** One arrival at an address. */
+export interface PlaygroundVisit {
+  /** The parts of the path after `#playground`. */
+  readonly path: readonly string[];
+  /** The run in the address, if there is one. */
+  readonly script: Script | null;
+  readonly at: number | null;
+  /** False for a link, which opens at its moment and waits. */
+  readonly plays: boolean;
+  /** Stays on this page, with another run. */
+  load(script: Script, at?: number, plays?: boolean): void;
+}
+
+/** Adds the acts, and lets the run go on for at least `ms` after them. */
+export const withActs = (script: Script, acts: readonly Act[], ms = 0): Script => ({
+  ...script,
+  acts: [...script.acts, ...acts].sort((a, b) => a.at - b.at),
+  ms: Math.min(SCRIPT_LIMITS.ms, Math.max(script.ms, ...acts.map(({ at }) => at + ms))),
+});
+
+export const useRun = (script: Script): Run => useMemo(() => play(script), [scriptText(script)]);

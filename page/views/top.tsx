@@ -1,0 +1,26 @@
+// The bar at the top of the page, with the switch between light and dark.
+
+import type { ComponentChildren } from 'preact';
+
+export function Top({ children }: { children: ComponentChildren }) {
+  const icon = document.querySelector<HTMLLinkElement>('link[rel=icon]')?.href;
+  return (
+    <header class="top">
+      <span class="mark">
+        <img src={icon} alt="" width={16} height={16} />
+        synod
+      </span>
+      {children}
+      <button type="button" aria-label="Switch between light and dark" onClick={switchLook}>
+        <span class="half" />
+      </button>
+    </header>
+  );
+}
+
+function switchLook(): void {
+  const root = document.documentElement;
+  const look =
+    root.getAttribute('data-look') ?? (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light');
+  root.setAttribute('data-look', look === 'dark' ? 'light' : 'dark');
+}

@@ -1,0 +1,222 @@
+// Reads one moment out of a run: what each replica is and has done, what travels, and who is paid. It adds nothing that did not happen.
+
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { hasLeader, isByzantine, quorumsAmong } from '../../protocol/base/modes.ts';
+import { fastQuorum } from '../../protocol/base/quorum.ts';
+import type { ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
+import { blockName, payeeOf } from './payments.ts';
+import { DELAY_MS, type Flight, FRAME_MS, type PlayFrame, type Run } from './play.ts';
+
+/** A timer is shown once a heartbeat is overdue. An auxiliary counts as awake for as long after a vote. */
+const QUIET_MS = 300;
+/** A message of the leader with one of these kinds sets a follower's timer back. */
+const SIGNS_OF_LIFE = ['status', 'pre-prepare', 'new-view', 'accept', 'append-entries'];
+
+export const nameOf = (id: number): string => `node-${id}`;
+export const frameAt = ({ frames }: Run, at: number): PlayFrame => frames[Math.floor(at / FRAME_MS)] ?? frames.at(-1)!;
+export const flightsAt = ({ flights }: Run, at: number) => flights.filter((each) => each.at <= at && at < each.until);
+export const heldIn = ({ names }: Run, hash: Bytes): string => names.get(toHex(hash)) ?? 'a block';
+
+export interface ReplicaMoment {
+  /** In the words of the protocol's paper. */
+  readonly role: string;
+  readonly state: string;
+  /** What the block holds that the replica votes on, or else its last decided one. */
+  readonly block: string;
+  readonly isDecided: boolean;
+  readonly prepares: readonly number[];
+  readonly commits: readonly number[];
+  /** The part of the timeout that is left, from 1 to 0. Null while the leader is heard. */
+  readonly timer: number | null;
+}
+
+export function replicaAt(run: Run, id: number, at: number): ReplicaMoment {
+  const { protocol } = run.script;
+  const { replicas, stolen, members } = frameAt(run, at);
+  const none = { state: '', block: '', isDecided: false, prepares: [], commits: [], timer: null };
+  const replica = replicas[id];
+  if (!replica) return { ...none, role: 'down' };
+  const { phase, primary, height, timeoutMs, waits } = replica.explanation;
+  const { quorum } = quorumsAmong(protocol, members);
+  const decided = run.decisions.findLast((each) => each.id === id && each.at <= at && each.height <= height + 1);
+  const voted = run.pledges.findLast((each) => each.id === id && each.at <= at && pledgeWords(run, each.pledge));
+  const { candidates } = replica.next;
+  const isFresh = decided === undefined || decided.height <= height;
+  const candidate = isFresh ? (candidates.find(({ accepted }) => accepted) ?? candidates[0]) : undefined;
+  const isDecided =
+    candidate === undefined && decided !== undefined && decided.at > 0 && decided.at >= (voted?.at ?? 0);
+  const { prepares = [], commits = isDecided ? decided.commits : [] } = candidate ?? {};
+  const leads = hasLeader(run.script) && primary === id && phase !== 'view-change';
+  const waitsFor = (...kinds: string[]) => waits.some(({ what }) => kinds.includes(what));
+
+  if (protocol === 'cheap-paxos' && id >= quorum) {
+    const isAwake = voted !== undefined && voted.at > Math.max(0, at - QUIET_MS);
+    return { ...none, role: 'auxiliary', state: isAwake ? pledgeWords(run, voted.pledge) : 'asleep' };
+  }
+  const proposes = waitsFor('phase-1', 'promise', 'vote') || (protocol === 'basic-paxos' && waitsFor('commit'));
+  const role = {
+    pbft: leads ? 'primary' : 'backup',
+    raft: leads ? 'leader' : proposes ? 'candidate' : 'follower',
+    'basic-paxos': proposes ? 'proposer' : isDecided ? 'learner' : 'acceptor',
+    'multi-paxos': leads ? 'leader' : proposes ? 'proposer' : 'acceptor',
+    'cheap-paxos': leads ? 'leader' : 'main',
+    'fast-paxos': leads ? 'coordinator' : 'acceptor',
+  }[protocol];
+  const heard = run.flights.findLast(
+    ({ from, to, until, lost, signed }) =>
+      from === primary && to === id && until <= at && !lost && SIGNS_OF_LIFE.includes(signed.message.kind),
+  );
+  const silentMs = hasLeader(run.script) && !leads && phase !== 'view-change' ? at - (heard?.until ?? 0) : 0;
+  const timer = silentMs > QUIET_MS ? Math.max(0, 1 - silentMs / timeoutMs) : null;
+
+  let state = voted && (voted.at > 0 || !isByzantine(protocol)) ? pledgeWords(run, voted.pledge) : '';
+  if (isByzantine(protocol) && candidate && phase !== 'view-change')
+    state = commits.length > 0 ? `${commits.length} of ${quorum} commits` : `${prepares.length} of ${quorum} prepares`;
+  if (isDecided) state = { pbft: 'decided', raft: 'committed' }[protocol as string] ?? 'learned';
+  if (timer !== null) state = `timer: ${((timer * timeoutMs) / 1000).toFixed(1)} s`;
+  else if (phase === 'view-change' && !isByzantine(protocol) && !proposes && (voted?.at ?? 0) < at - QUIET_MS)
+    state = hasLeader(run.script) ? 'no leader' : 'no majority';
+  if (phase === 'quarantine') state = 'may not vote yet';
+  if (protocol === 'raft') state = `term ${termAt(run, id, at)}${state && `, ${state}`}`;
+  // A learner that has only heard of a value does not know what it holds.
+  const block = candidate?.accepted ? heldIn(run, candidate.hash) : isDecided ? decided.name : '';
+  return { role: stolen.includes(id) ? `lying ${role}` : role, state, block, isDecided, prepares, commits, timer };
+}
+
+function termAt({ pledges }: Run, id: number, at: number): number {
+  const terms = pledges.flatMap((each) =>
+    each.id === id && each.at <= at && 'term' in each.pledge ? each.pledge.term : [],
+  );
+  return terms.at(-1) ?? 0;
+}
+
+/** Returns '' for a vote that the picture leaves out. */
+function pledgeWords({ script }: Run, pledge: ReplicaPledge): string {
+  if (pledge.kind === 'promise') return script.protocol === 'fast-paxos' ? 'ready' : `promised ${pledge.ballot}`;
+  if (pledge.kind === 'accepted') return `accepted in ballot ${pledge.ballot}`;
+  if (pledge.kind === 'view-change') return `asks for view ${pledge.view}`;
+  const words = { 'fast-accepted': 'accepted', configured: 'noted the mains', vote: 'voted', appended: 'stored' };
+  return words[pledge.kind as keyof typeof words] ?? '';
+}
+
+export interface MessageLook {
+  /**
+   * A `first` vote is a prepare of PBFT. `aside` is a view-change to another replica than the next primary.
+   * `minor` is for heartbeats, repeats and requests for copies.
+   */
+  readonly shape: 'label' | 'first' | 'vote' | 'aside' | 'minor';
+  readonly label: string;
+  /** The signers of the certificate that the message carries. */
+  readonly seals: readonly number[];
+  readonly isInvented: boolean;
+}
+
+export function lookOf(run: Run, { signed: { message }, isRepeat, to, at }: Flight): MessageLook {
+  const plain = (shape: MessageLook['shape']) => ({ shape, label: '', seals: [], isInvented: false });
+  const labelled = (label: string, hash?: Bytes, seals: readonly { replica: number }[] = []): MessageLook => ({
+    ...{ shape: 'label', label, seals: seals.map(({ replica }) => replica) },
+    isInvented: hash !== undefined && run.invented.has(toHex(hash)),
+  });
+  // A crowded picture has room for the payment alone.
+  const proposal = (verb: string, hash: Bytes) => labelled(`${run.script.n > 4 ? '' : verb}${heldIn(run, hash)}`, hash);
+  if (isRepeat) return plain('minor');
+  if (message.kind === 'view-change' && to !== message.view % frameAt(run, at).members) return plain('aside');
+  switch (message.kind) {
+    case 'forward':
+      return labelled(blockName(message));
+    case 'paxos-prepare':
+      return labelled(`prepare ${message.ballot}`);
+    case 'promise':
+      return labelled(
+        [`promise ${message.ballot}`, ...message.accepted.slice(0, 1).map(({ hash }) => heldIn(run, hash))].join(
+          ', had ',
+        ),
+      );
+    case 'reject':
+      return labelled(`no: promised ${message.ballot}`);
+    case 'accept':
+      return proposal(`accept ${message.ballot}: `, message.value.hash);
+    case 'fast-accept':
+      return proposal('', message.value.hash);
+    case 'configure':
+      return labelled(`mains: ${message.members.map(nameOf).join(', ')}`);
+    case 'request-vote':
+      return labelled(`elect me, term ${message.term}`);
+    case 'vote':
+      return labelled('vote');
+    case 'append-entries':
+      return message.entry === null ? labelled('committed') : proposal('append ', message.entry.value.hash);
+    case 'blocks':
+      return message.blocks[0] ? labelled(`copy of ${blockName(message.blocks[0].block)}`) : plain('minor');
+    case 'pre-prepare':
+      return proposal('', message.block.hash);
+    case 'view-change':
+    case 'new-view': {
+      const asked = message.kind === 'new-view' ? message.viewChanges.map((each) => each.message) : [message];
+      const [latest] = asked
+        .flatMap(({ prepared }) => prepared ?? [])
+        .sort((a, b) => b.view - a.view || b.height - a.height);
+      if (latest === undefined) return labelled(`view ${message.view}`);
+      return labelled(
+        `${message.kind === 'new-view' ? 'keep ' : ''}${heldIn(run, latest.hash)}`,
+        latest.hash,
+        latest.signatures,
+      );
+    }
+    default:
+      if (message.kind === 'prepare') return plain('first');
+      return plain(
+        ['commit', 'accepted', 'fast-accepted', 'appended', 'configured'].includes(message.kind) ? 'vote' : 'minor',
+      );
+  }
+}
+
+export interface Wallet {
+  readonly owner: string;
+  /** `refused` means that the coin went to the other owner first. */
+  readonly state: 'waiting' | 'paid' | 'refused';
+}
+
+export const WALLET_WORDS = { waiting: 'waiting', paid: '✓ paid', refused: 'not paid' } as const;
+
+/**
+ * Returns the wallet that waits for the latest coin, and that of Eve if the coin is spent twice. A contested coin stays in view.
+ * A wallet believes any replica's chain, except that of a liar in PBFT: such a replica cannot show a certificate for an invented block.
+ */
+export function walletsAt(run: Run, at: number, among: (id: number) => boolean = () => true): Wallet[] {
+  const decisions = run.decisions.filter(
+    (each) => each.at <= at && among(each.id) && !(each.isLiar && isByzantine(run.script.protocol)),
+  );
+  const known = [...run.handovers.filter((each) => each.at <= at), ...run.doubles.filter((each) => each.at <= at)];
+  const contested = known.filter(({ name }) => name === 'pay Eve').map(({ coin }) => coin ?? 0);
+  const coin = Math.max(0, ...(contested.length > 0 ? contested : known.map((each) => each.coin ?? 0)));
+  const winners = new Map<number, string>();
+  for (const { id, payments } of decisions)
+    for (const each of payments) if (each.coin === coin && !winners.has(id)) winners.set(id, each.name);
+  return [payeeOf(coin), ...(contested.length > 0 ? ['Eve'] : [])].map((owner) => ({
+    owner,
+    state: [...winners.values()].includes(`pay ${owner}`) ? 'paid' : winners.size > 0 ? 'refused' : 'waiting',
+  }));
+}
+
+/** Returns the voters for each value in the first round of the first slot, and the number that a value needs. */
+export function tallyAt(run: Run, at: number): { readonly need: number; readonly votes: Map<string, number[]> } {
+  const { protocol, n } = run.script;
+  const { stolen } = frameAt(run, at);
+  const votes = new Map<string, number[]>();
+  const counted = isByzantine(protocol) ? 'prepare' : protocol === 'fast-paxos' ? 'fast-accepted' : 'accepted';
+  for (const { from, to, at: sentAt, signed } of run.flights) {
+    const { message } = signed;
+    // The thief rewrites what a victim tells a liar.
+    if (sentAt > at || (stolen.includes(to) && !stolen.includes(from))) continue;
+    const block = message.kind === 'pre-prepare' ? { ...message.block.header, hash: message.block.hash } : null;
+    const vote = block ?? (message.kind !== counted ? null : 'places' in message ? message.places[0] : message);
+    if (!vote || !('hash' in vote) || ('slot' in vote ? vote.slot : vote.height) !== 1) continue;
+    const name = heldIn(run, vote.hash);
+    votes.set(name, [...new Set([...(votes.get(name) ?? []), from])]);
+  }
+  return { need: protocol === 'fast-paxos' ? fastQuorum(n) : quorumsAmong(protocol, n).quorum, votes };
+}
+
+export const handoversAt = ({ handovers }: Run, at: number) =>
+  handovers.filter((each) => each.at <= at && at < each.at + DELAY_MS);

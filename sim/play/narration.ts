@@ -1,0 +1,87 @@
+// Says in one sentence what happens at a moment of a run, in the words of the protocol's paper.
+
+import { hasLeader, isByzantine, type Protocol } from '../../protocol/base/modes.ts';
+import { flightsAt, frameAt, handoversAt, heldIn, lookOf, nameOf, replicaAt, walletsAt } from './moment.ts';
+import { type Flight, outcomeWords, type Run, WRITE_MS } from './play.ts';
+
+/** A sentence stays while the receivers write, so that it does not flicker. */
+const LINGER_MS = WRITE_MS + 1;
+const DECIDED: Partial<Record<Protocol, string>> = { pbft: 'decided', raft: 'committed' };
+
+export const isBrokenAt = (run: Run, at: number): boolean =>
+  at >= run.ms && (run.fork !== null || run.failure !== null);
+
+export function narrationAt(run: Run, at: number): string {
+  if (isBrokenAt(run, at)) return outcomeWords(run);
+  const flights = [...flightsAt(run, at - LINGER_MS), ...flightsAt(run, at)].filter((each) => !each.isRepeat);
+  const lie = flights.find((each) => lookOf(run, each).isInvented);
+  if (lie && lookOf(run, lie).seals.length === 0)
+    return `${nameOf(lie.from)} lies: it shows ${nameOf(lie.to)} “pay Eve” in place of the real payment.`;
+  const decided = run.decisions.find((each) => each.payments.length > 0 && each.at <= at && at < each.at + LINGER_MS);
+  if (decided) return `“${decided.name}” is ${DECIDED[run.script.protocol] ?? 'chosen'}, and goes into the log.`;
+  // A proposal says more than the votes that travel beside it.
+  const labelled = flights.filter((each) => lookOf(run, each).shape === 'label');
+  const told = [...flights, ...labelled].map((each) => flightWords(run, each)).findLast((words) => words !== null);
+  if (told !== undefined) return told;
+  const [handed] = handoversAt(run, at);
+  if (handed !== undefined)
+    return `${handed.coin === null ? 'The operators hand' : 'Alice hands'} “${handed.name}” to ${nameOf(handed.to)}.`;
+  const { replicas } = frameAt(run, at);
+  if (replicas.some((_, id) => replicaAt(run, id, at).timer !== null))
+    return `The ${isByzantine(run.script.protocol) ? 'primary' : 'leader'} is silent, and timers run out.`;
+  const running = replicas.filter((each) => each !== null);
+  if (run.transactions.some((each) => each.at <= at && (each.doneAt ?? Number.POSITIVE_INFINITY) > at)) {
+    const isLeaderless = hasLeader(run.script) && running.every((each) => each.explanation.phase === 'view-change');
+    return `A payment waits. ${running.length} of ${replicas.length} replicas run${isLeaderless ? ', and none of them leads' : ''}.`;
+  }
+  const [first] = walletsAt(run, at).filter(({ state }) => state === 'paid');
+  return first === undefined ? 'The replicas wait for a payment.' : `${first.owner} is paid.`;
+}
+
+function flightWords(run: Run, { from, signed: { message } }: Flight): string | null {
+  const [sender, isFast] = [nameOf(from), run.script.protocol === 'fast-paxos'];
+  switch (message.kind) {
+    case 'forward':
+      return `${sender} passes the payment on to the ${isByzantine(run.script.protocol) ? 'primary' : 'leader'}.`;
+    case 'paxos-prepare':
+      return `Phase 1: the proposer ${sender} asks the acceptors for promises, in ballot ${message.ballot}.`;
+    case 'promise':
+      return `Phase 1: an acceptor promises to accept nothing below ballot ${message.ballot}, and reports what it has accepted.`;
+    case 'reject':
+      return `An acceptor refuses, because it has promised ballot ${message.ballot}.`;
+    case 'accept':
+      return `${isFast ? 'In a classic round, the coordinator' : 'Phase 2:'} ${sender} asks the acceptors to accept “${heldIn(run, message.value.hash)}”.`;
+    case 'fast-accept':
+      return `In the fast round, ${sender} sends “${heldIn(run, message.value.hash)}” straight to the acceptors.`;
+    case 'accepted':
+    case 'fast-accepted':
+      return 'Acceptors tell the learners what they have accepted.';
+    case 'configure':
+    case 'configured':
+      return 'The leader has the replicas note which mains work from now on.';
+    case 'request-vote':
+      return `${sender} is a candidate in term ${message.term}, and asks for votes.`;
+    case 'vote':
+      return `A follower votes for ${nameOf(message.candidate)} in term ${message.term}.`;
+    case 'append-entries':
+      return message.entry === null
+        ? 'The leader tells its followers how far the log is committed.'
+        : `The leader of term ${message.term} appends “${heldIn(run, message.entry.value.hash)}” to the followers’ logs.`;
+    case 'appended':
+      return 'Followers confirm that their logs match the leader’s.';
+    case 'blocks':
+      return `${sender} sends decided blocks to a replica that lacks them.`;
+    case 'pre-prepare':
+      return `The primary ${sender} proposes “${heldIn(run, message.block.hash)}”.`;
+    case 'prepare':
+      return 'First vote: each replica signs the block that it was shown.';
+    case 'commit':
+      return 'Second vote: replicas that hold a certificate say so.';
+    case 'view-change':
+      return `Replicas ask for view ${message.view}, each with its latest certificate.`;
+    case 'new-view':
+      return `${sender} opens view ${message.view}, and goes on from the latest certificate.`;
+    default:
+      return null;
+  }
+}
