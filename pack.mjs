@@ -53,6 +53,7 @@ try {
       'README.md',
       'CHANGELOG.md',
       'SECURITY.md',
+      'dist/playground.html',
       ...['dist/commit'].filter(existsSync),
       // The scripts and the files for containers work only at the top of a release folder.
       ...filesIn('deploy').filter((path) => !/(\.sh|\.mjs|Dockerfile|compose\.yaml)$|\bhelm\b/.test(path)),

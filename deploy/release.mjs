@@ -33,6 +33,7 @@ for (const [to, from] of Object.entries({
   'node/node': node.path,
   'node/LICENSE': node.license,
   'lib/dist/www/LICENSE.preact': 'node_modules/preact/LICENSE',
+  'playground.html': 'dist/playground.html',
   'bin/synod': 'deploy/synod.sh',
   'install.sh': 'deploy/install.sh',
   'synod.service': 'deploy/synod.service',
@@ -50,7 +51,8 @@ writeChecksums(folder, files);
 // The archive records nothing about the user or the time of the build.
 const neutral = ['--sort=name', '--owner=0', '--group=0', '--numeric-owner', '--mode=u+w,go=rX', '--mtime=@946684800'];
 run('tar', ...neutral, '-I', 'gzip -1', '-cf', `${folder}.tar.gz`, '-C', destination, name);
-writeChecksums(destination, [...tarballs, `${name}.tar.gz`]);
+fs.copyFileSync('dist/playground.html', join(destination, 'playground.html'));
+writeChecksums(destination, [...tarballs, `${name}.tar.gz`, 'playground.html']);
 console.log(folder);
 
 /** Returns the facts about a Node program. Exits if other hosts could not run synod with a copy of it. */
