@@ -20,9 +20,16 @@ t.test('the README names the version of the package', async (t) => {
   t.match(readme, `Version ${JSON.parse(read('package.json')).version}:`);
 });
 
-t.test('the simulator draws the picture of the README', async (t) => {
+t.test('the simulator draws the moving picture of the README', async (t) => {
+  const script = /--svg --script '(.*)'/.exec(read('docs/learn/playground.md'))![1]!;
+  const { stdout } = await synod(['sim', '--svg', '--script', script]);
+  t.match(readme, '(docs/liar.svg)');
+  t.equal(read('docs/liar.svg'), stdout, 'docs/learn/playground.md has the command that redraws it');
+  for (const part of ['<animateMotion', 'node-0 lies', '✓ paid']) t.match(stdout, part);
+});
+
+t.test('the simulator draws the picture of a failover', async (t) => {
   const { stdout } = await synod(['sim', '--svg']);
-  t.match(readme, '(docs/failover.svg)');
   t.equal(read('docs/failover.svg'), stdout, 'to redraw it: synod sim --svg > docs/failover.svg');
   t.equal(
     [...stdout.matchAll(/class="kind">([^<]+)/g)].map(([, kind]) => kind).join(' '),

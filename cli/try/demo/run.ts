@@ -220,6 +220,7 @@ Try, in another terminal:
   npx synod why --network ${directory}
   npx synod submit --network ${directory} "pay 5 to bob"
   npx synod follow --network ${directory} --from newest
+  npm run playground    # learn how it works, in your browser
 Ctrl-C ends it.`);
 }
 
