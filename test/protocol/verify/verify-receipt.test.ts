@@ -227,12 +227,15 @@ t.test('[WIRE-26] no file is made from a receipt without a header, or for other 
   t.equal(cut(receiptAt(2)), 'receipt-range');
 });
 
-t.test('[WIRE-40] a receipt has exactly the epoch proofs up to its epoch, in order, or none', async (t) => {
+t.test('[WIRE-40] a receipt has the last epoch proofs up to its epoch, in order, or none', async (t) => {
   const file = fileAt(8);
   const withProofs = (...links: Bytes[]) => ({ ...file, epochs: links.map(toHex) });
   t.equal(checkFile(file), 'ok');
   t.equal(checkFile({ ...file, epochs: undefined }, link1, link2), 'ok');
-  t.equal(checkFile(withProofs(link1), link1, link2), 'receipt-malformed');
+  t.equal(checkFile(withProofs(link2), link1), 'ok');
+  t.not(checkFile(withProofs(link2)), 'ok');
+  t.equal(checkFile(withProofs(link1), link1, link2), 'certificate-epoch');
+  t.equal(checkFile(withProofs(link1, link1, link2)), 'receipt-malformed');
   t.equal(checkFile(withProofs(link2, link1), link1, link2), 'certificate-epoch');
   t.equal(codeOf(verifyTransactionReceipt(JSON.stringify(file), { genesis, crypto: native })), 'certificate-epoch');
 });
