@@ -4,7 +4,7 @@ import { useLayoutEffect, useState } from 'preact/hooks';
 import { WRITE_MS } from '../../sim/play/play.ts';
 
 /** How many times slower than real time. */
-const SLOWDOWNS = [40, 20, 10, 4, 1];
+const SLOWDOWNS = [40, 20, 10, 4, 2, 1];
 const WATCH_MS_MAX = 9_000;
 
 /** The part of a run that can be watched. A new object starts the clock anew. */

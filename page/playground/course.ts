@@ -1,7 +1,7 @@
 // The course. Each step plays a part of a real run, and test/sim/course.test.ts checks that the part shows what the step says.
 // A run is written as its protocol, its number of replicas and its acts, as in a link (docs/learn/playground.md).
 
-import { walletsAt } from '../../sim/play/moment.ts';
+import { isPaid, tallyAt } from '../../sim/play/moment.ts';
 import type { Run } from '../../sim/play/play.ts';
 
 export interface CourseStep {
@@ -18,6 +18,7 @@ export interface CourseQuestion extends CourseStep {
   readonly choices: Readonly<Record<string, string>>;
   isSolved(run: Run): boolean;
   readonly right: string;
+  /** Explains the wrong choices, but not what the visitor may do in the picture. */
   readonly wrong: string;
 }
 
@@ -35,8 +36,7 @@ const step = (run: string, from: number, to: number, text: string, view?: Course
   ...{ run, span: [from, to], text },
   ...(view && { view }),
 });
-const isPaid = (run: Run, name: string) =>
-  walletsAt(run, run.ms).some(({ owner, state }) => owner === name && state === 'paid');
+const deadIn = ({ frames }: Run) => frames.at(-1)!.replicas.flatMap((each, id) => (each ? [] : id));
 const sends = ({ flights }: Run, kind: string) => flights.filter(({ signed }) => signed.message.kind === kind);
 
 const twice = 'multi-paxos 3 100.pay.0_400.double.0';
@@ -90,7 +90,7 @@ export const CHAPTERS: readonly Chapter[] = [
     question: {
       ...step('multi-paxos 3 100.pay.0', 40, 1_000, 'How many replicas must die so that Bob is not paid? Try it.'),
       choices: { 'Kill one': '40.kill.2', 'Kill two': '40.kill.1_40.kill.2' },
-      isSolved: (run) => !isPaid(run, 'Bob'),
+      isSolved: (run) => !isPaid(run, 'Bob') && deadIn(run).length > 1,
       right:
         'A decision needs a **majority**: two of three. Any two majorities share a replica, and all of Paxos rests on that.',
       wrong: 'Bob is paid. Two of three replicas are enough.',
@@ -124,7 +124,7 @@ export const CHAPTERS: readonly Chapter[] = [
         basic,
         296,
         390,
-        'Once a majority has accepted it, the value is **chosen**. Every replica is a **learner** too: it counts the acceptances, and writes the value into its log.',
+        'Once a majority has accepted it in one ballot, the value is **chosen**. Every replica is a **learner** too: it counts the acceptances, and writes the value into its log.',
         'tally',
       ),
       step(
@@ -144,7 +144,7 @@ export const CHAPTERS: readonly Chapter[] = [
         takeOver,
         700,
         796,
-        'That value may have been chosen, so node-2 must **take it over**. It proposes “pay Bob” instead of its own value. Bob keeps his coin.',
+        'That value may be chosen, so node-2 must **take it over**: it proposes “pay Bob”, and Bob keeps his coin. If reports differ, the highest ballot’s value wins.',
       ),
       step(
         duel,
@@ -167,10 +167,10 @@ export const CHAPTERS: readonly Chapter[] = [
         'node-0 proposes “pay Bob”, and later node-2 proposes “pay Eve”. Kill node-0 so that Eve gets the coin.',
       ),
       choices: { 'Before phase 2': '260.kill.0', 'In phase 2': '300.kill.0' },
-      isSolved: (run) => isPaid(run, 'Eve'),
+      isSolved: (run) => isPaid(run, 'Eve') && !isPaid(run, 'Bob') && deadIn(run).includes(0),
       right:
         'A promise binds an acceptor to a number, not to a value. Nothing was accepted, so the next proposer was free.',
-      wrong: 'Bob is paid. Once a majority has accepted a value, no later ballot can choose another.',
+      wrong: 'Bob is paid. Once a value is chosen, no later ballot can choose another.',
     },
   },
   {
@@ -189,7 +189,7 @@ export const CHAPTERS: readonly Chapter[] = [
         multi,
         380,
         580,
-        'The next payment too. That is the gain: two message delays instead of four, and no duels.',
+        'So does the next coin, for Cy. That is the gain: a payment waits for two messages in a row, two **delays**, instead of four. And there are no duels.',
       ),
       step(
         multi,
@@ -201,7 +201,7 @@ export const CHAPTERS: readonly Chapter[] = [
         multi,
         1_740,
         1_880,
-        'Then node-1 runs phase 1 with a higher ballot, and takes over whatever was accepted. If two replicas think that they lead, that is only a duel: safe, but slow.',
+        'Then node-1 runs phase 1 with a higher ballot, and takes over each slot’s newest value. If two replicas think that they lead, that is only a duel: safe, but slow.',
       ),
       step(
         multi,
@@ -245,7 +245,7 @@ export const CHAPTERS: readonly Chapter[] = [
         raft,
         176,
         330,
-        'A follower takes an entry only if it has all earlier ones. When a majority has stored the entry, it is **committed**.',
+        'A follower takes an entry only if it has all earlier ones. An entry that this leader made is **committed** once a majority has stored it.',
       ),
       step(
         raft,
@@ -263,7 +263,7 @@ export const CHAPTERS: readonly Chapter[] = [
         raft,
         1_886,
         2_140,
-        'Each server votes once in a term, and only for a log that is as up to date as its own. So the winner has every committed entry, and need take over nothing. It begins with an empty entry.',
+        'A server votes once in a term, and never for a log behind its own: by last term, then by length. So the winner has every committed entry. It adds an empty one, which commits all before it.',
       ),
     ],
     question: {
@@ -297,12 +297,17 @@ export const CHAPTERS: readonly Chapter[] = [
         496,
         'A main dies. The leader needs a majority again, so it wakes the auxiliary, with a new ballot.',
       ),
-      step(cheap, 496, 556, 'Together they note that node-0 is now the only working main.'),
+      step(
+        cheap,
+        496,
+        556,
+        'This majority notes that node-0 is now the only working main. So any later leader must ask node-0 what was decided.',
+      ),
       step(
         cheap,
         600,
         1_000,
-        'The auxiliary goes back to sleep, and node-0 decides alone. Only its disk knows that Cy is paid.',
+        'That makes it safe for node-0 to decide alone, and the auxiliary goes back to sleep. Only its disk knows that Cy is paid.',
       ),
       step(
         cheap,
@@ -322,9 +327,8 @@ export const CHAPTERS: readonly Chapter[] = [
         'Swap them at once': '1000.start.1_1000.kill.0',
         'Start node-1 first': '1000.start.1_2700.kill.0',
       },
-      isSolved: (run) => isPaid(run, 'Di') && run.frames.at(-1)?.replicas[0] === null,
-      right:
-        'node-1 caught up, and was noted as a main again. Cheap Paxos survives failures that come one after another.',
+      isSolved: (run) => isPaid(run, 'Di') && deadIn(run).includes(0),
+      right: 'node-1 caught up, and was noted as a main again. Mains may fail in turn, while one working main is left.',
       wrong: 'That did not work. node-0 must be off, and must first have taken node-1 back as a main.',
     },
   },
@@ -338,7 +342,7 @@ export const CHAPTERS: readonly Chapter[] = [
         'multi-paxos 5 100.pay.1',
         80,
         320,
-        'A leader is a detour. Under Multi-Paxos, node-1 must pass Alice’s payment to the leader first. That makes three message delays.',
+        'A leader is a detour. Under Multi-Paxos, node-1 must pass Alice’s payment to the leader first. That makes three delays.',
       ),
       step(
         'fast-paxos 5 100.pay.1',
@@ -350,7 +354,7 @@ export const CHAPTERS: readonly Chapter[] = [
         'fast-paxos 5 100.pay.1',
         176,
         280,
-        'The gain: two delays instead of three. The first price: a **fast quorum** is four of five, where a majority was three.',
+        'The gain: two delays instead of three. The first price: a value needs a **fast quorum**, four votes of five, where a majority was three.',
         'tally',
       ),
       step(
@@ -364,7 +368,7 @@ export const CHAPTERS: readonly Chapter[] = [
         collision,
         236,
         290,
-        'The coordinator must settle that in a classic round, at two more delays. The large quorum makes that safe: among any three acceptors, a value that has won would be ahead.',
+        'The coordinator must settle that with a normal phase 2, at two more delays. The large quorum makes that safe: among any three acceptors, a value that has won would be ahead.',
         'tally',
       ),
     ],
@@ -377,9 +381,9 @@ export const CHAPTERS: readonly Chapter[] = [
         'tally',
       ),
       choices: { 'At the same moment': '100.double.3', 'A little later': '300.double.3' },
-      isSolved: (run) => sends(run, 'accepted').length > 0,
+      isSolved: (run) => sends(run, 'accepted').length > 0 && tallyAt(run, run.ms).votes.size > 1,
       right:
-        'Three votes against two, so the coordinator stepped in. Fast Paxos is fast only while payments rarely meet.',
+        'Neither value had four votes, so the coordinator stepped in. Fast Paxos is fast only while payments rarely meet.',
       wrong: 'No collision: one value had its fast quorum, and the other took the next slot.',
     },
   },
@@ -413,7 +417,7 @@ export const CHAPTERS: readonly Chapter[] = [
         four,
         236,
         296,
-        'Two blocks need six votes. Three honest replicas vote once and the liar twice: there are only five. Three prepares are a **certificate**, and only one block can get one.',
+        'Two values need six votes. Three honest replicas vote once and the liar twice: there are only five. Three prepares are a **certificate**, and only one of the two can get one.',
         'tally',
       ),
       step(
@@ -426,13 +430,13 @@ export const CHAPTERS: readonly Chapter[] = [
         carried,
         560,
         1_186,
-        'The timers run out, and the backups ask for the next **view**, with the next primary. In this **view change**, each request carries its sender’s latest certificate.',
+        'The timers run out, and the others, the **backups**, ask for the next **view**, with the next primary. In this **view change**, each request carries its sender’s latest certificate.',
       ),
       step(
         carried,
         1_186,
         1_246,
-        'A liar could invent a promise, but not three signatures. The new primary must show three requests, and keep the block of their latest certificate.',
+        'A liar could invent a promise, but not three signatures. The new primary must show three requests, and keep the value of their latest certificate.',
       ),
       step(
         carried,
@@ -446,13 +450,13 @@ export const CHAPTERS: readonly Chapter[] = [
         'pbft 4 0.deceive.3_100.pay.0',
         0,
         500,
-        'node-3 is to be shown “pay Eve”. Steal enough keys to get both Bob and Eve paid.',
+        'node-3 is to be shown “pay Eve”. Make enough replicas lie to get both Bob and Eve paid.',
         'tally',
       ),
-      choices: { 'Steal node-0': '0.steal.0', 'Steal node-0 and node-1': '0.steal.0_0.steal.1' },
+      choices: { 'node-0 lies': '0.steal.0', 'node-0 and node-1 lie': '0.steal.0_0.steal.1' },
       isSolved: (run) => run.fork !== null,
       right:
-        'Two liars vote twice each, and that makes six votes. So f liars need 3f + 1 replicas. Even now, their signatures convict them.',
+        'Four lying votes and two honest ones make six. One liar needs four replicas, two need seven, and f need 3f + 1. Even now, their signatures convict them.',
       wrong: 'No fork. There are still too few votes for two certificates.',
     },
   },

@@ -7,7 +7,7 @@ import { useClock } from './clock.tsx';
 import { CHAPTERS, type Chapter } from './course.ts';
 import { Tally } from './stage.tsx';
 import { Theatre } from './theatre.tsx';
-import { type PlaygroundVisit, useRun, withActs } from './visit.ts';
+import { type PlaygroundVisit, useRun, variantOf, withActs } from './visit.ts';
 
 /** A step goes on for this long after the visitor's own act. */
 const AFTER_ACT_MS = 2_400;
@@ -54,11 +54,16 @@ function Lesson({ chapter, index, visit }: { chapter: Chapter; index: number; vi
   const question = index === chapter.steps.length ? chapter.question : null;
   const { text, run: written, span, view } = question ?? chapter.steps[index]!;
   const own = scriptOf(written, span[1] + FRAME_MS);
-  const run = useRun(visit.script ?? own);
-  const isChanged = visit.script !== null;
+  const changed = variantOf(visit, own);
+  const run = useRun(changed ?? own);
+  const isChanged = changed !== null;
+  const isByHand = run.script.ms > own.ms;
   const showing = useMemo(() => {
-    const [from, to] = [span[0], Math.min(run.ms, isChanged && run.script.ms > own.ms ? run.ms : span[1])];
-    return { from, to, at: visit.at ?? from, plays: isChanged ? visit.plays : question === null };
+    const to = Math.min(run.ms, isByHand ? run.ms : span[1]);
+    const from = Math.min(span[0], to);
+    // The visitor must be able to watch what his act does, but should not wait long for an answer.
+    const slowdown = isByHand ? (question ? 4 : 20) : undefined;
+    return { from, to, at: visit.at ?? from, plays: isChanged ? visit.plays : question === null, slowdown };
   }, [visit]);
   const clock = useClock(showing);
   const page = PAGES.indexOf(addressOf(chapter, index + 1));
@@ -67,7 +72,9 @@ function Lesson({ chapter, index, visit }: { chapter: Chapter; index: number; vi
     <Theatre
       {...{ run, clock }}
       isAlone={view === 'alone' && !isChanged}
-      act={(acts, now) => visit.load(withActs(run.script, acts, question ? 0 : AFTER_ACT_MS), now, true)}
+      act={(acts, now) =>
+        visit.load(withActs({ ...run.script, ms: run.script.ms + FRAME_MS }, acts, AFTER_ACT_MS), now, true)
+      }
     >
       <section class="sheet lesson lead" aria-label="Course">
         <h1>
@@ -79,7 +86,9 @@ function Lesson({ chapter, index, visit }: { chapter: Chapter; index: number; vi
             <Words text={text} />
           ) : (
             <span class={isSolved ? 'right' : 'wrong'}>
-              <Words text={isSolved ? `**Yes.** ${question?.right}` : `**Not yet.** ${question?.wrong}`} />
+              <Words
+                text={isSolved ? `**Yes.** ${question?.right}` : `**Not yet.** ${isByHand ? text : question?.wrong}`}
+              />
             </span>
           )}
         </p>

@@ -1,5 +1,6 @@
 // The levels of the game. A level is won by what really happens in the run.
 
+import { isPaid } from '../../sim/play/moment.ts';
 import type { Run } from '../../sim/play/play.ts';
 import type { Verb } from '../../sim/play/script.ts';
 import { list } from '../format.ts';
@@ -29,12 +30,13 @@ const count = ({ script }: Run, verb: Verb): number => script.acts.filter((each)
 const isStalled = ({ decisions }: Run): boolean => decisions.every(({ payments }) => payments.length === 0);
 const convicted = ({ culprits }: Run): string => list(culprits.map(({ member }) => member.name));
 
-/** True if honest replicas have received two different proposals. */
-function hasShownTwo({ flights, frames }: Run): boolean {
+/** True if honest replicas have received two different proposals for the first slot, in the first view. */
+function hasShownTwo({ flights, frames, ms }: Run): boolean {
   const { stolen } = frames.at(-1)!;
-  const shown = flights.flatMap(({ to, lost, signed: { message } }) =>
-    message.kind === 'pre-prepare' && message.view === 0 && !lost && !stolen.includes(to)
-      ? message.block.header.transactionRoot.join()
+  const arrived = flights.filter(({ to, lost, until }) => !lost && until < ms && !stolen.includes(to));
+  const shown = arrived.flatMap(({ signed: { message } }) =>
+    message.kind === 'pre-prepare' && message.view === 0 && message.block.header.height === 1
+      ? message.block.hash.join()
       : [],
   );
   return new Set(shown).size > 1;
@@ -61,7 +63,7 @@ export const LEVELS: readonly GameLevel[] = [
   fork(
     'raft',
     'Fork Raft',
-    'Get both Bob and Eve paid, with one stolen key.',
+    'A stolen key lets you lie in a replica’s name. Get both Bob and Eve paid, with one key.',
     'raft 3',
     1,
     'Raft believes its leader, so one key is enough.',
@@ -88,13 +90,13 @@ export const LEVELS: readonly GameLevel[] = [
     run: 'pbft 4 100.pay.0',
     ms: 6_000,
     tools: ['kill'],
-    isWon: (run) => isStalled(run) && count(run, 'kill') + count(run, 'forget') <= 1,
+    isWon: (run) => isStalled(run) && count(run, 'kill') + count(run, 'forget') + count(run, 'steal') <= 1,
     words: (run, isWon) =>
       isWon
         ? 'No three replicas all hear each other, so no block gets its commits. PBFT would rather wait than guess.'
-        : isStalled(run)
-          ? 'That took more than one replica.'
-          : 'Bob is paid. After one kill, every remaining connection is needed.',
+        : isPaid(run, 'Bob')
+          ? 'Bob is paid. After one kill, every remaining connection is needed.'
+          : 'That took more than one replica, or another payment.',
   },
   fork(
     'four',

@@ -10,7 +10,7 @@ import { useClock } from './clock.tsx';
 import { LEVELS, TOOL_WORDS } from './levels.ts';
 import { verdictOf } from './reading.ts';
 import { Theatre } from './theatre.tsx';
-import { type PlaygroundVisit, useRun, withActs } from './visit.ts';
+import { type PlaygroundVisit, useRun, variantOf, withActs } from './visit.ts';
 
 /** A scene goes on for this long after a move. */
 const AFTER_MOVE_MS = 6_000;
@@ -18,8 +18,7 @@ const AFTER_MOVE_MS = 6_000;
 export function Game({ visit }: { visit: PlaygroundVisit }) {
   const level = LEVELS.find(({ name }) => name === visit.path[1]) ?? LEVELS[0]!;
   const start = scriptOf(level.run, level.ms);
-  const isOfLevel = visit.script?.protocol === start.protocol && visit.script.n === start.n;
-  const script = isOfLevel ? visit.script : start;
+  const script = variantOf(visit, start) ?? start;
   const run = useRun(script);
   const clock = useClock(useMemo(() => ({ from: 0, to: run.ms, at: visit.at ?? 0, plays: visit.plays }), [visit]));
   const isWon = level.isWon(run);

@@ -32,7 +32,7 @@ const HEAT_WORDS: Readonly<Record<Heat, { title: string; text: string; to: numbe
 const TOLERATES: Readonly<Record<Protocol, string>> = {
   'basic-paxos': '2 of 5 may crash; proposers can duel',
   'multi-paxos': '2 of 5 may crash',
-  raft: '2 of 5 may crash',
+  raft: '2 of 5 may crash; followers learn from the leader',
   'cheap-paxos': '2 of 5 may crash, but not every working main',
   'fast-paxos': '2 of 5 may crash; fast only while 4 run',
   pbft: '2 of 7 may crash or lie',
@@ -60,8 +60,8 @@ export function Race({ visit }: { visit: PlaygroundVisit }) {
         ))}
       </div>
       <p class="soft small">
-        A message takes 50 ms here, a synced write 10 ms, and a timer 900 ms. Delays and writes are those in sequence,
-        until Alice’s replica has decided. Heartbeats and repeats are not counted.
+        A message takes 50 ms here, a write that is synced to disk 10 ms, and a timer 900 ms. Delays and writes are
+        those in sequence, until Alice’s replica has decided. Heartbeats and repeats are not counted.
       </p>
     </>
   );

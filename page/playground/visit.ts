@@ -24,4 +24,11 @@ export const withActs = (script: Script, acts: readonly Act[], ms = 0): Script =
   ms: Math.min(SCRIPT_LIMITS.ms, Math.max(script.ms, ...acts.map(({ at }) => at + ms))),
 });
 
+/** Returns the visitor's run if it only adds to `own`. A link can hold any other run. */
+export function variantOf({ script }: PlaygroundVisit, own: Script): Script | null {
+  if (script?.protocol !== own.protocol || script.n !== own.n || script.ms < own.ms) return null;
+  const acts = script.acts.map((each) => JSON.stringify(each));
+  return own.acts.every((each) => acts.includes(JSON.stringify(each))) ? script : null;
+}
+
 export const useRun = (script: Script): Run => useMemo(() => play(script), [scriptText(script)]);

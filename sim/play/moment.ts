@@ -199,6 +199,10 @@ export function walletsAt(run: Run, at: number, among: (id: number) => boolean =
   }));
 }
 
+/** True if this wallet shows a payment at the end of the run. */
+export const isPaid = (run: Run, name: string): boolean =>
+  walletsAt(run, run.ms).some(({ owner, state }) => owner === name && state === 'paid');
+
 /** Returns the voters for each value in the first round of the first slot, and the number that a value needs. */
 export function tallyAt(run: Run, at: number): { readonly need: number; readonly votes: Map<string, number[]> } {
   const { protocol, n } = run.script;

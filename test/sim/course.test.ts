@@ -96,6 +96,19 @@ for (const { name, steps, question } of CHAPTERS)
     t.equal(Object.values(question.choices).filter((acts) => solves(`${question.run}_${acts}`)).length, 1);
   });
 
+t.test('an act that misses the point of a question is no answer', async (t) => {
+  for (const [name, acts] of [
+    ['order', '40.kill.0'],
+    ['order', '40.cut.0.1_40.cut.0.2'],
+    ['basic', '80.steal.0_80.deceive.1'],
+    ['fast', '80.kill.2'],
+    ['raft', '400.kill.1'],
+  ]) {
+    const { question } = CHAPTERS.find((each) => each.name === name)!;
+    t.notOk(question.isSolved(play(scriptOf(`${question.run}_${acts}`, 3_000))), `${name}: ${acts}`);
+  }
+});
+
 t.test('the levels', async (t) => {
   const tries: [level: string, acts: string, isWon: boolean, words: string][] = [
     ['raft', '0.steal.0_0.deceive.2', true, 'one key'],
@@ -112,6 +125,8 @@ t.test('the levels', async (t) => {
     ['seven', '0.steal.0_0.steal.1_0.deceive.5_0.deceive.6', false, 'one more key'],
     ['escape', '0.steal.0_0.deceive.3', false, 'convicts node-0'],
     ['escape', '0.steal.0_0.steal.1_0.deceive.3_0.cut.2.3_220.kill.3', false, 'convicts node-0'],
+    ['escape', '500.double.0', false, 'No two'],
+    ['escape', '0.steal.0_0.deceive.3_160.kill.3', false, 'No two'],
   ];
   for (const [name, acts, isWon, words] of tries) {
     const level = LEVELS.find((each) => each.name === name)!;

@@ -81,6 +81,9 @@ t.test('the course, the race, the game and a scene', { timeout: 600_000 }, async
   t.equal(await page.getByText('Forked').count(), 5);
   await inspect('race');
 
+  await page.goto(`${base}#playground/game/stall?protocol=pbft&n=4&seed=1&ms=1000&acts=1000.pay.0&v=1`);
+  await button('Attack').click();
+  await sees('Not won');
   await link('Game').click();
   await link('4 Fork four').click();
   await page.emulateMedia({ colorScheme: 'dark' });
