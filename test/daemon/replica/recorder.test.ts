@@ -780,7 +780,11 @@ t.test('FLR-2, FLR-4, FLR-5, FLR-6: replicas under load, one killed, one without
     for (const name of stage.names) stage.start(name);
     await stage.allUp();
     await Promise.all(submitters.map((submitter) => submitter.start()));
-    await pause(5_000);
+    for (const last = Date.now() + 180_000; Date.now() < last; await pause(1_000)) {
+      const { code, stdout } = await replay(folder(first), '--quiet', '--json');
+      const { steps, height } = code === 0 ? JSON.parse(stdout).summary : { steps: 0, height: [] };
+      if (steps > 100 && height[1] > 0) break;
+    }
     await stage.kill(first);
     const killed = await replay(folder(first), '--quiet', '--json');
     t.equal(killed.code, 0, killed.stderr);
