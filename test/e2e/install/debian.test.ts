@@ -31,11 +31,12 @@ const release = (await build()).stdout.trim();
 const { version } = JSON.parse(read(projectPath('package.json')));
 
 t.test('the checksums and the bill of materials cover the whole archive', { timeout: 0 }, async (t) => {
-  t.equal((await run('sha256sum', ['--check', 'SHA256SUMS'])).stdout.match(/: OK/g)?.length, 3);
+  t.equal((await run('sha256sum', ['--check', 'SHA256SUMS'])).stdout.match(/: OK/g)?.length, 4);
   fs.rmSync(release, { recursive: true });
   await run('tar', ['-xf', `${release}.tar.gz`]);
   const files = (await run('find', [release, '!', '-type', 'd', '-printf', '%P\n'])).stdout.trim().split('\n');
   t.strictSame(['SHA256SUMS', ...read(release, 'SHA256SUMS').match(/(?<= {2}).+/g)!].sort(), files.sort());
+  t.match(read(release, 'playground.html'), 'Content-Security-Policy');
   const shipped = files
     .filter((path) => /(node_modules|^lib\/vendor)\/(@[^/]+\/)?[^/]+\/package\.json$/.test(path))
     .map((path) => JSON.parse(read(release, path)));
