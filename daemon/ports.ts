@@ -33,8 +33,6 @@ export interface PeerTransport {
   /** Disconnects a peer for a while, because it broke the protocol. `isSigned` is false if only the connection identifies the sender. */
   punish(peer: ReplicaId, code: string, isSigned?: boolean): void;
   connectedPeers(): readonly ReplicaId[];
-  /** Returns the wire format of the connection with this peer, or undefined if there is none. */
-  wireOf?(peer: ReplicaId): number | undefined;
   close(): Promise<void>;
 }
 

@@ -102,8 +102,8 @@ export type Input =
    * The pledge was not sent, and this replica votes no more in that view.
    */
   | { readonly type: 'refused'; readonly pledge: ReplicaPledge }
-  /** An authenticated connection to a peer has opened. The core retransmits what the peer may have missed. `isOld`: its build knows no offers (VER-9). */
-  | { readonly type: 'connected'; readonly peer: ReplicaId; readonly isOld?: true }
+  /** An authenticated connection to a peer has opened. The core retransmits what the peer may have missed. */
+  | { readonly type: 'connected'; readonly peer: ReplicaId }
   /** The connection has closed. This is only a hint, never a reason to distrust the peer. */
   | { readonly type: 'disconnected'; readonly peer: ReplicaId }
   /** The height from which the log serves every decided block. The core reports it in status messages. */

@@ -140,11 +140,11 @@ export abstract class Shell {
       case 'connected':
         // The peer has proved its key, which counts as a message.
         Object.assign(this.peer(input.peer), { connected: true, heardAt: s.now, heard: 'handshake' });
-        resetExchange(s, input.peer, input.isOld === true);
+        resetExchange(s, input.peer);
         return this.onInput(input);
       case 'disconnected':
         this.peer(input.peer).connected = false;
-        resetExchange(s, input.peer, false);
+        resetExchange(s, input.peer);
         return this.onInput(input);
       case 'disk':
         s.diskLow = input.isLow;

@@ -15,7 +15,6 @@ import { UplinkWatch } from '../../loop/uplink-watch.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asMillis, type Hash, type Height, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
-import { WIRE_OFFERS } from '../../protocol/base/versions.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import type { Admission, Core, EpochEnd, Input, ReadAnswer, Ready, Stall } from '../../protocol/core.ts';
@@ -143,8 +142,6 @@ export class Replica implements PeerEvents {
   start(transport: PeerTransport): void {
     this.#transport = transport;
     this.#speaker.start(transport);
-    // A core that inherits its connections takes every build for a new one.
-    for (const peer of transport.connectedPeers()) if (this.#isOld(peer)) this.connected(peer);
     this.#wake();
   }
 
@@ -156,12 +153,7 @@ export class Replica implements PeerEvents {
 
   connected(peer: ReplicaId): void {
     this.#shares?.charge(peer, 'vote', SHARE_PRICES.connection);
-    this.#input({ type: 'connected', peer, ...(this.#isOld(peer) && { isOld: true }) });
-  }
-
-  /** [VER-9] */
-  #isOld(peer: ReplicaId): boolean {
-    return (this.#transport?.wireOf?.(peer) ?? WIRE_OFFERS) < WIRE_OFFERS;
+    this.#input({ type: 'connected', peer });
   }
 
   disconnected(peer: ReplicaId): void {

@@ -126,11 +126,6 @@ export class PeerConnection {
     return url !== undefined && losesLargePackets({ url, tls, options, knock: knockFor(this.#key, credentials()) });
   }
 
-  /** Undefined without a connection. */
-  get wire(): number | undefined {
-    return this.#live?.session.wire;
-  }
-
   get queuedFrames(): number {
     return this.#queue.size;
   }

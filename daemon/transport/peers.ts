@@ -174,10 +174,6 @@ export class Transport implements PeerTransport {
     return [...this.#peers.values()].flatMap(({ id, failure: { found } }) => (found ? { replica: id, ...found } : []));
   }
 
-  wireOf(peer: ReplicaId): number | undefined {
-    return this.#peers.get(peer)?.connections.vote.wire;
-  }
-
   connectedPeers(): readonly ReplicaId[] {
     return [...this.#peers.values()].filter((peer) => peer.connections.vote.isUp).map((peer) => peer.id);
   }

@@ -8,7 +8,6 @@ import { asReplicaId, hexOf, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Core, Stall } from '../core.ts';
-import { connectedPeers } from '../engine/bodies.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { adoptState, type CheckpointState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
@@ -22,7 +21,7 @@ import { type ProtocolInput, Shell } from '../shell.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { explainBundle, explainHeight, explainOf } from './explain.ts';
-import { flightMs, forgetSent, loadOf, noteChosen } from './feed.ts';
+import { forgetSent, loadOf, noteChosen } from './feed.ts';
 import { beginHandOver, handOver, type Lead } from './leadership-transfer.ts';
 import type { ReadContext } from './reads.ts';
 import { type CrashState, heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
@@ -303,10 +302,6 @@ export abstract class CrashCore extends Shell implements Core {
     s.resentAt = s.now;
     for (const signed of votes) s.out.resend.push({ to: 'all', signed });
     this.sayAgain('all');
-    // [LINK-11] An older build may not answer a message that only names a value.
-    if (s.now - Math.max(s.feed.wholeAt, s.decidedAt, s.idleAt) < timeout / 2 + flightMs(s)) return;
-    s.feed.wholeAt = s.now;
-    for (const id of connectedPeers(s, 'old')) this.sayAgain(id);
   }
 
   // ---- who is there -------------------------------------------------------------------------------------------------

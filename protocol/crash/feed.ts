@@ -23,8 +23,6 @@ export interface ProposerFeed {
   marks: { readonly at: Millis; readonly last: Height; readonly before: Height };
   /** Paxos, by slot: the last value that was sent, and the peers that have been sent its hash since. */
   readonly sent: Map<Height, { readonly hash: Hex; readonly probed: Set<ReplicaId> }>;
-  /** When values were last retransmitted to older builds. */
-  wholeAt: Millis;
 }
 
 /** The weight of the earlier values in the measured rate. */
@@ -40,7 +38,6 @@ export function newFeed(document: EpochDocument, self: ReplicaId, now: Millis): 
     busy: { bytes: 0, ms: 0 },
     marks: { at: now, last: asHeight(0), before: asHeight(0) },
     sent: new Map(),
-    wholeAt: now,
   };
 }
 

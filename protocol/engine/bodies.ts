@@ -46,8 +46,6 @@ export interface KeptBody {
 
 /** The exchange with one peer. */
 export interface BodyExchange {
-  /** True if the peer's build knows no offers (VER-9). */
-  isOld: boolean;
   /** The references that the peer says it holds, and those that it waits for. */
   readonly held: Set<Hex>;
   readonly asked: Set<Hex>;
@@ -103,7 +101,6 @@ export function exchangeWith({ bodies }: SharedState, peer: ReplicaId): BodyExch
   const known = bodies.exchanges.get(peer);
   if (known !== undefined) return known;
   const exchange: BodyExchange = {
-    isOld: false,
     held: new Set(),
     asked: new Set(),
     unacknowledged: [],
@@ -120,21 +117,18 @@ export function exchangeWith({ bodies }: SharedState, peer: ReplicaId): BodyExch
   return exchange;
 }
 
-/** Returns the connected peers whose builds know offers, or those whose builds do not. */
-export function connectedPeers(s: SharedState, build: 'new' | 'old'): ReplicaId[] {
+export function connectedPeers(s: SharedState): ReplicaId[] {
   const found: ReplicaId[] = [];
-  for (const [id, { connected }] of s.peers)
-    if (connected && (s.bodies.exchanges.get(id)?.isOld ?? false) === (build === 'old')) found.push(id);
+  for (const [id, { connected }] of s.peers) if (connected) found.push(id);
   return found;
 }
 
 /** Called when a connection opens or closes. Frames may be lost, and the peer may have restarted. */
-export function resetExchange(s: SharedState, peer: ReplicaId, isOld: boolean): void {
+export function resetExchange(s: SharedState, peer: ReplicaId): void {
   const exchange = exchangeWith(s, peer);
   acknowledge(s, exchange, Number.POSITIVE_INFINITY);
   exchange.held.clear();
   exchange.asked.clear();
-  exchange.isOld = isOld;
 }
 
 // ---- the store ------------------------------------------------------------------------------------------------------
@@ -263,8 +257,7 @@ export function sayHolding(
   { offeredBy, held = [], lacked = [], isFull = false }: Pick<Holding, 'offeredBy'> & Partial<Holding>,
 ): void {
   const seen = offeredBy === s.self ? 0 : exchangeWith(s, offeredBy).seen;
-  const able = to.filter((peer) => !exchangeWith(s, peer).isOld);
-  if (able.length > 0) s.out.say(able, { kind: 'holding', epoch: s.epoch, offeredBy, seen, held, lacked, isFull });
+  s.out.say(to, { kind: 'holding', epoch: s.epoch, offeredBy, seen, held, lacked, isFull });
 }
 
 const weightOf = (references: number): number => 1 + references / REFERENCES_PER_HOLDING;

@@ -113,7 +113,7 @@ function enqueue(s: SharedState, entry: PooledBundle, timeoutMs: number): void {
   // [LINK-41] The primary may have refused the bundle before.
   if (sent !== undefined) return void Object.assign(sent, { dueAt: s.now, heldAt: null });
   // A peer is offering this bundle to all. The primary steps in only if that fails.
-  if (forwarder.to === s.self && source !== s.self && !exchangeWith(s, source).isOld)
+  if (forwarder.to === s.self && source !== s.self)
     return noteSent(s, bundle, null, timeoutMs + transferMs(bundle.payload.length * (s.members.length - 1)));
   queueOf(s, entry.isEarly ? 'early' : source).push(bundle);
   forwarder.waitingBytes += bundle.payload.length;
@@ -125,15 +125,8 @@ function queueOf({ forwarder }: SharedState, source: ReplicaId | 'early'): Signe
   return queue;
 }
 
-/** [VER-9] False if the primary's build knows no offers, or if a quorum needs such a build. */
-export function knowsOffers(s: SharedState, primary: ReplicaId): boolean {
-  if (s.bodies.exchanges.get(primary)?.isOld === true) return false;
-  if (!isByzantine(s.chainState.document.protocol) || connectedPeers(s, 'old').length === 0) return true;
-  return connectedPeers(s, 'new').length + 1 >= s.quorums.quorum;
-}
-
 const audienceOf = (s: SharedState, primary: ReplicaId): readonly ReplicaId[] =>
-  isByzantine(s.chainState.document.protocol) ? connectedPeers(s, 'new') : [primary];
+  isByzantine(s.chainState.document.protocol) ? connectedPeers(s) : [primary];
 
 /** [LINK-2] */
 function sendWaiting(s: SharedState, primary: ReplicaId, timeoutMs: number): void {
@@ -144,13 +137,12 @@ function sendWaiting(s: SharedState, primary: ReplicaId, timeoutMs: number): voi
     // Early bundles may never be ordered, so they must leave room for the others.
     if (source === 'early' && !hasShareLeft(s, 1 / 4)) continue;
     const first = queue[0]!; // no queue is empty
-    const canOffer = knowsOffers(s, primary);
-    const fits = first.payload.length <= uplink.room || (!canOffer && uplink.flights.size === 0);
+    const fits = first.payload.length <= uplink.room;
     const spread = spreadOf(s, first, primary);
     const isFull = s.now < forwarder.fullUntil;
-    const isForward = !canOffer || (fits && !isFull && spread === 'unsent');
+    const isForward = fits && !isFull && spread === 'unsent';
     const to = isForward ? [primary] : audienceOf(s, primary);
-    if (!(isForward ? fits : mayOffer(s)) || to.length === 0 || !hasShareLeft(s, 1 / 2)) {
+    if (!(isForward || mayOffer(s)) || to.length === 0 || !hasShareLeft(s, 1 / 2)) {
       forwarder.blockedAt = s.now;
       return;
     }
@@ -265,7 +257,6 @@ function checkSent(s: SharedState, primary: ReplicaId | null, timeoutMs: number)
   const isFull = s.now < forwarder.fullUntil;
   const due = [...forwarder.sent.values()].filter(({ dueAt, flight }) => s.now >= dueAt || (isFull && flight !== null));
   const to = audienceOf(s, primary);
-  if (!knowsOffers(s, primary)) return forwardAgain(s, due, primary, timeoutMs);
   const forwarded = due.filter(({ flight }) => flight !== null).map(({ bundle }) => bundle);
   for (const bundle of forwarded) {
     forget(s, referenceOf(s.sha256, bundle));
@@ -278,9 +269,6 @@ function checkSent(s: SharedState, primary: ReplicaId | null, timeoutMs: number)
   const bundles = offered.map(({ bundle }) => bundle);
   const isOverdue = offered.some(({ heldAt }) => heldAt === 'counted');
   if (bundles.length > 0) offer(s, bundles, to, { how: 'references', isOverdue });
-  // A replica of an older build starts its timer only for a forward.
-  const old = isOverdue ? connectedPeers(s, 'old') : [];
-  if (old.length > 0 && offered[0]?.repeats === 1) s.out.say(old, { kind: 'forward', bundles: bundles.slice(0, 1) });
 }
 
 /** Takes the bundles that were proposed or dropped meanwhile out of the queues. A blocked queue would otherwise outgrow the pool. */
@@ -297,27 +285,13 @@ function postpone(s: SharedState, sent: SentBundle, timeoutMs: number): void {
   sent.dueAt = plus.millis(s.now, Math.ceil((timeoutMs / 2) * 2 ** Math.min(sent.repeats++, DOUBLINGS_MAX)));
 }
 
-/** [VER-9] Without offers, overdue bundles are forwarded again, and the first time to all. */
-function forwardAgain(s: SharedState, due: readonly SentBundle[], primary: ReplicaId, timeoutMs: number): void {
-  const bundles = batchOf(
-    due.map(({ bundle }) => bundle),
-    s.parameters,
-    s.uplink.bytesMax,
-  );
-  if (bundles.length > 0) s.out.say(due[0]?.repeats === 0 ? 'all' : primary, { kind: 'forward', bundles });
-  for (const sent of due.slice(0, bundles.length)) {
-    if (sent.repeats === 0) s.pool.markHeld(sent.bundle, s.now);
-    postpone(s, sent, timeoutMs);
-  }
-}
-
 /**
  * [REQ-6] Lets offered bundles count against the primary once every connected peer holds them. A faulty peer may never say so. So a quorum
  * is enough, after the others have had time to get the bodies.
  */
 export function countHeld(s: SharedState, references: Iterable<Hex>, timeoutMs: number): void {
   if (!isByzantine(s.chainState.document.protocol)) return;
-  const peers = connectedPeers(s, 'new').map((peer) => exchangeWith(s, peer));
+  const peers = connectedPeers(s).map((peer) => exchangeWith(s, peer));
   for (const reference of references) {
     const sent = s.forwarder.sent.get(reference);
     if (sent === undefined || sent.flight !== null || sent.heldAt === 'counted') continue;

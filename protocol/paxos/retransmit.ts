@@ -5,7 +5,6 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { hexOf, type ReplicaId } from '../base/types.ts';
 import { noteSent, recipients } from '../crash/feed.ts';
 import type { CrashState } from '../crash/state.ts';
-import { connectedPeers } from '../engine/bodies.ts';
 import type { Accept, AcceptAgain, FastAccept, ValueMissing } from '../wire/replica-messages.ts';
 
 export type PaxosProposal = Accept | FastAccept;
@@ -15,7 +14,7 @@ export function sayProposal(s: CrashState, proposal: PaxosProposal): void {
   const { header, hash } = proposal.value;
   const wasSent = s.feed.sent.get(header.height)?.hash === hexOf(hash);
   noteSent(s, proposal.value, !wasSent);
-  if (wasSent && connectedPeers(s, 'old').length === 0) return proposeAgain(s, 'all', [proposal]);
+  if (wasSent) return proposeAgain(s, 'all', [proposal]);
   s.feed.sent.set(header.height, { hash: hexOf(hash), probed: new Set() });
   s.out.say(recipients(s), proposal);
 }

@@ -46,9 +46,9 @@ function lacksProof(s: PbftState, member: ReplicaId, view: View): boolean {
   return proof === undefined || (view === s.view.number && view !== proof.view);
 }
 
-/** [VER-9] Sends votes to those of the peers that know this kind of message. The signer has them already. */
+/** Sends votes to those of the peers that are connected. The signer has them already. */
 export function show(s: PbftState, peers: readonly ReplicaId[], shown: ShownVotes): void {
-  const able = connectedPeers(s, 'new').filter((peer) => peers.includes(peer) && peer !== shown.signer);
+  const able = connectedPeers(s).filter((peer) => peers.includes(peer) && peer !== shown.signer);
   if (able.length > 0) s.out.say(able, shown);
 }
 

@@ -8,7 +8,6 @@ import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { Audience } from '../core.ts';
 import { admitFrom, connectedPeers, exchangeWith, keep, offer, referenceOf, sayHolding } from '../engine/bodies.ts';
-import { knowsOffers } from '../engine/forward.ts';
 import { blockOf, encodePayload, isRefusal } from '../wire/codec.ts';
 import { FORWARD_BUNDLES_MAX } from '../wire/limits.ts';
 import { asVerified, type Holding, type PrePrepare, type Verified } from '../wire/replica-messages.ts';
@@ -29,7 +28,7 @@ export const isFull = (s: PbftState): boolean => s.now < s.forwarder.fullUntil;
 
 /** [BODY-6] Returns a test of whether a quorum holds a bundle. Doubted peers do not count, and fewer holders are enough if they must. */
 function heldByQuorum(s: PbftState): (bundle: SignedBundle) => boolean {
-  const peers = connectedPeers(s, 'new').map((peer) => exchangeWith(s, peer));
+  const peers = connectedPeers(s).map((peer) => exchangeWith(s, peer));
   const trusted = peers.filter(({ doubtedUntil }) => s.now >= doubtedUntil);
   const need = trusted.length === peers.length ? s.quorums.quorum - 1 : Math.min(s.quorums.quorum - 1, trusted.length);
   const spreading = new Set(s.forwarder.spreading?.batch.map((bundle) => referenceOf(s.sha256, bundle)));
@@ -42,21 +41,19 @@ function heldByQuorum(s: PbftState): (bundle: SignedBundle) => boolean {
 /** [LINK-4] Returns the bundles for the next block, and whether their references are enough. Null if the window has no room for them. */
 export function chooseBundles(s: PbftState): { bundles: SignedBundle[]; isOutline: boolean } | null {
   const { pool, chain, chainState, parameters, uplink } = s;
-  const canOffer = knowsOffers(s, s.self);
   const isHeld = heldByQuorum(s);
   preferHeld(s, isHeld);
-  if (canOffer && isFull(s)) return { bundles: pool.pick(chain, chainState, parameters, isHeld), isOutline: true };
+  if (isFull(s)) return { bundles: pool.pick(chain, chainState, parameters, isHeld), isOutline: true };
   const picked = pool.pick(chain, chainState, parameters);
-  const isOutline = canOffer && picked.every(isHeld);
+  const isOutline = picked.every(isHeld);
   const fitting = isOutline ? picked : within(picked, uplink.room / (s.members.length - 1));
   s.view.blockedSince = fitting.length === picked.length ? null : (s.view.blockedSince ?? s.now);
   if (s.view.blockedSince === null) return { bundles: picked, isOutline };
   const isTooLarge = fitting.length === 0 && uplink.flights.size === 0;
-  if (canOffer && (isTooLarge || s.now - s.view.blockedSince > parameters.viewTimeoutMs / 4 + uplink.slackMs)) {
+  if (isTooLarge || s.now - s.view.blockedSince > parameters.viewTimeoutMs / 4 + uplink.slackMs) {
     becomeFull(s);
     return chooseBundles(s);
   }
-  if (isTooLarge) return { bundles: picked.slice(0, 1), isOutline };
   return fitting.length === 0 ? null : { bundles: fitting, isOutline };
 }
 
@@ -80,22 +77,10 @@ function within(bundles: SignedBundle[], bytesMax: number): SignedBundle[] {
   return bundles;
 }
 
-/** [VER-9] Sends a proposal as an outline. An older build gets the whole block. */
+/** Sends a proposal as an outline. */
 function sayOutline(s: PbftState, block: Block, to: Audience): void {
-  const message = { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block } as const;
-  const outlined = { ...message, references: block.bundles.map((bundle) => referenceOf(s.sha256, bundle)) };
-  const old = connectedPeers(s, 'old');
-  if (old.length === 0) return s.out.say(to, outlined);
-  if (typeof to === 'number') return s.out.say(to, old.includes(to) ? message : outlined);
-  const peers = to === 'all' ? [...s.peers.keys()] : to;
-  s.out.say(
-    peers.filter((peer) => !old.includes(peer)),
-    outlined,
-  );
-  s.out.say(
-    peers.filter((peer) => old.includes(peer)),
-    message,
-  );
+  const references = block.bundles.map((bundle) => referenceOf(s.sha256, bundle));
+  s.out.say(to, { kind: 'pre-prepare', epoch: s.epoch, view: s.view.number, block, references });
 }
 
 /** Sends a new proposal. A whole block stays in the send window until it is prepared. */
@@ -117,7 +102,7 @@ export function sayProposalAgain(s: PbftState, block: Block, to: ReplicaId | 'al
   const voters = s.view.votes.voters('prepare', block.header.height, block.hash);
   const peers = to === 'all' ? [...s.peers.keys()].filter((peer) => !voters.includes(peer)) : [to];
   if (peers.length > 0) sayOutline(s, block, to === 'all' ? peers : to);
-  const able = connectedPeers(s, 'new').filter((peer) => peers.includes(peer));
+  const able = connectedPeers(s).filter((peer) => peers.includes(peer));
   for (let at = 0; at < block.bundles.length && able.length > 0; at += FORWARD_BUNDLES_MAX)
     offer(s, block.bundles.slice(at, at + FORWARD_BUNDLES_MAX), able, { how: 'references' });
 }
@@ -128,7 +113,7 @@ export function notePrepared(s: PbftState, height: Height): void {
   if (flight === undefined) return;
   s.uplink.delivered(-height, s.now);
   const isQueued = s.uplink.queueMs > QUEUE_MS / 2 && transferMs(flight.load) > QUEUE_MS;
-  if (isQueued && !isFull(s) && knowsOffers(s, s.self)) becomeFull(s);
+  if (isQueued && !isFull(s)) becomeFull(s);
 }
 
 function becomeFull(s: PbftState): void {
@@ -161,7 +146,7 @@ export function heedHolding(s: PbftState, { isFull: saysFull, lacked }: Holding,
     s.forwarder.fullUntil = plus.millis(s.now, s.parameters.viewTimeoutMs);
   }
   if (!s.view.leading) return;
-  if (saysFull && !isFull(s) && knowsOffers(s, s.self)) becomeFull(s);
+  if (saysFull && !isFull(s)) becomeFull(s);
   if (lacked.length > 0) doubtHolders(s, lacked);
 }
 

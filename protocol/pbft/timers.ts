@@ -5,7 +5,7 @@ import { asView, type Millis, next, plus, type ReplicaId } from '../base/types.t
 import type { Block } from '../chain/block.ts';
 import type { Stall } from '../core.ts';
 import { sweep } from '../engine/deliver.ts';
-import { handOn, knowsOffers } from '../engine/forward.ts';
+import { handOn } from '../engine/forward.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import { baseOf } from './new-view.ts';
 import { fetchWithheld } from './normal-case.ts';
@@ -43,7 +43,7 @@ export function onTime(s: PbftState): void {
 
 /** [REQ-1] A primary sends bundles outside its proposals only while its uplink is full. */
 export function sendBundles(s: PbftState): void {
-  const sends = s.view.mode === 'active' && (!isPrimary(s) || (isFull(s) && knowsOffers(s, s.self)));
+  const sends = s.view.mode === 'active' && (!isPrimary(s) || isFull(s));
   handOn(s, sends ? primaryOf(s, s.view.number) : null, timeoutOf(s));
 }
 

@@ -2,7 +2,6 @@
 
 import t from 'tap';
 import type { Protocol } from '../../../protocol/base/modes.ts';
-import { asReplicaId } from '../../../protocol/base/types.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
@@ -46,20 +45,13 @@ for (const protocol of CRASH_FAULT) {
     t.notOk(cluster.placeOf(Buffer.from(rival.digest).toString('hex')), 'another proposer waits');
   });
 
-  t.test(`LINK-11: ${protocol} sends a lost value again, and to an older build without being asked`, async (t) => {
-    for (const isOld of [false, true]) {
-      const { cluster, submit } = begin(protocol);
-      const leader = cluster.nodes[cluster.primary]!;
-      if (isOld) for (const peer of [1, 2, 3, 4]) leader.input({ type: 'connected', peer: asReplicaId(peer), isOld });
-      const lostUntil = cluster.now + 50;
-      const before = cluster.viewChanges;
-      cluster.tamper = (_, __, message) => {
-        if (isOld && (message.kind === 'accept-again' || message.kind === 'raft-reject')) return null;
-        return hasValue(message) && cluster.now < lostUntil ? null : message;
-      };
-      t.ok(cluster.until(submit(10), T));
-      t.equal(cluster.viewChanges, before);
-    }
+  t.test(`LINK-11: ${protocol} sends a lost value again`, async (t) => {
+    const { cluster, submit } = begin(protocol);
+    const lostUntil = cluster.now + 50;
+    const before = cluster.viewChanges;
+    cluster.tamper = (_, __, message) => (hasValue(message) && cluster.now < lostUntil ? null : message);
+    t.ok(cluster.until(submit(10), T));
+    t.equal(cluster.viewChanges, before);
   });
 }
 

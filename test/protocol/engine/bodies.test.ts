@@ -62,7 +62,7 @@ t.test(
 
 t.test('[BODY-2] a peer fills only its own share, and the primary has more for an outline', async (t) => {
   const n = 97;
-  const solo = unanswered(3, [], n);
+  const solo = unanswered(3, n);
   const share = 6144 / (n - 1);
   const next = offer([sized(solo)]);
   const first = many(solo, share - 1);
@@ -76,11 +76,11 @@ t.test('[BODY-2] a peer fills only its own share, and the primary has more for a
   solo.hear(0, offer(many(solo, share)));
   t.notOk(wants(solo, next, 0), 'twice its share');
 
-  const large = unanswered(3, [], n);
+  const large = unanswered(3, n);
   large.hear(1, offer(Array.from({ length: 21 }, () => sized(large, 100_000))));
   t.notOk(wants(large, next, 1), 'bytes count too');
 
-  const sender = unanswered(3, [], n);
+  const sender = unanswered(3, n);
   const sent = many(sender, share).flatMap((bundle) => traffic(sender.all(...submitted(bundle))));
   t.equal(sent.length, share / 2, 'a replica uses half of its share');
 });

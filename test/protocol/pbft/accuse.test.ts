@@ -239,7 +239,7 @@ t.test(
 const shownIn = ({ send }: Out) =>
   send.flatMap(({ to, message }) => (message.kind === 'shown-votes' ? `${message.votes.length} to ${to}` : []));
 
-t.test('ACC-5, VER-9: a vote for another block is answered with the proposal, whenever it comes', async (t) => {
+t.test('ACC-5: a vote for another block is answered with the proposal, whenever it comes', async (t) => {
   const moments: Record<string, (solo: Solo, block: Block) => unknown> = {
     undecided: () => {},
     decided: (solo, block) => solo.all(...votes('commit', block, 0, [0, 1, 2])),
@@ -254,8 +254,6 @@ t.test('ACC-5, VER-9: a vote for another block is answered with the proposal, wh
     t.ok(wants(solo, other, 2), moment);
     const out = solo.hear(2, other);
     t.strictSame([shownIn(out), culprits(out), shownIn(solo.hear(2, other))], [['1 to 2'], [], []], moment);
-    solo.all({ type: 'connected', peer: asReplicaId(1), isOld: true });
-    t.strictSame(shownIn(solo.hear(1, other)), [], 'an older build');
   }
   const solo = replica();
   const [block, rival] = [solo.block(), rivals(solo, 1)[0]!];

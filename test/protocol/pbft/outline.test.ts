@@ -1,11 +1,10 @@
-// Proposals without their bodies, the primary's full uplink, and members of builds that know neither.
+// Proposals without their bodies, and the primary's full uplink.
 
 import t from 'tap';
 import { asMillis, asReplicaId } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { Pace } from '../../../protocol/pbft/pace.ts';
 import { outlineOf } from '../../../protocol/wire/replica-messages.ts';
-import { begin, everywhere, started } from '../../support/core/cluster-world.ts';
 import {
   heldBy,
   holdingsIn,
@@ -36,8 +35,8 @@ const isFull = (solo: Solo) => solo.core.uplink().fullPrimary !== null;
 const blockOf = (solo: Solo, ...sizes: number[]) => solo.block({ bundles: sizes.map((bytes) => sized(solo, bytes)) });
 
 /** Returns a primary whose uplink is full. */
-function fullPrimary(old: readonly number[] = []): Solo {
-  const solo = unanswered(0, old);
+function fullPrimary(): Solo {
+  const solo = unanswered(0);
   solo.all(saysFull(1));
   return solo;
 }
@@ -181,7 +180,7 @@ t.test('[BODY-10] a bundle that a quorum holds replaces a rival that only the pr
 });
 
 t.test("[BODY-10] one peer's bundles fill no more of the pool than its share", async (t) => {
-  const solo = unanswered(0, [], 97);
+  const solo = unanswered(0, 97);
   solo.all(saysFull(1));
   const pooledAfter = (peer: number) => {
     solo.hear(peer, offer(Array.from({ length: 70 }, () => sized(solo))));
@@ -260,43 +259,3 @@ t.test('[PBFT-HB-2] a proposal is retransmitted as an outline', async (t) => {
   t.strictSame(traffic(solo.all(connected(2))), ['outline of 1 to 2', '1 references to 2']);
   t.strictSame(traffic(solo.wait(T)).slice(0, 2), ['outline of 1 to 2,3', '1 references to 2,3']);
 });
-
-t.test('[VER-9] an older build gets whole blocks and forwards', async (t) => {
-  const primary = fullPrimary([3]);
-  const bundle = sized(primary);
-  t.strictSame(traffic(primary.all(...submitted(bundle))), ['1 bodies to 1,2']);
-  t.strictSame(traffic(primary.all(...heldBy([1, 2], [bundle], 0))), ['outline of 1 to 1,2', 'block of 1 to 3']);
-
-  for (const old of [[0], [1, 2]]) {
-    const backup = unanswered(3, old);
-    t.strictSame(traffic(backup.all(...submitted(sized(backup, 100_000)))), ['1 forwarded to 0']);
-    t.strictSame(timeline(backup, 2 * T), ['300: 1 forwarded to all', '600: 1 forwarded to 0', '900: leaves']);
-  }
-});
-
-for (const old of [[0], [2], [2, 3]])
-  t.test(`[VER-9] large bundles are ordered in one view if the members ${old} know no offers`, async (t) => {
-    const { cluster } = begin();
-    const isOld = (a: number, b: number) => old.includes(a) || old.includes(b);
-    for (const { id } of cluster.nodes)
-      for (const peer of cluster.live().filter((peer) => peer !== id && isOld(id, peer)))
-        cluster.nodes[id]!.input({ type: 'connected', peer: asReplicaId(peer), isOld: true });
-    const [forOld, forNew] = [new Set<string>(), new Set<string>()];
-    cluster.tamper = (from, to, message) => {
-      (isOld(from, to) ? forOld : forNew).add((outlineOf(message) ?? message).kind);
-      return message;
-    };
-    cluster.run(10);
-    const bundles = [0, 1, 2, 3, 0, 1, 2, 3].map((id) => {
-      const bundle = sized(cluster, 100_000);
-      cluster.submit(id, bundle);
-      return bundle;
-    });
-    t.ok(cluster.until(() => bundles.every((bundle) => everywhere(cluster, bundle)), 4 * T));
-    t.strictSame(started(cluster), []);
-    t.strictSame(
-      ['offer', 'holding', 'outline'].filter((kind) => forOld.has(kind)),
-      [],
-    );
-    t.equal(forNew.has('outline'), `${old}` === '2');
-  });

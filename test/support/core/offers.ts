@@ -7,15 +7,11 @@ import { SimClient } from '../../../sim/users/clients.ts';
 import { standInKey } from '../../../sim/world/signatures.ts';
 import { epoch, heard, holding, type Out, referencesOf, Solo, type Step } from './solo.ts';
 
-/** Returns a connected replica whose peers acknowledge nothing by themselves. The peers in `old` know no offers. */
-export function unanswered(self = 3, old: readonly number[] = [], n = 4): Solo {
+/** Returns a connected replica whose peers acknowledge nothing by themselves. */
+export function unanswered(self = 3, n = 4): Solo {
   const solo = new Solo({ self, n });
   solo.holders = [];
-  solo.all(
-    ...solo.others.map(
-      (id): Step => ({ type: 'connected', peer: asReplicaId(id), ...(old.includes(id) && { isOld: true }) }),
-    ),
-  );
+  solo.all(...solo.others.map((id): Step => ({ type: 'connected', peer: asReplicaId(id) })));
   return solo;
 }
 
