@@ -1,24 +1,24 @@
-// Builds the last release from git, and rolls its network forward to this build and back, under load.
-// Suite: long, 40 s.
+// Rolls a network forward to a made-up next release and back, under load. That release knows one more wire format, and later rules.
+// Suite: long, 25 s.
 
 import { join } from 'node:path';
 import t from 'tap';
-import { buildCommit, findRelease, MixedNet } from '../../support/hosts/builds.ts';
+import { thisBuild } from '../../../protocol/base/versions.ts';
+import { constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
 import { SteadyLoad } from '../../support/hosts/steady-load.ts';
 import { program } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
-const RELEASE = '0.1.0';
-
 t.setTimeout(0);
-const commit = findRelease(RELEASE);
-const skip = commit === null && `this copy lacks the git history with release ${RELEASE}`;
 
-t.test('VER-1: four replicas roll forward from the release and back', { skip }, async (t) => {
+t.test('VER-1: four replicas roll forward to the next release and back', async (t) => {
   const net = new MixedNet(t, testdir(t));
-  const release = buildCommit(commit!, join(net.dir, 'release'));
-  await net.command(release, 'init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000');
-  for (const name of net.names) await net.run(name, release);
+  const next = patchedBuild(join(net.dir, 'next'), '50.0.0', [
+    constant('WIRE_MAX', thisBuild.wireMax + 1),
+    constant('RULES_MAX', thisBuild.rules + 1),
+  ]);
+  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000');
+  for (const name of net.names) await net.run(name, program);
   await net.together(0);
   const client = await net.client();
   t.teardown(() => client.close());
@@ -33,9 +33,10 @@ t.test('VER-1: four replicas roll forward from the release and back', { skip }, 
       await net.together(height);
     }
   };
+  await load.lightDuring(roll(next));
+  t.match(await net.command(next, '--version'), `wire ${thisBuild.wireMin}-${thisBuild.wireMax + 1}`);
+  await net.command(next, 'submit', '--network', 'net', 'from a client of the next release');
   await load.lightDuring(roll(program));
-  await net.command(release, 'submit', '--network', 'net', 'from a client of the release');
-  await load.lightDuring(roll(release));
   await load.end();
   await net.together(load.height);
   t.strictSame(await load.wrongs(client), [], `${load.receipts.size} transactions, each once and in its place`);

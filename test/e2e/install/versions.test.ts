@@ -5,15 +5,13 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { buildInWords, ownBuild } from '../../../daemon/version.ts';
-import { MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
+import { constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
 import { GENESIS } from '../../support/hosts/epoch-net.ts';
 import { program } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
-const constant = (name: string, value: number) =>
-  ['protocol/base/versions.js', new RegExp(`${name} = \\d+`), `${name} = ${value}`] as const;
 /** After connecting, sends a frame of version 99 and one of kind 255. */
 const laterFrames = [
   'daemon/transport/peers.js',

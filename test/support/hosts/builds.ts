@@ -1,7 +1,6 @@
 // Other builds of synod, and a network whose members run different ones.
 
-import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Client, connect } from '../../../client/index.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
@@ -10,37 +9,10 @@ import { Program, synod } from '../program.ts';
 import { EpochNet } from './epoch-net.ts';
 
 const root = projectPath('.');
-/** Every release has this path. */
-const MAIN = 'dist/daemon/main.js';
-const git = (...args: string[]): string =>
-  execFileSync('git', args, { cwd: root, encoding: 'utf8', maxBuffer: 1 << 28 }).trim();
 
-/** Returns the commit of a release, or null if the history is absent. Throws if a whole history lacks the release. */
-export function findRelease(version: string): string | null {
-  const given = process.env.SYNOD_RELEASE;
-  if (given) return git('rev-parse', '--verify', `${given}^{commit}`);
-  if (!existsSync(join(root, '.git'))) return null;
-  const line = git('log', '--format=%H%x09%s')
-    .split('\n')
-    .findLast((each) => each.endsWith(`\trelease: ${version}`));
-  if (line !== undefined) return line.slice(0, line.indexOf('\t'));
-  if (git('rev-parse', '--is-shallow-repository') === 'true') return null;
-  throw new Error(`no commit "release: ${version}": name the release in SYNOD_RELEASE`);
-}
-
-/** Builds a commit in a new directory, and returns its main module. */
-export function buildCommit(commit: string, directory: string): string {
-  mkdirSync(directory);
-  git('archive', '--output', `${directory}.tar`, commit);
-  execFileSync('tar', ['-xf', `${directory}.tar`, '-C', directory]);
-  const lockOf = (path: string) => readFileSync(join(path, 'package-lock.json'));
-  const isShared = lockOf(root).equals(lockOf(directory));
-  if (isShared) symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
-  // setup.mjs refuses to install through the link.
-  const built = spawnSync(process.execPath, ['setup.mjs', ...(isShared ? ['--build-only'] : [])], { cwd: directory });
-  if (built.status !== 0) throw new Error(`${commit} does not build: ${built.stdout}${built.stderr}`);
-  return join(directory, MAIN);
-}
+/** Returns a patch that gives a constant of `versions.ts` another value. */
+export const constant = (name: string, value: number) =>
+  ['protocol/base/versions.js', new RegExp(`${name} = \\d+`), `${name} = ${value}`] as const;
 
 /** Copies this build with another version, and returns its main module. Each patch replaces a text in a built file. */
 export function patchedBuild(
@@ -58,7 +30,7 @@ export function patchedBuild(
     if (!from.test(text)) throw new Error(`${file} has no ${from}`);
     writeFileSync(path, text.replace(from, to));
   }
-  return join(directory, MAIN);
+  return join(directory, 'dist/cli/main.js');
 }
 
 export class MixedNet extends EpochNet {
