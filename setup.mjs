@@ -6,7 +6,6 @@ import { spawnSync } from 'node:child_process';
 import {
   existsSync,
   lstatSync,
-  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -39,8 +38,6 @@ const SOURCE_FOLDERS = [
 ];
 /** Written after a successful build. dist/.tsbuildinfo is not enough, since a failed or type-only run also updates it. */
 const builtStamp = join(root, 'dist', '.built');
-/** Scripts and service files that were written for release 0.1.0 start the program by this path. */
-const oldEntry = join(root, 'dist', 'daemon', 'main.js');
 
 requireNode();
 if (!process.argv.includes('--build-only')) {
@@ -121,7 +118,7 @@ function build() {
   const outputs = new Set(sources.map((path) => join(root, 'dist', `${relative(root, path).slice(0, -3)}.js`)));
   const page = join(root, 'dist', 'www');
   for (const name of ['index.html', 'main.js', 'main.css']) outputs.add(join(page, name));
-  outputs.add(oldEntry).add(join(root, 'dist', 'playground.html'));
+  outputs.add(join(root, 'dist', 'playground.html'));
   // Nothing may stay in dist/ without a source. Another file may still import the deleted one, so compile again.
   for (const path of filesIn(join(root, 'dist'), '.js')) {
     if (outputs.has(path) || path.startsWith(join(page, sep))) continue;
@@ -151,8 +148,6 @@ function build() {
     'the compiler',
   );
   run([process.execPath], [join(root, 'page', 'build.mjs')], 'the bundler');
-  mkdirSync(dirname(oldEntry), { recursive: true });
-  writeFileSync(oldEntry, "import '../cli/main.js';\n");
   // Date the stamp at the start of the build, so that files edited meanwhile count as newer.
   writeFileSync(builtStamp, `built by setup.mjs with Node ${process.versions.node}\n`);
   utimesSync(builtStamp, startedAt, startedAt);

@@ -36,7 +36,7 @@ t.test('every recipe has a command to type', async (t) => {
 t.test('planted faults in a document are found', async (t) => {
   const found = (text: string) => deadReferences({ path: 'docs/page.md', text: `# The \`top\`, here\n${text}` });
   for (const text of [
-    '[a](moves.json#b) [c](https://c/d.md) [e](#the-top-here) [f](reference/wire.md#frame) [g](explain/)',
+    '[a](failover.svg#b) [c](https://c/d.md) [e](#the-top-here) [f](reference/wire.md#frame) [g](explain/)',
     '`loop/loop.ts` [h](reference/wire.md), "Frame" and ADR 6, "Assumptions"',
     '`[i](no.md)`\n```\n[j](no.md)\n```',
   ])
