@@ -9,7 +9,6 @@ import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';
-import { WIRE_DETAILS } from '../../protocol/base/versions.ts';
 import { frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { MEMBERS_MAX } from '../../protocol/wire/fields.ts';
 import { urlOf } from '../shared/clients.ts';
@@ -48,10 +47,7 @@ function signedAnswer(request: ConversationRequest & { expected: Bytes }, topic:
   const nonce = randomBytes(32);
   return new Promise((resolve) => {
     const talk: Conversation = new Conversation(request, {
-      ready: () =>
-        (talk.build?.wireMax ?? 0) < WIRE_DETAILS
-          ? talk.end(null)
-          : talk.ask({ kind: 'query-detail', nonce, topic: Buffer.from(topic) }),
+      ready: () => talk.ask({ kind: 'query-detail', nonce, topic: Buffer.from(topic) }),
       message(message, { kind, payload, signature }) {
         if (message.kind !== 'explain-here') return;
         const signed = frameSigningBytes(request.epochs.last.chainId, kind, payload);

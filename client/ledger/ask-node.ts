@@ -6,7 +6,6 @@ import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { WIRE_DETAILS } from '../../protocol/base/versions.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { Conversation, type ConversationRequest } from '../net/conversation.ts';
@@ -117,9 +116,7 @@ function askMember(node: NodeAddress, { path, data, height }: Question, epochs: 
     const abort = () => talk.end('timeout');
     const talk: Conversation = new Conversation(talkTo(node, epochs), {
       ready: () =>
-        (talk.build?.wireMax ?? 0) < WIRE_DETAILS
-          ? talk.end('the node is too old')
-          : talk.ask({ kind: 'query-proof', path: new TextEncoder().encode(path), data, height: asHeight(height) }),
+        talk.ask({ kind: 'query-proof', path: new TextEncoder().encode(path), data, height: asHeight(height) }),
       message: (message) => {
         if (message.kind !== 'app-here') return;
         if (message.found !== null) resolve(new TextDecoder().decode(message.found));

@@ -4,7 +4,6 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { thisBuild, WIRE_BOUND } from '../../protocol/base/versions.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
 import { encodeFrame, encodePayload, type Frame } from '../../protocol/wire/codec.ts';
@@ -39,7 +38,7 @@ export class Caller {
 
   constructor(options: CallerOptions) {
     const { crypto, document, expected, binding } = options;
-    const { chainId, epoch, issuers = [] } = document;
+    const { chainId, epoch } = document;
     // [AUTH-10] Without TLS or an expected key, the dialled host could pass the whole connection on to another node, and read along.
     const signer = binding !== null || expected !== null ? options.signer : undefined;
     this.#options = options;
@@ -47,8 +46,6 @@ export class Caller {
     this.#own = { crypto, chainId, epoch, side: 'initiator', key: this.#signer.publicKey } as const;
     this.#handshake = new Handshake({
       ...this.#own,
-      // [AUTH-11] A node of an earlier format binds nothing.
-      build: signer !== undefined && issuers.length > 0 ? { ...thisBuild, wireMin: WIRE_BOUND } : thisBuild,
       members: null,
       role: 'client',
       nonce: randomBytes(32),

@@ -401,7 +401,7 @@ export class Pipeline {
         // The replica lacks an earlier bundle, even if it admitted that one. Retransmit all in order, after a pause.
         for (const earlier of this.#flight.values()) forget(earlier, connection.serial);
         if (this.#targets().includes(connection)) {
-          // [LINK-48] The primary has no room for early bundles, or is of an older build.
+          // [LINK-48] The primary has no room for early bundles.
           this.#gapAt = performance.now();
           for (const each of this.#flight.values()) each.carrier = null;
         }

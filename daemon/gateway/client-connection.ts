@@ -3,7 +3,6 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
-import { WIRE_OFFERS } from '../../protocol/base/versions.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { isSelfAuthorised } from '../../protocol/engine/grants.ts';
 import { controlVerdict } from '../../protocol/verify/verify.ts';
@@ -335,7 +334,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     // [LINK-35] A refusal would make the client send the bundle again. A socket that is not read would look dead to it.
     this.#held.set(key, { bundle, epoch: replica.document.epoch });
     uplink.join(this);
-    if (this.#socket.wire >= WIRE_OFFERS) this.#answer(bundle.digest, 'queued'); // LINK-44
+    this.#answer(bundle.digest, 'queued'); // LINK-44
   }
 
   /** [LINK-34] True for a control or grant transaction, unless it must follow a held bundle of its session. */

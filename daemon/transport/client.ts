@@ -11,8 +11,6 @@ export interface ClientSocket {
   /** [WIRE-51] False if another host may have relayed that proof, and may replay the client's frames. */
   readonly isBound: boolean;
   readonly signedPart: SignedPart;
-  /** The wire format of the connection. */
-  readonly wire: number;
   /** For display only. */
   readonly address: string;
   /** The IPv4 address or IPv6 network that it comes from. */
@@ -67,7 +65,6 @@ export function clientSocket({
     clientKey: peer.key,
     isBound: peer.boundTo !== null,
     signedPart: signedPartsOf(peer),
-    wire: peer.wire ?? 0,
     address: connection.address,
     host: connection.host,
     get bufferedBytes() {

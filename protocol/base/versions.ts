@@ -1,17 +1,8 @@
 // The wire formats and the rules that this build knows. docs/how-to/upgrade.md says when each number rises.
 
-const WIRE_MIN = 1;
-const WIRE_MAX = 3;
+const WIRE_MIN = 4;
+const WIRE_MAX = 4;
 const RULES_MAX = 3;
-
-/** The first wire format in which a client can bind its connection. */
-export const WIRE_BOUND = 2;
-
-/** The first wire format with offers, outlines and shown votes. */
-export const WIRE_OFFERS = 3;
-
-/** The first wire format with `query-detail` and `query-proof`. */
-export const WIRE_DETAILS = 3;
 
 /** The description that a program gives of itself in its hello. */
 export interface Build {

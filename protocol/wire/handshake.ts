@@ -15,7 +15,7 @@ import type { Crypto } from '../../crypto/provider.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
 import { asHash, type Epoch, type Hash, type Member, type ReplicaId } from '../base/types.ts';
-import { type Build, commonWire, thisBuild, VERSION_PATTERN, WIRE_BOUND } from '../base/versions.ts';
+import { type Build, commonWire, thisBuild, VERSION_PATTERN } from '../base/versions.ts';
 import { Fields, FirstError } from './fields.ts';
 import { type Frame, frameSigningBytes } from './frame.ts';
 import type { HandshakeKind } from './kinds.ts';
@@ -277,7 +277,8 @@ export class Handshake {
     const replica = role === 'replica' && member !== undefined ? member.id : null;
     const wire = commonWire(this.#hello.build, build);
     const client = [this.#hello, hello].find((each) => each.role === 'client');
-    const boundTo = (wire ?? 0) >= WIRE_BOUND ? (client?.boundTo ?? null) : null;
+    // [VER-3] Builds without a common format may bind differently, and must still finish the handshake.
+    const boundTo = wire === null ? null : (client?.boundTo ?? null);
     // Copy the bytes, because they outlive the frame.
     this.#theirs = {
       peer: { role, key: new Uint8Array(sender), replica, epoch, build, wire, boundTo },

@@ -60,15 +60,12 @@ export interface SessionEnd {
 export type SessionOptions = Pick<HandshakeOptions, 'crypto' | 'chainId' | 'side' | 'key' | 'epoch'>;
 
 export class ConnectionKeys {
-  /** The wire format of the connection. */
-  readonly wire: number;
   readonly #options: SessionOptions;
   readonly #id: Hash;
   #own: SessionEnd;
   #peer: SessionEnd;
 
-  constructor(options: SessionOptions, { key, epoch, session, wire }: RemoteEnd) {
-    this.wire = wire ?? 0;
+  constructor(options: SessionOptions, { key, epoch, session }: RemoteEnd) {
     this.#options = options;
     this.#id = session;
     this.#own = { key: options.key, epoch: options.epoch };

@@ -58,7 +58,7 @@ t.test('[LINK-23] answers are paced for each peer, and only while ordering needs
 
 t.test('[WHY-12] `synod why` names every full uplink last, and every replica stays ready', async (t) => {
   const { cluster } = begin();
-  // Replica 2 is of an older build, and replica 3 cannot know the uplink of replica 2.
+  // Replica 2 reports no uplinks, and replica 3 cannot know the uplink of replica 2.
   const said = [[0], [0, 1], undefined, [0, 2]];
   const ask = () =>
     cluster.nodes.map(({ id, core }) => ({

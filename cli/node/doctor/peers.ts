@@ -29,10 +29,7 @@ export async function askMembers(config: NodeConfig, key: SecretKey, timeoutMs: 
   const network = readNetwork({ config: config.file });
   const { picture, answers } = await examineNetwork(network, key, timeoutMs);
   const all = [...answers].map(([name, { report, problem, aheadMs, build, url }]): PeerAnswer => {
-    // [AUTH-11] An older member of a closed chain refuses this reader, but can still work with this build.
-    const isRefused =
-      problem === 'read-refused' ||
-      (problem === 'handshake-version' && build !== null && commonWire(ownBuild(), build) !== null);
+    const isRefused = problem === 'read-refused';
     const reason = url === undefined ? 'no address' : `${url}: ${/\bE[A-Z_]{4,}/.exec(problem)?.[0] ?? problem}`;
     return { name, problem: report || isRefused ? null : printable(reason), build, aheadMs };
   });

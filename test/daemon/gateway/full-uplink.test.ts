@@ -6,7 +6,6 @@ import { PoolShares } from '../../../daemon/gateway/pool-shares.ts';
 import { UplinkTurns } from '../../../daemon/gateway/uplink-turns.ts';
 import { RequestQueue } from '../../../daemon/http/request-queue.ts';
 import { asEpoch, asReplicaId } from '../../../protocol/base/types.ts';
-import { thisBuild } from '../../../protocol/base/versions.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { adding, controlFor, EpochWorld } from '../../support/core/epoch-world.ts';
 import { bundleOf, type FakeReplica, turn, Waits, type World, world } from '../../support/sockets/gateway-world.ts';
@@ -170,16 +169,6 @@ t.test('[LINK-34] a control transaction passes the backlog, and a full share', a
   await other.settled();
   t.equal(replica.submitted.length, 2, 'it does not pass a bundle of its own session');
   t.same(await finish(here, answers), [200]);
-});
-
-t.test('LINK-44: a client of an older build is not told `queued`, which it could not decode', async (t) => {
-  const here = await world(t);
-  const send = fill(here.replica);
-  const old = await here.client(fixture.client, { ...thisBuild, wireMax: 2 });
-  old.submit(bundleOf());
-  await old.settled();
-  send();
-  t.same([(await old.admission()).code, old.queued], ['pooled', []]);
 });
 
 t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and clients take turns', async (t) => {

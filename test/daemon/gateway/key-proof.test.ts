@@ -85,13 +85,11 @@ t.test('AUTH-10: a client proves its key only to the expected node, or over boun
   await t.rejects(connect({ genesis, replicas: [], sources }), { code: 'option-invalid' });
 });
 
-t.test('AUTH-11: a client with a key uses format 1 only on an open chain', async (t) => {
-  const old = { build: { ...thisBuild, wireMax: 1 } };
-  for (const binding of [exporter, null]) {
-    t.equal(shake({ binding }, old).peer, 'handshake-version');
-    t.has(shake({ binding, document: epochs.last }, old).peer, { wire: 1, boundTo: null });
-    t.has(shake({ binding, signer: undefined }, old).peer, { wire: 1, boundTo: null });
-  }
+t.test('VER-3: a client refuses a node of an earlier wire format, whatever it binds', async (t) => {
+  const old = { build: { ...thisBuild, wireMin: 1, wireMax: thisBuild.wireMin - 1 } };
+  for (const binding of [exporter, null])
+    for (const client of [{}, { document: epochs.last }, { signer: undefined }])
+      t.equal(shake({ binding, ...client }, old).peer, 'handshake-version');
 });
 
 t.test('AUTH-9: the SDK of Node never falls back to plain text', async (t) => {

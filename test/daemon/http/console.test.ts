@@ -22,7 +22,6 @@ import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
-import { thisBuild } from '../../../protocol/base/versions.ts';
 import { controlSigningBytes } from '../../../protocol/epoch/control.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
 import { decodeFrame, encodeCertificate, encodeFrame, frameSigningBytes } from '../../../protocol/wire/codec.ts';
@@ -160,10 +159,6 @@ t.test('[CON-13] a detail counts for its signer, and only if it is fresh and wel
   t.same(await ask('1'), [], 'a signed answer about another topic');
   change = (frame) => frame;
   t.same(await ask('2'), [], 'an object in the place of words');
-  const { wireMax } = thisBuild;
-  t.teardown(() => void Object.assign(thisBuild, { wireMax }));
-  Object.assign(thisBuild, { wireMax: 2 });
-  t.same(await ask('1'), [], 'a node of an older format is not asked');
 });
 
 t.test('[CON-14] one liar decides neither the stage, nor the height, nor the words of a transaction', async (t) => {

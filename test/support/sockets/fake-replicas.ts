@@ -56,7 +56,7 @@ export class Log {
   readonly #sessions = new Map<string, number>();
   /** If false, bundles wait for `order`. */
   automatic = true;
-  /** If true, a bundle behind a gap waits (LINK-40). Otherwise it is refused, as by an older build. */
+  /** If true, a bundle behind a gap waits (LINK-40). Otherwise it is refused, as by a primary without room. */
   keepsEarly = false;
   readonly #early = new Map<string, SignedBundle>();
   view = 0;

@@ -21,7 +21,6 @@ import type { ClientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView, type Hash, type Height } from '../../../protocol/base/types.ts';
-import type { Build } from '../../../protocol/base/versions.ts';
 import { blockHash, decodeHeader } from '../../../protocol/chain/block.ts';
 import { type AdmissionCode, bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Genesis, Parameters } from '../../../protocol/chain/genesis.ts';
@@ -285,7 +284,7 @@ export class GatewayClient {
   #taken = 0;
   #verdicts: BundleAdmission[] = [];
 
-  static async connect(port: number, key: TestKey = fixture.client, build?: Build): Promise<GatewayClient> {
+  static async connect(port: number, key: TestKey = fixture.client): Promise<GatewayClient> {
     const ws = new WebSocket(`ws://127.0.0.1:${port}/client`, { perMessageDeflate: false });
     const client = new GatewayClient(ws, key);
     const handshake = new Handshake({
@@ -298,7 +297,6 @@ export class GatewayClient {
       key: key.publicKey,
       nonce: randomBytes(32),
       expected: replicas[1]!.publicKey,
-      build,
     });
     let up = false;
     const say = (messages: readonly Message[]) => {
@@ -413,7 +411,7 @@ export interface World {
   readonly errors: unknown[];
   /** The server's end of each client connection, in order. */
   readonly sockets: ClientSocket[];
-  client(key?: TestKey, build?: Build): Promise<GatewayClient>;
+  client(key?: TestKey): Promise<GatewayClient>;
 }
 
 interface WorldOptions {
@@ -527,8 +525,8 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     url: `http://127.0.0.1:${http.port}`,
     errors,
     sockets,
-    client: async (key, build) => {
-      const client = await GatewayClient.connect(transport.port, key, build);
+    client: async (key) => {
+      const client = await GatewayClient.connect(transport.port, key);
       clients.push(client);
       return client;
     },
