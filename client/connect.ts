@@ -65,7 +65,7 @@ export interface ConnectRequest {
 /**
  * Connects to all replicas. Resolves when f+1 of them (one in crash-fault mode) have proved their keys and reported their heads: one of
  * those is honest. The client keeps trying the others until it is closed.
- * Rejects with ClientError: option-invalid, genesis-invalid, unknown-replica, too-few-replicas, connect-timeout, epoch-fork,
+ * Rejects with ClientError: option-invalid, genesis-invalid, genesis-older, unknown-replica, too-few-replicas, connect-timeout, epoch-fork,
  * recovery-unknown, rules-unknown, option-unknown, key-invalid.
  */
 export async function connect(request: ConnectRequest): Promise<Client> {

@@ -5,6 +5,7 @@ export const clientSentences = {
   'option-unknown': 'there is no such option; use one of the known names',
   'key-invalid': 'give a seed of 32 bytes or the content of a key file; a sealed file needs Node and its passphrase',
   'genesis-invalid': 'the genesis document is not valid',
+  'genesis-older': 'the genesis document names earlier rules, or none; use the release that founded the network',
   'unknown-replica': 'a given replica is not a member of any known epoch',
   'too-few-replicas': 'fewer than f+1 replicas were given, so a single faulty one could deceive this client',
   'connect-timeout': 'not enough replicas could be reached in time; `details.replicas` says why for each',

@@ -20,8 +20,7 @@ export function accepting(genesis: Genesis, recoveries: readonly string[] = []):
 
 export function readGenesis(crypto: Crypto, document: Bytes): Genesis {
   const genesis = parseGenesis(crypto, document, new TextDecoder().decode(document));
-  if ('refused' in genesis)
-    throw new ClientError('genesis-invalid', { field: genesis.field, problem: genesis.problem });
+  if ('refused' in genesis) throw new ClientError(genesis.refused, { field: genesis.field, problem: genesis.problem });
   return genesis;
 }
 
@@ -29,7 +28,7 @@ export function readGenesis(crypto: Crypto, document: Bytes): Genesis {
 export const chainIdOf = (genesisBytes: Bytes): Bytes => readGenesis(native, genesisBytes).chainId;
 
 /**
- * Returns what the receipt proves. Throws ClientError receipt-invalid or genesis-invalid, so that no caller can overlook a refusal.
+ * Returns what the receipt proves. Throws ClientError receipt-invalid, genesis-invalid or genesis-older, so that no caller can overlook a refusal.
  * @param options.epochs the epochs that the verifier knows: `client.epochs`, or its `proofs`, which are verified at each call
  */
 export function verifyReceipt(

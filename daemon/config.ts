@@ -187,6 +187,7 @@ export interface ConfigProblem {
     | 'config-invalid'
     | 'genesis-unreadable'
     | 'genesis-invalid'
+    | 'genesis-older'
     | 'config-genesis';
   readonly file: string;
   readonly field: string;
@@ -285,8 +286,7 @@ export function loadGenesis(crypto: Crypto, file: string): LoadedGenesis | Confi
   if ('problem' in read) return { refused: 'genesis-unreadable', file: where, field: '(file)', problem: read.problem };
   const genesis = parseGenesis(crypto, read.bytes, read.text);
   if ('refused' in genesis) return { ...genesis, file: where };
-  // [FND-7] A document without this field may be that of a running network of version 0.1.0.
-  const problem = 'rules' in genesis.initial ? foundingProblem(genesis) : null;
+  const problem = foundingProblem(genesis); // FND-7
   if (problem !== null) return { ...problem, file: where };
   const recoveries = readRecoveries(recoveriesFile(where));
   if ('refused' in recoveries) return recoveries;

@@ -14,7 +14,6 @@ import type { Party } from '../../keys/party.ts';
 import { membersMin } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { foundingProblem } from '../../protocol/epoch/successor.ts';
 import { keyOf } from '../change/member.ts';
 import { isDriver } from '../shared/drivers.ts';
 import { Complaint, orComplain, usageError } from '../shared/errors.ts';
@@ -117,9 +116,7 @@ async function assemble(files: readonly string[], options: OptionsOf<typeof defi
 /** Loads the assembler's file. A parser's message may quote the file, which must not control the terminal. */
 function loadUntrusted(file: string): LoadedGenesis {
   const loaded = loadGenesis(native, file);
-  if ('refused' in loaded) return orComplain<LoadedGenesis>({ ...loaded, problem: printable(loaded.problem) });
-  const problem = foundingProblem(loaded.genesis);
-  return problem === null ? loaded : orComplain<LoadedGenesis>({ ...problem, file });
+  return 'refused' in loaded ? orComplain<LoadedGenesis>({ ...loaded, problem: printable(loaded.problem) }) : loaded;
 }
 
 async function show(file: string, { party }: { readonly party?: string }): Promise<void> {

@@ -41,6 +41,10 @@ export const complaints = {
   'config-genesis': [usage, 'the config disagrees with the genesis document; correct the named field'],
   'genesis-unreadable': [usage, 'the genesis document cannot be read; check its path'],
   'genesis-invalid': [usage, "the genesis document is wrong; take the other members' copy, byte for byte"],
+  'genesis-older': [
+    usage,
+    'the genesis document names earlier rules, or none; use the release that founded the network, or found a new one',
+  ],
   'genesis-differs': [notProved, 'the genesis document has another chain id; do not start'],
   'party-invalid': [usage, 'the party file is damaged or not signed; ask for it again'],
   'party-changed': [notProved, 'the genesis document has changed your entry; do not start'],
@@ -147,6 +151,8 @@ const remedies: Record<ConfigProblem['refused'], string> = {
   'config-invalid': 'Correct this field; docs/reference/config.md lists all of them.',
   'genesis-unreadable': 'Give the path of the genesis.json that all members of this network hold, byte for byte.',
   'genesis-invalid': 'Take the genesis.json of the other members, byte for byte: its hash is the chain id.',
+  'genesis-older':
+    'Use the release that founded this network, or found a new one (docs/how-to/upgrade.md). If the document is new, do not accept it.',
   'config-genesis': 'Make the config agree with the genesis document.',
 };
 

@@ -56,7 +56,7 @@ export function chainOf(document: Bytes, { epochs = [], recoveries = [] }: Known
   return chain;
 }
 
-/** [APP-6] Verifies the text from `certifiedQuery`, offline. @throws ClientError state-uncertified, genesis-invalid */
+/** [APP-6] Verifies the text from `certifiedQuery`, offline. @throws ClientError state-uncertified, genesis-invalid, genesis-older */
 export function verifyState(text: string, genesis: Bytes, known: KnownHistory = {}): CertifiedState {
   const chain = chainOf(genesis, known);
   const answer = parseAs(certifiedAnswerSchema, text);

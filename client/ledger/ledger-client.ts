@@ -36,7 +36,7 @@ export class LedgerClient {
   readonly #node: NodeAddress;
   readonly #timeoutMs: number;
 
-  /** Opens no connection. @throws ClientError genesis-invalid, option-unknown, option-invalid */
+  /** Opens no connection. @throws ClientError genesis-invalid, genesis-older, option-unknown, option-invalid */
   constructor(request: LedgerRequest) {
     const known = { epochs: true, recoveries: true } as const;
     refuseUnknown(request, { genesis: true, url: true, token: true, key: true, timeoutMs: true, ...known });

@@ -10,7 +10,7 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import type { Epoch } from '../../protocol/base/types.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import { agreedOf } from '../../protocol/epoch/document.ts';
-import { rulesOf, rulesPayload } from '../../protocol/epoch/rules.ts';
+import { rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
 import { AppService } from '../app/app-service.ts';
@@ -247,6 +247,6 @@ function rulesStatus({ gateway, epochs }: RoleParts): (epoch: Epoch) => RulesSta
       const signature = toHex(gateway.signStatement('hello', payload));
       last = { epoch, statement: { publicKey: toHex(gateway.publicKey()), known, signature } };
     }
-    return { active: document === undefined ? null : rulesOf(document), statement: last.statement };
+    return { active: document?.rules ?? null, statement: last.statement };
   };
 }

@@ -2,7 +2,9 @@
 
 const WIRE_MIN = 4;
 const WIRE_MAX = 4;
-const RULES_MAX = 3;
+/** A genesis document with earlier rules is refused. The rules of later epochs only rise. */
+export const RULES_MIN = 4;
+const RULES_MAX = 4;
 
 /** The description that a program gives of itself in its hello. */
 export interface Build {
@@ -10,7 +12,7 @@ export interface Build {
   readonly version: string;
   readonly wireMin: number;
   readonly wireMax: number;
-  /** The build knows all rules from 1 to this number. */
+  /** The highest rules that the build knows. */
   readonly rules: number;
 }
 

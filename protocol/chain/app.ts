@@ -2,8 +2,6 @@
 
 import type { WireValue } from '../base/msgpack.ts';
 
-/** The first rules under which an epoch can name an application. */
-export const APP_RULES = 3;
 export const CODE_PATTERN = /^[0-9a-f]{64}$/;
 export const SETTINGS_PATTERN = /^[ -~]{1,4096}$/;
 

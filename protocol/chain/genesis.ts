@@ -8,8 +8,8 @@ import { WINDOW_MAX } from '../base/bounds.ts';
 import { domainTag } from '../base/layout.ts';
 import { membersMin, type Protocol, protocols } from '../base/modes.ts';
 import { asHash, asMillis, asReplicaId, type Hash, type Member, type Millis, type Policy } from '../base/types.ts';
-import { thisBuild } from '../base/versions.ts';
-import { APP_RULES, appField, CODE_PATTERN, type NamedApp, SETTINGS_PATTERN } from './app.ts';
+import { RULES_MIN, thisBuild } from '../base/versions.ts';
+import { appField, CODE_PATTERN, type NamedApp, SETTINGS_PATTERN } from './app.ts';
 
 /** Limits and timing of an epoch. All replicas must agree on them, so they are in the genesis document, not in a config file. */
 export interface Parameters {
@@ -40,8 +40,8 @@ export interface Parameters {
 
 /** The settings that hold for one epoch. A change of any of them begins the next epoch. */
 export interface EpochSettings {
-  /** [VER-7] Absent for rules 1. */
-  readonly rules?: number;
+  /** [VER-7] The version of the rules that decide whether a block is valid, and its effect. */
+  readonly rules: number;
   readonly protocol: Protocol;
   /** `members[i].id` is i. A replica's id is valid for one epoch only. */
   readonly members: readonly Member[];
@@ -104,7 +104,7 @@ const documentSchema = z.strictObject({
   synod: z.literal(1),
   name,
   protocol: z.enum(protocols),
-  rules: z.int().min(2).max(thisBuild.rules, 'this version does not know these rules: install a later one').optional(),
+  rules: z.int().min(RULES_MIN).max(thisBuild.rules, 'this version does not know these rules: install a later one'),
   createdAt: integer(0, Number.MAX_SAFE_INTEGER),
   members: z
     .array(
@@ -133,10 +133,17 @@ const documentSchema = z.strictObject({
   policy: z.strictObject({ signatures: integer(1, 128) }).optional(),
 });
 
+/** [VER-7] Matches a document with earlier rules or with none. Its other fields may have a form that this build does not know. */
+const olderSchema = z.object({ synod: z.literal(1), rules: z.int().lt(RULES_MIN).optional() });
+
 /** The content of the JSON file before defaults are applied, as `synod init` writes it. */
 export type GenesisDocument = z.input<typeof documentSchema>;
 
-export type GenesisProblem = { readonly refused: 'genesis-invalid'; readonly field: string; readonly problem: string };
+export type GenesisProblem = {
+  readonly refused: 'genesis-invalid' | 'genesis-older';
+  readonly field: string;
+  readonly problem: string;
+};
 
 /** Returns the field `issuers` of a document. An open chain has no such field. */
 export const issuersField = (issuers: readonly Bytes[] = []) => (issuers.length === 0 ? {} : { issuers });
@@ -156,13 +163,17 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
   } catch (error) {
     return refuse('(document)', `not JSON: ${error instanceof Error ? error.message : 'unreadable'}`);
   }
+  const older = olderSchema.safeParse(json);
+  if (older.success) {
+    const problem = `the document names ${older.data.rules ?? 'none'}, and this version needs at least ${RULES_MIN}`;
+    return { refused: 'genesis-older', field: 'rules', problem };
+  }
   const parsed = documentSchema.safeParse(json);
   if (!parsed.success) {
     const issue = parsed.error.issues[0];
     return refuse(issue?.path.join('.') || '(document)', issue?.message ?? 'invalid');
   }
   const { name, protocol, rules, createdAt, members, app, parameters, policy } = parsed.data;
-  if (app !== undefined && (rules ?? 1) < APP_RULES) return refuse('app', `needs rules ${APP_RULES}`);
   if (members.length < membersMin(protocol))
     return refuse('members', `${protocol} needs at least ${membersMin(protocol)} of them`);
   const names = new Set<string>();
@@ -209,7 +220,7 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
     name,
     createdAt: asMillis(createdAt),
     initial: {
-      ...(rules === undefined ? {} : { rules }),
+      rules,
       protocol,
       members: list,
       ...issuersField(issuers),
@@ -220,7 +231,7 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
   };
 }
 
-/** In the order of docs/reference/wire.md, which is that of an epoch document: new ones are added at the end. */
+/** In the order of docs/reference/wire.md, which is that of an epoch document. */
 export const parameterNames = Object.keys(parametersSchema.shape) as readonly (keyof Parameters)[]; // the schema has exactly these keys
 
 export const parameterDefaults: Parameters = parametersSchema.parse({});

@@ -17,7 +17,6 @@ import { grantIn } from '../chain/grant.ts';
 import { bodyMarks } from '../chain/transaction-tree.ts';
 import { decodeControl, isControl } from '../epoch/control.ts';
 import { decodeEpoch, type EpochDocument, encodeEpoch, genesisEpoch } from '../epoch/document.ts';
-import { rulesOf } from '../epoch/rules.ts';
 import { type ControlRefusal, judgeControl, nextEpoch, type Successor } from '../epoch/successor.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import type { BucketedSession, ClientSession, SessionKey } from './client-sessions.ts';
@@ -189,12 +188,12 @@ export class ChainState {
 
   /** [SES-10] True if the bundle expires with the block at `height`. No later block can repeat it, so it needs no session. */
   #isLastChance({ validUntil }: SignedBundle, height: Height): boolean {
-    return validUntil === height && rulesOf(this.document) >= 2;
+    return validUntil === height;
   }
 
   /** [SES-11] True if the session table is full, and fillers can make the blocks that let sessions expire. */
   get needsFillers(): boolean {
-    return this.#sessions.isFull && rulesOf(this.document) >= 2;
+    return this.#sessions.isFull;
   }
 
   /** [SES-5] Takes a place for a new session, and returns its bucket. Null if every bucket is full. */

@@ -6,7 +6,6 @@ import { domainTag } from '../base/layout.ts';
 import { asHeight, type Height } from '../base/types.ts';
 import type { Bundle } from '../chain/bundle.ts';
 import type { EpochDocument } from '../epoch/document.ts';
-import { rulesOf } from '../epoch/rules.ts';
 import type { Explanation } from '../explanation.ts';
 
 const tag = domainTag('synod-v1:filler');
@@ -36,7 +35,7 @@ export const isMemberFiller = (bundle: Bundle, document: EpochDocument, head: He
   bundle.transactions.every(isFiller) &&
   bundle.sequence === 1 &&
   bundle.session <= head + 1 &&
-  (isValidFor(bundle, 'quarantine') || (isValidFor(bundle, 'full-table') && rulesOf(document) >= 2)) &&
+  (isValidFor(bundle, 'quarantine') || isValidFor(bundle, 'full-table')) &&
   document.members.some(({ publicKey }) => equalBytes(publicKey, bundle.client));
 
 const isValidFor = ({ session, validUntil }: Bundle, cause: FillerCause): boolean =>

@@ -21,13 +21,11 @@ import {
   MEMBERS_MIN,
   NAME_PATTERN,
   type Parameters,
-  parameterDefaults,
   parameterNames,
 } from '../chain/genesis.ts';
 import { genesisBlock } from '../chain/genesis-block.ts';
 import { Fields, FirstError, MEMBERS_MAX } from '../wire/fields.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
-import { rulesField } from './rules.ts';
 
 export interface EpochDocument extends EpochSettings {
   readonly chainId: Hash;
@@ -82,7 +80,7 @@ export function epochDocument(sha256: Sha256, fields: Omit<EpochDocument, 'hash'
 export const encodeEpoch = (document: EpochDocument): Bytes => encodeFields(document);
 
 function encodeFields({
-  rules = 1,
+  rules,
   chainId,
   epoch,
   start,
@@ -102,7 +100,7 @@ function encodeFields({
     start.hash,
     protocol,
     members.map(({ name, publicKey, operatorKey, address }) => [name, publicKey, operatorKey ?? null, address ?? null]),
-    parameterValues(parameters),
+    parameterNames.map((name) => parameters[name]),
     policy.signatures === 'quorum' ? 0 : policy.signatures,
     ...(issuers === undefined ? [] : [issuers]),
     ...(app === undefined ? [] : [[...appValues(app), app.from]]),
@@ -124,17 +122,6 @@ function readOwnChanges(fields: Fields, members: readonly Member[]): OwnChanges 
   return { agreed, changedIn: members.map(() => asEpoch(reader.u64())) };
 }
 
-/** The number of parameters that every document contains. */
-const FIRST_PARAMETERS = parameterNames.indexOf('leaseMs');
-
-/** [WIRE-32] `leaseMs` and the parameters after it were added later. Trailing defaults among them are omitted, so that older documents keep their encoding. */
-function parameterValues(parameters: Parameters): number[] {
-  const isDefault = (name: keyof Parameters) => parameters[name] === parameterDefaults[name];
-  let count = parameterNames.length;
-  while (count > FIRST_PARAMETERS && isDefault(parameterNames[count - 1]!)) count -= 1; // within the list
-  return parameterNames.slice(0, count).map((name) => parameters[name]);
-}
-
 /** Decodes a document and checks only its form. Only an epoch proof shows that it belongs to a chain (verify/epoch-chain.ts). */
 export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireRefusal {
   const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 40 + ISSUERS_MAX + 5 * MEMBERS_MAX };
@@ -153,11 +140,8 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const start = { height: fields.height('start.height', 1), hash: fields.hash('start.hash') };
   const protocol = fields.word('protocol', protocols);
   const members = fields.tuples('members', { min: MEMBERS_MIN, max: MEMBERS_MAX }, MEMBER_FIELDS, readMember);
-  const range = { min: FIRST_PARAMETERS, max: parameterNames.length };
+  const range = { min: parameterNames.length, max: parameterNames.length };
   const values = fields.values('parameters', range, (item) => item.uint('parameters'));
-  const last = parameterNames[values.length - 1];
-  const isLonger = values.length > FIRST_PARAMETERS && last !== undefined && values.at(-1) === parameterDefaults[last];
-  if (isLonger) problem.note('field-out-of-range', 'parameters');
   const policy = fields.uint('policy', MEMBERS_MAX);
   const issuers = isClosed
     ? fields.values('issuers', { min: 1, max: ISSUERS_MAX }, (item) => item.owned('issuers', 32))
@@ -168,11 +152,9 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
     hasOwnChanges && problem.found === undefined ? { ownChanges: readOwnChanges(fields, members) } : {};
   if (problem.found !== undefined) return refuse(problem.found.code, 'epoch', problem.found.field);
   // The cast is safe: every name has a value.
-  const parameters = Object.fromEntries(
-    parameterNames.map((name, i) => [name, values[i] ?? parameterDefaults[name]]),
-  ) as unknown as Parameters;
+  const parameters = Object.fromEntries(parameterNames.map((name, i) => [name, values[i]])) as unknown as Parameters;
   const document: EpochDocument = {
-    ...rulesField(rules),
+    rules,
     chainId,
     epoch,
     start,

@@ -13,19 +13,10 @@ export interface RulesStatement {
   readonly signature: Bytes;
 }
 
-export interface HasRules {
-  /** Absent for rules 1. */
-  readonly rules?: number;
-}
-
 const tag = domainTag('synod-v1:rules');
 
 /** [VER-6] Returns the payload of a statement. Like a knock, it is signed as a `hello` frame, and never decodes as one. */
 export const rulesPayload = (epoch: Epoch, known: number): Bytes =>
   new LayoutWriter(32).bytes(tag, 16).u64(epoch).u64(known).done();
 
-export const rulesOf = ({ rules = 1 }: HasRules): number => rules;
-
-export const rulesField = (rules = 1): HasRules => (rules === 1 ? {} : { rules });
-
-export const knowsRules = (epoch: HasRules): boolean => rulesOf(epoch) <= thisBuild.rules;
+export const knowsRules = ({ rules }: { readonly rules: number }): boolean => rules <= thisBuild.rules;

@@ -6,7 +6,7 @@ import type { Sha256 } from '../../crypto/provider.ts';
 import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
 import { asEpoch, asReplicaId, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
-import { APP_RULES, appField, appValues } from '../chain/app.ts';
+import { appField, appValues } from '../chain/app.ts';
 import { blockHash, decodeHeader } from '../chain/block.ts';
 import { type Genesis, type GenesisProblem, issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
@@ -19,7 +19,6 @@ import {
   signaturesNeeded,
   stillCounts,
 } from './document.ts';
-import { rulesField, rulesOf } from './rules.ts';
 
 /** Stable codes, explained in docs/reference/wire.md. */
 export type ControlCode =
@@ -112,7 +111,7 @@ export function nextEpoch(
 ): EpochDocument {
   const { chainId } = epoch;
   return epochDocument(sha256, {
-    ...rulesField(rules),
+    rules,
     chainId,
     epoch: asEpoch(epoch.epoch + 1),
     start,
@@ -162,7 +161,7 @@ const hasChangedSince = ({ ownChanges }: EpochDocument, { id }: Member, since: E
  */
 function ownChangesAfter(epoch: EpochDocument, { changes }: ControlBody): OwnChanges | null {
   const owner = ownerOf(changes);
-  if (owner === null || rulesOf(epoch) < 2) return null;
+  if (owner === null) return null;
   const { epoch: agreed, hash } = agreedOf(epoch);
   const changedIn = epoch.members.map(({ id, name }) =>
     name === owner ? asEpoch(epoch.epoch + 1) : (epoch.ownChanges?.changedIn[id] ?? agreed),
@@ -219,7 +218,7 @@ type Draft = { -readonly [K in keyof Successor]: Successor[K] };
 
 function successorOf(epoch: EpochDocument, control: Control, height: Height | null): Successor | ControlRefusal {
   const draft: Draft = {
-    ...rulesField(epoch.rules),
+    rules: epoch.rules,
     protocol: epoch.protocol,
     members: [...epoch.members],
     ...issuersField(epoch.issuers),
@@ -278,8 +277,6 @@ function apply(draft: Draft, change: Exclude<Change, { change: 'set-rules' }>, a
       draft.issuers = change.issuers;
       return null;
     case 'set-app': {
-      if (rulesOf(draft) < APP_RULES)
-        return refuse('control-rules', at, `needs rules ${APP_RULES}: first \`synod param rules ${APP_RULES}\``);
       const isSame = draft.app && appValues(draft.app).join() === appValues(change.app).join();
       // [APP-28] `nextEpoch` lowers the height to the epoch's first block.
       if (change.from !== null || !isSame) draft.app = { ...change.app, from: change.from ?? Number.POSITIVE_INFINITY };
@@ -314,8 +311,8 @@ function raiseRules(
   at: string,
   hasChanged: (member: Member) => boolean,
 ): ControlRefusal | null {
-  if (rules <= rulesOf(draft))
-    return refuse('control-rules', `${at}.rules`, `rules only rise, and this epoch has rules ${rulesOf(draft)}`);
+  if (rules <= draft.rules)
+    return refuse('control-rules', `${at}.rules`, `rules only rise, and this epoch has rules ${draft.rules}`);
   const stranger = behind.find((name) => !draft.members.some((member) => member.name === name));
   if (stranger !== undefined) return refuse('control-name-unknown', `${at}.behind`, `${stranger} is not a member`);
   const { f } = quorumsOf(draft);
@@ -342,7 +339,7 @@ function replace(draft: Draft, name: string, at: string, by: (member: Member) =>
   return null;
 }
 
-/** [FND-7] Holds a new network to the rules of every later epoch. `parseGenesis` alone must still accept the networks of version 0.1.0. */
+/** [FND-7] Holds a new network to the rules of every later epoch. */
 export function foundingProblem({ initial }: Genesis): GenesisProblem | null {
   const refusal = illFormed(initial);
   if (refusal === null) return null;

@@ -4,10 +4,8 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { isByzantine, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { APP_RULES } from '../../protocol/chain/app.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { parameterNames } from '../../protocol/chain/genesis.ts';
-import { rulesOf } from '../../protocol/epoch/rules.ts';
 import { type Change, signaturesNeeded } from '../../protocol/verify/verify.ts';
 import { nodeOf } from '../membership.ts';
 import { Dice } from '../random.ts';
@@ -242,7 +240,7 @@ export class Changes {
   /** [APP-28] Returns the next version of the application, as a repair or from the next block. Null in half of the calls. */
   #app(dice: Dice): Change | null {
     const { epoch } = this.#operators;
-    if (rulesOf(epoch) < APP_RULES || dice.chance(0.5)) return null;
+    if (dice.chance(0.5)) return null;
     const app = {
       name: 'app',
       version: 1 + epoch.epoch,

@@ -47,8 +47,6 @@ export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
   /** Of the first epoch. Default: pbft. */
   readonly protocol?: Protocol;
   readonly parameters?: GenesisDocument['parameters'];
-  /** Default: the newest. */
-  readonly rules?: number;
   /** Public keys in hex. Default: an open chain. */
   readonly issuers?: string[] | undefined;
   /** Uses Ed25519, and encodes and decodes every message. Default: stand-in signatures, and messages are passed as objects. */
@@ -157,14 +155,12 @@ export class Cluster {
     Replica = SimReplica,
     diskOf,
     issuers,
-    rules,
   }: ClusterOptions = {}) {
     const setting = settingOf(memberCount, parameters, {
       realSignatures,
       protocol,
       operators: withOperators,
       issuers,
-      rules,
     });
     const { genesis } = setting;
     const n = memberCount + spare;

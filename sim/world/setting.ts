@@ -26,13 +26,11 @@ export function settingOf(
     protocol = 'pbft',
     operators: withOperators = false,
     issuers,
-    rules = thisBuild.rules,
   }: {
     readonly realSignatures?: boolean;
     readonly protocol?: Protocol;
     readonly operators?: boolean;
     readonly issuers?: string[] | undefined;
-    readonly rules?: number | undefined;
   } = {},
 ): Setting {
   const keyOf = realSignatures ? keyPair : standInKey;
@@ -42,7 +40,7 @@ export function settingOf(
     synod: 1,
     name: 'simulation',
     protocol,
-    rules: rules === 1 ? undefined : rules,
+    rules: thisBuild.rules,
     createdAt: 1_700_000_000_000,
     members: keys.map((key, i) => ({
       name: `node-${i}`,

@@ -106,17 +106,24 @@ t.test("[FND-3] a party sees the assembler's choices, and every bit of the chain
   );
 });
 
+t.test('[VER-7] the assembler can neither delete nor lower the rules', async (t) => {
+  for (const rules of [undefined, 3]) {
+    const file = changed(honest, { rules });
+    await t.rejects(run('show', file), { code: 'genesis-older' });
+    await t.rejects(accept(file, load(honest).chainId), { code: 'genesis-older' });
+  }
+});
+
 t.test('[FND-7] no network is founded that its operators could never change', async (t) => {
   const keyless = others.map(({ operatorKey: _, ...member }: typeof own) => member);
   for (const [fields, message] of [
     [{ parameters: { transactionBytesMax: 300 } }, /parameters.transactionBytesMax.*at least 1408/],
     [{ members: [own, ...keyless] }, /3 signatures of 1 operators/],
   ] as const) {
-    const old = changed(honest, { ...fields, rules: undefined });
-    t.ok(load(old), 'a network of version 0.1.0 still starts');
-    t.throws(() => load(changed(honest, fields)), { message }, 'no node starts with a later document');
-    await t.rejects(run('show', old), { message });
-    await t.rejects(accept(old), { message });
+    const file = changed(honest, fields);
+    t.throws(() => load(file), { message }, 'no node starts with it');
+    await t.rejects(run('show', file), { message });
+    await t.rejects(accept(file, load(honest).chainId), { message });
   }
   const small = ['--param', 'transactionBytesMax=300'];
   const refusal = { message: /transactionBytesMax: at least/ };

@@ -49,7 +49,7 @@ const changes: Record<(ControlProblem | ControlFlaw)['refused'], string> = {
   'control-parameter': 'a parameter is out of bounds',
   'control-policy': 'the policy needs more signatures than there are operators',
   'control-protocol-unknown': 'this version lacks the protocol',
-  'control-rules': 'the rules do not rise, or the change needs later rules',
+  'control-rules': 'the rules do not rise, or the change of the rules is malformed',
   'control-rules-unconfirmed': 'a member has not stated that it knows the rules; upgrade it',
   'control-nothing': 'nothing changes',
   'control-join-missing': 'a new key has not signed; run `synod member promote`',

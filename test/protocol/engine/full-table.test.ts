@@ -1,4 +1,4 @@
-// Sessions expire by height, so a full table must not keep a chain from making blocks (docs/explain/adr/0026-rules-2.md).
+// Sessions expire by height, so a full table must not keep a chain from making blocks (docs/explain/adr/0026-no-veto.md).
 // Suite: long, 10 s.
 
 import t from 'tap';
@@ -78,19 +78,17 @@ t.test('SES-11: a primary that omits the fillers is replaced', async (t) => {
   t.ok(isServed());
 });
 
-t.test('SES-10: only in its last block does a bundle need no place, once, and only from rules 2 on', async (t) => {
-  for (const rules of [undefined, 2]) {
-    const w = new EpochWorld(undefined, { rules }).idle(PLACES);
-    const next = w.height + 1;
-    const [last, twin, later] = [firstOf(w, 1, next), firstOf(w, 1, next, text('y')), firstOf(w, 2, next + 1)];
-    const built = w.chainState.build([], {
-      bundles: [later, last, last, twin],
-      time: asWallTime(start),
-      proposer: asReplicaId(0),
-    });
-    t.same(built?.block.bundles, rules && [last]);
-    t.equal(w.chainState.needsFillers, rules === 2);
-    const filler = fillerAt(asHeight(3), w.epoch.members[0]!.publicKey, 'full-table');
-    t.equal(isMemberFiller(filler, w.epoch, w.height), rules === 2);
-  }
+t.test('SES-10: only in its last block does a bundle need no place, and only once', async (t) => {
+  const w = new EpochWorld().idle(PLACES);
+  const next = w.height + 1;
+  const [last, twin, later] = [firstOf(w, 1, next), firstOf(w, 1, next, text('y')), firstOf(w, 2, next + 1)];
+  const built = w.chainState.build([], {
+    bundles: [later, last, last, twin],
+    time: asWallTime(start),
+    proposer: asReplicaId(0),
+  });
+  t.same(built?.block.bundles, [last]);
+  t.equal(w.chainState.needsFillers, true);
+  const filler = fillerAt(asHeight(3), w.epoch.members[0]!.publicKey, 'full-table');
+  t.equal(isMemberFiller(filler, w.epoch, w.height), true);
 });

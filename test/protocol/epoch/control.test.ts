@@ -8,6 +8,7 @@ import type { Crypto } from '../../../crypto/provider.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { encodeMsgpack } from '../../../protocol/base/msgpack.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
+import { thisBuild } from '../../../protocol/base/versions.ts';
 import { type Block, blockHash, bodyHash, encodeHeader } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { parseGenesis } from '../../../protocol/chain/genesis.ts';
@@ -556,6 +557,7 @@ t.test('any signed change has a single verdict, and every resulting epoch can ru
             synod: 1,
             name: 'x',
             protocol: 'pbft',
+            rules: thisBuild.rules,
             createdAt: 0,
             members: members.map((m) => ({
               name: m.name,

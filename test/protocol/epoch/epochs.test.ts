@@ -124,8 +124,8 @@ t.test('[WIRE-32] an epoch document has one encoding, which keeps every field', 
     const members = epoch1.members.map(({ name, publicKey }) => [name, publicKey, null, null]);
     return decodeEpoch(sha256, encodeMsgpack([1, genesis.chainId, 1, 4, other, 'pbft', members, values, 0]));
   };
-  t.equal(codeOf(upTo('heartbeatMs')), 'ok');
-  t.has(upTo('leaseMs'), { refused: 'field-out-of-range', field: 'parameters' });
+  t.equal(codeOf(upTo(parameterNames.at(-1)!)), 'ok');
+  t.has(upTo(parameterNames.at(-2)!), { refused: 'field-out-of-range', field: 'parameters' });
   t.has(decodeEpoch(sha256, noMsgpack), { msgpack: 'msgpack-type' });
 });
 

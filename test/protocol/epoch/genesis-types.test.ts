@@ -5,7 +5,6 @@ import t from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { isByzantine, proofOf, quorumsOf } from '../../../protocol/base/modes.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
-import { rulesOf } from '../../../protocol/epoch/rules.ts';
 import { EpochChain, type EpochDocument, verifyTransactionReceipt } from '../../../protocol/verify/verify.ts';
 import * as fx from '../../support/wire/fixtures.ts';
 
@@ -28,11 +27,11 @@ export const mistakes = (genesis: Genesis, document: EpochDocument) => [
   quorumsOf(genesis),
   // @ts-expect-error A missing protocol would mean PBFT.
   proofOf(genesis),
-  // @ts-expect-error Missing rules would mean rules 1.
-  rulesOf(genesis),
+  // @ts-expect-error The rules are those of an epoch.
+  genesis.rules,
 ];
 
 t.test('[EPO-1] epoch 0 has the initial settings of the genesis', async (t) => {
-  const genesis = fx.genesisWith({ protocol: 'raft', rules: 2, issuers: [fx.client.publicKey] });
+  const genesis = fx.genesisWith({ protocol: 'raft', issuers: [fx.client.publicKey] });
   t.has(new EpochChain({ genesis, crypto: native }).last, { ...genesis.initial, chainId: genesis.chainId, epoch: 0 });
 });

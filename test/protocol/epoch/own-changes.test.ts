@@ -1,9 +1,10 @@
-// One operator ends epoch after epoch by changing its own member. That must void nothing that others have signed (docs/explain/adr/0026-rules-2.md).
+// One operator ends epoch after epoch by changing its own member. That must void nothing that others have signed (docs/explain/adr/0026-no-veto.md).
 
 import t from 'tap';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { asEpoch, asHash } from '../../../protocol/base/types.ts';
+import { thisBuild } from '../../../protocol/base/versions.ts';
 import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
 import { type Change, controlFlaw, encodeControl } from '../../../protocol/epoch/control.ts';
 import { agreedOf, decodeEpoch, encodeEpoch } from '../../../protocol/epoch/document.ts';
@@ -33,7 +34,7 @@ const move = (name: string, port: number): Change => ({
 });
 
 class World extends EpochWorld {
-  constructor(more: ConstructorParameters<typeof EpochWorld>[1] = { rules: 2 }) {
+  constructor(more: ConstructorParameters<typeof EpochWorld>[1] = {}) {
     super(names, { parameters, ...more });
   }
 
@@ -79,13 +80,6 @@ t.test('EPO-33 EPO-34: a change outlives own changes, runs once, and every verif
   t.same([chain.last, chain.last.members.length], [w.epoch, 4]);
 });
 
-t.test('EPO-33: under rules 1 every epoch is agreed', async (t) => {
-  const w = new World({});
-  const file = w.signed(removal);
-  w.veto();
-  t.same([w.epoch.ownChanges, w.verdict(file)], [undefined, 'control-epoch']);
-});
-
 t.test('EPO-34: an own change outlives those of other members, and runs once with any of its signatures', async (t) => {
   const w = new World();
   const [file, other, rival] = [w.signed(move('a', 1)), w.signed(removal), w.signed(move('a', 2))];
@@ -119,7 +113,7 @@ t.test('EPO-34: a recovery names exactly its epoch', async (t) => {
 
 t.test('EPO-34 GRANT-3 GRANT-8: a revocation outlives own changes, and no grant runs twice', async (t) => {
   const issuer = replicaKey('issuer');
-  const w = new World({ rules: 2, issuers: [toHex(issuer.publicKey)] });
+  const w = new World({ issuers: [toHex(issuer.publicKey)] });
   const { client } = w.bundle('x');
   const grant = (epoch: number, serial: number, share: number) =>
     w.bundle(
@@ -147,7 +141,8 @@ t.test('EPO-34 GRANT-3 GRANT-8: a revocation outlives own changes, and no grant 
 
 t.test('EPO-34 VER-7: a member cannot void its statement by replacing its key', async (t) => {
   const w = new World();
-  const stated = (name: string, known = 3) => {
+  const rules = thisBuild.rules + 1;
+  const stated = (name: string, known = rules) => {
     const { publicKey, sign } = replicaKey(name);
     return {
       publicKey,
@@ -156,13 +151,11 @@ t.test('EPO-34 VER-7: a member cannot void its statement by replacing its key', 
     };
   };
   const raise = (...statements: ReturnType<typeof stated>[]) =>
-    w.verdict(
-      controlFor(w.documents[0]!, { changes: [{ change: 'set-rules', rules: 3, statements, behind: [] }], by }),
-    );
+    w.verdict(controlFor(w.documents[0]!, { changes: [{ change: 'set-rules', rules, statements, behind: [] }], by }));
   w.idle(4).end({ changes: [rekey('e', 'e2')], by: ['e'], joins: { e2: 4 } });
   const [a, b, c, d] = [stated('a'), stated('b'), stated('c'), stated('d')];
   for (const key of ['e', 'e2']) t.equal(raise(a, b, c, d, stated(key)), 'valid');
   t.equal(raise(a, b, c, d), 'control-rules-unconfirmed');
-  t.equal(raise(a, b, c, d, stated('e', 2)), 'control-rules-unconfirmed');
+  t.equal(raise(a, b, c, d, stated('e', rules - 1)), 'control-rules-unconfirmed');
   t.equal(raise(a, b, c, stated('e'), stated('e2')), 'control-rules-unconfirmed', 'd has not changed its key');
 });

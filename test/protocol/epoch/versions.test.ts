@@ -1,12 +1,14 @@
-// Later rules and later logs, as this build meets them.
+// The rules and the logs of other releases, as this build meets them.
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { chainIdOf } from '../../../client/genesis.ts';
 import { native } from '../../../crypto/native.ts';
 import { asEpoch, asHeight } from '../../../protocol/base/types.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
 import { appAt } from '../../../protocol/chain/app.ts';
+import { parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { type Change, controlFlaw } from '../../../protocol/epoch/control.ts';
 import { controlVerdict } from '../../../protocol/epoch/control-verdict.ts';
 import { decodeEpoch, encodeEpoch } from '../../../protocol/epoch/document.ts';
@@ -17,7 +19,7 @@ import { encodeCertificate } from '../../../protocol/wire/codec.ts';
 import { frameSigningBytes } from '../../../protocol/wire/frame.ts';
 import { FORMAT_VERSION } from '../../../storage/layout.ts';
 import { openStore } from '../../../storage/open.ts';
-import { controlFor, EpochWorld, opened, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
+import { controlFor, EpochWorld, genesisWith, opened, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
 import { testdir } from '../../support/testdir.ts';
 
 const { epoch } = new EpochWorld();
@@ -58,15 +60,24 @@ t.test('VER-6 VER-7: every member states that it knows the rules, or is left beh
   t.equal(verdict(raise([], ['c', 'd'])), 'control-too-many-leave');
   t.equal(verdict(raise([c], ['e'])), 'control-name-unknown');
   t.equal(verdict(raise([c, d], ['d'])), 'control-rules');
-  t.equal(verdict(raise([c, d], [], 1)), 'control-rules');
+  t.equal(verdict(raise([c, d], [], thisBuild.rules)), 'control-rules');
   t.equal(verdict(raise([c, d]), other), 'control-rules');
   t.equal(verdict(raise(Array(126).fill(c))), 'control-rules-unconfirmed', '128 statements decode');
 });
 
 t.test('VER-7: a chain begins with the rules of its genesis document, if they are known', async (t) => {
-  t.equal(epoch.rules, undefined);
-  t.equal(new EpochWorld(undefined, { rules: thisBuild.rules }).epoch.rules, thisBuild.rules);
+  t.equal(epoch.rules, thisBuild.rules);
   t.throws(() => new EpochWorld(undefined, { rules: later }), /rules: this version does not know/);
+});
+
+t.test('VER-7: a genesis document with earlier rules, or with none, is refused by name', async (t) => {
+  const sound = JSON.parse(Buffer.from(genesisWith(['a', 'b', 'c', 'd']).document).toString());
+  for (const rules of [undefined, 1, 2, 3])
+    for (const more of [{}, { parameters: { forgotten: 1 } }]) {
+      const document = Buffer.from(JSON.stringify({ ...sound, rules, ...more }));
+      t.has(parseGenesis(native, document, document.toString()), { refused: 'genesis-older', field: 'rules' });
+      t.throws(() => chainIdOf(document), { code: 'genesis-older' });
+    }
 });
 
 t.test('VER-8: a verifier stops at unknown rules, but only if they are proved', async (t) => {
@@ -96,12 +107,10 @@ const switchTo = (version: number, from: number | null = null): Change => ({
   from: from === null ? null : asHeight(from),
 });
 
-t.test('APP-28: an application is named from rules 3 on, and only by a change that changes it', async (t) => {
+t.test('APP-28: an application is named only by a change that changes it', async (t) => {
   const verdict = ({ epoch }: EpochWorld, change: Change) =>
     judgeControl(epoch, opened(controlFor(epoch, { changes: [change], by })), null);
-  t.has(verdict(new EpochWorld(undefined, { rules: 2 }), switchTo(1)), { refused: 'control-rules' });
-  t.throws(() => new EpochWorld(undefined, { rules: 2, app }), /app: needs rules 3/);
-  const world = new EpochWorld(undefined, { rules: 3, app });
+  const world = new EpochWorld(undefined, { app });
   for (const from of [null, 1]) t.has(verdict(world, switchTo(1, from)), { refused: 'control-nothing' });
   t.has(verdict(world, { change: 'set-app', app: { ...app, code: 'cd'.repeat(32) }, from: null }), {
     app: { version: 1 },
@@ -109,7 +118,7 @@ t.test('APP-28: an application is named from rules 3 on, and only by a change th
 });
 
 t.test('APP-28 APP-29: the latest epoch that reaches down to a block names its version', async (t) => {
-  const world = new EpochWorld(undefined, { rules: 3 });
+  const world = new EpochWorld();
   const versions = (...changes: Change[]) => {
     world.end({ changes, by });
     t.strictSame(decodeEpoch(sha256, encodeEpoch(world.epoch)), world.epoch);

@@ -7,6 +7,7 @@ import { type SimulationKey, simulationKey } from '../../../keys/simulation-key.
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { asHash, asHeight, asReplicaId, asView, asWallTime, type Height } from '../../../protocol/base/types.ts';
+import { thisBuild } from '../../../protocol/base/versions.ts';
 import type { Block, EpochInclusion } from '../../../protocol/chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { type Genesis, type GenesisDocument, parseGenesis } from '../../../protocol/chain/genesis.ts';
@@ -44,6 +45,7 @@ export function genesisWith(
     synod: 1,
     name: 'epochs',
     protocol: 'pbft',
+    rules: thisBuild.rules,
     createdAt: start,
     members: names.map((name, i) => ({
       name,

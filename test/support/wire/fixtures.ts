@@ -19,6 +19,7 @@ import {
   type Millis,
   type ReplicaId,
 } from '../../../protocol/base/types.ts';
+import { thisBuild } from '../../../protocol/base/versions.ts';
 import {
   type Block,
   type BlockHeader,
@@ -113,7 +114,14 @@ export const genesisWith = (changes: Partial<EpochSettings> = {}): Genesis => ({
   chainId,
   name: 'fixtures',
   createdAt: asMillis(0),
-  initial: { protocol: 'pbft', members, parameters, policy: { signatures: 'quorum' }, ...changes },
+  initial: {
+    rules: thisBuild.rules,
+    protocol: 'pbft',
+    members,
+    parameters,
+    policy: { signatures: 'quorum' },
+    ...changes,
+  },
 });
 /** Has no `createdAt`, because the blocks of `chain` do not descend from a genesis block. */
 export const genesis = { chainId, initial: genesisWith().initial };
