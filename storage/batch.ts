@@ -7,7 +7,6 @@ import {
   checksum,
   column,
   encodeBounds,
-  encodeGaps,
   encodeHeaderRecord,
   encodeHeight,
   type HeaderRecord,
@@ -62,8 +61,6 @@ export class Batch {
   }
 
   putBounds(bounds: LogBounds): void {
-    if (bounds.gaps.length === 0) this.del(keys.gaps);
-    else this.put(keys.gaps, encodeGaps(bounds));
     this.put(keys.bounds, encodeBounds(bounds));
   }
 

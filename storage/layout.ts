@@ -7,11 +7,11 @@ import { assert } from '../protocol/base/assert.ts';
 import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
 import { asHash, asHeight, asView, type Hash, type Height, type View } from '../protocol/base/types.ts';
 import { decodeHeader, HEADER_BYTES } from '../protocol/chain/block.ts';
-import { contiguousFrom, type Extent } from '../protocol/chain/gaps.ts';
+import type { Extent } from '../protocol/chain/gaps.ts';
 import { StorageError } from './errors.ts';
 
-/** Written into the meta record; a reader refuses every other one. 2: bodies come first; 3: and by their own hash; 4: or in files (bulk.ts); 5: the log tree. */
-export const FORMAT_VERSION = 5;
+/** Written into the meta record and into the file FORMAT. A reader refuses every other number. */
+export const FORMAT_VERSION = 6;
 
 export const column = {
   // Bodies sort below all small, often rewritten records. So a table of new blocks overlaps no table of older blocks, and the engine does
@@ -20,7 +20,6 @@ export const column = {
   meta: 0x01,
   hardState: 0x02,
   bounds: 0x03,
-  gaps: 0x04,
   accepted: 0x10,
   decided: 0x11,
   checkpoint: 0x12,
@@ -43,7 +42,6 @@ export const keys = {
   meta: Uint8Array.of(column.meta),
   hardState: Uint8Array.of(column.hardState),
   bounds: Uint8Array.of(column.bounds),
-  gaps: Uint8Array.of(column.gaps),
   accepted: (height: number): Bytes => numbered(column.accepted, height),
   decided: (height: number): Bytes => numbered(column.decided, height),
   checkpoint: (height: number): Bytes => numbered(column.checkpoint, height),
@@ -83,7 +81,7 @@ export function placeOf(key: Bytes): DecodedKey | undefined {
   const kind = key.length === 0 ? undefined : columnNames.get(key[0]!);
   if (kind === undefined) return undefined;
   const none = { kind, number: -1, chunk: -1, hash: key.subarray(key.length) };
-  if (['meta', 'hardState', 'bounds', 'gaps'].includes(kind)) return key.length === 1 ? none : undefined;
+  if (['meta', 'hardState', 'bounds'].includes(kind)) return key.length === 1 ? none : undefined;
   if (kind === 'bundle') return key.length === 33 ? { ...none, hash: key.subarray(1) } : undefined;
   const reader = new LayoutReader(key);
   reader.u8();
@@ -232,37 +230,19 @@ export interface LogBounds extends Extent {
   readonly chunkFloor: number;
 }
 
-/** [LOG-19] Describes only the blocks above the last gap, so that release 0.1.0 neither reads nor deletes the older ones. */
-export function encodeBounds(bounds: LogBounds): Bytes {
-  const lowest = contiguousFrom(bounds);
-  const purged = bounds.gaps.length === 0 ? bounds.purged : lowest;
-  return new LayoutWriter(24).u64(lowest).u64(purged).u64(bounds.chunkFloor).done();
-}
-
-export function encodeGaps({ lowest, purged, gaps }: LogBounds): Bytes {
-  const out = new LayoutWriter(16 + 16 * gaps.length).u64(lowest).u64(purged);
+export function encodeBounds({ lowest, purged, chunkFloor, gaps }: LogBounds): Bytes {
+  const out = new LayoutWriter(24 + 16 * gaps.length).u64(lowest).u64(purged).u64(chunkFloor);
   for (const { from, to } of gaps) out.u64(from).u64(to);
   return out.done();
 }
 
-export function decodeBounds(value: Bytes, gapsValue: Bytes | undefined): LogBounds {
+export function decodeBounds(value: Bytes): LogBounds {
   const payload = unseal(keys.bounds, value);
-  if (payload.length !== 24) throw damaged(keys.bounds, 'length');
+  const gapCount = (payload.length - 24) / 16;
+  if (!Number.isInteger(gapCount) || gapCount < 0) throw damaged(keys.bounds, 'length');
   const reader = new LayoutReader(payload);
-  const bounds = { lowest: reader.u64(), purged: reader.u64(), chunkFloor: reader.u64(), gaps: [] };
-  if (gapsValue === undefined) return bounds;
-  const older = decodeGaps(gapsValue);
-  // [LOG-19] If the two differ, release 0.1.0 has deleted blocks above the gaps, and some headers below them. Finish that deletion.
-  return contiguousFrom(older) === bounds.lowest ? { ...bounds, ...older } : { ...bounds, purged: older.purged };
-}
-
-function decodeGaps(value: Bytes): Omit<LogBounds, 'chunkFloor'> {
-  const payload = unseal(keys.gaps, value);
-  if (payload.length < 32 || payload.length % 16 !== 0) throw damaged(keys.gaps, 'length');
-  const reader = new LayoutReader(payload);
-  const [lowest, purged] = [reader.u64(), reader.u64()];
-  const gaps = Array.from({ length: payload.length / 16 - 1 }, () => ({ from: reader.u64(), to: reader.u64() }));
-  return { lowest, purged, gaps };
+  const bounds = { lowest: reader.u64(), purged: reader.u64(), chunkFloor: reader.u64() };
+  return { ...bounds, gaps: Array.from({ length: gapCount }, () => ({ from: reader.u64(), to: reader.u64() })) };
 }
 
 export function encodeHeight(height: number): Bytes {
@@ -281,14 +261,18 @@ export function encodeMeta(chainId: Bytes): Bytes {
   return new LayoutWriter(36).u32(FORMAT_VERSION).bytes(chainId, 32).done();
 }
 
+/** Throws `storage-format-newer` or `storage-format-older`, unless this build writes the format `found`. */
+export function checkFormat(found: number): void {
+  if (found > FORMAT_VERSION) throw new StorageError('storage-format-newer', { supported: FORMAT_VERSION, found });
+  if (found < FORMAT_VERSION) throw new StorageError('storage-format-older', { supported: FORMAT_VERSION, found });
+}
+
 /** Throws `storage-damaged`, `storage-format-newer`, `storage-format-older` or `storage-wrong-chain`. */
 export function checkMeta(value: Bytes, chainId: Bytes, hex: (bytes: Bytes) => string): void {
   const payload = unseal(keys.meta, value);
   if (payload.length < 4) throw damaged(keys.meta, 'length');
   const reader = new LayoutReader(payload);
-  const found = reader.u32();
-  if (found > FORMAT_VERSION) throw new StorageError('storage-format-newer', { supported: FORMAT_VERSION, found });
-  if (found < FORMAT_VERSION) throw new StorageError('storage-format-older', { supported: FORMAT_VERSION, found });
+  checkFormat(reader.u32());
   if (payload.length !== 36) throw damaged(keys.meta, 'length');
   const chain = hex(reader.bytes(32));
   if (chain !== hex(chainId)) throw new StorageError('storage-wrong-chain', { expected: hex(chainId), found: chain });

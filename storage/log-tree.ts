@@ -59,7 +59,7 @@ export async function readTile(context: ReaderContext, roots: Roots, { level, in
   const start = index * TILE_WIDTH * span;
   const end = start + width * span;
   if (end > context.view.head) return 'undecided';
-  // After a state transfer by release 0.1.0, the headers below `lowest` may include blocks that were never decided.
+  // The headers below `lowest` may still await their deletion.
   if (start + span < context.view.lowest) return 'pruned';
   const tree = treeOf(context, roots);
   if (span === 1) {

@@ -8,7 +8,7 @@ import { openClassic } from './classic.ts';
 import { reasonOf, StorageError } from './errors.ts';
 import { makeDirectory, writeWhole } from './files.ts';
 import type { KeyValueStore } from './kv.ts';
-import { FORMAT_VERSION } from './layout.ts';
+import { checkFormat, FORMAT_VERSION } from './layout.ts';
 import { openRocks } from './rocks.ts';
 
 export type Backend = 'rocksdb' | 'classic-level';
@@ -74,7 +74,7 @@ export async function lockEngine(directory: string, place: EngineLocation): Prom
 export async function findEngine(directory: string): Promise<EngineLocation | undefined> {
   const damaged = (why: string) => new StorageError('storage-damaged', { kind: 'engine', directory, why });
   const names = await namesIn(directory);
-  if (names.includes(FORMAT)) await checkFormat(directory);
+  if (names.includes(FORMAT)) await checkFormatFile(directory);
   if (!names.includes(MARK)) {
     if (names.some(isBackend)) throw damaged(`${MARK} is missing`);
     // RocksDB's directory has IDENTITY from its beginning on.
@@ -93,10 +93,10 @@ export async function findEngine(directory: string): Promise<EngineLocation | un
   return { backend, folder };
 }
 
-/** [VER-5] Throws `storage-format-newer` before any file is changed. */
-async function checkFormat(directory: string): Promise<void> {
+/** [VER-5] Refuses a log of another format before any file is changed. If the file is damaged, the log's meta record decides. */
+async function checkFormatFile(directory: string): Promise<void> {
   const found = Number(await attempt(directory, () => readFile(join(directory, FORMAT), 'utf8')));
-  if (found > FORMAT_VERSION) throw new StorageError('storage-format-newer', { supported: FORMAT_VERSION, found });
+  if (found > 0) checkFormat(found);
 }
 
 export const isBackend = (name: string): name is Backend => name === 'rocksdb' || name === 'classic-level';

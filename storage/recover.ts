@@ -120,8 +120,8 @@ async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise
 }
 
 async function readBounds(kv: KeyValueStore): Promise<LogBounds> {
-  const [value, gaps] = await kv.getMany([keys.bounds, keys.gaps]);
-  return value === undefined ? { lowest: 1, purged: 1, chunkFloor: 0, gaps: [] } : decodeBounds(value, gaps);
+  const value = await kv.get(keys.bounds);
+  return value === undefined ? { lowest: 1, purged: 1, chunkFloor: 0, gaps: [] } : decodeBounds(value);
 }
 
 async function readDecidedHead(

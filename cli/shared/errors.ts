@@ -209,8 +209,7 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-read-failed': 'Check the disk; `synod repair CONFIG` checks the files.',
   'storage-wrong-chain': 'Is dataDir right, and genesis.json that of this network, byte for byte?',
   'storage-format-newer': 'Install that version or a later one.',
-  'storage-format-older':
-    '`synod repair CONFIG --log` moves the log aside; the replica then fetches everything from its peers. One replica after another.',
+  'storage-format-older': 'Run the release that wrote the log. This version converts none (docs/how-to/upgrade.md).',
   'storage-locked': 'Is the replica running already?',
   'storage-backend-unavailable':
     'Run `synod convert-log CONFIG` once under Node 20. The log then opens under every Node.\n' +

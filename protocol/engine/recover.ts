@@ -76,13 +76,11 @@ export function recoverChainState(
 
 /**
  * [EPO-12] Returns the hard state if it belongs to this epoch, otherwise null. Every protocol's format starts with a version, which
- * identifies the protocol, and then the epoch. The exception is PBFT's first version, which implies epoch 0.
+ * identifies the protocol, and then the epoch.
  */
 export function hardStateIn({ hardState }: Pick<RecoveredLog, 'hardState'>, epoch: Epoch): Bytes | null {
   if (hardState === null) return null;
-  const reader = new LayoutReader(hardState);
-  const of = reader.u8() === 1 ? 0 : reader.u64();
-  return of === epoch ? hardState : null;
+  return new LayoutReader(hardState.subarray(1)).u64() === epoch ? hardState : null;
 }
 
 /** [EPO-12] True if the block was accepted in an ended epoch. Such a block was never decided, and may follow other limits. */

@@ -18,7 +18,6 @@ export interface PbftHardState {
   readonly newView: { readonly sender: ReplicaId; readonly payload: Bytes; readonly signature: Bytes } | null;
 }
 
-/** Version 1 had no epoch field, and means epoch 0. */
 const VERSION = 2;
 
 export function encodeHardState(state: PbftHardState): Bytes {
@@ -38,12 +37,11 @@ export function encodeHardState(state: PbftHardState): Bytes {
     .done();
 }
 
-/** Decodes trusted bytes from the log. Returns undefined if a newer version wrote them. */
+/** Decodes trusted bytes from the log. Returns undefined if another version wrote them. */
 export function decodeHardState(bytes: Bytes): PbftHardState | undefined {
   const reader = new LayoutReader(bytes);
-  const version = reader.u8();
-  if (version !== VERSION && version !== 1) return undefined;
-  const epoch = asEpoch(version === 1 ? 0 : reader.u64());
+  if (reader.u8() !== VERSION) return undefined;
+  const epoch = asEpoch(reader.u64());
   const view = asView(reader.u64());
   const mode = reader.u8() === 1 ? 'active' : 'changing';
   const viewChange = reader.bytes(reader.u32());

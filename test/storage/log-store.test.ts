@@ -142,8 +142,8 @@ t.test('LOG-18: gaps are filled in any order, and then every block has its place
   const { log } = await open(disk, { floor: first.position });
   t.same(log.gaps, [{ from: 71, to: 99 }]);
   t.ok(await fill(log, 71, 99));
-  const { log: last, kv } = await open(disk, { floor: log.position });
-  t.same([await stored(last), last.gaps, await keysIn(kv, 'gaps')], ['1-330', [], 0]);
+  const { log: last } = await open(disk, { floor: log.position });
+  t.same([await stored(last), last.gaps], ['1-330', []]);
   const heights = [1, 63, 70, 71, 100, 127, 128, 192, 200, 211, 256, 300, 329];
   t.same(await placed(last, ...heights), heights);
 });
@@ -264,13 +264,12 @@ t.test('LOG-3: the journal is trimmed up to the floor, and keeps its minimum', a
   t.equal(await keysIn(kv, 'journal'), journalEntriesMin);
 });
 
-t.test('LOG-19: release 0.1.0 sees the blocks above the last gap, and has nothing to delete', async (t) => {
-  const { disk, kv } = await withGaps();
-  const seen = decodeBounds((await kv.get(keys.bounds))!, undefined);
-  t.same(seen, { lowest: 301, purged: 301, chunkFloor: 300, gaps: [] });
-  const pruned = seal(keys.bounds, encodeBounds({ ...seen, lowest: 305, purged: 305 })).value;
-  const after = decodeBounds(pruned, await disk.copy().open().get(keys.gaps));
-  t.same(after, { lowest: 305, purged: 1, chunkFloor: 300, gaps: [] }, 'after that release has pruned');
+t.test('LOG-2: the record of the bounds holds the gaps, and a wrong length is damage', async (t) => {
+  const bounds = { lowest: 5, purged: 3, chunkFloor: 300, gaps: [{ from: 71, to: 99 }] };
+  const bytes = encodeBounds(bounds);
+  const decoded = (length: number) => decodeBounds(seal(keys.bounds, bytes.slice(0, length)).value);
+  t.strictSame([decoded(40), decoded(24)], [bounds, { ...bounds, gaps: [] }]);
+  for (const length of [8, 23, 32]) t.throws(() => decoded(length), { code: 'storage-damaged' });
 });
 
 t.test('LOG-8: a block whose header is damaged is deleted with its body, and no other block', async (t) => {

@@ -151,14 +151,18 @@ t.test('VER-7 GRANT-1 APP-28: rules, issuers and the application survive a recov
   });
 });
 
-t.test('VER-5: a log of a later format is refused, and no file changes', async (t) => {
+t.test('VER-5: a log of another format is refused, and no file changes', async (t) => {
   const path = join(testdir(t), 'log');
   await (await openStore(path)).close();
   t.equal(readFileSync(join(path, 'FORMAT'), 'utf8'), `${FORMAT_VERSION}\n`);
-  const found = FORMAT_VERSION + 1;
-  writeFileSync(join(path, 'FORMAT'), `${found}\n`);
   const files = () => readdirSync(path).map((name) => [name, readFileSync(join(path, name), 'hex')]);
-  const before = files();
-  await t.rejects(openStore(path), { code: 'storage-format-newer', fields: { found, supported: FORMAT_VERSION } });
-  t.strictSame(files(), before);
+  for (const [found, code] of [
+    [FORMAT_VERSION + 1, 'storage-format-newer'],
+    [FORMAT_VERSION - 1, 'storage-format-older'],
+  ] as const) {
+    writeFileSync(join(path, 'FORMAT'), `${found}\n`);
+    const before = files();
+    await t.rejects(openStore(path), { code, fields: { found, supported: FORMAT_VERSION } });
+    t.strictSame(files(), before);
+  }
 });

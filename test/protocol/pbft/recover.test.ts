@@ -111,11 +111,11 @@ t.test('EPO-12: a restart does not read blocks that another epoch accepted', asy
   t.throws(() => enter(again, 1, { prepared: solo.certificate('prepare', block, 0, [0, 1, 3]) }), /guard-behind/);
 });
 
-t.test('EPO-12: a hard state of version 1 is of epoch 0, and one of an unknown version is not read', async (t) => {
+t.test('EPO-12: a hard state of another version is not read', async (t) => {
   const state = { epoch: asEpoch(5), view: asView(9), mode: 'active', viewChange: null, newView: null } as const;
   const bytes = encodeHardState(state);
   t.strictSame(decodeHardState(bytes), state);
-  t.strictSame(decodeHardState(Uint8Array.of(1, ...bytes.subarray(9))), { ...state, epoch: 0 });
+  t.equal(decodeHardState(Uint8Array.of(1, ...bytes.subarray(9))), undefined);
   t.equal(decodeHardState(Uint8Array.of(3, ...bytes.subarray(1))), undefined);
   const solo = replica();
   enter(solo, 1);
@@ -134,12 +134,12 @@ t.test(
   },
 );
 
-t.test('EPO-12: a hard state counts in its own epoch, and version 1 is of epoch 0', async (t) => {
-  const epochsOf = (version: number) => {
-    const hardState = new LayoutWriter(9).u8(version).u64(2).done();
-    return [0, 1, 2, 3].filter((each) => hardStateIn({ hardState }, asEpoch(each)) !== null);
-  };
-  t.same([1, 2].map(epochsOf), [[0], [2]]);
+t.test('EPO-12: a hard state counts only in its own epoch', async (t) => {
+  const hardState = new LayoutWriter(9).u8(2).u64(2).done();
+  t.same(
+    [0, 1, 2, 3].filter((each) => hardStateIn({ hardState }, asEpoch(each)) !== null),
+    [2],
+  );
 });
 
 t.test('EPO-22: inherited connections count at once, and receive nothing before the next heartbeat', async (t) => {
