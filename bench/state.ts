@@ -8,7 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { table } from '../cli/shared/output.ts';
-import { State } from '../client/state/index.ts';
+import type { OrderedBlock } from '../client/ledger/application.ts';
+import { Ledger } from '../client/state/index.ts';
 import { NO_DEBUGGER } from '../daemon/signals.ts';
 import { median } from './harness/histogram.ts';
 
@@ -17,18 +18,28 @@ const keys = Number(count);
 const chainId = new Uint8Array(32);
 const FILL_KEYS = 200_000;
 
+/** Writes its accounts in `begin`, so that no signature or outcome counts in the times. */
+class Accounts extends Ledger {
+  ids: readonly number[] = [];
+
+  override begin({ height }: OrderedBlock): void {
+    for (const id of this.ids)
+      this.state.set(`account/${id.toString(16).padStart(64, '0')}`, { balance: height, nonce: id });
+  }
+
+  apply(): void {}
+}
+
 function opened(name: string) {
-  const state = new State();
+  const state = new Accounts();
   mkdirSync(join(folder, name), { recursive: true });
   let { height } = state.open({ chainId, name, directory: join(folder, name) });
   /** Returns the milliseconds of a block that writes these accounts. */
   const write = (ids: readonly number[]) => {
     const began = performance.now();
     const block = { height: ++height, hash: chainId, time: 0, version: 1, settings: '{}', submitters: [] };
-    state.execute({ ...block, transactions: [chainId] }, () => {
-      for (const id of ids) state.set(`account/${id.toString(16).padStart(64, '0')}`, { balance: height, nonce: id });
-      return 'applied';
-    });
+    state.ids = ids;
+    state.execute({ ...block, transactions: [] });
     return performance.now() - began;
   };
   return { state, write, writeAny: (size: number) => write(Array.from({ length: size }, () => randomInt(keys))) };

@@ -19,6 +19,8 @@ export const clientSentences = {
   'sqlite-missing': 'this Node has no SQLite; run `npm install libsql`, or use Node 22.13 or later',
   'state-damaged':
     'the stored entries do not match their hash; stop the replica and move the directory of this file aside',
+  'state-format':
+    'another release wrote this state; run that release, or use `synod app set-aside` to build the state again',
   'state-misused': 'the application has called its State in a wrong way',
   'value-invalid': 'a ledger may store and report only plain JSON within its limits; check the value before that',
   'outcome-unproven': 'the proof does not show this outcome; check the transaction, or ask another node',

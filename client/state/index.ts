@@ -3,6 +3,6 @@
 export { IDLE_LAG_MS, keepTime } from './keep-time.ts';
 export { type Effect, Ledger } from './ledger.ts';
 export { type Database, openSqlite } from './sqlite.ts';
-export { type ScanRange, State } from './state.ts';
+export type { ScanRange, State } from './state.ts';
 export { TestChain } from './test-chain.ts';
 export { LEDGER_LIMITS } from './values.ts';

@@ -24,7 +24,7 @@ const timeIn = (key: string): number => Number(key.slice(TIMERS.length, NAME_AT 
 export abstract class Ledger<Value = unknown> implements Application {
   readonly #store = new Store();
   readonly state = new State<Value>(this.#store);
-  readonly snapshots = this.state.snapshots;
+  readonly snapshots = this.#store.snapshots;
   /** The time of the earliest timer. */
   #dueAt = Number.POSITIVE_INFINITY;
   #loggedHeight = 0;
@@ -57,7 +57,7 @@ export abstract class Ledger<Value = unknown> implements Application {
 
   open(chain: StateContext) {
     const store = this.#store;
-    store.rules = 'hook';
+    store.isInHook = true;
     const opened = store.open(chain, () => store.step('init', () => this.init?.(JSON.parse(chain.settings ?? '{}'))));
     this.#lookAhead();
     if (chain.node !== undefined && this.timer !== undefined)
@@ -68,7 +68,7 @@ export abstract class Ledger<Value = unknown> implements Application {
   execute(block: OrderedBlock): Executed {
     const executed = this.#store.execute(block, (outcomes) => {
       this.#begin(block, outcomes);
-      this.#store.rules = 'strict';
+      this.#store.isInHook = false;
       for (const key of this.#timers(LEDGER_LIMITS.timersPerBlock))
         if (timeIn(key) <= block.time) this.#runTimer(key, block, outcomes);
       return block.transactions.map((_, place) =>
@@ -79,8 +79,9 @@ export abstract class Ledger<Value = unknown> implements Application {
     return executed;
   }
 
+  /** Answers the queries of the SDK. The path `state` has a key in UTF-8 as its data, and `OWN_PATHS` has the others. */
   query(path: string, data: Bytes) {
-    return this.state.query(path, data);
+    return this.#store.query(path, data);
   }
 
   #timers(limit: number): string[] {
@@ -93,7 +94,7 @@ export abstract class Ledger<Value = unknown> implements Application {
 
   #begin(block: OrderedBlock, outcomes: PlacedOutcome[]): void {
     if (this.begin === undefined) return;
-    this.#store.rules = 'hook';
+    this.#store.isInHook = true;
     this.#store.step('begin', (traced) => {
       const judged = this.#judged(this.begin?.(block));
       if (judged !== '{}') outcomes.push({ line: this.#settle(`{"height":${block.height}`, judged, 0, traced) });

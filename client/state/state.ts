@@ -1,10 +1,9 @@
-// The durable state of a ledger, with proofs and snapshots. See docs/reference/ledger.md.
+// The durable state of a ledger, as its methods read and write it. See docs/reference/ledger.md.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { ClientError } from '../errors.ts';
-import type { Executed, OpenedState, OrderedBlock, Result, Snapshots } from '../ledger/application.ts';
-import { misused, type StateContext, Store } from './store.ts';
-import { flawOf, isLocalFault, LEDGER_LIMITS, textOf } from './values.ts';
+import { misused, type Store } from './store.ts';
+import { flawOf, isLocalFault, LEDGER_LIMITS } from './values.ts';
 
 export const [NONCES, TIMERS] = ['nonce/', 'timer/'];
 
@@ -19,16 +18,10 @@ export interface ScanRange {
 
 /** Maps strings to JSON values. */
 export class State<Value = unknown> {
-  readonly snapshots: Snapshots;
   readonly #store: Store;
 
-  constructor(store = new Store()) {
+  constructor(store: Store) {
     this.#store = store;
-    this.snapshots = store.snapshots;
-  }
-
-  open(chain: StateContext): OpenedState {
-    return this.#store.open(chain);
   }
 
   get chainId(): Bytes {
@@ -47,11 +40,10 @@ export class State<Value = unknown> {
     }
   }
 
-  /** @throws ClientError value-invalid, in a `Ledger`: the value is not plain JSON, or is beyond `LEDGER_LIMITS` */
+  /** @throws ClientError value-invalid: the value is not plain JSON, or is beyond `LEDGER_LIMITS` */
   set(key: string, value: Value): void {
     this.#checkKey(key);
-    const isLax = this.#store.rules === 'lax';
-    this.#store.write(key, isLax ? textOf(value) : checkedText(this.#store, value, LEDGER_LIMITS.valueChars));
+    this.#store.write(key, checkedText(this.#store, value, LEDGER_LIMITS.valueChars));
   }
 
   delete(key: string): void {
@@ -77,35 +69,12 @@ export class State<Value = unknown> {
     }
   }
 
-  /**
-   * Executes a block without a `Ledger`: no nonces, no certified outcomes, and no limits for values. Undoes the writes of each refusal.
-   * An exception in `apply` stops the application. After an exception, open a new State.
-   */
-  execute(block: OrderedBlock, apply: (transaction: Bytes) => Result): Executed {
-    const store = this.#store;
-    store.rules = 'lax';
-    const step = (transaction: Bytes) => {
-      const result = apply(transaction);
-      if (result === 'applied') return result;
-      if (typeof result?.refused !== 'string') throw misused("return 'applied' or { refused }, not a promise");
-      store.undo(0);
-      return result;
-    };
-    return store.execute(block, () => block.transactions.map((each, place) => store.step(place, () => step(each))));
-  }
-
-  /** Answers the queries of the SDK. The path `state` has a key in UTF-8 as its data, and `OWN_PATHS` has the others. */
-  query(path: string, data: Bytes) {
-    return this.#store.query(path, data);
-  }
-
   #checkKey(key: string): void {
-    const { rules } = this.#store;
     if (typeof key !== 'string') throw misused('write only string keys');
-    if (rules !== 'lax' && key.length > LEDGER_LIMITS.keyChars)
+    if (key.length > LEDGER_LIMITS.keyChars)
       throw new ClientError('value-invalid', { problem: `a key of more than ${LEDGER_LIMITS.keyChars} characters` });
     // [OUT-1] A transaction that could reset a nonce could get two outcomes.
-    if (rules === 'strict' && (key.startsWith(NONCES) || key.startsWith(TIMERS)))
+    if (!this.#store.isInHook && (key.startsWith(NONCES) || key.startsWith(TIMERS)))
       throw new ClientError('value-invalid', { problem: `only init and begin may write ${NONCES} and ${TIMERS}` });
   }
 }

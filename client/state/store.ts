@@ -17,21 +17,21 @@ import type {
   Snapshots,
   TracedStep,
 } from '../ledger/application.ts';
-import type { MapKey } from '../ledger/merkle-map.ts';
 import { encodeRangeProof, frontierIn, LOG_KEY, OWN_PATHS } from '../ledger/outcome-log.ts';
 import { Archive, type PlacedOutcome } from './archive.ts';
 import { StateCopy } from './copy.ts';
-import { openSqlite, statementsOf } from './sqlite.ts';
+import { type Database, openSqlite, statementsOf } from './sqlite.ts';
 import { parseLine, StoredMap } from './stored-map.ts';
 
 export type StateContext = ChainFacts & Partial<AppContext>;
 
 const ROWS_AT_ONCE = 8_192;
+/** The `user_version` of the database. Raise it if a table or a stored value changes its form. */
+const FORMAT = 1;
 const SYNC = { ms: 1_000, blocks: 64 };
 
 // Only a few commits wait for the disk. A power failure may undo the last blocks as a whole, and synod then executes them again.
 const schema = `
-  PRAGMA busy_timeout = 5000;
   PRAGMA journal_mode = WAL;
   PRAGMA synchronous = NORMAL;
   PRAGMA cache_size = -16384;
@@ -43,15 +43,14 @@ const schema = `
 const queries = {
   head: 'SELECT * FROM head',
   move: "INSERT OR REPLACE INTO head VALUES (1, ?, ?, ?, nullif(?, ''), nullif(?, ''))",
-  tables: 'SELECT name FROM sqlite_schema',
 };
 
 export const misused = (remedy: string) => new ClientError('state-misused', { remedy });
 const encoder = new TextEncoder();
 
 export class Store {
-  /** `lax` takes what `JSON.stringify` takes, and `hook` may also write the keys of nonces and timers. */
-  rules: 'lax' | 'hook' | 'strict' = 'lax';
+  /** True while `init` or `begin` runs. Only those may write the keys of nonces and timers. */
+  isInHook = false;
   /** [MAP-7] An error of the disk, the stack or the memory inside this store. It ends the step, even if the ledger has caught it. */
   fault: unknown;
   height = 0;
@@ -78,15 +77,14 @@ export class Store {
   }
 
   /** @param init makes the state of height 0. It runs at every start until a block is stored. */
-  open(chain: StateContext, init?: () => void): OpenedState {
+  open(chain: StateContext, init: () => void): OpenedState {
     this.#opened = openParts(chain);
     const { map, sql, file } = this.#opened;
-    this.#convert();
     const [head] = sql.head.all();
     if (head === undefined) {
       this.#atomically(() => {
         map.clear();
-        init?.();
+        init();
         this.#hash = map.commit();
       });
       return { height: 0, hash: this.#hash };
@@ -249,7 +247,7 @@ export class Store {
   }
 
   /** Returns the hash of the loaded entries. If that is the expected one, they become the state. */
-  #endLoad(expected: OpenedState): Bytes {
+  #endLoad(expected: Position): Bytes {
     const { chain, database, map, sql } = this.parts;
     let hash = this.#hash;
     for (let part = 0; part < 256; part++) {
@@ -257,44 +255,30 @@ export class Store {
       chain.progress?.();
     }
     if (!equalBytes(hash, expected.hash)) return hash;
-    const [chainId = '', blockHash = ''] = [expected.chainId, expected.blockHash].map((each) => each && toHex(each));
     database.exec('PRAGMA synchronous = FULL');
-    sql.move.run(expected.height, toHex(hash), map.bytes, chainId, blockHash);
+    sql.move.run(expected.height, toHex(hash), map.bytes, '', '');
     database.exec('PRAGMA synchronous = NORMAL');
     [this.height, this.#hash] = [expected.height, hash];
     return hash;
   }
+}
 
-  /** Takes over the tables of release 0.1.0, which has no tree on disk. A crash leaves them as they were. */
-  #convert(): void {
-    const { chain, database, map, sql, file } = this.parts;
-    const tables = sql.tables.all().map(({ name }) => name);
-    const first = (table: string) =>
-      tables.includes(table) ? database.prepare(`SELECT * FROM ${table}`).all()[0] : null;
-    const [position, tie] = [first('position'), first('tie')];
-    if (position && Number(position.height) > Number(first('head')?.height ?? 0)) {
-      this.#atomically(() => {
-        database.exec('DELETE FROM head');
-        map.clear();
-      });
-      const next = database.prepare(`SELECT key, value FROM entries WHERE key > ? ORDER BY key LIMIT ${ROWS_AT_ONCE}`);
-      for (let rows = next.all(''); rows.length > 0; rows = next.all(String(rows.at(-1)!.key))) {
-        const entries = rows.map(({ key, value }): [MapKey, string] => [JSON.parse(String(key)), String(value)]);
-        this.#atomically(() => map.load(entries));
-        chain.progress?.();
-      }
-      const [hash, chainId, block] = [position.hash, tie?.chain, tie?.block].map((hex) => fromHex(String(hex)));
-      const blockHash = tie?.height === position.height ? block : undefined;
-      if (!equalBytes(this.#endLoad({ height: Number(position.height), hash: hash!, chainId, blockHash }), hash!))
-        throw new ClientError('state-damaged', { path: file });
-    }
-    for (const table of ['position', 'entries', 'tie']) database.exec(`DROP TABLE IF EXISTS ${table}`);
+/** [VER-5] Marks an empty database with this build's format. Refuses a database of another format before anything is written. */
+function claimFormat(database: Database, path: string): void {
+  database.exec('PRAGMA busy_timeout = 5000');
+  const found = Number(database.prepare('PRAGMA user_version').all()[0]?.user_version);
+  if (found === FORMAT) return;
+  if (database.prepare('SELECT name FROM sqlite_schema').all().length > 0) {
+    database.close();
+    throw new ClientError('state-format', { path, found, supported: FORMAT });
   }
+  database.exec(`PRAGMA user_version = ${FORMAT}`);
 }
 
 function openParts(chain: StateContext) {
   const file = join(chain.directory, 'state.sqlite');
   const database = openSqlite(file);
+  claimFormat(database, file);
   database.exec(schema);
   const sql = statementsOf(database, queries);
   return { chain, file, database, sql, map: new StoredMap(database, file), archive: new Archive(database) };

@@ -50,29 +50,3 @@ export function isLocalFault(error: unknown, causesLeft = 8): boolean {
   const isOfSystem = 'syscall' in error || /^(ERR_)?(SQLITE|MEMORY|STRING_TOO|Z_MEM)/.test(Object(error).code);
   return isOfSystem || isLocalFault(error.cause, causesLeft - 1);
 }
-
-/** Returns the same as `JSON.stringify`, also for a value that is too deep for the stack. */
-export function textOf(value: unknown): string | undefined {
-  try {
-    return JSON.stringify(value);
-  } catch (error) {
-    if (!isLocalFault(error)) throw error;
-  }
-  const taskOf = (part: unknown): object | string | undefined =>
-    typeof part === 'object' && part && isPlain(part) && typeof Object(part).toJSON !== 'function'
-      ? part
-      : JSON.stringify(part);
-  let text = '';
-  for (const tasks = [taskOf(value)]; tasks.length > 0; ) {
-    const task = tasks.pop() ?? 'null';
-    const isList = Array.isArray(task);
-    text += typeof task === 'string' ? task : isList ? '[' : '{';
-    if (typeof task === 'string') continue;
-    const fields = Object.entries(isList ? [...task] : task).map(([name, part]) => ({ name, task: taskOf(part) }));
-    const kept = fields.filter((field) => isList || field.task !== undefined);
-    tasks.push(isList ? ']' : '}');
-    for (const [index, field] of [...kept.entries()].reverse())
-      tasks.push(field.task, `${index === 0 ? '' : ','}${isList ? '' : `${JSON.stringify(field.name)}:`}`);
-  }
-  return text;
-}

@@ -8,12 +8,12 @@ import { seeded } from '../../cli/app/blocks.ts';
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { openSqlite } from '../../client/state/sqlite.ts';
-import { State } from '../../client/state/state.ts';
 import { TestChain } from '../../client/state/test-chain.ts';
 import Accounts from '../../examples/accounts/ledger.ts';
 import { users } from '../../examples/accounts/users.ts';
 import Auctions, { demoUsers } from '../../examples/auction/ledger.ts';
 import AuditLog from '../../examples/audit-log/ledger.ts';
+import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 
 const chainId = new Uint8Array(32).fill(7);
@@ -59,12 +59,13 @@ t.test('[MAP-1] the root depends only on the content, and only true claims have 
 t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot, and notices damage', async (t) => {
   const root = testdir(t, { a: {}, b: {} });
   const [a, b] = [chainIn(join(root, 'a')), chainIn(join(root, 'b'))];
-  const state = new State();
+  const state = new BareState();
   state.open(a);
   state.execute(block(1), () => {
     for (const key of ['', 'a\0b', '\ud800', '\t\n', '__proto__', '😀', ...Array(4_200).keys()])
       state.set(String(key), key);
-    state.set('large', '€'.repeat(800_000));
+    // This line is longer than a chunk of a snapshot.
+    state.store.write('large', JSON.stringify('€'.repeat(800_000)));
     return 'applied';
   });
   const { hash } = state.execute(block(2), () => {
@@ -78,19 +79,19 @@ t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot,
   });
   t.same(refused.hash, hash);
   t.throws(() => state.set('a', 1), { code: 'state-misused' });
-  t.same(new State().open(a), { height: 3, hash, chainId, blockHash: block(3).hash });
+  t.same(new BareState().open(a), { height: 3, hash, chainId, blockHash: block(3).hash });
   const snapshot = await state.snapshots.take();
   async function* chunks(count: number) {
     for (let index = 0; index < count; index++) yield await state.snapshots.chunk(snapshot, index);
   }
-  const copy = new State();
+  const copy = new BareState();
   copy.open(b);
   t.notSame((await copy.snapshots.restore(snapshot, chunks(1))).hash, hash);
-  t.equal(new State().open(b).height, 0);
+  t.equal(new BareState().open(b).height, 0);
   await copy.snapshots.restore(snapshot, chunks(snapshot.chunks));
-  t.same(new State().open(b), { height: 3, hash });
+  t.same(new BareState().open(b), { height: 3, hash });
   openSqlite(join(b.directory, 'state.sqlite')).exec(`UPDATE items SET value = '6' WHERE value = '5'`);
-  const damaged = new State();
+  const damaged = new BareState();
   damaged.open(b);
   t.throws(() => damaged.get('5'), { code: 'state-damaged' }, '[MAP-4]');
 });

@@ -1,4 +1,4 @@
-// `Ledger` and its state on disk: outcomes and their proofs, copies, timers, limits, faults, scans, and states of release 0.1.0.
+// `Ledger` and its state on disk: outcomes and their proofs, copies, timers, limits, faults, scans, and states of another format.
 // Suite: no build.
 
 import assert from 'node:assert/strict';
@@ -12,11 +12,11 @@ import type { Answer, OrderedBlock, Refusal } from '../../client/ledger/applicat
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { OWN_PATHS, verifyOutcomes } from '../../client/ledger/outcome-log.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
-import { type Effect, Ledger, openSqlite, State, TestChain } from '../../client/state/index.ts';
+import { type Effect, Ledger, openSqlite, TestChain } from '../../client/state/index.ts';
 import { entryOf, Places } from '../../client/state/places.ts';
-import { textOf } from '../../client/state/values.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { users } from '../../examples/accounts/users.ts';
+import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 
 const chainId = new Uint8Array(32).fill(7);
@@ -62,7 +62,7 @@ async function proved(hash: Uint8Array, asked: Answer | Refusal | Promise<Answer
   return 'refused' in answer ? answer.refused : verifyOutcomes(hash, answer.value!, answer.proof!);
 }
 
-async function copied(from: Pick<State, 'snapshots'>, to: Pick<State, 'snapshots'>, meanwhile = () => {}) {
+async function copied(from: Pick<Ledger, 'snapshots'>, to: Pick<Ledger, 'snapshots'>, meanwhile = () => {}) {
   const snapshot = await from.snapshots.take();
   meanwhile();
   async function* chunks() {
@@ -92,7 +92,7 @@ t.test(
     const anyKey = (length = random(4)) => Array.from({ length }, () => letters[random(letters.length)]).join('');
     const order = (key: string) =>
       Array.from(key, (char) => char.codePointAt(0)!.toString(16).padStart(6, '0')).join('');
-    let [chain, state, model] = [newChain(), new State<number>(), new Map<string, string>()];
+    let [chain, state, model] = [newChain(), new BareState<number>(), new Map<string, string>()];
     state.open(chain);
     for (let height = 1; height <= 60; height++) {
       const { hash } = state.execute(blockOf(height, [chainId, chainId]), () => {
@@ -121,13 +121,13 @@ t.test(
       });
       assert.equal(toHex(hash), rootOf(model));
       for (const key of ['a', 'aa', '😀 ', 'none']) {
-        const { value, proof } = state.query('state', Buffer.from(key)) as Answer;
+        const { value, proof } = state.store.query('state', Buffer.from(key)) as Answer;
         assert.ok(
           verifyMapProof(hash, key, value, proof!) &&
             (value && Buffer.from(value).toString()) === (model.get(key) ?? null),
         );
       }
-      const [last, next] = [state, new State<number>()];
+      const [last, next] = [state, new BareState<number>()];
       if (height % 9 === 0) {
         chain = newChain();
         next.open(chain);
@@ -145,37 +145,31 @@ t.test(
   },
 );
 
-t.test(
-  '[MAP-4] a state that is larger than its memory keeps its hash, and a state of release 0.1.0 is converted',
-  async (t) => {
-    const [chain, map] = [opener(t).newChain(), new MerkleMap()];
-    const entries = Array.from({ length: 9_000 }, (_, i): [string, string] => [
-      `key\0${i}`,
-      `"${'x'.repeat(i % 5_000)}"`,
-    ]);
-    const old = openSqlite(join(chain.directory, 'state.sqlite'));
-    old.exec(
-      `CREATE TABLE entries (key TEXT PRIMARY KEY, value TEXT) WITHOUT ROWID; CREATE TABLE position (height, hash); BEGIN`,
-    );
-    const insert = old.prepare('INSERT INTO entries VALUES (?, ?)');
-    for (const [key, text] of entries) {
-      insert.run(JSON.stringify(key), text);
-      map.set(key, text);
-    }
-    old.exec(`INSERT INTO position VALUES (5, '${rootOf(entries)}'); COMMIT`);
-    const state = new State<string>();
-    t.same(state.open(chain), { height: 5, hash: map.root() });
-    for (const height of [6, 7])
-      state.execute(blockOf(height), () => {
-        for (const [key] of entries) state.set(key, `${state.get(key)}y`);
-        return 'applied';
-      });
-    t.equal(
-      toHex(new State().open(chain).hash),
-      rootOf(entries.map(([key, text]) => [key, `${text.slice(0, -1)}yy"`])),
-    );
-  },
-);
+t.test('[MAP-4] a state that is larger than its memory keeps its hash', async (t) => {
+  const [chain, map] = [opener(t).newChain(), new MerkleMap()];
+  const entries = Array.from({ length: 9_000 }, (_, i): [string, string] => [
+    `key\0${i}`,
+    `"${'x'.repeat(i % 5_000)}"`,
+  ]);
+  for (const [key, text] of entries) map.set(key, text);
+  const first = new BareState<string>();
+  first.open(chain);
+  first.execute(blockOf(1), () => {
+    for (const [key, text] of entries) first.set(key, JSON.parse(text));
+    return 'applied';
+  });
+  const state = new BareState<string>();
+  t.has(state.open(chain), { height: 1, hash: map.root() });
+  for (const height of [2, 3])
+    state.execute(blockOf(height), () => {
+      for (const [key] of entries) state.set(key, `${state.get(key)}y`);
+      return 'applied';
+    });
+  t.equal(
+    toHex(new BareState().open(chain).hash),
+    rootOf(entries.map(([key, text]) => [key, `${text.slice(0, -1)}yy"`])),
+  );
+});
 
 t.test('[OUT-1] [OUT-3] only the occurrence that uses the nonce has an outcome', async (t) => {
   const { ledger } = opener(t).open();
@@ -306,10 +300,22 @@ t.test('[MAP-6] [MAP-7] odd values and exceptions refuse one transaction, and us
   t.same(ledger.state.scan(), [['nonce/user', scripts.length + 1]]);
 });
 
-t.test('[MAP-6] without a Ledger, a value has the text of JSON.stringify at any depth', async (t) => {
-  const inner = { a: [1, undefined, Number.NaN, {}, []], b: undefined, c: new Date(0), '"': new Map() };
-  const deep = Array.from({ length: 20_000 }).reduce((part) => [part], inner);
-  t.equal(textOf(deep), nested(20_000).replace('[]', `[${JSON.stringify(inner)}]`));
+t.test('[VER-5] a state of another format is refused, and its file does not change', async (t) => {
+  const { open, newChain } = opener(t);
+  for (const [found, table] of [
+    [0, 'position'],
+    [0, 'head'],
+    [2, 'head'],
+  ] as const) {
+    const chain = newChain();
+    const path = join(chain.directory, 'state.sqlite');
+    const other = openSqlite(path);
+    other.exec(`PRAGMA user_version = ${found}; CREATE TABLE ${table} (height, hash)`);
+    other.close();
+    const before = readFileSync(path);
+    t.throws(() => open(chain), { code: 'state-format', details: { path, found } });
+    t.ok(readFileSync(path).equals(before));
+  }
 });
 
 t.test(

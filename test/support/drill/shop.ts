@@ -56,7 +56,7 @@ export class Shop {
     const pay = async () => {
       for (; this.#client === client; await this.#pause()) {
         const number = this.heights.length + 1;
-        const receipt = await client.submit(this.#user.sign(chainId, { number, amount: amountOf(number) }));
+        const receipt = await client.submit(this.#user.sign(chainId, { nonce: number - 1, amount: amountOf(number) }));
         this.heights.push(receipt.height);
         this.time = receipt.time;
       }

@@ -1,0 +1,33 @@
+// A `State` and its store without a `Ledger`. It writes no nonces and no outcomes, so a test knows every entry of the map.
+
+import type { Executed, OrderedBlock, Result } from '../../client/ledger/application.ts';
+import { State } from '../../client/state/state.ts';
+import { type StateContext, Store } from '../../client/state/store.ts';
+
+export class BareState<Value = unknown> extends State<Value> {
+  readonly store: Store;
+
+  constructor(store = new Store()) {
+    super(store);
+    this.store = store;
+  }
+
+  get snapshots() {
+    return this.store.snapshots;
+  }
+
+  open(chain: StateContext) {
+    return this.store.open(chain, () => {});
+  }
+
+  /** Calls `apply` once for each transaction, and undoes the writes of each refusal. */
+  execute(block: OrderedBlock, apply: () => Result): Executed {
+    const { store } = this;
+    const step = () => {
+      const result = apply();
+      if (result !== 'applied') store.undo(0);
+      return result;
+    };
+    return store.execute(block, () => block.transactions.map((_, place) => store.step(place, step)));
+  }
+}
