@@ -22,8 +22,7 @@ export interface LoadedKey {
   readonly wasShared?: boolean;
 }
 
-/** Returns the passphrase, or several to try in turn. */
-export type AskPassphrase = () => Promise<string | readonly string[]>;
+export type AskPassphrase = () => Promise<string>;
 
 /** [KEY-3] Returns the key if its halves match. Otherwise throws a KeyError that names `path`. */
 export async function openKeyFile(text: string, path: string, passphrase?: AskPassphrase): Promise<LoadedKey> {
@@ -46,13 +45,13 @@ async function unseal(
   source: AskPassphrase | undefined,
 ): Promise<Uint8Array> {
   if (source === undefined) throw new KeyError('key-passphrase-missing', { path });
-  const refused = 'seal-wrong-passphrase-or-damaged';
-  for (const passphrase of [await source()].flat()) {
-    const opened = await open(file.sealed, { passphrase, context: contextOf(file.publicKey) });
-    if ('secret' in opened) return opened.secret;
-    if (opened.refused !== refused) throw new KeyError('key-file-invalid', { path, refused: opened.refused });
-  }
-  throw new KeyError('key-passphrase', { path, refused });
+  const opened = await open(file.sealed, { passphrase: await source(), context: contextOf(file.publicKey) });
+  if ('secret' in opened) return opened.secret;
+  const { refused } = opened;
+  throw new KeyError(refused === 'seal-wrong-passphrase-or-damaged' ? 'key-passphrase' : 'key-file-invalid', {
+    path,
+    refused,
+  });
 }
 
 export function contextOf(publicKey: string): string {

@@ -13,7 +13,7 @@ import { errnoOf, KeyError } from './errors.ts';
 import { createFirst } from './first-file.ts';
 import { contextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
 import { exportSeed, type SecretKey } from './keypair.ts';
-import { type PassphraseSource, readingsOf, readPassphrase } from './passphrase.ts';
+import { type PassphraseSource, readPassphrase } from './passphrase.ts';
 import { textOf } from './text-file.ts';
 
 /** A key file has about 500 bytes. */
@@ -62,7 +62,7 @@ export interface LoadKeyOptions {
  */
 export async function loadKey({ path, passphrase }: LoadKeyOptions): Promise<LoadedKey> {
   const { text, wasShared } = await readKeyFile(path);
-  return { ...(await openKeyFile(text, path, passphrase && (() => readingsOf(passphrase)))), wasShared };
+  return { ...(await openKeyFile(text, path, passphrase && (() => readPassphrase(passphrase)))), wasShared };
 }
 
 async function keyFileOf(options: SaveKeyOptions): Promise<KeyFile> {

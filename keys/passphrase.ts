@@ -20,34 +20,30 @@ export type PassphraseSource =
 const passphraseBytesMax = 4096;
 
 /** @throws KeyError key-passphrase-missing, key-file-io */
-export const readPassphrase = async (source: PassphraseSource): Promise<string> => (await readingsOf(source))[0]!;
-
-/** [OPS-12] Returns the passphrase, and then its raw form if that differs. Release 0.1.0 sealed keys under the raw form. */
-export async function readingsOf(source: PassphraseSource): Promise<readonly string[]> {
-  const readings = [...new Set([await read(source)].flat())];
-  if (!readings[0] || readings[0].length > passphraseBytesMax)
+export async function readPassphrase(source: PassphraseSource): Promise<string> {
+  const passphrase = await read(source);
+  if (!passphrase || passphrase.length > passphraseBytesMax)
     throw new KeyError('key-passphrase-missing', { from: source.from });
-  return readings;
+  return passphrase;
 }
 
 /** The same passphrase for several keys. The source is read when the first sealed key needs it, and never again. */
 export function readOnce(source: PassphraseSource): PassphraseSource {
-  let readings: Promise<readonly string[]> | undefined;
-  return { from: 'ask', ask: () => (readings ??= readingsOf(source)) };
+  let passphrase: Promise<string> | undefined;
+  return { from: 'ask', ask: () => (passphrase ??= readPassphrase(source)) };
 }
 
-async function read(source: PassphraseSource): Promise<string | readonly string[]> {
+/** [OPS-12] Returns the passphrase without a byte order mark or a line ending. */
+async function read(source: PassphraseSource): Promise<string> {
   switch (source.from) {
-    case 'file': {
-      const bytes = await readBytes(source.path);
-      return [textOf(bytes), bytes.toString()].map((text) => text.split(/\r?\n/, 1)[0]!);
-    }
+    case 'file':
+      return textOf(await readBytes(source.path)).split(/\r?\n/, 1)[0]!;
     case 'environment': {
       const value = process.env[source.name] ?? '';
       delete process.env[source.name];
       if (value !== '' && process.platform === 'linux') eraseInitial(source.name);
       // `$(cat FILE)` keeps the byte order mark and the carriage return.
-      return [value.replace(/^\uFEFF|\r$/g, ''), value];
+      return value.replace(/^\uFEFF|\r$/g, '');
     }
     case 'ask':
       return source.ask();

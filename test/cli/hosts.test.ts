@@ -48,8 +48,6 @@ t.test('[OPS-12] text files from Windows', async (t) => {
     const passphrase = fromWindows('córrect\n', encoding);
     fs.writeFileSync(at('pass'), passphrase);
     await t.resolves(openKeyFile(sealed, at('pass')), encoding);
-    const old = await sealedWith(`${encoding}.key`, passphrase.toString().split(/\r?\n/)[0]!);
-    await t.resolves(openKeyFile(old, at('pass')), 'as release 0.1.0 sealed it');
     fs.writeFileSync(at('config.json'), fromWindows(config!, encoding));
     fs.writeFileSync(at('replica.key'), fromWindows(key!, encoding));
     fs.writeFileSync(at('recoveries'), fromWindows(`${'ab'.repeat(32)}\n`, encoding));
