@@ -27,8 +27,6 @@ export interface ClientOptions {
    * (PACE-1). Longer while receipts usually take longer. Default: an eighth of viewTimeoutMs, at least 50.
    */
   readonly escalateMs?: number;
-  /** @deprecated The name of `escalateMs` in release 0.1.0. */
-  readonly witnessMs?: number;
   /** How long a transaction may wait for others while bundles are in flight. 0: never. Default 2. */
   readonly bundleDelayMs?: number;
   /** Transactions of one bundle. Default and maximum: the chain's bundleTransactionsMax. */
@@ -51,7 +49,7 @@ export interface ClientOptions {
   readonly openSocket?: OpenSocket;
 }
 
-export type Settings = Required<Omit<ClientOptions, 'session' | 'witnessMs'>> & Pick<ClientOptions, 'session'>;
+export type Settings = Required<Omit<ClientOptions, 'session'>> & Pick<ClientOptions, 'session'>;
 
 /** Throws ClientError 'option-unknown' if `given` has a name that `known` lacks. The compiler keeps `known` complete. */
 export function refuseUnknown<T extends object>(given: T | undefined, known: Record<keyof NoInfer<T>, unknown>): void {
@@ -77,7 +75,6 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
   };
   const retryMs = integer('retryMs', Math.max(500, 2 * viewTimeoutMs), 1, 3_600_000);
   const reconnectMs = integer('reconnectMs', 50, 1, 3_600_000);
-  const witnessMs = integer('witnessMs', Math.max(50, Math.floor(viewTimeoutMs / 8)), 1, 3_600_000);
   const { session } = options;
   if (session !== undefined) {
     const { id, firstSequence } = session;
@@ -92,7 +89,7 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
     headIntervalMs: integer('headIntervalMs', 1_000, 1, 3_600_000),
     silenceMsMax: integer('silenceMsMax', 10_000, 1, 3_600_000),
     retryMs,
-    escalateMs: integer('escalateMs', witnessMs, 1, 3_600_000),
+    escalateMs: integer('escalateMs', Math.max(50, Math.floor(viewTimeoutMs / 8)), 1, 3_600_000),
     bundleDelayMs: integer('bundleDelayMs', 2, 0, 60_000),
     bundleTransactionsMax: integer('bundleTransactionsMax', transactionsMax, 1, transactionsMax),
     bundlesInFlightMax: integer('bundlesInFlightMax', 128, 1, 8_192),
@@ -105,7 +102,7 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
     openSocket: options.openSocket ?? openWebSocket,
     ...(session === undefined ? {} : { session }),
   };
-  refuseUnknown(options, { ...settings, session, witnessMs });
+  refuseUnknown(options, { ...settings, session });
   refuseUnknown(session, { id: true, firstSequence: true });
   return settings;
 }
