@@ -8,7 +8,7 @@ import { domainTag, LayoutReader, LayoutWriter } from '../../protocol/base/layou
 import { decodeMsgpack, encodeMsgpack, type WireValue } from '../../protocol/base/msgpack.ts';
 import { asHash, asReplicaId, type Hash, type ReplicaId } from '../../protocol/base/types.ts';
 
-export const RECORDING_VERSION = 1;
+export const RECORDING_VERSION = 2;
 
 const tag = domainTag('synod-v1:flight');
 const HEAD_BYTES = 12;

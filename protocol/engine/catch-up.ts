@@ -592,15 +592,14 @@ export class CatchUp {
     this.#behind = fields.behind;
     this.#gainedAt = fields.gainedAt;
     this.#request = fields.request;
-    // These six are absent from recordings of earlier builds.
-    this.#ranges = fields.ranges ?? new Map();
-    this.#blockRequests.load(fields.blockRequests ?? []);
-    this.#chunkRequests.load(fields.chunkRequests ?? []);
-    this.#blockBytes = fields.blockBytes ?? null;
-    this.#installed = fields.installed ?? null;
-    this.#shortfallAt = fields.shortfallAt ?? null;
-    this.#shortfall = fields.shortfall ?? 0; // absent from recordings of 0.1.0
-    this.#owed = fields.owed ?? null; // as above
+    this.#ranges = fields.ranges;
+    this.#blockRequests.load(fields.blockRequests);
+    this.#chunkRequests.load(fields.chunkRequests);
+    this.#blockBytes = fields.blockBytes;
+    this.#installed = fields.installed;
+    this.#shortfallAt = fields.shortfallAt;
+    this.#shortfall = fields.shortfall;
+    this.#owed = fields.owed;
     this.#transfer = fields.transfer;
     this.#unstableSince = fields.unstableSince;
     this.#announced = fields.announced;

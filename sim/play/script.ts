@@ -5,6 +5,9 @@ import { isByzantine, isProtocol, membersMin, type Protocol, protocols } from '.
 
 export const SCRIPT_LIMITS = { characters: 4_096, acts: 100, replicas: 7, ms: 60_000, seed: 0xffff_ffff } as const;
 
+/** The last field of a link. Raise it in a release whose runs differ, so that a link never shows another run than its author saw. */
+const VERSION = 2;
+
 /** The number of replicas that each verb names. docs/learn/playground.md explains the verbs. */
 const VERBS = {
   pay: 1,
@@ -41,12 +44,17 @@ export interface Script {
   readonly acts: readonly Act[];
 }
 
+const REMEDIES = {
+  'script-invalid': 'Copy the whole link again, or see docs/learn/playground.md.',
+  'script-version': 'Open the link with the release that made it.',
+};
+
 /** The message never quotes the script, which may hold control characters. */
 export class ScriptError extends Error {
   override readonly name = 'ScriptError';
 
-  constructor(problem: string) {
-    super(`script-invalid: ${problem}. Copy the whole link again, or see docs/learn/playground.md.`);
+  constructor(problem: string, code: keyof typeof REMEDIES = 'script-invalid') {
+    super(`${code}: ${problem}. ${REMEDIES[code]}`);
   }
 }
 
@@ -62,7 +70,7 @@ export function applies(verb: Verb, protocol: Protocol): boolean {
 export function scriptText({ protocol, n, seed, ms, acts }: Script, moment?: number): string {
   const list = acts.map(({ at, verb, ids }) => [at, verb, ...ids].join('.')).join('_');
   // The version comes last, so a truncated link is refused.
-  return `protocol=${protocol}&n=${n}&seed=${seed}&ms=${ms}&acts=${list}${moment === undefined ? '' : `&at=${moment}`}&v=1`;
+  return `protocol=${protocol}&n=${n}&seed=${seed}&ms=${ms}&acts=${list}${moment === undefined ? '' : `&at=${moment}`}&v=${VERSION}`;
 }
 
 /** Parses a link, or only its query. Throws a ScriptError. */
@@ -70,7 +78,13 @@ export function parseScript(text: string): Script {
   if (text.length > SCRIPT_LIMITS.characters)
     throw new ScriptError(`a script has at most ${SCRIPT_LIMITS.characters} characters`);
   const query = new URLSearchParams(text.slice(text.lastIndexOf('?') + 1).trim());
-  if (query.get('v') !== '1') throw new ScriptError('a script ends with v=1');
+  const version = query.get('v') ?? '';
+  if (!/^\d{1,4}$/.test(version)) throw new ScriptError(`a script ends with v=${VERSION}`);
+  if (Number(version) !== VERSION)
+    throw new ScriptError(
+      `the link has version ${version}, and this release plays version ${VERSION}`,
+      'script-version',
+    );
   const protocol = query.get('protocol') ?? '';
   if (!isProtocol(protocol)) throw new ScriptError(`the protocol must be one of ${protocols.join(', ')}`);
   const n = whole('n', query.get('n'), membersMin(protocol), SCRIPT_LIMITS.replicas);
@@ -105,5 +119,5 @@ function whole(name: string, text: string | null, min: number, max: number): num
 export function scriptOf(run: string, ms: number): Script {
   const [protocol, n, acts] = run.split(' ');
   const last = Math.max(1_000, ms, ...(acts ?? '').split('_').map((each) => Number.parseInt(each, 10)));
-  return parseScript(`protocol=${protocol}&n=${n}&seed=1&ms=${last}&acts=${acts}&v=1`);
+  return parseScript(`protocol=${protocol}&n=${n}&seed=1&ms=${last}&acts=${acts}&v=${VERSION}`);
 }

@@ -101,15 +101,19 @@ t.test('a bad file gets a code, and its good steps are kept', async (t) => {
   const { head, snapshot, steps } = readRecording(paths[0]!) as Recording;
   const start = concat(encodeHead(head), ...encodeState(snapshot));
   const good = concat(start, ...steps.slice(0, 5).flatMap(({ digest, inputs }) => encodeStepRecord(digest!, [inputs])));
-  const newer = Buffer.from(encodeHead(head));
-  newer[30] = 2;
-  newer.writeUInt32BE(crc32(newer.subarray(28)), 20);
-  newer.writeUInt32BE(crc32(newer.subarray(16, 24)), 24);
+  const ofVersion = (version: number) => {
+    const bytes = Buffer.from(encodeHead(head));
+    bytes[30] = version;
+    bytes.writeUInt32BE(crc32(bytes.subarray(28)), 20);
+    bytes.writeUInt32BE(crc32(bytes.subarray(16, 24)), 24);
+    return bytes;
+  };
   const large = new Uint8Array(700_000);
   for (const [bytes, code, kept, words] of [
     [new Uint8Array(0), 'recording-malformed', 0, /not a segment/],
     [start, 'recording-malformed', 0, /no step/],
-    [newer, 'recording-version', 0, /version 2/],
+    [ofVersion(1), 'recording-version', 0, /of version 1/],
+    [ofVersion(3), 'recording-version', 0, /of version 3/],
     [good.with(-1, ~good.at(-1)!), 'recording-damaged', 4, /checksum/],
     [concat(good, ...encodeStepRecord(1, [steps[5]!.inputs])), 'replay-differs', 5, /step 1\.6/],
     // These records are larger than one read.

@@ -502,7 +502,7 @@ t.test('FLR-3: files that are not recordings, or are of another version, chain o
     ['nothing', () => writeFileSync(file, ''), 'recording-malformed'],
     ['a state of other software', () => written(file, { ...whole, snapshot: otherState() }), 'recording-version'],
     ['a state that is none', () => written(file, { ...whole, snapshot: text('?') }), 'recording-damaged'],
-    ['another version', () => writeFileSync(file, versioned(original, 2)), 'recording-version'],
+    ['another version', () => writeFileSync(file, versioned(original, 1)), 'recording-version'],
     [
       'inputs that are none',
       () => written(file, { ...whole, steps: [{ digest: 1, threw: '', inputs: text('?!') }] }),
