@@ -28,7 +28,7 @@ export async function verifyAnswer({ path, data }: CertifiedAnswer, genesis: Gen
   if ('outcomes' in JSON.parse(answer.text)) return outcomeFacts(answer);
   if (genesis.initial.app?.name === 'evm') return accountFacts(answer);
   if (path === OWN_PATHS.outcome || path === OWN_PATHS.outcomes) return outcomeFacts(answer);
-  if (path === 'state') return valueFacts(Buffer.from(data ?? '', 'hex').toString(), answer);
+  if (path === 'state') return valueFacts(Buffer.from(data, 'hex').toString(), answer);
   throw new ClientError('value-unproven', { because: "only the application's own verifier can read this answer" });
 }
 

@@ -80,10 +80,9 @@ const schema = z.strictObject({
   isSealed: z.boolean(),
   found: z.array(z.strictObject({ certificate: hex, header: hex.nullable() })).max(8),
   links: z.array(hex),
-  // Files of release 0.1.0 lack the next three.
-  log: z.strictObject({ from: z.int(), to: z.int() }).default({ from: 1, to: 0 }),
-  hasApp: z.boolean().default(false),
-  state: hex.nullable().default(null),
+  log: z.strictObject({ from: z.int(), to: z.int() }),
+  hasApp: z.boolean(),
+  state: hex.nullable(),
 });
 
 export async function writeMemory(file: string, { found, proofs, state, ...memory }: Memory): Promise<void> {

@@ -53,7 +53,7 @@ export async function checkHistory(history: History): Promise<string> {
   const { epochsFile, logDir: stored } = dataPaths(dataDir);
   const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
   const blocks = readManifest(dataDir)?.log;
-  if (!blocks) throw unproven('it has no log, or is of release 0.1.0', 'Make a backup with --with-log.');
+  if (!blocks) throw unproven('it has no log', 'Make a backup with --with-log.');
   const scratch = mkdtempSync(join(tmpdir(), 'synod-backup-'));
   try {
     const logDir = join(scratch, 'log');

@@ -36,7 +36,7 @@ const manifestSchema = z.object({
 });
 export type Manifest = z.output<typeof manifestSchema>;
 
-/** Returns null if the file is damaged, or the backup is of release 0.1.0. */
+/** Returns null if the file is missing or damaged. */
 export function readManifest(data: string): Manifest | null {
   const file = join(data, MANIFEST_FILE);
   return existsSync(file) ? parseAs(manifestSchema, readFileSync(file, 'utf8')) : null;
@@ -61,8 +61,8 @@ async function digestOf(root: string): Promise<string> {
 /** [REC-26] @throws Complaint backup-damaged */
 export async function verifyFiles(data: string, isWanted = (_path: string) => true): Promise<void> {
   const manifest = readManifest(data);
-  if (manifest === null && existsSync(join(data, MANIFEST_FILE))) throw damaged(join(data, MANIFEST_FILE));
-  for (const [name, digest] of Object.entries(manifest?.sha256 ?? {})) {
+  if (manifest === null) throw damaged(join(data, MANIFEST_FILE));
+  for (const [name, digest] of Object.entries(manifest.sha256)) {
     const path = join(data, name);
     if (isWanted(name) && (!existsSync(path) || (await digestOf(path)) !== digest)) throw damaged(path);
   }

@@ -225,7 +225,7 @@ const lacks = {
   ],
   diverged: ['its state differs from those of the others', 'Do what `synod why` says, or back up another node.'],
   empty: ['it has executed no block', 'Wait until `synod why` names no trouble of the application.'],
-  unavailable: ['it does not answer', 'Do what `synod why` says. Restart a node that an earlier release has started.'],
+  unavailable: ['it does not answer', 'Do what `synod why` says.'],
 } as const;
 
 /** @param first the first block of the copied log */
@@ -272,8 +272,7 @@ export async function* withRoom(config: NodeConfig, folder: string, logBytes: nu
 /** Returns the original config, with the paths of copied files changed to the copies. */
 function configOf({ file, passphraseFile, nextKey, app, appOptions, appSocket }: NodeConfig): string {
   const document: NodeConfigDocument = JSON.parse(readTextFile(file));
-  // Release 0.1.0 refuses `$schema`, so a config that lacks it must not gain it.
-  const $schema = document.$schema && `./${SCHEMA_FILE}`;
+  const $schema = `./${SCHEMA_FILE}`;
   const next = { nextKey: nextKey === null ? undefined : NEXT_KEY_FILE };
   const application = { app: driverOf(app) ?? app, appOptions, appSocket };
   const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY, ...application };

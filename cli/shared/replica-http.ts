@@ -19,11 +19,10 @@ const fileBytesMax = 16 << 20;
 
 const { node, chain, peers } = status.shape;
 
-/** Checks only the fields in use, and accepts the answer of release 0.1.0, which has no gaps. */
+/** Checks only the fields in use. */
 const statusSchema = status.omit({ inFlight: true, timeoutMs: true, margin: true }).extend({
   node: node.omit({ runtime: true }),
   chain: chain.pick({ chainId: true, access: true }),
-  gaps: status.shape.gaps.default([]),
   waits: z.array(z.object({ words: z.string() })),
   peers: z.array(
     named.extend({

@@ -24,10 +24,10 @@ export const statementSchema = stateSchema.extend({
 /** The answers of `GET /v1/query/{path}` and `GET /v1/statements/{height}`. */
 export const answerSchema = stateSchema.extend({ value: hexSchema.nullable(), proof: hexSchema.nullable() });
 export const servedSchema = statementSchema.extend({ epochs: z.array(hexSchema) });
-/** The answer of `GET /v1/proofs/{path}`, and a file for `synod verify`. Older files lack the question, which nothing proves. */
+/** The answer of `GET /v1/proofs/{path}`, and a file for `synod verify`. Nothing proves the question in `path` and `data`. */
 export const certifiedAnswerSchema = answerSchema.extend({
-  path: z.string().optional(),
-  data: hexSchema.optional(),
+  path: z.string(),
+  data: hexSchema,
   statements: z.array(statementSchema).max(128),
   epochs: z.array(hexSchema),
 });

@@ -194,7 +194,6 @@ export const status = z.object({
     startedAt: time,
     formats: z
       .object({ wireMin: int, wireMax: int, log: int, rules: int })
-      .optional()
       .describe('The wire formats, the log format and the highest rules of this build.'),
     runtime: text,
   }),
@@ -202,7 +201,7 @@ export const status = z.object({
   chain: z.object({
     name: text,
     chainId,
-    access: z.enum(['open', 'closed']).optional().describe('On a closed chain, only granted clients may write.'),
+    access: z.enum(['open', 'closed']).describe('On a closed chain, only granted clients may write.'),
     protocol: text,
     members: z.array(member),
   }),

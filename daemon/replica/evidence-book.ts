@@ -324,7 +324,7 @@ export async function collectEvidenceFile(
   epochs: EpochChain = new EpochChain({ genesis, crypto: native }),
 ): Promise<Bytes | null> {
   const files = await filesIn(directory).catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'ENOENT') return []; // never started, or by an older version
+    if (error.code === 'ENOENT') return []; // the replica has never started
     throw error;
   });
   const records = files.flatMap(({ bytes }) => {

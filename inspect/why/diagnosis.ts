@@ -63,7 +63,7 @@ export interface Report {
   /** The age of the synced write in progress, in ms; 0 if there is none. */
   readonly writingMs: number;
   readonly app?: AppTrouble | null | undefined;
-  /** Null if the node runs no application. Release 0.1.0 does not say. */
+  /** Null if the node runs no application. Absent if the report is simulated or recorded. */
   readonly state?: AppProgress | null | undefined;
   readonly duplicates?: readonly Duplicate[] | undefined;
   /** [WHY-20] Why connections to peers fail. A later build may know more codes than reasons.ts. */

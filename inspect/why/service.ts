@@ -99,7 +99,7 @@ export class ServiceMeter {
   }
 }
 
-/** Estimates the service of a core without a meter: one that is simulated or recorded, or of release 0.1.0. */
+/** Estimates the service of a core without a meter: one that is simulated or recorded. */
 export function estimatedService({ at, pool, waits }: Explanation): ServiceFigures {
   const waitingMs = pool.bundles === 0 ? 0 : Math.max(0, ...waits.map(({ since }) => at - since));
   return { waitingMs, quietMs: null, refused: 0, refusedMs: 0, commitMs: null, usualMs: null, writeMs: 0 };

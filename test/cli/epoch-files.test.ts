@@ -16,6 +16,7 @@ import { native } from '../../crypto/native.ts';
 import { keepEpochs } from '../../daemon/node/epoch-files.ts';
 import { addressesOf } from '../../daemon/node/observer.ts';
 import { modulePath } from '../../daemon/own-files.ts';
+import { formats } from '../../daemon/version.ts';
 import { decodeEpochsFile, encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
 import {
   decodeEvidenceFile,
@@ -284,8 +285,9 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
       if (url !== '/v1/status') return response.writeHead(404).end();
       height += step;
       const status = {
-        node: { ...named, version: '0', startedAt: 0 },
-        chain: { chainId: toHex(chain) },
+        node: { ...named, version: '0', startedAt: 0, formats },
+        chain: { chainId: toHex(chain), access: 'open' },
+        gaps: [],
         ...{ ready: true, epoch: 1, reason: null, view: 0, primary: named, phase: 'idle', height, stable: 0 },
         hash: '0'.repeat(64),
         ...{ lowest: 1, highestSeen: height, pool: { bundles: 0, bytes: 0 }, viewChanges: 0, waits: [], peers: [] },

@@ -69,6 +69,7 @@ t.test("[REC-29] neither blocks nor a state are taken on another member's word",
   write('own/config.json', { member: 'a', genesis: 'genesis.json', key: 'replica.key', dataDir: 'data', ...net });
   const record = { certified: null, signed: state };
   write(`own/data/${CERTIFIED_FILE}`, record);
+  await writeManifest(join(cwd, 'own/data'), { chainId: toHex(genesis.chainId), member: 'a', log: null }, []);
   const restore = (from: string, ...more: string[]) =>
     synod(['restore', 'own', '--to', 'node', '--new-key', '--history', from, ...more], { cwd });
 

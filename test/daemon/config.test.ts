@@ -57,10 +57,3 @@ t.test('the schema follows a config through backup and restore', async (t) => {
   const back = join(dir, 'back/config.json');
   t.ok(editorOf(back)(read(back)));
 });
-
-t.test('a config of release 0.1.0 gains no `$schema`, which that release would refuse', async (t) => {
-  writeFileSync(changed, JSON.stringify({ ...written, $schema: undefined }));
-  await run('backup', changed, '--out', 'old-copy');
-  await run('restore', 'old-copy', '--to', 'old-back', '--force');
-  t.notOk('$schema' in read(join(dir, 'old-back/config.json')));
-});

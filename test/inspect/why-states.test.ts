@@ -56,7 +56,7 @@ t.test('APP-11: who agrees with whom, also if the members are at different heigh
 t.test('APP-11: members without an application', async (t) => {
   t.strictSame(told(none, none, none, none), []);
   t.strictSame(told(runs('x'), runs('x'), runs('x'), none), []);
-  t.strictSame(told(runs('x'), {}, {}, {}), [], 'release 0.1.0 does not say');
+  t.strictSame(told(runs('x'), {}, {}, {}), [], 'a report without the field says nothing');
   t.match(network(runs('x'), none, none, none).causes, [{ cause: { code: 'app-missing' }, isClaim: true }]);
   t.match(network(runs('x'), runs('x'), none, none), {
     causes: [{ cause: { code: 'app-missing', who: [2, 3] }, by: [0, 1], isClaim: false }],

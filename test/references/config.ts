@@ -45,7 +45,6 @@ export const configPage = (): string =>
     '## Editors',
     sentences(
       'A new config names `config.schema.json` beside it in `$schema`, so an editor completes and checks it offline. ' +
-        "After an upgrade, replace that file with [this version's](config.schema.json). " +
-        'Release 0.1.0 refuses `$schema`: add none to an older config while you may go back.',
+        "After an upgrade, replace that file with [this version's](config.schema.json).",
     ),
   ]);
