@@ -65,8 +65,7 @@ export function appCommand() {
 async function check(file: string, local: string[], options: OptionsOf<typeof define>): Promise<void> {
   const { blocks: count, killEvery, replay, backup, seed = randomInt(2 ** 32) } = options;
   // Generated blocks need no network.
-  const genesis =
-    (replay ?? backup ?? options.network ?? options.genesis) === undefined ? null : findGenesis(options).genesis;
+  const genesis = (replay ?? backup ?? options.network) === undefined ? null : findGenesis(options).genesis;
   if (replay === undefined && options.certified !== undefined) throw usageError('--certified needs --replay');
   if (options.repair && options.certified === undefined) throw usageError('--repair needs --certified');
   const certified = options.certified === undefined ? null : readState(options.certified);

@@ -62,8 +62,7 @@ interface Found {
 
 async function evidence(options: Options): Promise<void> {
   refuseExisting(options.out);
-  const isOffline = options.offline || options.config !== undefined;
-  const { genesis, epochs, given } = await (isOffline ? ofNode : ofNetwork)(options);
+  const { genesis, epochs, given } = await (options.offline ? ofNode : ofNetwork)(options);
   const { records, found, views } = gather(given);
   if (options.out !== undefined) {
     if (records.length === 0) note(`${options.out}: not written, because nothing is kept`);

@@ -50,7 +50,7 @@ type Options = OptionsOf<typeof define>;
 export const exportCommand = () => define().action(exportChain);
 
 async function exportChain(options: Options): Promise<void> {
-  if (options.offline || options.config !== undefined) return exportLog(options);
+  if (options.offline) return exportLog(options);
   const network = findNetwork(options);
   await withClient({ network, key: await readerKey(options, network) }, async (client) => {
     const to = lastBlock(options, client.head().height);

@@ -292,7 +292,7 @@ async function accept(file: string, where: Where): Promise<void> {
   await trust(epochs.recoveriesUpTo(asEpoch(control.body.epoch + 1)));
   if (config !== null) await writeEpochs(config.epochsFile, epochs, genesis);
   for (const change of control.body.changes) await writeLine(`  ${changeInWords(change)}`);
-  const node = where.network ?? where.config ?? [];
+  const node = where.network ?? [];
   if (config !== null) await writeLine(['next: synod start', node, isMember ? [] : '--observe'].flat().join(' '));
 }
 

@@ -1,6 +1,6 @@
 // `synod token`: creates, lists and revokes the tokens of one node's HTTP API.
 
-import { Command, InvalidArgumentError, Option } from 'commander';
+import { Command, InvalidArgumentError } from 'commander';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
 import { TOKEN_NAME, TOKENS_MAX, Tokens } from '../../daemon/access/tokens.ts';
 import { usageError } from '../shared/errors.ts';
@@ -8,7 +8,7 @@ import { announceDefault, findNode, httpOf, nodeArgument } from '../shared/netwo
 import { note, table, writeLine } from '../shared/output.ts';
 
 /** `config` is the old flag for the argument. */
-type Options = { readonly config?: string; readonly json?: true };
+type Options = { readonly json?: true };
 
 export function tokenCommand() {
   const command = new Command('token')
@@ -24,11 +24,7 @@ Examples:
   $ synod token revoke ops net/node-0`,
     );
   const add = (name: string, description: string, example: string) =>
-    command
-      .command(name)
-      .description(description)
-      .addOption(new Option('--config <file>').hideHelp())
-      .addHelpText('after', `\nExamples:\n  $ synod token ${example}`);
+    command.command(name).description(description).addHelpText('after', `\nExamples:\n  $ synod token ${example}`);
   add('create', 'create a token, and print it once', 'create shop --role submit,read')
     .argument('<name>')
     .addArgument(nodeArgument())
@@ -55,8 +51,8 @@ async function create(
   node: string | undefined,
   options: Options & { readonly role: readonly AccessRole[] },
 ): Promise<void> {
-  const config = findNode(node ?? options.config);
-  announceDefault({ network: node ?? options.config });
+  const config = findNode(node);
+  announceDefault({ network: node });
   const tokens = new Tokens(config.dataDir);
   const names = tokens.names();
   if (config.http === null) throw usageError('this node has no HTTP API', 'Set `http` in its config file.');
@@ -72,7 +68,7 @@ async function create(
 }
 
 async function list(node: string | undefined, options: Options): Promise<void> {
-  const tokens = new Tokens(findNode(node ?? options.config).dataDir);
+  const tokens = new Tokens(findNode(node).dataDir);
   const rows = tokens.names().map((name) => {
     const { roles = [], created = null, clientKey = null } = tokens.read(name) ?? {};
     return { name, roles, created, clientKey };
@@ -87,9 +83,9 @@ async function list(node: string | undefined, options: Options): Promise<void> {
   await writeLine(table([['name', 'roles', 'created', 'client key'], ...cells]).join('\n'));
 }
 
-async function revoke(name: string, node: string | undefined, options: Options): Promise<void> {
-  const tokens = new Tokens(findNode(node ?? options.config).dataDir);
-  announceDefault({ network: node ?? options.config });
+async function revoke(name: string, node: string | undefined): Promise<void> {
+  const tokens = new Tokens(findNode(node).dataDir);
+  announceDefault({ network: node });
   const record = tokens.read(name);
   if (!(await tokens.revoke(name)))
     throw usageError(`there is no token ${name}`, '`synod token list` shows the names.');

@@ -22,7 +22,6 @@ import { useTokensIn } from './replica-http.ts';
 
 // ---- the command line -------------------------------------------------------------------------------------------
 
-/** `genesis`, `config` and `http` are hidden flags, which scripts for release 0.1.0 use. */
 export type Where = Omit<OptionsOf<typeof networkCommand>, 'network'> & { readonly network?: string | undefined };
 
 export interface AddressFlag {
@@ -41,21 +40,18 @@ const whereOption = <Flags extends string>(flags: Flags, help: string) => new Op
 
 /** Returns a new command that needs only the files of a network. */
 export const offlineCommand = (name: string) =>
-  new Command(name)
-    .addOption(whereOption('--network <path>', `a node's directory, that of \`init\`, or a genesis file ${DEFAULT}`))
-    .addOption(new Option('--genesis <file>').hideHelp().conflicts(['network', 'config']))
-    .addOption(new Option('--config <file>').hideHelp().conflicts('network'));
+  new Command(name).addOption(
+    whereOption('--network <path>', `a node's directory, that of \`init\`, or a genesis file ${DEFAULT}`),
+  );
 
 /** Returns a new command that asks replicas. */
 export const askingCommand = (name: string) =>
-  offlineCommand(name)
-    .addOption(
-      whereOption(
-        '--replica <url>',
-        'one more address, as NAME=ws://HOST:PORT or [NAME=]http://HOST:PORT; may be repeated',
-      ).argParser(addresses),
-    )
-    .addOption(new Option('--http <url>').hideHelp().argParser(addresses));
+  offlineCommand(name).addOption(
+    whereOption(
+      '--replica <url>',
+      'one more address, as NAME=ws://HOST:PORT or [NAME=]http://HOST:PORT; may be repeated',
+    ).argParser(addresses),
+  );
 
 /** Returns a new command that asks replicas, and must know the current members. */
 export const networkCommand = (name: string) =>
@@ -84,9 +80,8 @@ interface Location {
 }
 
 /** Returns the path that the user means. `source` names the default that was taken, if any. */
-function pathOf({ network, genesis, config }: Where): { readonly path: string; readonly source: string | null } {
-  const path = network ?? genesis ?? config;
-  if (path !== undefined) return { path, source: null };
+function pathOf({ network }: Where): { readonly path: string; readonly source: string | null } {
+  if (network !== undefined) return { path: network, source: null };
   const { SYNOD_NETWORK } = process.env;
   return SYNOD_NETWORK ? { path: SYNOD_NETWORK, source: 'SYNOD_NETWORK' } : { path: '.', source: CURRENT_FOLDER };
 }
@@ -104,8 +99,7 @@ export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Lo
       `Run this in a node's directory, set SYNOD_NETWORK, or give ${wanted === 'node' ? 'the directory' : '--network PATH'}.`,
     );
   const isFile = !isDirectory(path);
-  if (isFile && !isConfigFile(path, wanted === 'node' || where.config !== undefined))
-    return { genesisFile: path, directory: null, config: null };
+  if (isFile && !isConfigFile(path, wanted === 'node')) return { genesisFile: path, directory: null, config: null };
   const [directory, file] = isFile ? [dirname(path), path] : [path, join(path, CONFIG_FILE)];
   const config = isFile || existsSync(file) ? orComplain(loadConfig(file)) : null;
   useTokensIn(directory);
@@ -257,10 +251,10 @@ export function findEndpoints(where: Where): { genesis: Genesis | null; endpoint
   throw usageError('no HTTP API is known', "Give a node's directory with --network, or --replica http://HOST:PORT.");
 }
 
-/** True if the command line gives HTTP addresses and no network. The old flag --http replaces the network's addresses. */
+/** True if the command line gives HTTP addresses and no network. */
 export function isByAddress(where: Where): boolean {
   const { path, source } = pathOf(where);
-  return where.http !== undefined || (givenEndpoints(where).length > 0 && source !== null && isEmptyPlace(path));
+  return givenEndpoints(where).length > 0 && source !== null && isEmptyPlace(path);
 }
 
 /** [FND-6] One node's directory names no HTTP API of the others. */
@@ -272,8 +266,8 @@ function endpointsOf(where: Where, { config, directory }: Location, genesis: Gen
   return [...kept, ...given.filter(({ name, http }) => name !== null || !kept.some((other) => other.http === http))];
 }
 
-const givenEndpoints = ({ replica = [], http = [] }: Where): Endpoint[] =>
-  [...replica, ...http].flatMap(({ name, url }) => (isHttp(url) ? [{ name, http: url }] : []));
+const givenEndpoints = ({ replica = [] }: Where): Endpoint[] =>
+  replica.flatMap(({ name, url }) => (isHttp(url) ? [{ name, http: url }] : []));
 
 function givenReplicas({ replica = [] }: Where, epochs: EpochChain): KnownReplica[] {
   const { epoch, members } = epochs.last;

@@ -3,7 +3,7 @@
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { Command, Option } from 'commander';
+import { Command } from 'commander';
 import { factsOf } from '../../daemon/app/host.ts';
 import { deferred } from '../../daemon/deferred.ts';
 import { appModule, modulePath } from '../../daemon/own-files.ts';
@@ -26,7 +26,6 @@ const define = () =>
     .addOption(protocolOption())
     .option('--replicas <n>', replicasHelp('for a new network'), wholeNumber(3, 128))
     .option('--network <path>', 'the directory of `init`, created if needed (default: a temporary one)')
-    .addOption(new Option('--dir <dir>').hideHelp().conflicts('network'))
     .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
     .option('--app <module>', 'run `evm`, `abci` or this module on every replica')
     .addOption(appSettingsOption())
@@ -56,7 +55,7 @@ async function dev(words: string[], options: Options): Promise<void> {
     throw usageError('--watch needs --app with a module of your own');
   await checkDriver(module, wordsAt(0, words));
   // [OPS-8] No default: the keys in the current folder may already run on other hosts.
-  const given = options.network ?? options.dir;
+  const given = options.network;
   const directory = given ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
   const { protocol, basePort } = options;
   try {

@@ -24,7 +24,7 @@ spawnSync(process.execPath, [NO_DEBUGGER, synod, ...init, '--param', 'viewTimeou
 });
 const dev = spawn(
   process.execPath,
-  [NO_DEBUGGER, synod, 'dev', '--dir', network, '--app', modulePath('examples/accounts/ledger.ts')],
+  [NO_DEBUGGER, synod, 'dev', '--network', network, '--app', modulePath('examples/accounts/ledger.ts')],
   { stdio: ['ignore', 'ignore', 'inherit'] },
 );
 for (const event of ['SIGINT', 'SIGTERM', 'exit']) process.on(event, () => dev.kill());

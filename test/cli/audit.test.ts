@@ -119,12 +119,12 @@ class Forger {
   }
 
   async audit(...args: string[]): Promise<Run & { readonly json: Report }> {
-    const run = await synod(['audit', ...args, '--genesis', this.path('genesis.json'), '--json']);
+    const run = await synod(['audit', ...args, '--network', this.path('genesis.json'), '--json']);
     return { ...run, json: run.stdout === '' ? null : JSON.parse(run.stdout) };
   }
 
   words(...args: string[]): Promise<Run> {
-    return synod(['audit', ...args, '--genesis', this.path('genesis.json')]);
+    return synod(['audit', ...args, '--network', this.path('genesis.json')]);
   }
 }
 
@@ -159,7 +159,7 @@ t.test('EVD-5: a fork in one view names the members that signed both certificate
   );
   t.match(words.stdout, /node-1 signed commits of two blocks for height 4 in view 3\n/);
   t.match(words.stdout, /2 of 4 members are named; f is 1, and a fork takes at least 2\n$/);
-  const verified = await synod(['verify', proofs, '--genesis', forger.path('genesis.json')]);
+  const verified = await synod(['verify', proofs, '--network', forger.path('genesis.json')]);
   t.match(verified, { code: 0, stderr: '' });
   t.match(verified.stdout, /^proved, .*\n {2}node-1 signed commits of two blocks.*\n {2}node-2 signed commits/);
   t.match(await forger.words(a, b, '--out', proofs), { code: 2, stderr: /\[usage\]/ }, 'never overwritten');
@@ -245,7 +245,7 @@ t.test('EVD-5: a fork in one view, with votes at different heights', async (t) =
   const alone = await forger.audit(proofs);
   t.equal(alone.code, 5, 'the pieces stand without the chains');
   t.strictSame(named(alone.json), ['node-1 two-chains', 'node-2 two-chains']);
-  const verified = await synod(['verify', proofs, '--genesis', forger.path('genesis.json')]);
+  const verified = await synod(['verify', proofs, '--network', forger.path('genesis.json')]);
   t.match(verified, {
     code: 0,
     stdout: /node-1 voted for two chains in view 1, which have parted at height 1 or below/,
@@ -300,7 +300,7 @@ t.test('EVD-5: chains that agree, evidence alone, and invalid files', async (t) 
   const both = await forger.audit(one, two);
   t.equal(both.code, 5);
   t.strictSame(named(both.json), ['node-2 two-commits']);
-  const genesisArgs = ['--genesis', forger.path('genesis.json')];
+  const genesisArgs = ['--network', forger.path('genesis.json')];
   const alone = await synod(['verify', one, ...genesisArgs]);
   t.match(alone, {
     code: 0,
@@ -354,7 +354,7 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of tha
   writeFileSync(path('genesis.json'), left.document);
   writeFileSync(path('net.epochs'), encodeEpochsFile(left.genesis.chainId, left.links));
   const audit = async (...args: string[]) => {
-    const run = await synod(['audit', ...args, '--genesis', path('genesis.json'), '--json']);
+    const run = await synod(['audit', ...args, '--network', path('genesis.json'), '--json']);
     return { ...run, json: JSON.parse(run.stdout === '' ? 'null' : run.stdout) };
   };
   const a = await lateChain(path('a.chain'), left, 5, left.links);
@@ -376,12 +376,12 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of tha
       [1, 'd', key('d')],
     ],
   );
-  const words = await synod(['audit', a, b, '--genesis', path('genesis.json')]);
+  const words = await synod(['audit', a, b, '--network', path('genesis.json')]);
   t.match(words.stdout, /the chains fork at height 5, in epoch 1:/);
   t.match(words.stdout, new RegExp(`  b \\(epoch 1, key ${key('b2')}\\) signed commits of two blocks`));
   t.match(words.stdout, /4 of 5 members are named; f is 1, and a fork takes at least 2\n$/);
   // The evidence includes the proof of its epoch.
-  const verified = await synod(['verify', path('guilty.witness'), '--genesis', path('genesis.json')]);
+  const verified = await synod(['verify', path('guilty.witness'), '--network', path('genesis.json')]);
   t.match(verified, { code: 0, stdout: /b signed commits of two blocks/ });
 
   // A chain file must bring its epoch proofs. Complete archives need nothing else.
@@ -418,7 +418,7 @@ t.test('EVD-5, EPO-11: an epoch that ends twice is a fork, wherever the files be
   const [left, same, later] = [ended(2, 'e'), ended(2, 'f'), ended(3, 'f')];
   writeFileSync(path('genesis.json'), left.document);
   const audit = async (...args: string[]) => {
-    const run = await synod(['audit', ...args, '--genesis', path('genesis.json'), '--json']);
+    const run = await synod(['audit', ...args, '--network', path('genesis.json'), '--json']);
     return { ...run, json: JSON.parse(run.stdout === '' ? 'null' : run.stdout) };
   };
   const names = (json: { culprits: { epoch: number; name: string }[] }) =>
@@ -429,13 +429,13 @@ t.test('EVD-5, EPO-11: an epoch that ends twice is a fork, wherever the files be
   const twice = await audit(a, b, '--out', path('guilty.witness'));
   t.match(twice, { code: 5, json: { epoch: 0, fork: { height: 3 } } });
   t.strictSame(names(twice.json), by);
-  t.equal((await synod(['verify', path('guilty.witness'), '--genesis', path('genesis.json')])).code, 0);
+  t.equal((await synod(['verify', path('guilty.witness'), '--network', path('genesis.json')])).code, 0);
   // Two ends at two heights in one view: the audit needs the blocks between to name the signers.
   const c = await lateChain(path('c.chain'), later, 8, later.links);
   const between = await audit(a, c);
   t.match(between, { code: 6, json: { verdict: 'too-few', fork: { height: 3 } } });
   t.strictSame(between.json.needs, [{ what: 'blocks', epoch: 0, from: 3, to: 4 }]);
-  const words = await synod(['audit', a, c, '--genesis', path('genesis.json')]);
+  const words = await synod(['audit', a, c, '--network', path('genesis.json')]);
   t.match(words.stdout, /give chain files that hold the blocks 3 to 4/);
   const wholeLater = await lateChain(path('later.chain'), later, 1, []);
   const named = await audit(a, wholeLater);
@@ -621,21 +621,23 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
     /^culprit +what it did +kept by +piece\nnode-3 +signed commits of two blocks for height 1 in view 0 +node-1 +[0-9a-f]{32}\n/,
   );
   t.match(seen.stderr, /node-0: no answer from http/);
-  const genesisArgs = ['--genesis', join(net, 'genesis.json')];
+  const genesisArgs = ['--network', join(net, 'genesis.json')];
   const verified = await synod(['verify', join(net, 'seen.witness'), ...genesisArgs, '--json']);
   t.match(JSON.parse(verified.stdout), { valid: true, kind: 'witness', evidence: [{ culprit: { name: 'node-3' } }] });
 
   await puppet.close();
   await stop(first.child, 'SIGKILL');
-  const offline = await synod(['evidence', '--config', configs[1]!, '--json']);
+  const offline = await synod(['evidence', '--offline', '--network', configs[1]!, '--json']);
   t.match(
     JSON.parse(offline.stdout),
     { evidence: [{ id: piece?.id, keptBy: ['node-1'] }] },
     'from its files while it is down',
   );
   t.match(await synod(['evidence', '--network', net]), { code: 4, stderr: /\[no-replica-answers\]/ });
-  t.match(await synod(['evidence', '--config', configs[0]!]), { code: 0, stdout: /^no evidence against anybody/ });
-  t.match(await synod(['evidence', '--config', configs[0]!, '--network', net]), { code: 2, stderr: /\[usage\]/ });
+  t.match(await synod(['evidence', '--offline', '--network', configs[0]!]), {
+    code: 0,
+    stdout: /^no evidence against anybody/,
+  });
 
   const second = await start();
   t.strictSame(
@@ -643,10 +645,10 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
     [piece?.id],
     'a restart forgets nothing',
   );
-  const running = await synod(['export', '--config', configs[1]!, '--out', join(net, 'own.chain')]);
+  const running = await synod(['export', '--offline', '--network', configs[1]!, '--out', join(net, 'own.chain')]);
   t.match(running, { code: 1, stderr: /\[storage-locked\]/ }, 'a running replica keeps its log to itself');
   await stop(second.child, 'SIGTERM');
-  const empty = await synod(['export', '--config', configs[1]!, '--out', join(net, 'own.chain')]);
+  const empty = await synod(['export', '--offline', '--network', configs[1]!, '--out', join(net, 'own.chain')]);
   t.match(empty, { code: 1, stderr: /\[chain-empty\]/ });
   const found = await synod(['audit', join(net, 'seen.witness'), ...genesisArgs]);
   t.match(found, { code: 5, stdout: /guilty, each by signatures of its own key:\n {2}node-3 signed commits/ });

@@ -221,7 +221,7 @@ tap.test('start: a wrong config names the field and what to do', async (t) => {
 tap.test('verify: what is no proof', async (t) => {
   const dir = testdir(t, { empty: '', text: 'hello', json: '{"synod":"transaction-receipt"}' });
   await synod(['init', join(dir, 'net'), '--unsealed']);
-  const genesisFlag = ['--genesis', join(dir, 'net', 'genesis.json')];
+  const genesisFlag = ['--network', join(dir, 'net', 'genesis.json')];
   for (const name of ['empty', 'text', 'json'])
     complains(t, await synod(['verify', join(dir, name), ...genesisFlag]), 'receipt-malformed', 3, /not proved/);
   writeFileSync(join(dir, 'chain'), Buffer.concat([Buffer.from('synod-v1:chain\0\0'), Buffer.alloc(32)]));
@@ -232,7 +232,7 @@ tap.test('verify: what is no proof', async (t) => {
   complains(t, await synod(['verify', join(dir, 'text')]), 'usage', 2, /--network/);
   complains(
     t,
-    await synod(['verify', join(dir, 'text'), '--genesis', join(dir, 'text')]),
+    await synod(['verify', join(dir, 'text'), '--network', join(dir, 'text')]),
     'genesis-invalid',
     2,
     /not JSON/,

@@ -57,7 +57,7 @@ interface Run {
 
 function synod(...given: readonly string[]) {
   // A plan that asks anybody also dials the members, whose own addresses are not on this host.
-  const local = given.includes('--http') ? ['a', 'b', 'c', 'd'] : [];
+  const local = given.includes('--replica') ? ['a', 'b', 'c', 'd'] : [];
   const args = [...given, ...local.flatMap((name) => ['--replica', `${name}=ws://127.0.0.1:1`])];
   return new Promise<Run>((resolve) => {
     const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
@@ -298,9 +298,9 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
     t.teardown(() => server.close());
     const address = server.address();
     if (address === null || typeof address === 'string') throw new Error('no port');
-    return ['--http', `http://127.0.0.1:${address.port}/`];
+    return ['--replica', `http://127.0.0.1:${address.port}/`];
   };
-  const add = ['member', 'add', 'e', '--key', toHex(replicaKey('e').publicKey), '--genesis', at('genesis.json')];
+  const add = ['member', 'add', 'e', '--key', toHex(replicaKey('e').publicKey), '--network', at('genesis.json')];
   const members = [...(await api('a', 9_000, 10)), ...(await api('b', 8_990, 10))];
   const [comes, stays, other] = [
     await api('e', 1_000, 500),
@@ -322,14 +322,17 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
     catchUp: [{ asked: 'no-door' }],
     stderr: /a replica of another network answers there\n/,
   });
-  t.match((await plan(...members, '--http', 'http://127.0.0.1:1')).stderr, /127.0.0.1:1: no replica answers there\n/);
+  t.match(
+    (await plan(...members, '--replica', 'http://127.0.0.1:1')).stderr,
+    /127.0.0.1:1: no replica answers there\n/,
+  );
   t.match(await plan(), { epoch: 0, live: null, catchUp: [{ asked: 'no-door' }] });
 
   t.equal((await synod(...add, ...members, '--out', at('add.json'))).code, 0);
-  const shown = await synod('control', 'show', at('add.json'), '--genesis', at('genesis.json'), ...members, ...comes);
+  const shown = await synod('control', 'show', at('add.json'), '--network', at('genesis.json'), ...members, ...comes);
   t.match(shown.stdout, /^ends epoch 1:\n/);
   t.match(shown.stdout, /^e is \d+ blocks behind, 1024 may be; it gains \d+ a second; close in \d+ s$/m);
-  t.match(await synod(...add, '--http', 'nowhere', '--plan'), { code: 2, stderr: /an address such as http:/ });
+  t.match(await synod(...add, '--replica', 'nowhere', '--plan'), { code: 2, stderr: /an address such as http:/ });
 });
 
 t.test('[EPO-11] the file of epochs proves itself from the genesis document', async (t) => {
@@ -500,7 +503,7 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
   };
   await file('whole.chain', 1);
   await file('late.chain', 4);
-  const verify = (...args: string[]) => synod('verify', ...args, '--genesis', at('genesis.json'), '--json');
+  const verify = (...args: string[]) => synod('verify', ...args, '--network', at('genesis.json'), '--json');
   const whole = await verify(at('whole.chain'));
   t.match(JSON.parse(whole.stdout), { valid: true, from: 1, to: 5, epoch: 1, signers: ['a', 'b', 'c', 'd'] });
   const alone = await verify(at('late.chain'));
@@ -580,7 +583,7 @@ t.test('from a plan to a fully signed change, without a cluster or a network', a
   const directory = testdir(t);
   const at = (name: string) => join(directory, name);
   t.equal((await synod('init', at('net'), '--unsealed')).code, 0);
-  const genesisFlag = ['--genesis', at('net/genesis.json')];
+  const genesisFlag = ['--network', at('net/genesis.json')];
   const operator = (i: number) => at(`net/operators/node-${i}.key`);
   t.equal(JSON.parse(readFileSync(at('net/genesis.json'), 'utf8')).members[0].operatorKey.length, 64);
   for (const name of ['east', 'east-operator'])
@@ -675,7 +678,7 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
   world.idle(2).end(setting(5, abc));
   const { chainId } = world.genesis;
   const submit = (name: string, http: string) =>
-    synod('control', 'submit', at(name), '--genesis', at('genesis.json'), '--http', http);
+    synod('control', 'submit', at(name), '--network', at('genesis.json'), '--replica', http);
 
   // The epoch ends before the change arrives, or while the change waits.
   const over = await fakeApi(t, { epochs: () => encodeEpochsFile(chainId, world.links) });
@@ -709,9 +712,9 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
     'control',
     'submit',
     at(ours),
-    '--genesis',
+    '--network',
     at('genesis.json'),
-    '--http',
+    '--replica',
     liar,
     '--timeout',
     '1s',

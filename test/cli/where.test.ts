@@ -92,8 +92,10 @@ t.test('[OPS-8] every command takes either [node] or --network, and shows no oth
     const last = command.registeredArguments.at(-1);
     const ways = [last?.name() === 'node' && !last.required, shown.includes('--network <path>')].filter(Boolean);
     t.equal(ways.length, nowhere.includes(name) ? 0 : 1, name);
-    const old = shown.filter((flags) => /^--(genesis |config |http <url>|dir )/.test(flags));
-    t.strictSame(old, name === 'demo' ? ['--dir <dir>'] : [], `${name} shows no old flag`);
+    const old = command.options
+      .map(({ flags }) => flags)
+      .filter((flags) => /^--(genesis |config |http <url>|dir )/.test(flags));
+    t.strictSame(old, name === 'demo' ? ['--dir <dir>'] : [], `${name} has no other flag for it`);
   }
 });
 
@@ -188,7 +190,7 @@ t.test(
   },
 );
 
-t.test('--replica adds an address or replaces that of its name; the old --http replaces all', async (t) => {
+t.test('--replica adds an address or replaces that of its name', async (t) => {
   const url = 'http://127.0.0.1:1';
   const asked = (where: Parameters<typeof findEndpoints>[0]) =>
     findEndpoints(where).endpoints.map(({ name, http }) => (http === url ? `${name} given` : name));
@@ -197,7 +199,6 @@ t.test('--replica adds an address or replaces that of its name; the old --http r
   const own = { name: null, url: findEndpoints({ network: node }).endpoints[0]!.http! };
   t.strictSame(asked({ network: node, replica: [own] }), ['node-1'], 'a known address keeps its name');
   t.strictSame(asked({ replica: [{ name: null, url }] }), ['null given'], 'no network is needed');
-  t.strictSame(asked({ network: node, http: [{ name: null, url }] }), ['null given']);
   const gateway = (name: string) => readNetwork({ network: node, replica: [{ name, url: 'ws://127.0.0.1:1' }] });
   t.match(gateway('node-2').replicas, { length: 4, 0: { name: 'node-2', url: 'ws://127.0.0.1:1' } });
   t.throws(() => gateway('east'), /--replica east: no member/);
@@ -218,22 +219,4 @@ t.test('the file `tokens` in the directory supplies tokens, unless SYNOD_TOKEN_F
   t.strictSame(authorizationFor(`${url}/healthz`), {}, 'a probe does not read the file');
   findNode(at('net/node-2'));
   t.strictSame(authorizationFor(`${url}/v1/why`), {});
-});
-
-t.test('the flags of release 0.1.0 still parse', async (t) => {
-  const old = {
-    '--genesis':
-      /^(submit|follow|export|verify|evidence|audit|status|console|changes|app c|grant|param|recover [da]|member [^p]|control s)/,
-    '--config': /^(why|explain|export|evidence|token|recover accept)/,
-    '--http': /^(why|explain|changes|grant list|param|member [^p]|control s)/,
-    '--dir': /^dev/,
-  };
-  for (const [flag, names] of Object.entries(old)) {
-    const lacking = leaves.filter(([name, { options }]) => names.test(name) && !options.some((o) => o.long === flag));
-    t.strictSame(
-      lacking.map(([name]) => name),
-      [],
-      flag,
-    );
-  }
 });

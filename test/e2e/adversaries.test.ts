@@ -116,7 +116,7 @@ async function checkEvidence({ t, stage }: Play, { of, words }: NonNullable<Atta
     const config = join(stage.directory, name, CONFIG_FILE);
     const given = await within(
       settleMsMax,
-      synod(['evidence', '--config', config, '--out', out, '--json']),
+      synod(['evidence', '--offline', '--network', config, '--out', out, '--json']),
       'synod evidence',
     );
     t.equal(given.code, 0, `${name}: ${given.stderr}`);
@@ -130,7 +130,7 @@ async function checkEvidence({ t, stage }: Play, { of, words }: NonNullable<Atta
     if (!culprits.includes(of)) continue;
     const verified = await within(
       settleMsMax,
-      synod(['verify', out, '--genesis', join(stage.directory, 'genesis.json')]),
+      synod(['verify', out, '--network', join(stage.directory, 'genesis.json')]),
       'synod verify',
     );
     t.equal(verified.code, 0, verified.stderr);

@@ -74,12 +74,15 @@ t.test('[LOG-10] [LOG-18] an archive returns after the others have pruned', asyn
   t.match(await exported('--network', 'net', '--from', '1', '--to', '3'), { code: 0, stdout: /blocks 1 to 3/ });
   t.match(await exported('--network', 'net', '--from', '1'), { stderr: /\[pruned\]/ });
   await stop('node-3');
-  t.match(await exported('--config', 'net/node-3/config.json'), { code: 1, stderr: `lacks block ${gap!.from}` });
+  t.match(await exported('--offline', '--network', 'net/node-3/config.json'), {
+    code: 1,
+    stderr: `lacks block ${gap!.from}`,
+  });
 
   start('node-3');
   start('node-4');
   await eventually('the gap is filled', async () => (await gaps())?.length === 0, 300_000);
   await stop('node-3');
-  t.match(await exported('--config', 'net/node-3/config.json'), { code: 0, stdout: /blocks 1 to/ });
+  t.match(await exported('--offline', '--network', 'net/node-3/config.json'), { code: 0, stdout: /blocks 1 to/ });
   t.equal((await synod('verify', 'part.chain', ...GENESIS)).code, 0);
 });

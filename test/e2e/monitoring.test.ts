@@ -172,7 +172,12 @@ t.test('[OPS-1] a backup is started beside its original, and then the quorum is 
     scrapeUntil(duplicate, duplicate),
     net.nodes.get('copy')!.ended.then(({ stderr }) => Promise.reject(new Error(stderr))),
   ]);
-  const { stdout } = await net.synod('why', '--timeout', '60s', ...names.flatMap((name) => ['--http', net.api(name)]));
+  const { stdout } = await net.synod(
+    'why',
+    '--timeout',
+    '60s',
+    ...names.flatMap((name) => ['--replica', net.api(name)]),
+  );
   t.match(stdout, /two processes use the key of node-4, at 127.0.0.1.*\[duplicate-process\]/);
   await kill('copy');
   await kill('node-4');

@@ -92,8 +92,8 @@ tap.test('a network under every command', async (t) => {
   const made = await synod(['init', 'net', '--unsealed', '--param', 'viewTimeoutMs=2000'], dir);
   t.equal(made.code, 0, made.stderr);
   const net = ['--network', 'net'];
-  const genesisFlag = ['--genesis', 'net/genesis.json'];
-  const first = begun(['dev', '--dir', 'net'], dir);
+  const genesisFlag = ['--network', 'net/genesis.json'];
+  const first = begun(['dev', '--network', 'net'], dir);
   const statusSchema = z.object({
     replicas: z.array(z.object({ answers: z.boolean(), ready: z.boolean().optional(), height: z.int().optional() })),
   });
@@ -125,7 +125,7 @@ tap.test('a network under every command', async (t) => {
       stderr: /not proved: .*\[receipt-range\]/,
     });
     await synod(['init', 'other', '--unsealed'], dir);
-    const other = await synod(['verify', 'hello.receipt', '--genesis', 'other/genesis.json'], dir);
+    const other = await synod(['verify', 'hello.receipt', '--network', 'other/genesis.json'], dir);
     t.match(other, { code: 3, stdout: '', stderr: /\[chain-mismatch\]/ });
   });
 
@@ -189,7 +189,10 @@ tap.test('a network under every command', async (t) => {
   t.equal((first.stdout.match(/\| .*info +stopped/g) ?? []).length, 4, 'every replica has drained');
   // With the replicas stopped, export each chain from its log. All must be equal.
   for (const name of ['node-0', 'node-1']) {
-    const own = await synod(['export', '--config', `net/${name}/config.json`, '--out', `${name}.chain`], dir);
+    const own = await synod(
+      ['export', '--offline', '--network', `net/${name}/config.json`, '--out', `${name}.chain`],
+      dir,
+    );
     t.match(own, { code: 0, stdout: new RegExp(`^${name}\\.chain: blocks 1 to \\d+, 302 transactions`) }, own.stderr);
   }
   t.match(await synod(['audit', 'node-0.chain', 'node-1.chain', 'net.chain', ...genesisFlag], dir), {
@@ -199,7 +202,7 @@ tap.test('a network under every command', async (t) => {
   const away = await synod(['status', ...net], dir);
   t.match(away, { code: 4, stderr: /\[no-replica-answers\]/ });
 
-  const second = begun(['dev', '--dir', 'net'], dir);
+  const second = begun(['dev', '--network', 'net'], dir);
   await eventually(async () => (await replicas()).every(({ ready }) => ready === true), 60_000);
   t.strictSame(
     (await replicas()).map(({ height }) => height),
@@ -249,7 +252,7 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   t.match(lines[0], /3 are needed; node-1 was last heard [\d.]+ m?s ago, node-3 was last heard .* \[no-quorum\]$/);
   t.match(lines[1], /^ {2}do: start node-1 or node-3; /);
   t.match(lines.slice(2).join('\n'), /^ {2}node-1 gives no report: .*\n {2}node-3 gives no report: .*\n$/);
-  const one = await synod(['why', '--config', 'net/node-2/config.json', ...patient], dir);
+  const one = await synod(['why', '--network', 'net/node-2/config.json', ...patient], dir);
   t.match(one, { code: 1, stdout: /^nothing is ordered: 2 of 4 .*\n[\s\S]*\n {2}heard: node-0: \w+ \d+/ });
   const fromDead = await synod(['status', '--network', 'net/node-1', ...patient], dir);
   t.match(fromDead.stdout, /\nnode-0 +\d.*\nnode-1 .*no report.*\n.*\n.*\nnothing is ordered: 2 of 4/, '[CON-7]');

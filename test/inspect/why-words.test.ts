@@ -925,7 +925,7 @@ t.test(
     const causes = [{ code: 'fork', who: [], words: '', since: null, by: [], isClaim: false, action: null }];
     const lie = await api(() => verdictText({ level: 'stopped', headline: 'all is lost', causes }));
     const apis = [lie, await api(verdictText), 'http://127.0.0.1:1', await api(verdictText)].flatMap((url) => [
-      '--http',
+      '--replica',
       url,
     ]);
     const words = 'healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0';
@@ -951,7 +951,7 @@ t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and
     ['too-large', () => 'x'.repeat(9 << 20)],
   ];
   for (const [code, answer] of cases) {
-    const args = ['--timeout', '60s', '--http', await api(answer)];
+    const args = ['--timeout', '60s', '--replica', await api(answer)];
     const [{ code: exit, stdout }, explained] = await Promise.all([
       synod(['why', ...args]),
       synod(['explain', '1', ...args]),
@@ -962,24 +962,26 @@ t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and
     t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` says which members run\.\n$/);
   }
   const named = await api(() => verdictText().replaceAll('"replica-0"', JSON.stringify(evil)));
-  const { stdout } = await synod(['why', '--timeout', '60s', '--http', named]);
+  const { stdout } = await synod(['why', '--timeout', '60s', '--replica', named]);
   t.match(stdout, /^([ -~]+\n){2}$/, 'plain lines, whatever it is called');
-  t.match(await synod(['explain', '1', '--timeout', '700ms', '--http', await api(() => null)]), { code: 4 });
+  t.match(await synod(['explain', '1', '--timeout', '700ms', '--replica', await api(() => null)]), { code: 4 });
   const words = JSON.stringify({ replica: { name: evil }, stage: 'unknown', words: `${evil}${'y'.repeat(60_000)}` });
-  const told = await synod(['explain', '1', '--timeout', '60s', '--http', await api(() => words)]);
+  const told = await synod(['explain', '1', '--timeout', '60s', '--replica', await api(() => words)]);
   t.match(told, { code: 0, stdout: /^\?\[2Jgotcha\?y{1000,5000}\n$/ });
 });
 
 t.test('usage: which replica, and what is a place', async (t) => {
   t.match(await synod(['why']), { code: 2, stderr: /which network\? .* \[usage\]\n.*--network PATH/ });
-  t.match(await synod(['why', '--http', 'ftp://x']), { code: 2, stderr: /an address such as http:/ });
-  t.match(await synod(['why', '--config', 'a', '--network', 'b']), { code: 2, stderr: /cannot be used with/ });
-  t.match(await synod(['explain', 'zero', '--http', 'http://127.0.0.1:1']), {
+  t.match(await synod(['why', '--replica', 'ftp://x']), { code: 2, stderr: /an address such as http:/ });
+  t.match(await synod(['explain', 'zero', '--replica', 'http://127.0.0.1:1']), {
     code: 2,
     stderr: /a height from 1, or 64/,
   });
-  t.match(await synod(['explain', '0', '--http', 'http://127.0.0.1:1']), { code: 2, stderr: /a height from 1, or 64/ });
-  t.match(await synod(['why', '--http', 'http://127.0.0.1:1']), {
+  t.match(await synod(['explain', '0', '--replica', 'http://127.0.0.1:1']), {
+    code: 2,
+    stderr: /a height from 1, or 64/,
+  });
+  t.match(await synod(['why', '--replica', 'http://127.0.0.1:1']), {
     code: 1,
     stdout: /nobody listens there \[econnrefused\]|the connection failed/,
   });

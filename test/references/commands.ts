@@ -61,8 +61,7 @@ A command about a network takes \`--network\`.
 The default of both is \`SYNOD_NETWORK\`, or else the current folder.
 \`verify\` and \`audit\` never take the current folder.
 Before a step that cannot be undone, a command names the default that it took, on standard error.
-Tokens come from the file that \`SYNOD_TOKEN_FILE\` names, or else from the file \`tokens\` in that directory.
-The flags \`--genesis\`, \`--config\`, \`--http\` and \`dev --dir\` of release 0.1.0 still work.`,
+Tokens come from the file that \`SYNOD_TOKEN_FILE\` names, or else from the file \`tokens\` in that directory.`,
     '## Shared options',
     'A command names those that it takes in brackets.',
     table(['option', 'meaning'], [...shared.values()]),

@@ -26,7 +26,7 @@ export interface PeerAnswer {
 }
 
 export async function askMembers(config: NodeConfig, key: SecretKey, timeoutMs: number) {
-  const network = readNetwork({ config: config.file });
+  const network = readNetwork({ network: config.file });
   const { picture, answers } = await examineNetwork(network, key, timeoutMs);
   const all = [...answers].map(([name, { report, problem, aheadMs, build, url }]): PeerAnswer => {
     const isRefused = problem === 'read-refused';

@@ -48,7 +48,7 @@ t.test('GRANT-1 GRANT-6 GRANT-9: grant, revoke offline, end a quarantine, and op
     await says(
       'grant revoke net/client.key --key issuer.key --out r.json',
       /before any later file/,
-      '--genesis net/genesis.json',
+      '--network net/genesis.json',
     );
     await says('grant submit r.json', /decided at height 3: revoke/);
     await says('grant submit r.json', /grant-refused/);

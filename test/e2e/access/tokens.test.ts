@@ -57,7 +57,7 @@ const base = net.api('node-0');
 const bearing = (token: string) => ({ authorization: `Bearer ${token}` });
 const tokenAt = async (node: string, name: string, ...roles: AccessRole[]) =>
   (await new Tokens(at(node, 'data')).create(name, roles)).token;
-const command = (...args: string[]) => net.ok('token', ...args, '--config', at('node-0', 'config.json'));
+const command = (...args: string[]) => net.ok('token', ...args, at('node-0', 'config.json'));
 
 /** Returns the error's code, or `ok`. */
 async function codeOf(url: string, token?: string, method = 'GET'): Promise<string> {
@@ -192,7 +192,7 @@ t.test('[AUTH-3] [AUTH-4] a token submits under its printed key until it is revo
 });
 
 t.test('[AUTH-8] commands, certifiedQuery and the page give each node its own token', async (t) => {
-  t.match((await net.synod('why', '--http', base)).stdout, /SYNOD_TOKEN_FILE/);
+  t.match((await net.synod('why', '--replica', base)).stdout, /SYNOD_TOKEN_FILE/);
   writeFileSync(
     at('tokens'),
     [...urls, { url: 'https://proxy/a/', token: ops }].map(({ url, token }) => `${url} ${token}\n`).join(''),

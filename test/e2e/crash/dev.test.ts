@@ -15,7 +15,7 @@ t.setTimeout(0);
 for (const protocol of protocols.filter((name) => !isByzantine(name)))
   t.test(`dev --protocol ${protocol}: healthy, and a line is ordered`, async (t) => {
     const cwd = testdir(t);
-    const dev = new Program(['dev', '--protocol', protocol, '--dir', 'net'], { cwd });
+    const dev = new Program(['dev', '--protocol', protocol, '--network', 'net'], { cwd });
     t.teardown(() => {
       dev.child.kill('SIGTERM'); // its replicas end with it
       return dev.ended;

@@ -56,23 +56,23 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
 
       // CFT-PR-1: the proof states that it relies on trust, and is not valid elsewhere.
       const genesis = join(directory, 'genesis.json');
-      const verified = await synod('verify', receipt, '--genesis', genesis);
+      const verified = await synod('verify', receipt, '--network', genesis);
       t.equal(verified.code, 0, verified.stderr);
       t.match(verified.stdout, /decided by a majority, says node-\d: no proof against a member that lies/);
-      const json = JSON.parse((await synod('verify', receipt, '--genesis', genesis, '--json')).stdout);
+      const json = JSON.parse((await synod('verify', receipt, '--network', genesis, '--json')).stdout);
       t.equal(json.trust, 'crash-fault');
       t.equal(json.signers.length, 1);
       const claims = join(folder, 'claims.receipt');
       const { trust, ...rest } = JSON.parse(readFileSync(receipt, 'utf8'));
       t.equal(trust, 'crash-fault');
       writeFileSync(claims, JSON.stringify(rest));
-      const refused = await synod('verify', claims, '--genesis', genesis);
+      const refused = await synod('verify', claims, '--network', genesis);
       t.equal(refused.code, 3, 'not without its word');
       t.match(refused.stderr, /receipt-trust/);
       const chain = join(folder, 'net.chain');
       t.equal((await synod('export', '--network', directory, '--out', chain)).code, 0);
-      t.match((await synod('verify', chain, '--genesis', genesis)).stdout, /decided by a majority, say node-\d/);
-      t.match((await synod('audit', chain, '--genesis', genesis)).stderr, /members of a [a-z-]+ chain are trusted/);
+      t.match((await synod('verify', chain, '--network', genesis)).stdout, /decided by a majority, say node-\d/);
+      t.match((await synod('audit', chain, '--network', genesis)).stderr, /members of a [a-z-]+ chain are trusted/);
       const why = await synod('why', '--network', directory);
       t.match(why.stdout, /healthy: 3 of 3 answer; 1 more may fail/);
       const exits = await stage.end();

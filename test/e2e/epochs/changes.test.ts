@@ -17,7 +17,7 @@ t.setTimeout(0);
 t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its members while it orders', async (t) => {
   const dir = testdir(t);
   const { synod, ok, start, config, api, eventually, inEpoch, nodes, status, stop } = new EpochNet(t, dir);
-  const genesisFlag = ['--genesis', 'net/genesis.json'];
+  const genesisFlag = ['--network', 'net/genesis.json'];
   await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');
   let receipts = 0;
   const order = async (text: string) => {
@@ -35,7 +35,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
     await ok(...args, ...known, '--out', file);
     for (const key of by) await ok('control', 'sign', file, '--key', key, ...known);
     if (joining !== undefined) await ok('member', 'promote', file, ...joining);
-    const submitted = await ok('control', 'submit', file, ...genesisFlag, '--http', api(name));
+    const submitted = await ok('control', 'submit', file, ...genesisFlag, '--replica', api(name));
     t.match(submitted.stdout, /^epoch \d+ began at height \d+: /);
   };
   const operators = [0, 1, 2, 3].map((i) => `net/operators/node-${i}.key`);
@@ -205,9 +205,9 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   const newest = nodes.get('node-4')!;
   newest.child.kill('SIGTERM');
   t.equal((await newest.ended).code, 0);
-  await ok('export', '--config', 'net/node-4/config.json', '--from', `${height}`, '--out', 'log.chain');
+  await ok('export', '--offline', '--network', 'net/node-4/config.json', '--from', `${height}`, '--out', 'log.chain');
   t.match(JSON.parse((await ok('verify', 'log.chain', ...genesisFlag, '--json')).stdout), { valid: true, epoch: 6 });
-  await ok('export', '--config', 'net/node-4/config.json', '--out', 'net.chain');
+  await ok('export', '--offline', '--network', 'net/node-4/config.json', '--out', 'net.chain');
   const verified = await ok('verify', 'net.chain', ...genesisFlag, '--json');
   t.match(JSON.parse(verified.stdout), { valid: true, from: 1, epoch: 6 });
 });

@@ -61,6 +61,6 @@ t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know 
   await ok('export', '--network', 'net', '--to', '80', '--out', 'part.chain');
   await ok('verify', 'part.chain', ...GENESIS, '--epochs', 'net.epochs');
   await net.stop('node-2');
-  await ok('export', '--config', 'net/node-2/config.json', '--to', '80', '--out', 'log.chain');
+  await ok('export', '--offline', '--network', 'net/node-2/config.json', '--to', '80', '--out', 'log.chain');
   await ok('verify', 'log.chain', ...GENESIS, '--epochs', 'net.epochs');
 });

@@ -138,7 +138,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   await Promise.all(members.map(stop));
   const ofMember = async (name: string) => {
     t.equal((await nodes.get(name)!.ended).code, 0, `${name} ends well`);
-    await ok('export', '--config', `net/${name}/config.json`, '--out', `${name}.chain`);
+    await ok('export', '--offline', '--network', `net/${name}/config.json`, '--out', `${name}.chain`);
     const { stdout } = await ok('verify', `${name}.chain`, ...GENESIS, '--json');
     t.match(
       JSON.parse(stdout),

@@ -47,7 +47,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   // The replica's own operator signs alone, which is refused in the first blocks of an epoch.
   const own = ['--key', 'net/node-2/new.key'];
   const alone = await change('node-2', [operatorOf(2)], ['member', 'rotate', 'node-2', ...own], [...own, '--at', '1']);
-  const soon = await synod('control', 'submit', alone, ...GENESIS, '--http', api('node-2'));
+  const soon = await synod('control', 'submit', alone, ...GENESIS, '--replica', api('node-2'));
   t.equal(soon.code, 1, 'too soon');
   t.match(soon.stderr, /control-refused/);
   while ((await status('node-2'))!.height < 8) await order();

@@ -88,7 +88,7 @@ t.test(
     t.equal(openState(state, epochs, 3), null, 'old keys vouch for no state');
     for (const at of [150, state.indexOf('pbft')]) t.equal(openState(state.with(at, state[at]! ^ 1), epochs, 1), null);
 
-    const accept = (name: string) => synod('recover', 'accept', 'recovery.json', '--config', config(name));
+    const accept = (name: string) => synod('recover', 'accept', 'recovery.json', '--network', config(name));
     for (const name of lost)
       await ok('member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
     for (const name of ['node-0', 'node-1'])
@@ -97,7 +97,7 @@ t.test(
     await ok('control', 'sign', 'recovery.json', '--key', 'net/operators/node-2.key', ...GENESIS);
     const hash = /accepted: recovery ([0-9a-f]{64})/.exec((await accept('node-0')).stdout)?.[1] ?? '';
     await Promise.all(['node-1', ...lost].map(accept));
-    const wrong = await synod('recover', 'accept', 'recovery.json', '--config', 'burnt-node-2/config.json');
+    const wrong = await synod('recover', 'accept', 'recovery.json', '--network', 'burnt-node-2/config.json');
     t.match(wrong, { stderr: /\[recovery-other-key\]/ });
     t.match(await synod('recover', 'seal', config('node-0'), '--out', 'x'), { stderr: /has accepted a recovery/ });
 
@@ -109,7 +109,7 @@ t.test(
     t.match(await synod('restore', 'backup/node-1', '--to', 'elsewhere'), {
       stderr: /\[recovery-unknown\]\n.*accept HASH --network \S+backup\/node-1\/genesis\.json/,
     });
-    await ok('recover', 'accept', hash, '--genesis', 'net/genesis.json');
+    await ok('recover', 'accept', hash, '--network', 'net/genesis.json');
     await ok('submit', '--network', 'net', 'seven', '--receipt', 'seven.receipt');
 
     // [WHY-20] A lost host turns up, and knows nothing of the recovery.
@@ -117,13 +117,13 @@ t.test(
     renameSync(join(net.dir, 'burnt-node-2'), join(net.dir, 'net/burnt'));
     start('burnt');
     await eventually('it says why it is alone', async () => {
-      const { stdout } = await synod('why', '--http', net.api('burnt'));
+      const { stdout } = await synod('why', '--replica', net.api('burnt'));
       return stdout.includes('`synod recover accept` at node-2');
     });
     await stop('burnt');
 
     await ok('export', '--network', 'net', '--out', 'net.chain');
-    const stranger = ['--genesis', 'net/node-9.json'];
+    const stranger = ['--network', 'net/node-9.json'];
     writeFileSync(join(net.dir, 'net/node-9.json'), readFileSync(join(net.dir, 'net/genesis.json')));
     renameSync(join(net.dir, 'net/recoveries'), join(net.dir, 'recoveries'));
     for (const file of ['seven.receipt', 'net.chain']) {
@@ -145,7 +145,7 @@ t.test(
     t.match(forced, { stdout: /any blocks above \d+ are lost/ });
     for (const name of others) await ok('member', 'promote', 'second', '--key', `net/${name}/new.key`, '--at', '0');
     for (const key of operators) await ok('control', 'sign', 'second', '--key', key, ...GENESIS);
-    await Promise.all(four.map((name) => ok('recover', 'accept', 'second', '--config', config(name))));
+    await Promise.all(four.map((name) => ok('recover', 'accept', 'second', '--network', config(name))));
     for (const name of four) start(name);
     await inEpoch(3, four);
     await ok('recover', 'accept', 'second', ...GENESIS);

@@ -60,7 +60,7 @@ for (const [name, document] of Object.entries({ synod: 'README.md', 'synod-clien
 
 const dev = spawn(
   join(root, 'synod/node_modules/.bin/synod'),
-  ['dev', '--dir', 'net', '--app', modulePath('test/support/counter-app.ts')],
+  ['dev', '--network', 'net', '--app', modulePath('test/support/counter-app.ts')],
   {
     cwd: root,
     stdio: ['ignore', 'ignore', 'inherit'],

@@ -64,7 +64,7 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
   await net.ok(...rules, ...GENESIS, '--status', ...net.names, '--leave-behind', 'node-0');
   for (const name of net.names.slice(1))
     await net.ok('control', 'sign', 'rules.json', ...GENESIS, '--key', `net/operators/${name}.key`);
-  await net.command(next, 'control', 'submit', 'rules.json', ...GENESIS, '--http', net.api('node-1'));
+  await net.command(next, 'control', 'submit', 'rules.json', ...GENESIS, '--replica', net.api('node-1'));
   const stopped = { code: 2, stderr: /epoch 1 has rules 50, .* \[rules-unknown\]/ };
   await net.eventually('the old build stops', async () => old.child.exitCode !== null);
   t.match(await old.ended, stopped);

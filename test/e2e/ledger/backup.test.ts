@@ -133,7 +133,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   for (const name of names.slice(1))
     await ok('control', 'sign', 'recovery.json', '--key', `net/operators/${name}.key`, ...GENESIS);
   await Promise.all(
-    names.map((name) => ok('recover', 'accept', 'recovery.json', '--config', `net/${name}/config.json`)),
+    names.map((name) => ok('recover', 'accept', 'recovery.json', '--network', `net/${name}/config.json`)),
   );
   names.forEach(start);
   await net.inEpoch(1, names);

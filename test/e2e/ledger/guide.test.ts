@@ -108,7 +108,7 @@ try {
   t.match((await node('verify.js')).stdout, /^alice has 5 at height \d+/);
   for (const [file, words] of Object.entries({ 'award.json': /applied, value 5/, 'alice.json': /holds 5 after/ }))
     t.match(await synod(['verify', file, '--network', 'net/genesis.json'], { cwd }), { code: 0, stdout: words });
-  const replay = ['--replay', 'net.chain', '--genesis', 'net/genesis.json', '--blocks', '8'];
+  const replay = ['--replay', 'net.chain', '--network', 'net/genesis.json', '--blocks', '8'];
   t.match(await synod(['app', 'check', 'ledger.js', ...replay], { cwd }), {
     code: 0,
     stdout: `in ${height + 8} blocks`,

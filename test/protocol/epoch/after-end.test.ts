@@ -106,12 +106,12 @@ class Files {
   }
 
   async audit(...args: string[]) {
-    const run = await synod(['audit', ...args, '--genesis', this.path('genesis.json'), '--json']);
+    const run = await synod(['audit', ...args, '--network', this.path('genesis.json'), '--json']);
     return { ...run, json: JSON.parse(run.stdout === '' ? 'null' : run.stdout) };
   }
 
   words(...args: string[]) {
-    return synod(['audit', ...args, '--genesis', this.path('genesis.json')]);
+    return synod(['audit', ...args, '--network', this.path('genesis.json')]);
   }
 }
 
@@ -165,7 +165,7 @@ t.test(
       /b voted in view 7 for a block at height 4 of epoch 0, above the block that had ended the epoch\n/,
     );
     t.match(words.stdout, /3 of 4 members are named; f is 1, and a fork takes at least 2\n$/);
-    t.match(await synod(['verify', files.path('guilty.witness'), '--genesis', files.path('genesis.json')]), {
+    t.match(await synod(['verify', files.path('guilty.witness'), '--network', files.path('genesis.json')]), {
       code: 0,
       stdout: /c voted in view 7 for a block at height 4/,
     });

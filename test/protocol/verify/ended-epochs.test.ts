@@ -669,7 +669,7 @@ t.test(
     writeFileSync(at('net.epochs'), encodeEpochsFile(world.genesis.chainId, world.links));
     writeFileSync(at('early.receipt'), JSON.stringify(fileOf(world, world.blocks[2]!)));
     writeFileSync(at('forged.receipt'), JSON.stringify(fileOf(rival, rival.blocks[2]!)));
-    const known = ['--genesis', at('genesis.json'), '--epochs', at('net.epochs')];
+    const known = ['--network', at('genesis.json'), '--epochs', at('net.epochs')];
     t.match(await synod('verify', at('forged.receipt'), ...known), { code: 3, said: /\[place-unproven\]/ });
     t.match(await synod('verify', at('early.receipt'), ...known), { code: 3, said: /--complete/ });
     const nodes = await nodesOf(t, [world, 'a'], [world, 'b'], [world, 'c'], [world, 'd']);

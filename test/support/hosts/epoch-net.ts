@@ -27,7 +27,7 @@ const statusSchema = z.object({
 const REPORT_LINES = 6;
 
 /** In the directory of the test. */
-export const GENESIS = ['--genesis', 'net/genesis.json'] as const;
+export const GENESIS = ['--network', 'net/genesis.json'] as const;
 
 export async function freePort(): Promise<number> {
   const server = createServer();
@@ -140,7 +140,7 @@ export class EpochNet {
 
   /** Submits the change to this replica. Resolves when the next epoch has begun there. */
   submit = (by: string, file: string): Promise<Run> =>
-    this.ok('control', 'submit', file, ...GENESIS, '--http', this.api(by));
+    this.ok('control', 'submit', file, ...GENESIS, '--replica', this.api(by));
 
   /** Starts an observer with its own key. Returns its address. */
   observer = async (name: string, more: object): Promise<string> => {
