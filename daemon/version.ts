@@ -26,7 +26,7 @@ export const formats = {
   rules: thisBuild.rules,
 };
 
-/** Returns a text such as `0.2.0 (wire 1-2, log 5, rules 2)`. */
+/** Returns a text such as `0.3.0 (wire 4, log 6, rules 4)`. */
 export function buildInWords({ version, wireMin, wireMax, rules, log }: Build & { readonly log?: number }): string {
   const wire = wireMin === wireMax ? wireMin : `${wireMin}-${wireMax}`;
   return `${version} (wire ${wire}, ${log === undefined ? '' : `log ${log}, `}rules ${rules})`;
