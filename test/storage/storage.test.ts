@@ -294,11 +294,16 @@ onDisk('opening: locked, not writable', async (t, backend) => {
   await writeFile(file, 'not a directory');
   await t.rejects(openStore(file, { backend }), { code: 'storage-not-writable' });
   await t.rejects(openStore(join(file, 'below'), { backend }), { code: 'storage-not-writable' });
-  if (process.getuid?.() === 0) return;
   const closed = join(path, '..', 'closed');
   await mkdir(closed);
-  await chmod(closed, 0o500);
-  await t.rejects(openStore(closed, { backend }), { code: 'storage-not-writable' });
+  await chmod(closed, 0o555);
+  // Root may write anywhere, so root makes this attempt as another user.
+  const isRoot = process.geteuid?.() === 0;
+  await chmod(join(path, '..'), 0o755);
+  if (isRoot) process.seteuid?.(65_534);
+  const refusal = await openStore(closed, { backend }).catch((error: unknown) => error);
+  if (isRoot) process.seteuid?.(0);
+  t.match(refusal, { code: 'storage-not-writable' });
 });
 
 /** A process that writes and syncs one block after another, and prints each position that was acknowledged as durable. */
