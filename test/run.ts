@@ -11,6 +11,7 @@ import { parseArgs } from 'node:util';
 import { Parser, type Result } from 'tap-parser';
 import { PORTS } from '../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../daemon/own-files.ts';
+import { isExpected, readSkips } from './support/skips.ts';
 import { select, type TestFile, testFiles } from './support/suite.ts';
 
 const usage = `Usage: npm test -- [options] [filter ...]
@@ -22,6 +23,7 @@ A filter is a file or a folder below test/, such as "keys", or else a part of a 
   --second-node N    the version of Node that --rest gets through npx, or "none" (default: 20, or 24 under 20)
   --list             print what would run, and end
   --no-checks        leave out style and purity
+  --skips FILE       count a skipped test as a failure, unless this list expects it (CI uses .ci/skips)
   --jobs N           files at the same time (default: 2, or 1 on a machine with one core)
   --timeout SECONDS  for one file (default: 900; a file in the background gets six times that)
 `;
@@ -33,6 +35,8 @@ const backgroundTimeoutFactor = 6;
 
 interface Job {
   readonly name: string;
+  /** The test file, as the list of skipped tests names it. */
+  readonly file?: string;
   readonly command: readonly string[];
   /** True if the output is TAP. Otherwise the exit code counts as one check. */
   readonly tap: boolean;
@@ -46,7 +50,8 @@ interface Outcome {
   readonly passed: number;
   /** Title and details, to print. */
   readonly failures: readonly string[];
-  readonly skipped: number;
+  /** The title and the reason of each skipped test that is no failure. */
+  readonly skipped: readonly string[];
   /** Notes that the tests print, such as measurements. */
   readonly remarks: readonly string[];
   readonly processorSeconds: number;
@@ -111,9 +116,10 @@ async function runAll(jobs: readonly Job[]): Promise<Map<Job, Outcome>> {
     const counts = `${job.tap ? `${tests} tests` : ''}`.padStart(10) + `${passed} passed`.padStart(13);
     const seconds = ((performance.now() - startedAt) / 1000).toFixed(1).padStart(7);
     const bad = failures.length > 0 ? `, ${failures.length} FAILED` : '';
-    const skips = skipped > 0 ? `, ${skipped} skipped` : '';
+    const skips = skipped.length > 0 ? `, ${skipped.length} skipped` : '';
     console.log(`${job.name.padEnd(width)}${counts}${seconds} s${processorTime(processorSeconds)}${bad}${skips}`);
     if (job.background) for (const remark of remarks) console.log(`  ${remark}`);
+    for (const skip of skipped) console.log(`  ${skip}`);
     for (const failure of failures.slice(0, 3)) console.log(`  ${failure.split('\n', 1)[0]}`);
   };
   const [front, back] = [jobs.filter(({ background }) => !background), jobs.filter(({ background }) => background)];
@@ -134,7 +140,9 @@ const processorTime = (seconds: number) => (seconds > 0 ? `, ${seconds.toFixed(1
 function build(): number | undefined {
   const node = (args: readonly string[]) => spawnSync(process.execPath, args, { stdio: 'inherit' }).status ?? 1;
   const ownCode = () =>
-    ['test/run.ts', 'test/support/suite.ts'].map((path) => readFileSync(modulePath(path), 'utf8')).join();
+    ['test/run.ts', 'test/support/suite.ts', 'test/support/skips.ts']
+      .map((path) => readFileSync(modulePath(path), 'utf8'))
+      .join();
   const before = ownCode();
   if (node([projectPath('setup.mjs'), '--build-only']) !== 0) return giveUp('The build failed.');
   // If the runner itself was stale, the new runner takes over.
@@ -158,7 +166,7 @@ function checks(): Job[] {
 function testJob({ name, background, noBuild }: TestFile, node: string, runsTypeScript: boolean): Job {
   const built = ['--enable-source-maps', projectPath(`dist/test/${name}.test.js`)];
   const args = noBuild && runsTypeScript ? [projectPath(`test/${name}.test.ts`)] : built;
-  return { name, background: background && settings.rest, command: [node, ...args], tap: true };
+  return { name, file: name, background: background && settings.rest, command: [node, ...args], tap: true };
 }
 
 const secondName = ({ name }: TestFile) => `${name} (Node ${settings.secondNode})`;
@@ -181,7 +189,7 @@ async function runJob(job: Job, ports: string): Promise<Outcome> {
   const failures: string[] = [];
   let tests = 0;
   let passed = 0;
-  let skipped = 0;
+  const skipped: string[] = [];
   const parser = new Parser();
   // `result` events are the leaf assertions, each with its full name. The summary line of a subtest is not one.
   parser.on('pass', () => {
@@ -189,8 +197,11 @@ async function runJob(job: Job, ports: string): Promise<Outcome> {
   });
   parser.on('fail', (result: Result) => failures.push(describe(result)));
   for (const kind of ['skip', 'todo'] as const)
-    parser.on(kind, () => {
-      skipped += 1;
+    parser.on(kind, (result: Result) => {
+      const reason = result[kind] === true ? 'no reason given' : String(result[kind]);
+      const text = `skipped "${result.name}": ${reason}`;
+      if (settings.skips === null || isExpected(settings.skips, job.file ?? '', reason)) skipped.push(text);
+      else failures.push(`${text}\n  The list of skipped tests does not expect this on this machine.`);
     });
   const remarks: string[] = [];
   parser.on('child', (child: Parser) => {
@@ -372,6 +383,7 @@ function readSettings() {
         rest: { type: 'boolean', default: false },
         'second-node': { type: 'string', default: process.version.startsWith('v20.') ? '24' : '20' },
         jobs: { type: 'string', default: String(Math.min(2, availableParallelism())) },
+        skips: { type: 'string' },
         timeout: { type: 'string', default: '900' },
         help: { type: 'boolean', default: false },
       },
@@ -390,6 +402,7 @@ function readSettings() {
       checks,
       rest: values.rest,
       secondNode: values['second-node'],
+      skips: values.skips === undefined ? null : readSkips(readFileSync(values.skips, 'utf8')),
       jobs,
       timeoutSeconds,
       filters: positionals,

@@ -9,8 +9,9 @@ import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 const library = '/usr/share/bash-completion/bash_completion';
+const skip = !existsSync(library) && 'needs bash-completion';
 
-t.test('bash completes commands, options, choices and paths', { skip: !existsSync(library) }, async (t) => {
+t.test('bash completes commands, options, choices and paths', { skip }, async (t) => {
   const cwd = testdir(t, { bin: {}, harbour: { 'node-0': {} } });
   const script = `case $1 in complet*) exec '${process.execPath}' '${program}' "$@";; *) echo "ran $*";; esac`;
   writeFileSync(join(cwd, 'bin/synod'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });

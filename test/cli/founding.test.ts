@@ -205,7 +205,8 @@ t.test('[FND-4] no repair makes an unbound sign-state usable once the replica ha
 
 t.test("[REC-8] a new copy is refused even if it has the original's inode", async (t) => {
   const { birthtimeMs, ctimeMs } = statSync(root);
-  if (birthtimeMs === 0 || birthtimeMs === ctimeMs) return t.comment('this file system has no birth times');
+  const skip = (birthtimeMs === 0 || birthtimeMs === ctimeMs) && 'this file system has no birth times';
+  if (skip) return void t.pass('the copy is refused', { skip });
   const copy = at('reused');
   writeFileSync(copy, '');
   writeFileSync(homeFileOf(copy), `${statSync(copy, { bigint: true }).ino} 1\n`);

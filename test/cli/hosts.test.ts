@@ -78,6 +78,8 @@ t.test('[OPS-14] a host name may have only IPv6 addresses', async (t) => {
   t.equal(await checkFamily(config, 'ws://127.0.0.1:7000'), null);
 });
 
+const skip = process.geteuid?.() !== 0 && 'needs root rights';
+
 t.test("[OPS-15] a pod's volume and its secrets", async (t) => {
   const { node, at } = await newNode(testdir(t));
   execFileSync('chmod', ['-R', 'g+rwX', node]);
@@ -86,17 +88,16 @@ t.test("[OPS-15] a pod's volume and its secrets", async (t) => {
   t.match(checkModes(findNode(node)), { result: 'ok' });
   t.match(await loadKey({ path: at('replica.key') }), { wasShared: true });
   t.equal(fs.statSync(at('replica.key')).mode & 0o777, 0o600);
-  if (process.geteuid?.() === 0) {
+  await t.test('a group of strangers', { skip }, async (t) => {
     fs.chownSync(at('replica.key'), 0, 54_321);
     fs.chmodSync(at('replica.key'), 0o660);
-    await t.rejects(loadKey({ path: at('replica.key') }), { code: 'key-file-mode' }, 'a group of strangers');
-  }
+    await t.rejects(loadKey({ path: at('replica.key') }), { code: 'key-file-mode' });
+  });
   fs.chmodSync(at('replica.key'), 0o440);
   fs.symlinkSync('replica.key', at('secret'));
   await t.resolves(loadKey({ path: at('secret') }));
 });
 
-const skip = process.geteuid?.() !== 0 && 'only root can change its user';
 t.test("[OPS-16] root leaves only files of the node's user", { skip }, async (t) => {
   // Another user may have no access to the checkout.
   const dir = fs.mkdtempSync(join(tmpdir(), 'synod-sudo-'));

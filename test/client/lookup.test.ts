@@ -93,7 +93,9 @@ t.test('[DNS-1] dead names delay no other, and hosts, search domains and IPv6 wo
       encoding: 'utf8',
       timeout: 120_000,
     });
-  if (inside('true').status !== 0) return t.comment('this system or this user cannot make namespaces');
-  const { stdout, stderr } = inside(process.execPath, modulePath('test/support/hosts/names-inside.ts'));
-  t.equal(stdout, 'done\n', { stderr });
+  const skip = inside('true').status !== 0 && 'needs user namespaces and `ip`';
+  await t.test('with a name server of its own', { skip }, async (t) => {
+    const { stdout, stderr } = inside(process.execPath, modulePath('test/support/hosts/names-inside.ts'));
+    t.equal(stdout, 'done\n', { stderr });
+  });
 });

@@ -127,14 +127,14 @@ t.test('KEY-3: a file that others can read, or whose halves differ, is refused w
     await chmod(path, mode);
     await loadKey({ path });
   }
-  if (process.geteuid?.() === 0) {
+  await t.test('a file of another user', { skip: process.geteuid?.() !== 0 && 'needs root rights' }, async (t) => {
     const owned = newPath();
     await copyFile(path, owned);
     const { chown } = await import('node:fs/promises');
     await chmod(owned, 0o600);
     await chown(owned, 65_534, 65_534);
     await t.rejects(loadKey({ path: owned }), { code: 'key-file-owner' });
-  }
+  });
   const publicKey = toHex(secret.publicKey);
   const unsealed = toHex(seed);
   const malformed = [

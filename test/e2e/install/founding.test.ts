@@ -18,7 +18,7 @@ import { testdir } from '../../support/testdir.ts';
 t.setTimeout(900_000);
 const root = testdir(t);
 const spaces = await namespaces(5);
-t.comment(spaces === null ? 'on loopback addresses' : 'in network namespaces');
+t.ok(spaces, 'each host has its own network', { skip: spaces === null && 'needs user namespaces and `ip`' });
 const basePort = await freePortRange('0.0.0.0', 8);
 
 function hostOf(name: string, index: number, member = index) {

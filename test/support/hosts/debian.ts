@@ -9,9 +9,9 @@ const privately = ['--mount', '--propagation=private', '--pid', '--kill-child', 
 
 /** Returns why this machine cannot enter a Debian root, or false if it can. */
 export function whyNoRoot(): string | false {
-  if (process.geteuid?.() !== 0) return 'a Debian root needs root rights';
-  if (spawnSync('unshare', [...privately, 'true']).status !== 0) return 'this root user may not create namespaces';
-  return /^ID=debian$/m.test(readFileSync('/etc/os-release', 'utf8')) ? false : 'this machine does not run Debian';
+  if (process.geteuid?.() !== 0) return 'no Debian root without root rights';
+  if (spawnSync('unshare', [...privately, 'true']).status !== 0) return 'no Debian root without namespaces';
+  return /^ID=debian$/m.test(readFileSync('/etc/os-release', 'utf8')) ? false : 'no Debian root on another system';
 }
 
 /** Returns the cached root. Copy it before you change it. */
