@@ -11,6 +11,7 @@ import { parseArgs } from 'node:util';
 import { Parser, type Result } from 'tap-parser';
 import { PORTS } from '../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../daemon/own-files.ts';
+import { bundlePrograms } from './support/bundle.ts';
 import { isExpected, readSkips } from './support/skips.ts';
 import { select, type TestFile, testFiles } from './support/suite.ts';
 
@@ -38,6 +39,8 @@ interface Job {
   /** The test file, as the list of skipped tests names it. */
   readonly file?: string;
   readonly command: readonly string[];
+  /** The folder with the bundled programs, if the job uses them. */
+  readonly bundle?: string;
   /** True if the output is TAP. Otherwise the exit code counts as one check. */
   readonly tap: boolean;
   /** Runs beside the other jobs at the lowest priority, so that it does not delay tests with real timers. */
@@ -78,10 +81,11 @@ async function main(): Promise<number> {
   }
   const exitCode = build();
   if (exitCode !== undefined) return exitCode;
-  const second = underSecondNode(again);
+  const bundle = await bundlePrograms();
+  const second = underSecondNode(again, bundle);
   if (second === null) return giveUp(`npx could not get Node ${settings.secondNode}. Try --second-node none.`);
   const first = files.map((file) =>
-    testJob(file, process.execPath, Boolean(Reflect.get(process.features, 'typescript'))),
+    testJob(file, process.execPath, Boolean(Reflect.get(process.features, 'typescript')), bundle),
   );
   const outcomes = await runAll([...(settings.checks ? checks() : []), ...first, ...second]);
 
@@ -140,7 +144,7 @@ const processorTime = (seconds: number) => (seconds > 0 ? `, ${seconds.toFixed(1
 function build(): number | undefined {
   const node = (args: readonly string[]) => spawnSync(process.execPath, args, { stdio: 'inherit' }).status ?? 1;
   const ownCode = () =>
-    ['test/run.ts', 'test/support/suite.ts', 'test/support/skips.ts']
+    ['test/run.ts', 'test/support/suite.ts', 'test/support/skips.ts', 'test/support/bundle.ts']
       .map((path) => readFileSync(modulePath(path), 'utf8'))
       .join();
   const before = ownCode();
@@ -163,16 +167,17 @@ function checks(): Job[] {
   ];
 }
 
-function testJob({ name, background, noBuild }: TestFile, node: string, runsTypeScript: boolean): Job {
+function testJob({ name, background, noBuild }: TestFile, node: string, runsTypeScript: boolean, bundle: string): Job {
   const built = ['--enable-source-maps', projectPath(`dist/test/${name}.test.js`)];
   const args = noBuild && runsTypeScript ? [projectPath(`test/${name}.test.ts`)] : built;
-  return { name, file: name, background: background && settings.rest, command: [node, ...args], tap: true };
+  const job = { name, file: name, background: background && settings.rest, command: [node, ...args], tap: true };
+  return noBuild ? job : { ...job, bundle };
 }
 
 const secondName = ({ name }: TestFile) => `${name} (Node ${settings.secondNode})`;
 
 /** Returns null if npx cannot get that Node. */
-function underSecondNode(files: readonly TestFile[]): Job[] | null {
+function underSecondNode(files: readonly TestFile[], bundle: string): Job[] | null {
   if (files.length === 0) return [];
   const question = "[process.execPath, Boolean(process.features.typescript)].join('\\n')";
   const { status, stdout } = spawnSync('npx', ['-y', `node@${settings.secondNode}`, '-p', question], {
@@ -182,7 +187,7 @@ function underSecondNode(files: readonly TestFile[]): Job[] | null {
   });
   if (status !== 0) return null;
   const [node = '', runsTypeScript] = stdout.split('\n');
-  return files.map((file) => ({ ...testJob(file, node, runsTypeScript === 'true'), name: secondName(file) }));
+  return files.map((file) => ({ ...testJob(file, node, runsTypeScript === 'true', bundle), name: secondName(file) }));
 }
 
 async function runJob(job: Job, ports: string): Promise<Outcome> {
@@ -254,6 +259,7 @@ function execute(job: Job, ports: string, onOutput: (chunk: Buffer) => void): Pr
       NODE_COMPILE_CACHE: projectPath('dist/.compile-cache'),
       ...process.env,
       SYNOD_PORTS: ports,
+      SYNOD_TEST_BUNDLE: job.bundle,
       TAP: '1',
       TAP_TIMEOUT: String(seconds),
       NO_COLOR: '1',

@@ -15,7 +15,6 @@ import { inclusionProof } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';
 import { keepEpochs } from '../../daemon/node/epoch-files.ts';
 import { addressesOf } from '../../daemon/node/observer.ts';
-import { modulePath } from '../../daemon/own-files.ts';
 import { formats } from '../../daemon/version.ts';
 import { decodeEpochsFile, encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
 import {
@@ -44,10 +43,10 @@ import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-
 import { openLogStore } from '../../storage/log-store.ts';
 import { adding, controlFor, EpochWorld, opened, replicaKey, sha256, signerOf } from '../support/core/epoch-world.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
+import { program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
-const program = modulePath('cli/main.ts');
 
 interface Run {
   readonly code: number | null;

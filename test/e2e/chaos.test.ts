@@ -10,7 +10,6 @@ import { execFile } from 'node:child_process';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap, { type Test } from 'tap';
-import { modulePath } from '../../daemon/own-files.ts';
 import { homeFileOf } from '../../keys/guard/home.ts';
 import { randomFrom } from '../../sim/random.ts';
 import { type Damage, damages, signedFor } from '../support/chaos/damage.ts';
@@ -18,9 +17,8 @@ import { type Habit, Submitter } from '../support/chaos/load.ts';
 import { Schedule } from '../support/chaos/schedule.ts';
 import { type Settling, settle } from '../support/chaos/settle.ts';
 import { ChaosStage, type StageOptions } from '../support/chaos/stage.ts';
+import { program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
-
-const program = modulePath('cli/main.ts');
 
 const seeds = process.env.CHAOS_SEED === undefined ? [1] : [Number(process.env.CHAOS_SEED)];
 const seconds = Number(process.env.CHAOS_SECONDS ?? 25);

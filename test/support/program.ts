@@ -1,9 +1,28 @@
 // Runs `synod` as a child process, and captures its output and exit code.
 
 import { type ChildProcess, spawn } from 'node:child_process';
+import { basename, join } from 'node:path';
 import { modulePath } from '../../daemon/own-files.ts';
 
-export const program = modulePath('cli/main.ts');
+/** Returns the module to run for one of the programs of bundle.ts. If the runner offers its bundle, the module is from there. */
+export function programPath(source: string): string {
+  const bundle = process.env.SYNOD_TEST_BUNDLE;
+  return bundle ? join(bundle, `${basename(source, '.ts')}.mjs`) : modulePath(source);
+}
+
+export const program = programPath('cli/main.ts');
+
+/**
+ * Two edits of built files that save much processor time, in the bundle and in the drill's release. A config may keep fewer than
+ * 1,024 blocks, and new keys get the cheapest seal that a reader accepts.
+ */
+export const CHEAPER: Readonly<Record<string, readonly [old: string, fresh: string]>> = {
+  'daemon/config.js': ['union([count(1_024,', 'union([count(1,'],
+  'crypto/seal.js': ['defaultCost = { n: 2 ** 17,', 'defaultCost = { n: 2 ** 15,'],
+};
+
+/** A small `retainBlocks` that `program` accepts. A test that only needs a pruned log need not wait for 1,024 blocks. */
+export const FEW_BLOCKS = process.env.SYNOD_TEST_BUNDLE ? 256 : 1_024;
 
 export interface Run {
   /** Null when a signal ended it. */

@@ -16,6 +16,8 @@ const transactionBytes = 16_384;
 /** The amount that is ordered each time. */
 const transactions = 256;
 const heap = '--max-old-space-size=32 --max-semi-space-size=1';
+// The bundle has the code of all commands, which would count against that heap.
+delete process.env.SYNOD_TEST_BUNDLE;
 
 t.test('CHP-1 CHP-6: an auxiliary needs almost no disk, memory or network, and replaces a failed main', async (t) => {
   const directory = join(testdir(t), 'net');

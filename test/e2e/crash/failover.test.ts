@@ -7,15 +7,14 @@ import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t from 'tap';
-import { modulePath } from '../../../daemon/own-files.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { ChaosStage } from '../../support/chaos/stage.ts';
+import { program } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 // Real processes are slow on a busy machine.
 t.setTimeout(0);
 
-const program = modulePath('cli/main.ts');
 const run = promisify(execFile);
 
 interface Ran {

@@ -8,11 +8,10 @@ import t from 'tap';
 import { readManifest, writeManifest } from '../../../cli/node/backup-folder.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { hashOf } from '../../support/counter-app.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
-import { Program } from '../../support/program.ts';
+import { Program, programPath } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -33,7 +32,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   }
   writeFileSync(path('net/node-2/data/app/durable'), '5');
   writeFileSync(path('net/node-3/data/app/plain'), '');
-  const main = modulePath('test/support/hosts/short-log.ts');
+  const main = programPath('test/support/hosts/short-log.ts');
   const start = (name: string) => net.nodes.set(name, new Program([`net/${name}/config.json`], { cwd: net.dir, main }));
   names.forEach(start);
   await net.inEpoch(0, names);

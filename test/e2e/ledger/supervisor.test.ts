@@ -12,8 +12,8 @@ import t, { type Test } from 'tap';
 import type { AppProcess } from '../../../daemon/app/app-process.ts';
 import { CALL_JSON_MAX, readFrames, sendFrame } from '../../../daemon/app/frames.ts';
 import { appHostOf } from '../../../daemon/app/host.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../../../daemon/signals.ts';
+import { program } from '../../support/program.ts';
 
 t.setTimeout(0);
 const hash = new Uint8Array(32);
@@ -69,7 +69,7 @@ function scratch(t: Test): string {
 
 function serve(t: Test, cwd: string) {
   const args = ['app', 'serve', 'app.mjs', '--state', 'app', '--socket', 'app.sock'];
-  const child = spawn(process.execPath, [NO_DEBUGGER, modulePath('cli/main.ts'), ...args], { cwd });
+  const child = spawn(process.execPath, [NO_DEBUGGER, program, ...args], { cwd });
   t.teardown(() => void child.kill('SIGKILL'));
   return { child, serves: once(child.stdout, 'data'), exited: once(child, 'exit') };
 }

@@ -18,7 +18,6 @@ import { native } from '../../../crypto/native.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { keepEpochs } from '../../../daemon/node/epoch-files.ts';
 import { observe } from '../../../daemon/node/observer.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
 import { encodeEpochsFile } from '../../../inspect/proofs/epochs-file.ts';
 import { Testimony } from '../../../inspect/proofs/testimony.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
@@ -45,6 +44,7 @@ import { LINKS_MAX } from '../../../protocol/wire/codec.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { controlFor, EpochWorld, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
 import { MemoryDisk } from '../../support/memory-disk.ts';
+import { program } from '../../support/program.ts';
 import { EpochNode } from '../../support/sockets/epoch-nodes.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -643,8 +643,6 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
   });
   t.equal(connections, 1, '[DNS-1] an observer that is stopped while it waits for a node dials no other');
 });
-
-const program = modulePath('cli/main.ts');
 
 function synod(...args: readonly string[]) {
   return new Promise<{ readonly code: number | null; readonly said: string }>((resolve) => {

@@ -9,11 +9,11 @@ import { describeExit, LocalCluster, type LogEntry, type ReplicaExit } from '../
 import { findNetwork, type Network } from '../../../cli/shared/network.ts';
 import { CONFIG_FILE, createLocalNetwork } from '../../../cli/shared/network-files.ts';
 import { fetchStatus, type NodeStatus } from '../../../cli/shared/replica-http.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
 import { isByzantine, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
 import { byzantineQuorums, crashQuorums } from '../../../protocol/base/quorum.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { LieName } from '../liars.ts';
+import { programPath } from '../program.ts';
 
 const answerMsMax = 2_000;
 /** Starting, stopping and becoming ready again, on a machine that has other things to do. */
@@ -34,7 +34,7 @@ export interface StageOptions {
   readonly faulty?: readonly string[];
 }
 
-const lyingReplica = modulePath('test/support/lying-replica.ts');
+const lyingReplica = programPath('test/support/lying-replica.ts');
 
 export class ChaosStage {
   readonly directory: string;
@@ -71,7 +71,7 @@ export class ChaosStage {
     this.accusable = new Set(this.names.filter((name) => !this.honest.includes(name)));
     const members = this.names.map((name) => ({
       name,
-      ...(lies[name] === undefined ? {} : { program: [lyingReplica, lies[name]] }),
+      program: lies[name] === undefined ? [programPath('cli/main.ts'), 'start'] : [lyingReplica, lies[name]],
       config: join(directory, name, CONFIG_FILE),
       logFile: join(directory, name, 'replica.log'),
     }));

@@ -7,6 +7,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../../../daemon/signals.ts';
+import { CHEAPER } from '../program.ts';
 
 export interface Release {
   readonly version: string;
@@ -22,19 +23,14 @@ export function whyNoRelease(): string | false {
   return !hasSqlite && process.env.SYNOD_DRILL_RELEASE === undefined && 'the release needs Node 22.13 or later';
 }
 
-/** These two numbers save most of the drill's processor time. A config may keep fewer than 1,024 blocks, and keys get the cheapest seal. */
-const CHEAPER: Edits = {
-  'lib/dist/daemon/config.js': ['union([count(1_024,', 'union([count(1,'],
-  'lib/dist/crypto/seal.js': ['defaultCost = { n: 2 ** 17,', 'defaultCost = { n: 2 ** 15,'],
-};
-
 /** Builds the release of this tree, unless SYNOD_DRILL_RELEASE names its folder. */
 export function firstRelease(site: string): Release {
   const build = [NO_DEBUGGER, projectPath('deploy/release.mjs'), join(site, 'build')];
   const built = process.env.SYNOD_DRILL_RELEASE ?? execFileSync(process.execPath, build, { encoding: 'utf8' }).trim();
   mkdirSync(join(site, 'releases'));
   const folder = join(site, 'releases', basename(built));
-  copyEdited(built, folder, CHEAPER);
+  const edits = Object.entries(CHEAPER).map(([file, edit]) => [`lib/dist/${file}`, edit]);
+  copyEdited(built, folder, Object.fromEntries(edits));
   return { version: JSON.parse(readFileSync(join(folder, 'lib/package.json'), 'utf8')).version, folder };
 }
 

@@ -8,11 +8,10 @@ import { childOf } from '../../../bench/harness/process-stats.ts';
 import { freePortRange } from '../../../cli/shared/ports.ts';
 import { type Client, chainIdOf, connect } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
-import { modulePath } from '../../../daemon/own-files.ts';
 import { loadKey } from '../../../keys/keystore.ts';
 import { Dice, seedOf } from '../../../sim/random.ts';
 import { EpochNet, GENESIS } from '../hosts/epoch-net.ts';
-import { Program } from '../program.ts';
+import { Program, programPath } from '../program.ts';
 import { shortFolder } from './programs.ts';
 
 export const MEMBERS = ['node-0', 'node-1', 'node-2', 'node-3'];
@@ -121,7 +120,7 @@ export class LedgerNet extends EpochNet {
       this.supervisors.set(name, new Program([...serve, ...rpc, ...options], place));
     if (!isGone(this.nodes.get(name))) return;
     const lie = name === LIAR && this.isLying ? ['equivocates'] : [];
-    const main = modulePath(lie.length > 0 ? 'test/support/lying-replica.ts' : 'test/support/hosts/short-log.ts');
+    const main = programPath(lie.length > 0 ? 'test/support/lying-replica.ts' : 'test/support/hosts/short-log.ts');
     const args = [...lie, `net/${name}/config.json`, ...flags];
     this.nodes.set(name, new Program(args, { cwd: this.dir, main, input: null }));
   };
