@@ -10,6 +10,7 @@ import { connect } from '../../../client/index.ts';
 import { native } from '../../../crypto/native.ts';
 import { openState } from '../../../daemon/node/recovery-state.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
+import { FEW_BLOCKS } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -25,7 +26,7 @@ t.test(
     const config = (name: string) => `net/${name}/config.json`;
     const read = (file: string) => readFileSync(join(net.dir, file));
     for (const name of four)
-      writeFileSync(join(net.dir, config(name)), JSON.stringify({ ...net.config(name), retainBlocks: 1024 }));
+      writeFileSync(join(net.dir, config(name)), JSON.stringify({ ...net.config(name), retainBlocks: FEW_BLOCKS }));
     const early = await synod('recover', 'seal', config('node-0'), '--out', 'x');
     t.match(early, { stderr: /\[recovery-impossible\]/ }, 'a chain without a block has no base');
     for (const name of four) start(name);
@@ -35,7 +36,7 @@ t.test(
     // The chain outgrows the retention, and a change is its last block.
     const replicas = four.map((name) => ({ name, url: `ws://127.0.0.1:${net.config(name).listen.port}` }));
     const client = await connect({ genesis: read('net/genesis.json'), replicas, key: read('net/client.key') });
-    await Promise.all(Array.from({ length: 1_100 }, () => client.submitBundle([Uint8Array.of(1)])));
+    await Promise.all(Array.from({ length: FEW_BLOCKS + 76 }, () => client.submitBundle([Uint8Array.of(1)])));
     await client.close();
     const operators = four.slice(0, 3).map((name) => `net/operators/${name}.key`);
     await net.submit('node-0', await net.change('node-0', operators, ['param', 'set', 'window=3']));

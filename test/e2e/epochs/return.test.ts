@@ -10,6 +10,7 @@ import { native } from '../../../crypto/native.ts';
 import { loadGenesis } from '../../../daemon/config.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
+import { FEW_BLOCKS } from '../../support/program.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -31,7 +32,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
     writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), nextKey: 'new.key' }));
   }
   for (const name of four) {
-    writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), retainBlocks: 1_024 }));
+    writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), retainBlocks: FEW_BLOCKS }));
     start(name);
   }
   await inEpoch(0, four);
@@ -86,13 +87,13 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   );
 
   // More blocks than any of them keeps.
-  while ((await status('node-1'))!.height < 1_300)
+  while ((await status('node-1'))!.height < FEW_BLOCKS + 100)
     for (let i = 0; i < 100; i++) await late.submit(Buffer.from(`block ${i}`));
   await eventually('blocks are forgotten', async () => (await status('node-1'))!.lowest > 1);
 
   // A fifth node, an observer, starts from a checkpoint and serves clients.
   const members = Object.fromEntries(old.map(({ name, url }) => [name, url]));
-  const fifthUrl = await net.observer('node-4', { peers: members, retainBlocks: 1_024 });
+  const fifthUrl = await net.observer('node-4', { peers: members, retainBlocks: FEW_BLOCKS });
   await isClose('node-4', 'node-1');
   const fifth = (await status('node-4'))!;
   t.ok(fifth.lowest > 1, `it begins at height ${fifth.lowest}`);
@@ -104,7 +105,11 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   t.equal((await fetch(`${api('node-4')}/v1/transactions`, { method: 'POST', body: '{}' })).ok, false, 'it takes none');
 
   // A sixth node follows only the fifth, and a client follows the sixth.
-  const sixthUrl = await net.observer('node-5', { peers: {}, sources: { 'node-4': fifthUrl }, retainBlocks: 1_024 });
+  const sixthUrl = await net.observer('node-5', {
+    peers: {},
+    sources: { 'node-4': fifthUrl },
+    retainBlocks: FEW_BLOCKS,
+  });
   await isClose('node-5', 'node-1');
   const reader = await connect({
     genesis,
@@ -123,7 +128,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   const add = ['member', 'add', 'node-4', '--key', 'net/node-4/replica.key', '--operator', 'fifth.key'];
   const address = ['--address', fifthUrl];
   const key = ['--key', 'net/node-4/replica.key'];
-  const far = await change('node-1', operators, [...add, ...address], [...key, '--at', '1000']);
+  const far = await change('node-1', operators, [...add, ...address], [...key, '--at', String(height - 300)]);
   const shown = await synod('control', 'show', far, ...GENESIS, '--epochs', 'net.epochs', '--height', String(height));
   t.equal(shown.code, 3);
   t.match(shown.stdout + shown.stderr, /[0-9]+ blocks behind; limit: 64 \[control-join-far\]/);
