@@ -13,7 +13,7 @@ import tap, { type Test } from 'tap';
 import { homeFileOf } from '../../keys/guard/home.ts';
 import { randomFrom } from '../../sim/random.ts';
 import { type Damage, damages, signedFor } from '../support/chaos/damage.ts';
-import { type Habit, Submitter } from '../support/chaos/load.ts';
+import { type Habit, type Pace, Submitter } from '../support/chaos/load.ts';
 import { Schedule } from '../support/chaos/schedule.ts';
 import { type Settling, settle } from '../support/chaos/settle.ts';
 import { ChaosStage, type StageOptions } from '../support/chaos/stage.ts';
@@ -31,17 +31,23 @@ tap.setTimeout((seeds.length * (seconds + 300) + 300) * 1_000);
 /** The timeout is longer than usual, because four replicas, their clients and perhaps another test share two cores. */
 const parameters = { viewTimeoutMs: 1_000, heartbeatMs: 200 };
 
+interface Load {
+  readonly habits: readonly Habit[];
+  readonly pace: Pace;
+  readonly random: () => number;
+}
+
 /** Runs a network under client load, and removes it before resolving. */
 async function play(
   t: Test,
-  { habits, random, ...options }: Omit<StageOptions, 'directory'> & { habits: readonly Habit[]; random: () => number },
+  { habits, pace, random, ...options }: Omit<StageOptions, 'directory'> & Load,
   act: (play: Settling) => Promise<void>,
 ): Promise<void> {
   t.saveFixture = keep;
   const directory = join(testdir(t), 'net');
   const stage = await ChaosStage.create({ ...options, parameters, directory });
   const submitters = habits.map(
-    (habit, index) => new Submitter(stage.network, { name: `c${index}`, habit, random, paceMs: 12 }),
+    (habit, index) => new Submitter(stage.network, { name: `c${index}`, habit, random, ...pace }),
   );
   try {
     for (const name of stage.names) stage.start(name);
@@ -75,7 +81,7 @@ for (const seed of part !== undefined && part !== 'faults' ? [] : seeds) {
   tap.test(`killed again and again under load, seed ${seed}`, async (t) => {
     const random = randomFrom(seed);
     const habits: Habit[] = ['bundles', 'bundles', 'stream', 'restless'];
-    await play(t, { habits, random: randomFrom(seed + 1) }, async (play) => {
+    await play(t, { habits, pace: { paceMs: 12 }, random: randomFrom(seed + 1) }, async (play) => {
       const schedule = new Schedule(play.stage, play.submitters, random);
       await schedule.run(seconds);
       const chains = await settle(play);
@@ -92,10 +98,11 @@ for (const seed of part !== undefined && part !== 'faults' ? [] : seeds) {
 const patient = 'node-3';
 
 tap.test('damaged files, a long absence, a full disk', { skip: part !== undefined && part !== 'damage' }, async (t) => {
-  // Few, so that there are many small blocks.
+  // Few clients that wait for their answers, so that there are many small blocks.
   const habits: Habit[] = ['bundles', 'stream'];
+  const pace = { paceMs: 5, outstandingMax: 1 };
   // The minimum, so that a replica soon falls behind the oldest block that the others keep.
-  const options = { habits, config: { retainBlocks: 1024 } };
+  const options = { habits, pace, config: { retainBlocks: 1024 } };
   await play(t, { ...options, random: randomFrom(2) }, async (play) => {
     const { stage } = play;
     const files = filesOf(stage);
@@ -133,7 +140,9 @@ tap.test(
   { skip: part !== undefined && part !== 'memory' },
   async (t) => {
     const habits: Habit[] = ['bundles', 'stream'];
-    await play(t, { habits, random: randomFrom(3) }, async (play) => {
+    // A readmission needs only a few dozen blocks. A heavier load would take the processors from the commands and the restarts.
+    const pace = { paceMs: 150 };
+    await play(t, { habits, pace, random: randomFrom(3) }, async (play) => {
       const { stage } = play;
       const { data } = filesOf(stage);
       const home = join(stage.directory, patient);

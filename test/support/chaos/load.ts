@@ -13,12 +13,19 @@ export interface Acknowledged {
   readonly index: number;
 }
 
-const outstandingMax = 150;
 const receiptsKeptMax = 400;
 const bytesMax = 3_000;
 
 /** `bundles`: explicit sessions, whole bundles. `stream`: one by one, bundled by the SDK. `restless`: leaves in the middle of it all. */
 export type Habit = 'bundles' | 'stream' | 'restless';
+
+/** How hard a client presses. */
+export interface Pace {
+  /** The mean pause between two submissions. */
+  readonly paceMs: number;
+  /** The client waits while this many transactions have no answer. Default: 150. */
+  readonly outstandingMax?: number;
+}
 
 export class Submitter {
   readonly name: string;
@@ -35,6 +42,7 @@ export class Submitter {
   readonly #network: Network;
   readonly #random: () => number;
   readonly #paceMs: number;
+  readonly #outstandingMax: number;
   readonly #key = SecretKey.generate();
   #client: Client | null = null;
   #session = 0;
@@ -43,12 +51,13 @@ export class Submitter {
   #stopping = false;
   #work: Promise<void> | null = null;
 
-  constructor(network: Network, options: { name: string; habit: Habit; random: () => number; paceMs: number }) {
+  constructor(network: Network, options: { name: string; habit: Habit; random: () => number } & Pace) {
     this.name = options.name;
     this.habit = options.habit;
     this.#network = network;
     this.#random = options.random;
     this.#paceMs = options.paceMs;
+    this.#outstandingMax = options.outstandingMax ?? 150;
   }
 
   async start(): Promise<void> {
@@ -98,7 +107,7 @@ export class Submitter {
 
   async #submitOn(): Promise<void> {
     while (!this.#stopping) {
-      if (this.#outstanding.size < outstandingMax) {
+      if (this.#outstanding.size < this.#outstandingMax) {
         if (this.habit === 'stream') this.#submitOne();
         else this.#submitBundle(1 + Math.floor(this.#random() * 6));
       }
