@@ -1,4 +1,5 @@
 // `synod sim --explain`: the chart, and what it shows of each protocol.
+// Suite: long, 3 s.
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';

@@ -1,4 +1,5 @@
 // Completion, by typing Tab into a real bash. A stand-in for `synod` prints the line that the shell has completed.
+// Suite: long, 4 s.
 
 import { spawnSync } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // `Ledger` and its state on disk: outcomes and their proofs, copies, timers, limits, faults, scans, and states of another format.
-// Suite: no build.
+// Suite: long, every Node, no build, 7 s.
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';

@@ -1,4 +1,5 @@
 // The options and settings of the drivers, and what the commands say about wrong ones. No real program runs here.
+// Suite: long, every Node, 4 s.
 
 import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 // The clocks of real replicas are an hour ahead and are then corrected. A rolling restart follows, and ordering must never stop. A preload
 // shifts `Date.now` in each process by the offset in a file. No assertion depends on timing.
-// Suite: short, no build, 20 s.
+// Suite: long, 15 s.
 
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,6 @@
 // No kind of message lets a member take more than its share of the loop, and needed work never waits. The core, the inbox and the
 // signatures are real. The clock moves only when the test says so, and by a fixed time for each signature check.
+// Suite: long, background, 7 s.
 
 import { EventEmitter } from 'node:events';
 import { Socket } from 'node:net';

@@ -1,5 +1,5 @@
 // A few short simulated runs of each protocol. seeds.test.ts has the long runs and the planted bugs.
-// Suite: short, 20 s.
+// Suite: short, 10 s.
 
 import t from 'tap';
 import { protocols } from '../../protocol/base/modes.ts';
@@ -9,8 +9,8 @@ import { Cluster } from '../../sim/world/cluster.ts';
 
 t.setTimeout(0);
 
-/** Seed 16 uses real signatures. */
-const SEEDS = [1, 2, 3, 4, 5, 6, 7, 16];
+/** Seed 16 uses real signatures. seeds.test.ts runs the seeds in between, for longer. */
+const SEEDS = [1, 2, 16];
 const ms = 5_000;
 
 t.test('a transaction is ordered by four replicas', async (t) => {

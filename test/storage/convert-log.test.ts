@@ -1,5 +1,5 @@
 // storage/convert.ts and `synod convert-log`, on real files. Only Node 20 loads both engines; under a later Node the refusal is tested.
-// Suite: no build.
+// Suite: long, every Node, no build, 5 s.
 
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';

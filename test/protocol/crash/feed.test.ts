@@ -1,4 +1,5 @@
 // The crash-fault protocols on limited uplinks: what is sent again, to whom, and how long a transfer may take.
+// Suite: long, 4 s.
 
 import t from 'tap';
 import type { Protocol } from '../../../protocol/base/modes.ts';

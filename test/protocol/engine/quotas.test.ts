@@ -1,4 +1,5 @@
 // No client may use up the table of sessions, or the disks.
+// Suite: long, background, 5 s.
 
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
