@@ -20,7 +20,8 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   const net = new EpochNet(t, dir);
   const { ok, start, stop, config, api, inEpoch, nodes, status, eventually } = net;
   const originals = [0, 1, 2, 3].map((i) => `node-${i}`);
-  await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');
+  // Seven replicas share the processors with another test. Rare heartbeats save processor time.
+  await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=3000', '--param', 'heartbeatMs=500');
   for (const name of originals) start(name);
   await inEpoch(0, originals);
 

@@ -140,7 +140,7 @@ export class EpochNet {
 
   /** Submits the change to this replica. Resolves when the next epoch has begun there. */
   submit = (by: string, file: string): Promise<Run> =>
-    this.ok('control', 'submit', file, ...GENESIS, '--replica', this.api(by));
+    this.ok('control', 'submit', file, ...GENESIS, '--replica', this.api(by), '--timeout', '180s');
 
   /** Starts an observer with its own key. Returns its address. */
   observer = async (name: string, more: object): Promise<string> => {

@@ -75,7 +75,7 @@ export class LedgerNet extends EpochNet {
     await ok(
       ...['genesis', 'assemble', ...MEMBERS.map((name) => `net/${name}/party.json`), '--out', 'net/genesis.json'],
       ...['--name', 'test', '--app', plan.app, '--app-settings', 'settings.json', '--issuer', 'issuer.key'],
-      ...['--param', 'viewTimeoutMs=3000', '--param', 'checkpointInterval=16'],
+      ...['--param', 'viewTimeoutMs=3000', '--param', 'heartbeatMs=500', '--param', 'checkpointInterval=16'],
     );
     await each(async (name, index) => {
       const [listen, http] = [index, 5 + index].map((offset) => `127.0.0.1:${this.#port + offset}`);
