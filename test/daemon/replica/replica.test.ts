@@ -1074,11 +1074,14 @@ t.test('the core is called only on input or at the time it requested (PBFT-HB-1)
   core.answer = () => ({ wakeAt: asMillis(wakeAt) });
   const replica = stage.replica(t, core, time.clock);
   await turns();
-  /** The time and input count of each call of the core, ignoring real stalls of this machine (STALL-1). */
+  /** The time and input count of each call of the core, ignoring real stalls and lags of this machine (STALL-1, LINK-7). */
   const called = () =>
     core.steps
       .splice(0)
-      .map(({ inputs, now }) => [now - start, inputs.filter(({ type }) => type !== 'stalled').length]);
+      .map(({ inputs, now }) => [
+        now - start,
+        inputs.filter(({ type }) => type !== 'stalled' && type !== 'lag').length,
+      ]);
   t.strictSame(called(), [[0, 1]], 'at the start, with what the log still serves');
 
   core.wants = () => false;
