@@ -9,6 +9,8 @@ import { writeLine } from '../shared/output.ts';
 /** Seeds are 32 bits. */
 const SEED_MAX = 0xffff_ffff;
 const FAULT_NUMBER_MAX = 100_000;
+/** The options that shape a seeded run. An attack brings its own setting. */
+const RUN_OPTIONS = 'seeds protocol n f ms realSignatures changes faults record explain svg trace'.split(' ');
 
 const define = () =>
   new Command('sim')
@@ -49,6 +51,18 @@ const define = () =>
         'seed seeds protocol n f ms realSignatures changes faults record explain'.split(' '),
       ),
     )
+    .addOption(
+      new Option('--search <seconds>', 'search this long for lies of f members that break a bound of progress')
+        .argParser(wholeNumber(1, 604_800))
+        .conflicts([...RUN_OPTIONS, 'script', 'attack']),
+    )
+    .addOption(
+      new Option('--attack <json|file>', 'replay an attack that --search has printed').conflicts([
+        ...RUN_OPTIONS,
+        'script',
+        'seed',
+      ]),
+    )
     .option('--json', 'the result as one JSON object on standard output')
     .addHelpText(
       'after',
@@ -57,12 +71,15 @@ A seed determines one run of a cluster: its size, clients, faults and the delay 
 go; then a quorum is healed, up to f replicas stay broken for ever, and the quorum must order everything that was submitted. A seed
 that fails is printed with the check that failed, the command that replays it, and the few faults that cause the failure. The same seed
 always goes the same way. docs/explain/simulator.md says what is checked, and what is not modelled.
-Exit code 1 if a seed fails. Progress goes to standard error.
+--search combines lies instead, keeps those that hurt honest users most, and varies them. It prints the worst wait, rate and number of
+depositions, each with the command that replays it. --seed then seeds the search.
+Exit code 1 if a seed fails, or an attack breaks a bound. Progress goes to standard error.
 
 Examples:
   $ synod sim
   $ synod sim --seeds 1..10000
   $ synod sim --changes --seeds 1..1000
+  $ synod sim --search 600
   $ synod sim --explain --protocol raft
   $ synod sim --seed 63 --trace | less
   $ synod sim --seed 63 --faults 2,5,9
@@ -77,6 +94,12 @@ async function sim(options: SimOptions): Promise<void> {
   if (options.script !== undefined) {
     const { runScript } = await import('./run.ts');
     process.exitCode = await runScript(options.script, options);
+    return;
+  }
+  if (options.search !== undefined || options.attack !== undefined) {
+    const { runAttack, runSearch } = await import('./search.ts');
+    const { search, attack = '' } = options;
+    process.exitCode = await (search === undefined ? runAttack(attack, options) : runSearch(search, options));
     return;
   }
   if (options.n !== undefined && options.n < membersMin(options.protocol))

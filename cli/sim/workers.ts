@@ -73,7 +73,7 @@ function ask(child: ChildProcess, task: object, name: string): Promise<unknown> 
         new Complaint({
           code: 'sim-worker-ended',
           sentence: `the process with ${name} ended (${signal ?? `exit code ${code}`})`,
-          remedy: 'Run that seed alone with --seed; was there enough memory for so many --jobs?',
+          remedy: 'Run that seed or attack alone; was there enough memory for so many --jobs?',
         }),
       );
     child.once('exit', ended);

@@ -112,8 +112,8 @@ export class Changes {
     return this.#operators.epoch.members.some((member) => member.name === name && member.operatorKey !== undefined);
   }
 
-  /** [EPO-3] From now on this node's operator changes its own address whenever it may. */
-  turnHostile(node: number): void {
+  /** [EPO-3] From now on this node's operator changes its own address whenever it may. It submits to the nodes `through`, or else to all. */
+  turnHostile(node: number, through?: readonly number[]): void {
     this.#hostile = node;
     let last: { readonly epoch: number; readonly bundle: SignedBundle } | null = null;
     const look = () => {
@@ -122,7 +122,7 @@ export class Changes {
       const { epoch } = this.#operators.epoch;
       const change = { change: 'change-address', name: `node-${node}`, address: `ws://hostile:${1 + epoch}` } as const;
       if (last?.epoch !== epoch) last = { epoch, bundle: this.#operators.bundle([change], [], [node]) };
-      this.#cluster.submitToAll(last.bundle);
+      for (const id of through ?? this.#cluster.live()) this.#cluster.submit(id, last.bundle);
     };
     look();
   }

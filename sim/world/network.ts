@@ -80,6 +80,8 @@ export interface Receiver {
 
 export class SimNetwork {
   faults: Faults = calm;
+  /** The time from one node to another, in whole ms. `faults.delayMs` adds to it. */
+  distanceMs: (from: number, to: number) => number = () => 0;
   /** Sets of replicas that reach each other. Null if there is no partition. */
   partition: readonly (readonly number[])[] | null = null;
   /** Messages that were sent, repeated ones included. */
@@ -192,7 +194,7 @@ export class SimNetwork {
   ): void {
     const { dice, weather } = connection;
     const [low, high] = this.faults.delayMs;
-    let at = this.#timeline.now + ms + dice.between(low, high);
+    let at = this.#timeline.now + ms + this.distanceMs(connection.from, connection.to) + dice.between(low, high);
     if (weather.delayMs > 0) at += dice.exponential(weather.delayMs);
     const line = this.faults.inOrder === true ? connection : lane;
     if (line !== null && !weather.reorder) {

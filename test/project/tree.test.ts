@@ -33,7 +33,7 @@ const parts: Readonly<Record<string, string>> = {
   keys: 'guard',
   inspect: 'why reports replay proofs',
   client: 'net submit follow ledger state',
-  sim: 'checks world users faults trials play',
+  sim: 'checks world users faults trials search play',
   daemon: 'access replica telemetry transport gateway app http node',
   drivers: 'shared evm abci',
   page: 'views console explorer playground incident',

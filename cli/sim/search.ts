@@ -1,0 +1,68 @@
+// `synod sim --search` and `synod sim --attack`: searches for attacks on the bounds of progress, and replays one.
+
+import { readFile } from 'node:fs/promises';
+import { availableParallelism } from 'node:os';
+import { moduleUrl } from '../../daemon/own-files.ts';
+import { type Attack, attackIn } from '../../sim/search/attack.ts';
+import { AttackSearch, BOUNDS, type Bound } from '../../sim/search/search.ts';
+import { type AttackOutcome, tryAttack } from '../../sim/search/trial.ts';
+import { EXIT, usageError } from '../shared/errors.ts';
+import { note, writeLine } from '../shared/output.ts';
+import type { SimOptions } from './sim.ts';
+import { askAll } from './workers.ts';
+
+const PROGRESS_MS = 60_000;
+
+const replayOf = (attack: Attack): string => `synod sim --attack '${JSON.stringify(attack)}'`;
+
+function sentenceOn(bound: Bound, outcome: AttackOutcome): string {
+  const { harm, waitMs, rateShare, medianMs, medianMsMax, depositions, primaries } = outcome;
+  const median = medianMsMax === null ? '' : `, and wait ${medianMs} ms in the median, of ${medianMsMax} allowed`;
+  const sentence = {
+    wait: `a member's oldest bundle waits ${waitMs} ms, ${harm.wait.toFixed(2)} of the bound`,
+    slowed: `users keep ${rateShare.toFixed(2)} of their rate${median}`,
+    deposed: `${depositions} depositions; the primaries are ${primaries.map((id) => `node-${id}`).join(', ')}`,
+  }[bound];
+  return `${harm[bound] > 1 ? 'BROKEN' : 'held  '}  ${sentence}`;
+}
+
+/** Searches for `seconds`, and prints the worst attack on each bound. Returns the exit code. */
+export async function runSearch(seconds: number, { seed, jobs, json }: SimOptions): Promise<number> {
+  const usedSeed = seed ?? Math.floor(Math.random() * 2 ** 32);
+  const search = new AttackSearch(usedSeed);
+  const began = performance.now();
+  let shownAt = began;
+  function* attacks() {
+    do yield search.next();
+    while (performance.now() - began < 1_000 * seconds);
+  }
+  note(`searching for ${seconds} s, from seed ${usedSeed}`);
+  await askAll(moduleUrl('cli/sim/worker.ts'), attacks(), {
+    jobs: jobs ?? availableParallelism(),
+    nameOf: replayOf,
+    done: (answer) => {
+      search.add(answer as AttackOutcome); // the worker answers an attack with its outcome
+      if (performance.now() - shownAt < PROGRESS_MS) return;
+      shownAt = performance.now();
+      const harms = BOUNDS.map((bound) => `${bound} ${search.worst(bound)?.harm[bound].toFixed(2)}`);
+      note(
+        `${search.trials} attacks in ${Math.round((shownAt - began) / 1_000)} s; of the bounds: ${harms.join(', ')}`,
+      );
+    },
+  });
+  const worst = BOUNDS.map((bound) => ({ bound, ...search.worst(bound)! })); // at least one attack was tried
+  const lines = worst.map((outcome) => `${sentenceOn(outcome.bound, outcome)}\n        ${replayOf(outcome.attack)}`);
+  const report = { seed: usedSeed, attacks: search.trials, worst };
+  await writeLine(json ? JSON.stringify(report) : [`${search.trials} attacks. The worst:`, ...lines].join('\n'));
+  return worst.some(({ bound, harm }) => harm[bound] > 1) ? EXIT.failure : EXIT.ok;
+}
+
+/** Replays the attack in `script`, which is JSON or the name of a file. Returns the exit code. */
+export async function runAttack(script: string, { json }: SimOptions): Promise<number> {
+  const text = script.startsWith('{') ? Promise.resolve(script) : readFile(script, 'utf8');
+  const attack = await text.then(JSON.parse).then(attackIn, (error: Error) => error.message);
+  if (typeof attack === 'string') throw usageError(`--attack: ${attack}`, 'Give a script that --search has printed.');
+  const outcome = tryAttack(attack);
+  await writeLine(json ? JSON.stringify(outcome) : BOUNDS.map((bound) => sentenceOn(bound, outcome)).join('\n'));
+  return BOUNDS.some((bound) => outcome.harm[bound] > 1) ? EXIT.failure : EXIT.ok;
+}

@@ -1,0 +1,117 @@
+// An attack is plain data: a network, a load, the faulty members, and their lies. As JSON, it is also the script that replays it.
+// Each field has a short list of values. The search draws from those lists, and varies an attack by drawing one field again.
+
+import type { Dice } from '../random.ts';
+
+/** The kinds of messages that a lie can concern. */
+export const SUBJECTS = {
+  bodies: ['forward', 'offer'],
+  proposals: ['pre-prepare', 'outline'],
+  acknowledgements: ['holding'],
+  commits: ['commit'],
+  votes: ['prepare', 'commit', 'checkpoint'],
+  views: ['view-change', 'new-view'],
+  statuses: ['status'],
+  answers: ['blocks', 'block-data', 'checkpoint-proof', 'state-chunk'],
+} as const;
+
+const LIE_VALUES = {
+  /** liars.ts says what each does. */
+  how: [
+    ...['withhold', 'withhold', 'delay', 'delay', 'ignore', 'hear-late', 'pad', 'smuggle', 'smuggle', 'change-address'],
+    ...['claim-lack', 'claim-receipt', 'claim-overdue', 'claim-suspicion', 'claim-quarantine', 'ask-view', 'fetch'],
+  ],
+  subject: Object.keys(SUBJECTS) as (keyof typeof SUBJECTS)[], // the keys of a literal
+  /** The first faulty member alone, the other faulty members, or all of them. */
+  by: ['first', 'others', 'all', 'all'],
+  role: ['primary', 'backup', 'any', 'any'],
+  /** How many honest members the lie is aimed at. */
+  victims: ['one', 'f', 'f+1', 'all'],
+  firstVictim: [0, 1, 2, 3, 4, 5, 6],
+  /** The victims change after this time. 0: never. */
+  rotateMs: [0, 0, 0, 100, 700, 5_000],
+  /** The lie is told for this time, and then rests as long. 0: it never rests. */
+  spellMs: [0, 0, 0, 400, 2_000, 5_000],
+  /** A delay, or the time between two acts. */
+  ms: [20, 60, 120, 200, 350, 450, 700, 1_200, 3_000],
+  bytes: [100, 2_000, 16_000, 64_000, 250_000],
+} as const;
+
+/** A member's distance from the middle of the network, in ms. A message takes the sum of two distances. */
+export const LAYOUTS = {
+  near: () => 1,
+  continent: () => 20,
+  far: () => 87,
+  'one-far': (member: number) => (member === 2 ? 170 : 2),
+  scattered: (member: number) => 5 + 27 * (member % 4),
+} as const;
+
+const SETTING_VALUES = {
+  n: [4, 4, 4, 7, 7, 10],
+  layout: Object.keys(LAYOUTS) as (keyof typeof LAYOUTS)[], // the keys of a literal
+  /** The uplinks of the honest members, and of the faulty ones, in Mbit/s. */
+  mbit: [5, 5, 20, 100],
+  faultyMbit: [5, 100],
+  /** The users' load, in percent of what uplinks of 5 Mbit/s can carry. Above 100, such uplinks are saturated. */
+  loadPercent: [1, 1, 40, 150],
+  /** The users are at every honest member, or all at the last one. */
+  users: ['spread', 'spread', 'together'],
+  /** The f faulty members have consecutive numbers from this one. Member 0 leads first. */
+  firstFaulty: [0, 0, 1, 3],
+} as const;
+
+type Drawn<Values extends Record<string, readonly unknown[]>> = {
+  readonly [Field in keyof Values]: Values[Field][number] extends number ? number : Values[Field][number];
+};
+
+export type Lie = Drawn<typeof LIE_VALUES>;
+export type AttackSetting = Drawn<typeof SETTING_VALUES>;
+
+export interface Attack {
+  readonly setting: AttackSetting;
+  readonly lies: readonly Lie[];
+}
+
+const LIES_MAX = 6;
+
+function draw<Values extends Record<string, readonly unknown[]>>(dice: Dice, values: Values): Drawn<Values> {
+  // The cast: each field gets one of its own values.
+  return Object.fromEntries(Object.entries(values).map(([field, list]) => [field, dice.pick(list)])) as Drawn<Values>;
+}
+
+export function drawAttack(dice: Dice): Attack {
+  const lies = Array.from({ length: dice.between(1, LIES_MAX - 2) }, () => draw(dice, LIE_VALUES));
+  return { setting: draw(dice, SETTING_VALUES), lies };
+}
+
+/** Returns the attack with one change: a field is drawn again, or a lie is dropped, added, or taken from `other`. */
+export function vary(dice: Dice, { setting, lies }: Attack, other: Attack): Attack {
+  const redrawn = <Fields extends object>(old: Fields, fresh: Fields): Fields => {
+    const [field, value] = dice.pick(Object.entries(fresh));
+    return { ...old, [field]: value };
+  };
+  if (dice.chance(0.2)) return { setting: redrawn(setting, draw(dice, SETTING_VALUES)), lies };
+  const [chosen, ...rest] = dice.shuffled(lies);
+  if (dice.chance(0.55)) return { setting, lies: [...rest, redrawn(chosen!, draw(dice, LIE_VALUES))] }; // an attack has a lie
+  if (lies.length === LIES_MAX || (rest.length > 0 && dice.chance(0.25))) return { setting, lies: rest };
+  return { setting, lies: [...lies, dice.chance(0.5) ? dice.pick(other.lies) : draw(dice, LIE_VALUES)] };
+}
+
+/** Returns the attack in a parsed script, or a sentence that names the wrong field. A number may be any in the range of its list. */
+export function attackIn(script: unknown): Attack | string {
+  const { setting, lies } = (script ?? {}) as Partial<Attack>; // checked below
+  if (!Array.isArray(lies) || lies.length > LIES_MAX) return `lies: a list of at most ${LIES_MAX} lies`;
+  const problems = [problemIn(setting, SETTING_VALUES), ...lies.map((lie) => problemIn(lie, LIE_VALUES))];
+  return problems.find((problem) => problem !== null) ?? { setting: setting!, lies }; // it has no problem
+}
+
+function problemIn(fields: object | undefined, values: Record<string, readonly (string | number)[]>): string | null {
+  for (const [field, list] of Object.entries(values)) {
+    const value: unknown = Reflect.get(Object(fields), field);
+    const [least, most] = [Math.min(...list.map(Number)), Math.max(...list.map(Number))];
+    if (Number.isNaN(least) && !list.some((each) => each === value)) return `${field}: one of ${[...new Set(list)]}`;
+    const isInRange = Number.isInteger(value) && Number(value) >= least && Number(value) <= most;
+    if (!Number.isNaN(least) && !isInRange) return `${field}: a whole number from ${least} to ${most}`;
+  }
+  return null;
+}

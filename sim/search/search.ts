@@ -1,0 +1,57 @@
+// An adversary that searches. Hand-written liars find only what their author has thought of, so this one combines lies at random.
+// For each bound of progress it keeps the attacks that have hurt honest users most, and mostly tries variations of those.
+//
+// The caller asks for an attack with `next`, plays it (trial.ts), and gives the outcome to `add`. Several trials may run at once.
+// With one trial at a time, the seed determines the whole search.
+
+import { Dice } from '../random.ts';
+import { type Attack, drawAttack, vary } from './attack.ts';
+import type { AttackOutcome } from './trial.ts';
+
+export const BOUNDS = ['wait', 'slowed', 'deposed'] as const;
+export type Bound = (typeof BOUNDS)[number];
+
+/** The attacks that are kept for each bound. No two have the same setting, so that one network does not take all trials. */
+const KEPT_MAX = 8;
+/** The share of attacks that are drawn anew. */
+const FRESH_SHARE = 1 / 3;
+
+export class AttackSearch {
+  trials = 0;
+  readonly #dice: Dice;
+  /** The most harmful first. */
+  readonly #kept: Record<Bound, AttackOutcome[]> = { wait: [], slowed: [], deposed: [] };
+
+  constructor(seed: number) {
+    this.#dice = new Dice(seed);
+  }
+
+  next(): Attack {
+    const dice = this.#dice;
+    if (this.trials < KEPT_MAX || dice.chance(FRESH_SHARE)) return drawAttack(dice);
+    const good = () => {
+      const kept = this.#kept[dice.pick(BOUNDS)];
+      return kept[Math.floor(dice.next() * dice.next() * kept.length)]!.attack; // a trial has filled each list
+    };
+    let attack = vary(dice, good(), good());
+    while (dice.chance(1 / 2)) attack = vary(dice, attack, good());
+    return attack;
+  }
+
+  add(outcome: AttackOutcome): void {
+    this.trials += 1;
+    for (const bound of BOUNDS) {
+      // Of two equally harmful attacks the shorter one wins, because it is easier to understand.
+      const sorted = [outcome, ...this.#kept[bound]].sort(
+        (a, b) => b.harm[bound] - a.harm[bound] || a.attack.lies.length - b.attack.lies.length,
+      );
+      const settings = sorted.map(({ attack }) => JSON.stringify(attack.setting));
+      this.#kept[bound] = sorted.filter((_, i) => settings.indexOf(settings[i]!) === i).slice(0, KEPT_MAX);
+    }
+  }
+
+  /** Returns the most harmful attack on this bound. Undefined before the first trial. */
+  worst(bound: Bound): AttackOutcome | undefined {
+    return this.#kept[bound][0];
+  }
+}
