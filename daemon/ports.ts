@@ -67,14 +67,14 @@ export interface ReplicaPort {
   grantOf(key: Bytes): Grant | null;
   /** Absent at an observer, which has no pool. */
   explainPool?(): PoolExplanation;
-  /** [LINK-9] Absent at an observer. */
+  /** [LINK-5] Absent at an observer. */
   uplink?(): UplinkLoad;
-  /** [SHARE-6] Returns the peers that keep asking for more than their share. Absent at an observer. */
+  /** [SHARE-5] Returns the peers that keep asking for more than their share. Absent at an observer. */
   heldBack?(): ReplicaId[];
   /** [CON-10] Returns the evidence for this replica's report. Absent at an observer. */
   evidence?(): Bytes[];
-  /** [WHY-12] Returns this replica and the primary, if their uplinks stay full. Absent at an observer. */
-  fullUplinks?(): ReplicaId[];
+  /** [WHY-12] True if this replica's uplink stays full. Absent at an observer. */
+  isUplinkFull?(): boolean;
   /** Returns how long the current synced write has taken, or 0 if there is none. */
   writingMs(): number;
   /** The last decided height, with a certificate that covers it once one is known. */

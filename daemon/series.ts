@@ -65,11 +65,10 @@ export const seriesTable = {
   synod_quarantined: { type: 'gauge', help: '1 while this replica does not vote, because it lost its state.' },
   synod_queue_dropped_total: { type: 'counter', help: 'Frames of peers dropped at a full queue.', labels: ['queue'] },
   synod_view_changes_total: { type: 'counter', help: 'View changes begun.' },
-  synod_primary_pace_ratio: {
+  synod_primary_late_seconds: {
     type: 'gauge',
-    help: 'Share of the time with pending work in which the primary was not late, in this view; 1 at the primary itself.',
+    help: 'The time for which the primary was late, less half of the other time. Near 15 view timeouts the replica suspects it.',
   },
-  synod_primary_late_seconds: { type: 'gauge', help: 'How late the primary has been, less what was forgiven.' },
 
   // The loop.
   synod_blocks_decided_total: { type: 'counter', help: 'Blocks decided.' },
@@ -128,11 +127,7 @@ export const seriesTable = {
   // Transport.
   synod_peer_duplicate: { type: 'gauge', help: '1 while two processes use the key of a peer.', labels: ['peer'] },
   synod_peer_held_back: { type: 'gauge', help: '1 while a peer asks for more than its share.', labels: ['peer'] },
-  synod_uplink_full: {
-    type: 'gauge',
-    help: "1 while a member's uplink stays full. A replica knows its own and the primary's.",
-    labels: ['peer'],
-  },
+  synod_uplink_full: { type: 'gauge', help: "1 while this replica's uplink stays full." },
   synod_transport_connections: { type: 'gauge', help: 'Open sockets of the listener.' },
   synod_transport_connections_unauthenticated: { type: 'gauge', help: 'Sockets whose handshake is not finished.' },
   synod_transport_clients: { type: 'gauge', help: 'Clients after their handshake.' },

@@ -113,7 +113,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The uplink of {{ $labels.peer }} is full, says {{ $labels.member }}"
+          summary: "The uplink of {{ $labels.member }} is full"
           description: "Nothing is broken, but transactions may wait or be refused. Add bandwidth, or submit through other members."
 
       - alert: SynodEvidence

@@ -5,7 +5,7 @@
 import { equalBytes } from '../crypto/bytes.ts';
 import type { Epoch, Hash, ReplicaId } from '../protocol/base/types.ts';
 import type { Core, Input } from '../protocol/core.ts';
-import { epochIn } from '../protocol/verify/verify.ts';
+import { countsIn, epochIn } from '../protocol/verify/verify.ts';
 import type {
   Outline,
   PrePrepare,
@@ -45,7 +45,7 @@ export interface Opener<Frame> {
   /** Returns undefined for an unknown kind. */
   kindOf(frame: Frame): string | undefined;
   open(arrived: Arrived<Frame>): SignedMessage<ReplicaMessage> | NotOpened;
-  /** Verifies signatures and certificates. On failure, counts the refusal and returns null. May omit unwanted bundles of a forward. */
+  /** Verifies signatures and certificates. On failure, counts the refusal and returns null. */
   check(
     signed: SignedMessage<ReplicaMessage>,
     arrived: Pick<Arrived<Frame>, 'from' | 'key'>,
@@ -210,8 +210,7 @@ export class PeerInbox<Frame> {
       if (queue.frames.length === 0) this.#filled.delete(queue);
       const arrived = { from, frame, key };
       const cost = shares?.meter(opener.sizeOf(frame));
-      const isSkipped = opener.kindOf(frame) === 'forward' && shares?.skipsForward(from) === true;
-      const checked = isSkipped ? null : signed === null ? this.#open(arrived) : this.#check(arrived, signed);
+      const checked = signed === null ? this.#open(arrived) : this.#check(arrived, signed);
       const isFirst = checked !== null && this.#note(checked);
       shares?.charge(from, queue.lane, this.#dueFor(isFirst ? checked : null, cost?.() ?? 0));
       if (checked !== null && isRequest(checked.message)) this.#parts.requested(from, checked.message);
@@ -246,8 +245,7 @@ export class PeerInbox<Frame> {
     if (signed === null || shares === undefined) return ms;
     const { message, sender } = signed;
     const isNeeded = core.needs?.(message, sender) === true;
-    if (message.kind === 'forward') return shares.forwarded(sender, message.bundles, ms, isNeeded);
-    if (isNeeded && message.kind === 'offer') return shares.offeredBodies(sender, message.bundles);
+    if (message.kind === 'forward' || message.kind === 'offer') return shares.bodies(sender, message.bundles, ms);
     if (isNeeded && message.kind === 'pre-prepare') shares.offered(sender, message.block.bundles);
     return isNeeded ? 0 : ms;
   }
@@ -267,7 +265,7 @@ export class PeerInbox<Frame> {
     if ('ofEpoch' in signed) return this.#ofOtherEpoch(arrived, signed.ofEpoch);
     if ('refused' in signed) return this.#refuse(from, signed.refused, signed.kind);
     const epoch = epochIn(signed.message);
-    if (epoch !== null && epoch !== opener.epoch && signed.message.kind !== 'status')
+    if (epoch !== null && !countsIn(opener.epoch, epoch, signed.message.kind) && signed.message.kind !== 'status')
       return this.#ofOtherEpoch(arrived, epoch);
     return this.#check(arrived, signed);
   }

@@ -19,7 +19,7 @@ export interface LoopParts<Frame> {
   readonly log: Extent;
   /** [CFT-PR-1] In crash-fault mode: the proof of a block is this replica's signature. */
   readonly blockSigner?: BlockSigner | undefined;
-  /** [STALL-5] How far the wall clock is ahead of the clock of the turns, in milliseconds. */
+  /** [STALL-3] How far the wall clock is ahead of the clock of the turns, in milliseconds. */
   readonly wallAheadMs: () => number;
   /** [DISK-2] Default: never. */
   readonly isDiskLow?: (() => boolean) | undefined;

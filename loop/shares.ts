@@ -1,6 +1,13 @@
-// Each peer's share of the event loop, the disk and the uplink (SHARE-1 to SHARE-6, ADR 24). Work that ordering needs is free. All other
-// work is timed, and charged to the peer that caused it. Time pays the debts. A peer that owes too much waits while this replica votes.
+// Each peer's share of the event loop, the disk and the uplink (SHARE-1 to SHARE-5, ADR 24).
+//
+// Work that ordering needs is free, and the protocol limits how much of it a peer can cause. All other work is timed, and charged to the
+// peer that caused it. Time pays the debts. A peer that owes too much waits while this replica votes.
+//
+// Bodies are paid in advance, because nobody knows yet whether they will be ordered. A backup refunds a body when it is decided. The primary
+// chooses whose bodies are ordered, so it refunds nothing: it charges a sender only while another one competes.
 
+import { toHex } from '../crypto/bytes.ts';
+import { BoundedCache } from '../crypto/cache.ts';
 import type { ReplicaId } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import type { Core } from '../protocol/core.ts';
@@ -15,13 +22,8 @@ export const SHARE_LIMITS = {
   creditMs: 250,
   /** The most for one piece of work, because a garbage collection may fall into the measurement. */
   chargeMsMax: { vote: 100, bulk: 500 },
-  /** A backup reads a forward only below this debt, and takes only the bundles that `relayMsMax` pays for. So forwards never make a peer wait there. */
-  relayDebtMsMax: 40,
-  relayMsMax: 160,
-  /** Shares bind for this long after a vote of this replica, or after a forward that had a rival. */
+  /** Shares bind for this long after a vote of this replica. For as long, a source of bundles competes with the others. */
   contentionMs: 1_000,
-  /** A source of bundles competes with the others while its last bundle waits, and for this long afterwards. */
-  competesMs: 250,
   /** A peer is reported if it has waited again and again for this long. */
   reportMs: 1_000,
 } as const;
@@ -41,8 +43,6 @@ export const SHARE_PRICES = {
   bundle: 0.2,
   transaction: 0.002,
   session: 0.5,
-  /** A backup passes a forwarded bundle on. It must accept far fewer than the primary accepts from it. */
-  relayFactor: 8,
   /** Each vote of this replica pays for a peer's vote that comes too late to be needed. */
   lateVote: 0.25,
 } as const;
@@ -55,7 +55,7 @@ interface Account {
 }
 
 export interface SharesParts {
-  readonly core: Pick<Core, 'primary' | 'pooled'>;
+  readonly core: Pick<Core, 'primary'>;
   readonly self: ReplicaId;
   readonly faultyMax: number;
   /** Milliseconds of any clock. */
@@ -70,8 +70,10 @@ export class PeerShares {
   readonly #accounts = { vote: new Map<ReplicaId, Account>(), bulk: new Map<ReplicaId, Account>() };
   /** The income of each account since the start, besides time. */
   readonly #incomeMs = { vote: 0, bulk: 0 };
-  /** The last new bundle of each peer, and of this replica's own clients. */
-  readonly #sources = new Map<ReplicaId, { readonly last: SignedBundle; at: number }>();
+  /** When each peer, and this replica's own clients, last brought a bundle. */
+  readonly #sources = new Map<ReplicaId, number>();
+  /** By digest: what each peer has paid for a body, so that a copy takes nobody's refund. Twice as many bodies as the store holds. */
+  readonly #paid = new BoundedCache<Map<ReplicaId, number>, string>(12_288);
   readonly #held = new Map<ReplicaId, { readonly since: number; readonly at: number }>();
   #contendedAt = Number.NEGATIVE_INFINITY;
   #primary: ReplicaId | undefined;
@@ -113,7 +115,7 @@ export class PeerShares {
     return true;
   }
 
-  /** [SHARE-6] Returns the peers that keep asking for more than their share. */
+  /** [SHARE-5] Returns the peers that keep asking for more than their share. */
   heldBack(): ReplicaId[] {
     const { reportMs } = SHARE_LIMITS;
     const now = this.#parts.now();
@@ -130,66 +132,37 @@ export class PeerShares {
 
   /** [SHARE-4] Notes bundles that a peer or this replica's clients want ordered. Every other peer earns a part of their price. */
   offered(source: ReplicaId, bundles: readonly SignedBundle[]): void {
-    const last = bundles.at(-1);
-    if (last === undefined) return;
+    if (bundles.length === 0) return;
     const earnedMs = priceOf(bundles) / 2 / this.#faulty;
-    const own = this.#account(source, 'bulk');
+    this.#account(source, 'bulk').incomeMs += earnedMs;
     this.#incomeMs.bulk += earnedMs;
-    own.incomeMs += earnedMs;
-    this.#sources.set(source, { last, at: this.#parts.now() });
+    this.#sources.set(source, this.#parts.now());
   }
 
-  /** [SHARE-4] True if the peer's next forward is dropped unread. A backup needs only a sample of the bundles that are overdue elsewhere. */
-  skipsForward(peer: ReplicaId): boolean {
-    const { core, self } = this.#parts;
-    return core.primary !== self && this.#account(peer, 'bulk').debtMs > SHARE_LIMITS.relayDebtMsMax;
-  }
-
-  /**
-   * [SHARE-4] Returns the bundles of a forward that this replica takes. A backup takes the first few new ones, and at least one. Otherwise
-   * the income from ordering a flood would pay for a larger flood.
-   */
-  sample(bundles: readonly SignedBundle[]): readonly SignedBundle[] {
-    const { core, self } = this.#parts;
-    if (core.primary === self) return bundles;
-    const fresh = bundles.filter(({ digest }) => core.pooled(digest) === undefined);
-    let ms = 0;
-    return fresh.filter((bundle, i) => {
-      ms += SHARE_PRICES.relayFactor * priceOf([bundle]);
-      return i === 0 || ms <= SHARE_LIMITS.relayMsMax;
-    });
-  }
-
-  /** [SHARE-4] Notes a verified forward that took `ms`, and returns what it costs. `hasRoom` is false if the pool is filling up. */
-  forwarded(from: ReplicaId, bundles: readonly SignedBundle[], ms: number, hasRoom: boolean): number {
-    const { core, self } = this.#parts;
-    const fresh = bundles.filter(({ digest }) => core.pooled(digest) === undefined);
-    const relayMs = Math.min(SHARE_LIMITS.relayMsMax, SHARE_PRICES.relayFactor * priceOf(fresh));
-    if (core.primary !== self) return Math.max(ms, relayMs);
-    this.offered(from, fresh);
-    const hasRival = this.#hasRival(from);
-    if (hasRoom && !hasRival) return 0;
-    // A flood can slow the blocks until votes are rare, and that must not lift the shares.
-    if (hasRival) this.#contendedAt = this.#parts.now();
-    // An honest backup retransmits bundles that are only waiting here, and they cost little more than a hash.
-    return Math.max(fresh.length > 0 ? ms : ms / SHARE_PRICES.measured / 2, priceOf(fresh));
-  }
-
-  /** [SHARE-7] Returns the cost of an offer of new bodies. The primary decides whose bundles are ordered, so only the primary charges for them. */
-  offeredBodies(from: ReplicaId, bundles: readonly SignedBundle[]): number {
-    if (this.#parts.core.primary === this.#parts.self) return this.forwarded(from, bundles, 0, true);
-    return 0;
-  }
-
-  #hasRival(from: ReplicaId): boolean {
-    const now = this.#parts.now();
-    for (const [id, source] of this.#sources) {
-      if (id === from) continue;
-      if (this.#parts.core.pooled(source.last.digest) !== undefined) source.at = now;
-      if (now - source.at < SHARE_LIMITS.competesMs) return true;
-      this.#sources.delete(id);
+  /** [SHARE-4] Notes the verified bodies of a forward or an offer that took `ms`, and returns what their sender owes. */
+  bodies(from: ReplicaId, bundles: readonly SignedBundle[], ms: number): number {
+    const { core, self, now } = this.#parts;
+    const priceMs = priceOf(bundles);
+    const dueMs = Math.max(ms, priceMs);
+    if (core.primary !== self) {
+      for (const bundle of bundles) {
+        const key = toHex(bundle.digest);
+        // Each body has its own price. Otherwise small bodies that are decided would pay for a large one that is not.
+        this.#paid.set(key, (this.#paid.get(key) ?? new Map()).set(from, (dueMs * priceOf([bundle])) / priceMs));
+      }
+      return dueMs;
     }
-    return false;
+    this.offered(from, bundles);
+    const hasRival = [...this.#sources].some(([id, at]) => id !== from && now() - at < SHARE_LIMITS.contentionMs);
+    // A flood can slow the blocks until votes are rare, and that must not lift the shares.
+    if (hasRival) this.#contendedAt = now();
+    return hasRival ? dueMs : 0;
+  }
+
+  /** [SHARE-4] Refunds what peers have paid for these decided bundles. */
+  decided(bundles: readonly SignedBundle[]): void {
+    for (const { digest } of bundles)
+      for (const [peer, ms] of this.#paid.get(toHex(digest)) ?? []) this.charge(peer, 'bulk', -ms);
   }
 
   #isContended(now: number): boolean {

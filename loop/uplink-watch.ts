@@ -1,4 +1,4 @@
-// Follows the core's report on its uplink over time. Tells which uplinks stay full, and paces the answers to catch-up requests meanwhile.
+// Follows the core's report on its uplink over time. Tells whether the uplink stays full, and paces the answers to catch-up requests meanwhile.
 
 import type { ReplicaId } from '../protocol/base/types.ts';
 import type { Core } from '../protocol/core.ts';
@@ -17,43 +17,31 @@ export const UPLINK_LIMITS = {
 
 export class UplinkWatch {
   readonly #core: Pick<Core, 'uplink'>;
-  readonly #self: ReplicaId;
-  readonly #full = new Map<ReplicaId, { since: number; at: number }>();
+  /** Since when the uplink is full, and when it last was. */
+  #full = { since: Number.NEGATIVE_INFINITY, at: Number.NEGATIVE_INFINITY };
   /** When each peer has paid for its answers. */
   readonly #paidAt = new Map<ReplicaId, number>();
 
-  constructor(core: Pick<Core, 'uplink'>, self: ReplicaId) {
+  constructor(core: Pick<Core, 'uplink'>) {
     this.#core = core;
-    this.#self = self;
   }
 
   /** Call this after each step. `now` is in milliseconds of any clock, as in the other methods. */
   note(now: number): void {
-    const { isFull, fullPrimary } = this.#core.uplink();
-    if (isFull) this.#noteFull(this.#self, now);
-    if (fullPrimary !== null) this.#noteFull(fullPrimary, now);
+    if (!this.#core.uplink().isFull) return;
+    const goesOn = now - this.#full.at < UPLINK_LIMITS.breakMs || this.isFull(now);
+    this.#full = { since: goesOn ? this.#full.since : now, at: now };
   }
 
-  #noteFull(member: ReplicaId, now: number): void {
-    const before = this.#full.get(member);
-    const goesOn = before !== undefined && (now - before.at < UPLINK_LIMITS.breakMs || this.#isReported(member, now));
-    this.#full.set(member, { since: goesOn ? before.since : now, at: now });
-  }
-
-  /** [WHY-12] Returns the members whose uplinks stay full, by rising id. */
-  full(now: number): ReplicaId[] {
-    return [...this.#full.keys()].filter((member) => this.#isReported(member, now)).sort((a, b) => a - b);
-  }
-
-  #isReported(member: ReplicaId, now: number): boolean {
-    const full = this.#full.get(member);
-    return full !== undefined && full.at - full.since >= UPLINK_LIMITS.reportMs && now - full.at < UPLINK_LIMITS.calmMs;
+  /** [WHY-12] True if the uplink stays full. */
+  isFull(now: number): boolean {
+    const { since, at } = this.#full;
+    return at - since >= UPLINK_LIMITS.reportMs && now - at < UPLINK_LIMITS.calmMs;
   }
 
   /** [LINK-23] Returns the rate for one peer's answers, in bytes per ms. Infinity if ordering does not need the uplink. */
   #answerRate(now: number): number {
-    const full = this.#full.get(this.#self);
-    if (full === undefined || now - full.at >= UPLINK_LIMITS.calmMs) return Number.POSITIVE_INFINITY;
+    if (now - this.#full.at >= UPLINK_LIMITS.calmMs) return Number.POSITIVE_INFINITY;
     return (UPLINK_LIMITS.answerFactor * this.#core.uplink().bytesPerSecond) / 1_000;
   }
 

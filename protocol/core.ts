@@ -44,6 +44,8 @@ export interface Core {
   readonly found: readonly Evidence[];
   /** [EPO-12] The chain state as of this core's last records, only for the core of the next epoch. Null until the epoch has ended. */
   readonly successor: ChainState | null;
+  /** [EPO-15] [PBFT-VC-8] Takes over waiting times and suspicions from the core of the previous epoch. Call it before the first step. */
+  takeOver(before: Core): void;
   /** [SES-11] If the session table is full, the decided height, for which the caller submits a filler. Otherwise null. */
   readonly fillerHeight: Height | null;
   /**
@@ -59,11 +61,9 @@ export interface Core {
   presses?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
   /**
    * [SHARE-1] True if ordering needs this wanted message, so that its sender is not charged for it (loop/shares.ts).
-   * This method and the next two members are absent in crash-fault mode, which trusts every peer.
+   * This method and the next member are absent in crash-fault mode, which trusts every peer.
    */
   needs?(message: ReplicaMessage, sender: ReplicaId): boolean;
-  /** [SHARE-5] False if the pool would refuse this forwarded bundle, so that its signature is not worth checking. */
-  wantsBundle?(bundle: SignedBundle, sender: ReplicaId): boolean;
   /** The primary of the last view that this replica has entered or asked for. */
   readonly primary?: ReplicaId;
   /** Returns the bundle if it waits in the pool, so that the caller need not decode or verify it again. */
@@ -76,7 +76,7 @@ export interface Core {
   explainBundle(digest: Hash): BundleExplanation;
   /** Returns what waits in the pool, for the console. */
   explainPool(): PoolExplanation;
-  /** [LINK-9] Returns the load of this replica's uplink. Takes constant time, so the APIs may ask for each request. */
+  /** [LINK-5] Returns the load of this replica's uplink. Takes constant time, so the APIs may ask for each request. */
   uplink(): UplinkLoad;
   /** Returns the grants after the last decided block. */
   grants(): Grants;
@@ -112,13 +112,13 @@ export type Input =
   | { readonly type: 'disk'; readonly isLow: boolean }
   /** `Ready.lead` is durable. This replica may propose in `view` until it restarts. */
   | { readonly type: 'leading'; readonly view: View }
-  /** The operator will soon stop this replica. If the replica leads, it transfers leadership (CFT-H-1, STALL-6). */
+  /** The operator will soon stop this replica. If the replica leads, it transfers leadership (CFT-H-1, STALL-2). */
   | { readonly type: 'hand-over' }
   /** `Ready.readmit` is durable, so the quarantine is over. */
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height }
   /** A client asks for a read point (crash/reads.ts), and gets one answer in `Ready.reads`. `id` must be unique among pending reads. */
   | { readonly type: 'read'; readonly id: number }
-  /** [LINK-7] The longest delay of this replica's event loop in a usual heartbeat, in ms; initially 0. Report larger changes. */
+  /** [LINK-4] The longest delay of this replica's event loop in a usual heartbeat, in ms; initially 0. Report larger changes. */
   | { readonly type: 'lag'; readonly ms: number }
   /** This replica has stalled. Report a stall while it lasts, and count each millisecond only once. */
   | Stall

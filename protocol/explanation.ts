@@ -56,25 +56,19 @@ export interface ClockView {
   readonly misdated: { readonly height: Height; readonly offMs: number } | null;
 }
 
+/** [PACE-2] A backup's account of the primary. */
 export interface PaceView {
-  /** The share of this view's busy time in which the primary was not late, from 0 to 100. */
-  readonly percent: number;
-  /** The primary's total delay minus the forgiven part, and the limit at which it is replaced. */
+  /** The time for which the primary was late, less half of the other time, and the limit at which this replica suspects it. */
   readonly lateMs: number;
   readonly lateMsMax: number;
-  /** How long the primary may take to propose a forwarded bundle. */
+  /** How long a bundle or block may wait for its decision. */
   readonly allowedMs: number;
-  /** From acceptance to decision, on average, in ms; null: not measured yet. */
-  readonly roundMs: number | null;
-  /** Since when a bundle that the primary could propose has waited, as of the last step. Null if none waits. */
+  /** Since when a bundle or block waits, as of the last step. Null if none does. */
   readonly owedSince: Millis | null;
 }
 
 /** This replica's own stalls. */
 export interface StallsView {
-  /** Stall time in this view minus the forgotten part, and the limit at which a primary transfers leadership. */
-  readonly ms: number;
-  readonly msMax: number;
   /** The end and length of the last stall of each kind. Null if there was none since the start. */
   readonly loop: { readonly at: Millis; readonly ms: number } | null;
   readonly disk: { readonly at: Millis; readonly ms: number } | null;
@@ -207,7 +201,7 @@ export interface Pooled {
   /** The sequence number that the session needs next. Lower numbers are ordered first. */
   readonly nextSequence: number;
   readonly validUntil: Height;
-  /** When the bundle was last forwarded to the primary. Null if never, or if this replica is the primary. */
+  /** When the bundle left for the primary. Null if it has not, or if this replica is the primary. */
   readonly forwardedAt: Millis | null;
 }
 
@@ -216,16 +210,18 @@ export const POOLED_CONTROLS_MAX = 2;
 export interface PoolExplanation {
   /** The wait of the oldest bundle that could be ordered. Null if there is none. */
   readonly oldestMs: number | null;
+  /** That bundle's digest. */
+  readonly oldest: Hash | null;
   /** The oldest control transactions. */
   readonly controls: readonly Bytes[];
 }
 
-/** [LINK-9] The load of this replica's uplink. */
+/** [LINK-5] The load of this replica's uplink. */
 export interface UplinkLoad {
   /** True if bundles wait here for room on the uplink. */
   readonly isFull: boolean;
-  /** The primary, if it has said that its uplink has no room for bodies. Otherwise null. */
-  readonly fullPrimary: ReplicaId | null;
+  /** True if this replica sends its bundles to all members itself, and no longer through the primary. */
+  readonly isOffering: boolean;
   /** The payload bytes of pooled bundles that have not been sent yet. */
   readonly waitingBytes: number;
   /** The payload bytes that leave in a second while the uplink is full, each counted once. At least 1. */

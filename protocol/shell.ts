@@ -5,17 +5,18 @@ import type { Bytes } from '../crypto/bytes.ts';
 import { assert } from './base/assert.ts';
 import { asHeight, asView, type Hash, type Height, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
-import type { Evidence, Input, Ready, Stall } from './core.ts';
-import { admitFrom, dropDecided, hasShare, onHolding, onOffer, resetExchange } from './engine/bodies.ts';
+import type { Core, Evidence, Input, Ready, Stall } from './core.ts';
+import { hasShare, onHolding, onOffer, resetExchange, takeFrom } from './engine/bodies.ts';
 import type { ChainState } from './engine/chain-state.ts';
-import { noteArrived, uplinkLoad } from './engine/forward.ts';
+import { offerLaneTo, uplinkLoad } from './engine/forward.ts';
 import type { Grants } from './engine/grants.ts';
 import { CoreOutbox } from './engine/outbox.ts';
-import { stalledMs } from './engine/stalls.ts';
+import { stalledMs, withStall } from './engine/stalls.ts';
 import type { SharedPeer, SharedState } from './engine/state.ts';
 import type { PoolExplanation, UplinkLoad } from './explanation.ts';
 import type { SnapshotRefusal } from './recording/snapshot.ts';
 import { loadSnapshot, type SnapshotPart, snapshotOf } from './recording/state-snapshot.ts';
+import { countsIn } from './verify/verify-message.ts';
 import type { Holding, ReplicaMessage, ReplicaPledge, Verified } from './wire/replica-messages.ts';
 
 /** The inputs that each protocol handles in its own way. */
@@ -32,10 +33,8 @@ export abstract class Shell {
     this.#wakeAt = now;
   }
 
-  /** Accounts for the time since the last step, before any input. */
-  protected abstract beginStep(): void;
-  /** Notes that this replica stalled for `ms`, which may be 0. */
-  protected abstract blameSelf(what: Stall['what'], ms: number): void;
+  /** [STALL-1] Gives every peer `ms` more time, because this replica has stalled for so long. */
+  protected abstract blameSelf(ms: number): void;
   protected abstract onInput(input: ProtocolInput): void;
   /** Takes a status, or a message that the shell does not handle. Both are of this epoch. */
   protected abstract onMessage(signed: Verified<ReplicaMessage>): void;
@@ -58,7 +57,10 @@ export abstract class Shell {
     return null;
   }
 
-  protected afterHolding(_message: Holding, _sender: ReplicaId): void {}
+  /** Accounts for the time since the last step, before any input. */
+  protected beginStep(): void {}
+
+  protected afterHolding(_message: Holding): void {}
 
   /** True if this replica keeps decided blocks and admits bundles. An auxiliary does neither (CHP-6). */
   protected get keepsLog(): boolean {
@@ -107,18 +109,30 @@ export abstract class Shell {
     s.now = now;
     this.beginStep();
     const loopMs = stalledMs(inputs, 'loop');
-    this.blameSelf('loop', late > s.parameters.heartbeatMs ? Math.max(late, loopMs) : loopMs);
-    this.blameSelf('disk', stalledMs(inputs, 'disk'));
+    this.#noteStall('loop', late > s.parameters.heartbeatMs ? Math.max(late, loopMs) : loopMs);
+    this.#noteStall('disk', stalledMs(inputs, 'disk'));
     for (const input of inputs) if (!this.isOver) this.#take(input);
     this.runRules();
     const { out } = s;
-    for (const { block } of out.deliver) {
-      noteArrived(s, block.bundles);
-      dropDecided(s, block.bundles);
-    }
     s.out = new CoreOutbox();
     this.#wakeAt = this.endStep();
     return out.ready(this.#wakeAt);
+  }
+
+  #noteStall(what: Stall['what'], ms: number): void {
+    if (ms <= 0) return;
+    this.s.stalls = withStall(this.s.stalls, this.s.now, what, ms);
+    this.blameSelf(ms);
+  }
+
+  /**
+   * [EPO-15] After an own change the members and limits are the same. So all bundles stay where they are, with their clocks. Otherwise one
+   * operator could restart every transfer and every clock as often as it liked.
+   */
+  takeOver(before: Core): void {
+    if (!(before instanceof Shell) || this.s.chainState.document.ownChanges === undefined) return;
+    const { pool, bodies, forwarder, uplink } = before.s;
+    Object.assign(this.s, { pool, bodies, forwarder, uplink });
   }
 
   #take(input: Input): void {
@@ -141,6 +155,7 @@ export abstract class Shell {
         // The peer has proved its key, which counts as a message.
         Object.assign(this.peer(input.peer), { connected: true, heardAt: s.now, heard: 'handshake' });
         resetExchange(s, input.peer);
+        offerLaneTo(s, input.peer);
         return this.onInput(input);
       case 'disconnected':
         this.peer(input.peer).connected = false;
@@ -157,7 +172,7 @@ export abstract class Shell {
         return;
       case 'stalled': // handled at the start of the step
         return;
-      case 'wall': // STALL-5
+      case 'wall': // STALL-3
         s.wallAheadMs = input.aheadMs;
         return;
       default:
@@ -174,26 +189,24 @@ export abstract class Shell {
     peer.heard = kind;
     if (kind === 'status') peer.wallAheadMs = message.time - s.now;
     // [EPO-13] A peer in another epoch is not faulty. Only the height in its status counts.
-    if ('epoch' in message && message.epoch !== s.epoch) {
-      if (kind === 'status') peer.status = { ...message, view: asView(0), active: false, stable: asHeight(0) };
+    if ('epoch' in message && !countsIn(s.epoch, message.epoch, kind)) {
+      if (kind === 'status')
+        peer.status = { ...message, view: asView(0), active: false, suspects: false, stable: asHeight(0) };
       return;
     }
     switch (kind) {
       case 'status':
-        if (peer.status !== null) s.stalls.heard(sender, message.time - peer.status.time, s);
         peer.status = message;
         return this.onMessage(signed);
       case 'forward':
-        if (!this.keepsLog) return;
-        for (const bundle of message.bundles) admitFrom(s, bundle, sender);
-        s.mayPropose = true;
+        if (this.keepsLog) for (const bundle of message.bundles) takeFrom(s, sender, bundle, false);
         return;
       case 'offer':
         if (this.keepsLog) onOffer(s, message, sender, this.primaryForOffers);
         return;
       case 'holding':
         onHolding(s, message, sender);
-        return this.afterHolding(message, sender);
+        return this.afterHolding(message);
       case 'checkpoint':
         return s.checkpoints.onVote(s, signed);
       case 'blocks':
@@ -218,7 +231,7 @@ export abstract class Shell {
     const { s } = this;
     if (this.isOver) return false;
     // Another epoch may have other members, so its signatures cannot be checked.
-    if ('epoch' in message && message.epoch !== s.epoch) return message.kind === 'status';
+    if ('epoch' in message && !countsIn(s.epoch, message.epoch, message.kind)) return message.kind === 'status';
     switch (message.kind) {
       case 'checkpoint':
         return s.checkpoints.wants(message);
@@ -230,9 +243,10 @@ export abstract class Shell {
       case 'block-data':
         return s.catchUp.awaitsBlock(message.block.hash);
       case 'offer':
-        return message.bundles.length === 0 || hasShare(s, sender) || this.wantsMessage(message, sender);
-      case 'status':
+        return message.bundles.length === 0 || hasShare(s, sender);
       case 'forward':
+        return hasShare(s, sender) && (this.primaryForOffers ?? s.self) === s.self;
+      case 'status':
       case 'holding':
       case 'fetch-blocks':
       case 'fetch-block':

@@ -110,7 +110,7 @@ export function drawPlan(options: PlanOptions): Plan {
     operators: hasOperators,
     issuers: isClosed ? ISSUER_NAMES.map((name) => toHex(keyPair(name).publicKey)) : undefined,
     parameters: { ...plan.parameters, ...(isSmall ? { validUntilHorizon: SHORT_HORIZON } : {}) },
-    // [PACE-1] A primary owes no bundle that has expired, or that finds the table full (SES-5). With a small table most bundles do.
+    // [REQ-2] A primary owes no bundle that has expired, or that finds the table full (SES-5). With a small table most bundles do.
     dawdling: isSmall ? null : plan.dawdling,
     faults: [...plan.faults, ...faults],
   };
@@ -221,8 +221,9 @@ function withinBound(faults: readonly Fault[]): Fault[] {
   });
 }
 
-/** Draws a slow primary for half of the runs. It is never adaptive, because an adaptive primary stays within the allowed delay. */
+/** Draws a slow primary for half of the runs. Some of its delays keep the second bound of progress, and some break it. */
 function drawTrial(dice: Dice): Dawdling | null {
   if (dice.chance(0.5)) return null;
-  return dice.chance(0.7) ? { how: 'constant', ms: dice.between(300, 480) } : { how: 'censor' };
+  const how = dice.pick(['constant', 'constant', 'trickle', 'adaptive', 'censor'] as const);
+  return how === 'constant' || how === 'trickle' ? { how, ms: dice.between(300, 1_500) } : { how };
 }

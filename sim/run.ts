@@ -3,21 +3,23 @@
 
 import { toHex } from '../crypto/bytes.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';
-import { isByzantine, quorumsAmong, quorumsOf } from '../protocol/base/modes.ts';
+import { isByzantine, quorumsAmong } from '../protocol/base/modes.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';
 import { BUCKET_SESSIONS_MAX, SessionTable } from '../protocol/engine/client-sessions.ts';
+import { SETTLED_TIMEOUTS } from './checks/bounds-of-progress.ts';
 import { CheckFailure, type CheckName, fail } from './checks/checks.ts';
 import { Changes } from './faults/changes.ts';
-import { Dawdler, type Dawdling } from './faults/dawdler.ts';
 import { brokenForEver, type Fault } from './faults/faults.ts';
 import { Injector } from './faults/injector.ts';
 import { tryOldKeys } from './faults/old-keys.ts';
-import { memberIn, nodeOf } from './membership.ts';
+import { memberIn } from './membership.ts';
 import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type PlanOptions } from './plan.ts';
 import { Dice, seedOf } from './random.ts';
 import { holdProgress } from './trials/progress.ts';
 import { checkRetention, eventually, holdChange, holdReturn, LIVENESS_MS_MAX } from './trials/promises.ts';
+import { holdRate } from './trials/slowed.ts';
 import { holdTurnout } from './trials/turnout.ts';
+import { watchWaits } from './trials/waits.ts';
 import { type Habits, PatientClient } from './users/clients.ts';
 import { Courier } from './users/courier.ts';
 import { fillWhileQuiet } from './users/fillers.ts';
@@ -25,7 +27,6 @@ import { Issuers } from './users/issuers.ts';
 import { Cluster } from './world/cluster.ts';
 import type { SimReplica, Surroundings } from './world/replica.ts';
 import { keyPair, standInKey } from './world/signatures.ts';
-import { sampled } from './world/timeline.ts';
 
 export interface SimulationOptions extends PlanOptions, Pick<Surroundings, 'diskOf'> {
   /** Numbers of the faults that happen; null: all that were drawn. */
@@ -76,13 +77,8 @@ const STILL_BUSY_MS = 1_000;
 /** How long a healed replica may stay in quarantine. The limit is the same, because readmission needs decided blocks. */
 export const READMISSION_MS_MAX = LIVENESS_MS_MAX;
 const HEADS_AGREE_MS_MAX = 60_000;
-/** Before the last trial. */
-const SETTLE_MS = 2_000;
-/** A slow primary must be replaced within this multiple of the allowed lateness, which starts at two timeouts. */
-const PACE_PATIENCES = 2.5;
 /** No run can open a million sessions. The size is no parameter of a chain, so the other places count as taken. */
 const SMALL_TABLE_PLACES = 24;
-const FULL_BLOCKS_MAX = 300;
 /** Clients that always have a small bundle waiting, or soon. */
 const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
 const BUSY = { spread: 0, clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 } as const;
@@ -102,6 +98,9 @@ class Simulation {
   readonly #issuers: Issuers | undefined;
   readonly #changes: Changes;
   readonly #broken: ReadonlySet<number>;
+  /** The broken members, and the one that a trial makes faulty. */
+  readonly #faulty: Set<number>;
+  #healedAt = 0;
   #recoveryMs = 0;
 
   constructor(options: SimulationOptions) {
@@ -127,6 +126,7 @@ class Simulation {
     this.#keyOf = realSignatures ? keyPair : standInKey;
     this.#issuers = issuers === undefined ? undefined : new Issuers(this.#cluster, this.#keyOf);
     this.#broken = brokenForEver(this.#faults, n);
+    this.#faulty = new Set(this.#broken);
     this.#changes = new Changes(this.#cluster, { broken: this.#broken, realSignatures });
   }
 
@@ -137,6 +137,7 @@ class Simulation {
       this.#live();
       this.#tryPrimaryOrTurnout();
       this.#tryPromises();
+      this.#checkExemptions();
     } catch (error) {
       failure = this.#failureOf(error);
     }
@@ -204,7 +205,8 @@ class Simulation {
     cluster.run(ms + this.#plan.troubleMs);
     injector.heal();
     cluster.remark('the safety phase is over');
-    const since = cluster.now;
+    this.#healedAt = cluster.now;
+    watchWaits(cluster, this.#faulty);
     cluster.run(STILL_BUSY_MS + (this.#options.protocol === 'cheap-paxos' ? MAINS_WELL_MS : 0));
     // A quarantine ends through client traffic, or else through fillers (REC-13).
     if (this.#plan.endsQuietly) silence();
@@ -221,7 +223,7 @@ class Simulation {
         'everything-is-ordered',
         `${open()} bundles were not ordered in ${LIVENESS_MS_MAX / 1000} s by a quorum of healed replicas; ${this.#standing(this.#healed)}`,
       );
-    this.#recoveryMs = cluster.now - since;
+    this.#recoveryMs = cluster.now - this.#healedAt;
     this.#awaitHeads();
     for (const id of this.#healed) cluster.checks.atEnd(cluster.nodes[id]!.id, cluster.height(id));
     tryOldKeys(cluster, new Dice(seedOf(seed, 203)));
@@ -279,72 +281,40 @@ class Simulation {
     checkRetention(cluster);
   }
 
+  /** Adds one more faulty member, if the network tolerates one: a slow primary, or a backup that does not vote. */
   #tryPrimaryOrTurnout(): void {
-    const changes = this.#changes;
-    const brokenMembers = changes.members.filter((id) => this.#broken.has(id)).length;
+    const cluster = this.#cluster;
+    const { members } = this.#changes;
+    const { protocol = 'pbft', seed } = this.#options;
     const { dawdling } = this.#plan;
-    const hasRoom =
-      brokenMembers < Math.min(this.#plan.f, quorumsAmong(this.#options.protocol, changes.members.length).f);
-    if (!hasRoom || !isByzantine(this.#options.protocol ?? 'pbft')) return;
-    // [EPO-12] Each epoch has new cores, which have measured neither the pace nor the votes. So these trials need one epoch.
-    changes.isHostileResting = true;
-    this.#withClients('busy', BUSY, () =>
-      dawdling === null ? holdTurnout(this.#cluster, this.#healed) : this.#trySlowPrimary(dawdling, this.#healed),
-    );
-    changes.isHostileResting = false;
+    const brokenMembers = members.filter((id) => this.#broken.has(id)).length;
+    if (brokenMembers >= Math.min(this.#plan.f, quorumsAmong(protocol, members.length).f) || !isByzantine(protocol))
+      return;
+    if (dawdling === null) {
+      const mute = this.#healed.find((id) => id !== cluster.primary)!; // a quorum is healed
+      return this.#withFaulty(mute, () =>
+        this.#withClients('busy', BUSY, () => holdTurnout(cluster, this.#healed, mute)),
+      );
+    }
+    this.#issuers?.set('users', 1);
+    this.#awaitIssuers();
+    cluster.run(this.#healedAt + SETTLED_TIMEOUTS * cluster.latestEpoch.parameters.viewTimeoutMs - cluster.now);
+    const shape = { members: this.#healed, key: this.#keyOf('users'), dice: new Dice(seedOf(seed, 205)) };
+    this.#withFaulty(cluster.primary, () => holdRate(cluster, dawdling, shape));
   }
 
-  /** Checks that a primary which stays just under every timeout is replaced, while clients are busy at all replicas. */
-  #trySlowPrimary(dawdling: Dawdling, healed: readonly number[]): void {
-    const cluster = this.#cluster;
-    const slow = cluster.primary;
-    if (!healed.includes(slow)) return;
-    const others = healed.filter((id) => id !== slow);
-    // Let the replicas measure their rounds under the new load.
-    cluster.run(SETTLE_MS);
-    const explained = () =>
-      others.flatMap((id) => {
-        const { core, epoch } = cluster.nodes[id]!;
-        if (core === null) return [];
-        const e = core.explain();
-        return [{ ...e, leader: nodeOf(epoch, e.primary) }];
-      });
-    // [PBFT-VC-6] If a replica requests a later view, the others follow it anyway. The trial would show nothing.
-    if (!explained().every(({ leader, phase }) => leader === slow && phase !== 'view-change')) return;
-    // [PACE-5] After long trouble, replicas allow so much of the delay that lateness adds up slowly, or not at all.
-    // [PACE-1] The same holds if the released bundles need several rounds, because each full block restarts the time that is owed.
-    // [LINK-6] The primary may say that its uplink is full, and so gain about one more round.
-    const { window, blockBundlesMax } = cluster.nodes[slow]!.epoch.parameters;
-    const moreRounds = Math.ceil((BUSY.clients * BUSY.ahead) / (window * blockBundlesMax)) - 1;
-    const excused = explained().map(({ pace }) => (pace?.allowedMs ?? 0) + (moreRounds + 1) * (pace?.roundMs ?? 0));
-    if (dawdling.how === 'constant' && Math.max(...excused) > dawdling.ms / 2) return;
-    // [LINK-8] A primary that says so may also be late for up to 2 T longer.
-    const lossMs = 2 * cluster.nodes[slow]!.epoch.parameters.viewTimeoutMs;
-    const patience = explained().map(
-      ({ pace, timeoutMs }) => PACE_PATIENCES * (pace?.lateMsMax ?? 0) + 2 * timeoutMs + lossMs,
-    );
-    cluster.remark(`node-${slow} holds bundles back, ${dawdling.how}, for ever`);
-    const dawdler = new Dawdler(cluster, slow, dawdling);
-    // [PBFT-VC-6] A liar may keep one replica alone in a view change, for 64 T. It is enough that the others order blocks.
-    const { f, quorum } = quorumsOf(cluster.nodes[slow]!.epoch);
-    const isLeft = sampled(cluster, () => {
-      const now = explained();
-      return (
-        now.every(({ leader }) => leader !== slow) &&
-        now.filter(({ phase }) => phase !== 'view-change').length >= quorum - f
-      );
-    });
-    // [REQ-5] If every block is full, a primary may skip a bundle for a few hundred blocks.
-    if (dawdling.how === 'censor' && cluster.nodes[slow]!.epoch.parameters.blockBundlesMax === 1) {
-      const last = cluster.chain.size + FULL_BLOCKS_MAX;
-      cluster.until(() => isLeft() || cluster.chain.size >= last, HEADS_AGREE_MS_MAX);
-    }
-    if (!cluster.until(isLeft, Math.max(...patience)))
-      fail(
-        'slow-primary-is-replaced',
-        `node-${slow} holds back what it should propose (${dawdling.how}) and leads for ${Math.max(...patience)} ms; ${this.#standing(others)}`,
-      );
-    dawdler.end();
+  #withFaulty(id: number, trial: () => void): void {
+    this.#faulty.add(id);
+    trial();
+    if (!this.#broken.has(id)) this.#faulty.delete(id);
+  }
+
+  /** The proof's model makes no claim about a faulty replica (checks/model-checks.ts). So only a planned fault may make a replica one. */
+  #checkExemptions(): void {
+    const rolledBack = this.#faults.flatMap((fault) => (fault.kind === 'rollback' ? fault.node : []));
+    for (const { id } of this.#cluster.nodes)
+      if (this.#cluster.isFaulty(id) && !this.#broken.has(id) && !rolledBack.includes(id))
+        fail('only-the-faulty-are-exempt', `node-${id} is exempt from the model, and no fault has made it faulty`);
   }
 
   #standing(healed: readonly number[]): string {

@@ -89,6 +89,13 @@ export function recordTo(directory: string, life: SimulationOptions): Recorded {
       const core = super.makeCore(recovery);
       const run = core.step.bind(core);
       begin(this, core, core.snapshot());
+      const takeOver = core.takeOver.bind(core);
+      // A replay has only steps, so a segment must begin after this change of the state.
+      core.takeOver = (before) => {
+        end(this, 'stopped');
+        takeOver(before);
+        begin(this, core, core.snapshot());
+      };
       core.step = (inputs, now) => {
         if (running.get(this)!.bytes > SEGMENT_BYTES) begin(this, core, end(this, 'full'));
         const step = encodeStep({ now, inputs });

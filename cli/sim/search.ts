@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { type Attack, attackIn } from '../../sim/search/attack.ts';
-import { AttackSearch, BOUNDS, type Bound } from '../../sim/search/search.ts';
+import { AttackSearch, BOUNDS, type ProgressBound } from '../../sim/search/search.ts';
 import { type AttackOutcome, tryAttack } from '../../sim/search/trial.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { note, writeLine } from '../shared/output.ts';
@@ -15,7 +15,7 @@ const PROGRESS_MS = 60_000;
 
 const replayOf = (attack: Attack): string => `synod sim --attack '${JSON.stringify(attack)}'`;
 
-function sentenceOn(bound: Bound, outcome: AttackOutcome): string {
+function sentenceOn(bound: ProgressBound, outcome: AttackOutcome): string {
   const { harm, waitMs, rateShare, medianMs, medianMsMax, depositions, primaries } = outcome;
   const median = medianMsMax === null ? '' : `, and wait ${medianMs} ms in the median, of ${medianMsMax} allowed`;
   const sentence = {

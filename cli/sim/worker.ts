@@ -8,6 +8,6 @@ import { simulateWithLog } from '../../sim/trials/real-log.ts';
 
 takeSignals({ hold: false });
 process.on('message', async (task: SimulationOptions | Attack) => {
-  process.send?.('lies' in task ? tryAttack(task) : await simulateWithLog(task));
+  process.send?.('lies' in task ? tryAttack(task, { isHasty: true }) : await simulateWithLog(task));
 });
 process.on('disconnect', () => process.exit(0));

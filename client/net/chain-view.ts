@@ -5,7 +5,6 @@ import { proofOf, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Quorums } from '../../protocol/base/quorum.ts';
 import {
   asHeight,
-  asReplicaId,
   asView,
   type Epoch,
   type Hash,
@@ -14,6 +13,7 @@ import {
   type View,
 } from '../../protocol/base/types.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
+import { primaryIn } from '../../protocol/epoch/document.ts';
 import {
   decodeEpochProof,
   type EpochChain,
@@ -88,16 +88,15 @@ export class ChainView {
   get view(): View {
     return this.#view;
   }
-  /** The primary of view v is member v mod n (PBFT-PP-1). */
   get primary(): ReplicaId {
-    return asReplicaId(this.#view % this.quorums.n);
+    return primaryIn(this.#document, this.#view);
   }
 
   /** Records the head that a replica reports. Returns an error code if no honest replica would send this report. */
   hear(from: ReplicaId, { epoch, view, primary, height, certificate }: Head): string | undefined {
     // The epoch is unknown or over. The report is useless, but it is no lie.
     if (epoch !== this.epoch) return undefined;
-    if (primary !== view % this.quorums.n) return 'head-primary';
+    if (primary !== primaryIn(this.#document, view)) return 'head-primary';
     const code = this.hearCertificate({ height, certificate });
     if (code !== undefined) return code;
     this.#claimed[from] = view;

@@ -5,7 +5,7 @@ const QUEUE_MS = 1_000;
 /** Small, because many clients may start at once, before any member can say that its uplink is full. */
 const WINDOW_BYTES_FIRST = 64 << 10;
 const WINDOW_BYTES_MIN = 32 << 10;
-/** [LINK-44] On full links the window holds this many bundles, so that every member carries several at a time. */
+/** [LINK-43] On full links the window holds this many bundles, so that every member carries several at a time. */
 const WINDOW_BUNDLES = 64;
 const BUNDLE_BYTES_MIN = 4 << 10;
 
@@ -35,7 +35,7 @@ export class ByteWindow {
 const HALVING_MS = 2_000;
 /** It also halves for so many bundles that wait for the member's uplink now. Without this quick signal the shares oscillate. */
 const HALVING_QUEUED = 4;
-/** [LINK-47] The halvings for a bundle that a member refused, or kept for too long. */
+/** [LINK-46] The halvings for a bundle that a member refused, or kept for too long. */
 const FAULT_HALVINGS = { refused: 1, kept: 8 } as const;
 /** Limits the blame, so that a member that has recovered is tried again. */
 const HALVINGS_MAX = 16;

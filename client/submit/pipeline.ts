@@ -37,7 +37,7 @@ const pauseMsMax = 1_000;
 const retryDoublingsMax = 4;
 /** One in so many retries without progress also goes to replicas that should hold the bundle: a refusal may have been lost. */
 const fullRetryEvery = 3;
-/** [LINK-44] [LINK-46] In units of `retryMs`: how long links count as full after a member has said so, and the longest patience then. */
+/** [LINK-43] [LINK-45] In units of `retryMs`: how long links count as full after a member has said so, and the longest patience then. */
 const fullRetries = 16;
 const fullPatienceRetries = 8;
 
@@ -272,7 +272,7 @@ export class Pipeline {
     this.#retryAt = now + this.#patienceMs(this.#world.settings.retryMs);
   }
 
-  /** [LINK-46] Returns the larger of `leastMs` and the time that a receipt may take now. */
+  /** [LINK-45] Returns the larger of `leastMs` and the time that a receipt may take now. */
   #patienceMs(leastMs: number): number {
     const { chain, settings } = this.#world;
     const { usualMs } = this.#latency;
@@ -307,7 +307,7 @@ export class Pipeline {
       this.#doubts.expire(bundle);
     }
     this.#doubts.tick(now);
-    // [LINK-46] On full links a retry would only add copies.
+    // [LINK-45] On full links a retry would only add copies.
     const mayRetry = !this.#areLinksFull(now) || this.#oldest()?.mayBeLost === true;
     if (mayRetry && now >= this.#retryAt) this.#retry(now);
     else if (now >= this.#watchedAt + this.#patienceMs(this.#world.settings.escalateMs)) this.#escalate(now);
@@ -327,7 +327,7 @@ export class Pipeline {
       if (!oldest.sentOn.includes(connection.serial)) this.#send(connection, oldest);
   }
 
-  /** [LINK-47] Gives all bundles of the oldest bundle's carrier to one other member. Returns false if there is no such member. */
+  /** [LINK-46] Gives all bundles of the oldest bundle's carrier to one other member. Returns false if there is no such member. */
   #move({ carrier, sentOn }: InFlight, now: number): boolean {
     const untried = this.#possibleCarriers(now).filter(({ serial }) => !sentOn.includes(serial));
     const bundles = [...this.#flight.values()].filter((bundle) => bundle.carrier === carrier);
@@ -375,7 +375,7 @@ export class Pipeline {
     const bundle = this.#flight.get(keyOf(digest));
     if (bundle === undefined) return;
     if (connection === bundle.carrier && code !== 'pooled' && code !== 'known' && code !== 'queued') {
-      // [LINK-47] The targets get the bundle, and their answer counts as if there had been no carrier.
+      // [LINK-46] The targets get the bundle, and their answer counts as if there had been no carrier.
       this.#carriers.failed(connection, 'refused');
       bundle.carrier = null;
       this.retarget();
@@ -383,7 +383,7 @@ export class Pipeline {
     if (code === 'busy' || lacksRoom(code)) return this.#pause(connection, bundle, true);
     switch (code) {
       case 'queued':
-        // [LINK-44] It counts once for each bundle, so that no member can keep a waiting client patient for ever.
+        // [LINK-43] It counts once for each bundle, so that no member can keep a waiting client patient for ever.
         if (bundle.isQueued !== null || !(connection === bundle.carrier || this.#targets().includes(connection)))
           return;
         bundle.isQueued = true;
@@ -401,7 +401,7 @@ export class Pipeline {
         // The replica lacks an earlier bundle, even if it admitted that one. Retransmit all in order, after a pause.
         for (const earlier of this.#flight.values()) forget(earlier, connection.serial);
         if (this.#targets().includes(connection)) {
-          // [LINK-48] The primary has no room for early bundles.
+          // [LINK-46] The primary has no room for early bundles.
           this.#gapAt = performance.now();
           for (const each of this.#flight.values()) each.carrier = null;
         }

@@ -196,7 +196,7 @@ export class SubmitQueue {
   }
 }
 
-/** [LINK-44] Removes the first transactions from the batch, and returns them. Returns the batch itself if nothing would be left. */
+/** [LINK-43] Removes the first transactions from the batch, and returns them. Returns the batch itself if nothing would be left. */
 function cut(batch: QueuedBundle, bytesWanted: number): QueuedBundle {
   const { transactions, waiters } = batch;
   if (batch.bytes <= bytesWanted) return batch;

@@ -334,7 +334,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     // [LINK-35] A refusal would make the client send the bundle again. A socket that is not read would look dead to it.
     this.#held.set(key, { bundle, epoch: replica.document.epoch });
     uplink.join(this);
-    this.#answer(bundle.digest, 'queued'); // LINK-44
+    this.#answer(bundle.digest, 'queued'); // LINK-43
   }
 
   /** [LINK-34] True for a control or grant transaction, unless it must follow a held bundle of its session. */

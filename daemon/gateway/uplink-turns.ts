@@ -58,11 +58,11 @@ export class UplinkTurns {
     return this.#senders.size === 0 && this.#replica.uplink?.().isFull !== true;
   }
 
-  /** [LINK-31] The size for a new bundle, in bytes. A link that is not full yet may still be thin, so the backlog limits the size then. */
+  /** [LINK-30] The size for a new bundle, in bytes. A link that is not full yet may still be thin, so the backlog limits the size then. */
   get bundleBytes(): number {
     const load = this.#replica.uplink?.();
     if (load === undefined) return Number.POSITIVE_INFINITY;
-    if (!this.isFree || load.fullPrimary !== null) return load.bundleBytes;
+    if (!this.isFree || load.isOffering) return load.bundleBytes;
     return Math.max(load.bundleBytes, BACKLOG_SECONDS * load.bytesPerSecond);
   }
 

@@ -26,7 +26,7 @@ import type { Submission } from './submission.ts';
 
 /** Bundles in flight that need not be full. Later requests wait, and so share a signature. */
 const flightsUsual = 8;
-/** [LINK-31] Small bundles on a long path need this many to keep the uplink busy. */
+/** [LINK-30] Small bundles on a long path need this many to keep the uplink busy. */
 const flightsMax = 256;
 /** Keeps large bundles within this replica's part of the pools. */
 const flightBytesMax = 16 << 20;
@@ -288,7 +288,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     return queued - this.#queue.bytes;
   }
 
-  /** [LINK-31] True if one more bundle of this size may be in flight. */
+  /** [LINK-30] True if one more bundle of this size may be in flight. */
   #mayFly(bundleBytes: number): boolean {
     if (this.#byDigest.size < flightsUsual) return true;
     const [oldest] = this.#byDigest.values();

@@ -149,8 +149,8 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   heldBack(): ReplicaId[] {
     return this.#now.heldBack();
   }
-  fullUplinks(): ReplicaId[] {
-    return this.#now.fullUplinks();
+  isUplinkFull(): boolean {
+    return this.#now.isUplinkFull();
   }
   writingMs(): number {
     return this.#now.writingMs();

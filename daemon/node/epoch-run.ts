@@ -58,6 +58,8 @@ export interface Beginning {
   readonly guard: Guard;
   /** The guard's state in this epoch. The guard need not enter the epoch until the replica starts. */
   readonly marks: GuardState;
+  /** The core that has ended the previous epoch in this process. */
+  readonly before?: Core;
   readonly self: ReplicaId;
 }
 
@@ -74,7 +76,7 @@ export interface EpochRun {
  */
 export function beginEpochRun(
   surroundings: LastingParts,
-  { own, from, guard, marks: state, self }: Beginning,
+  { own, from, guard, marks: state, self, before }: Beginning,
 ): EpochRun {
   const { config, genesis, log, clock, disk, metrics, evidence, recorder, logger, between } = surroundings;
   const { sha256 } = native;
@@ -93,6 +95,7 @@ export function beginEpochRun(
     },
     clock.now(),
   );
+  if (before !== undefined) core.takeOver(before);
   between.core?.(core, { genesis, self });
   recorder?.enter({ epoch: own, self }, core);
   const verify: VerifyContext = {

@@ -321,7 +321,8 @@ export class MemberNode {
       log === null
         ? { log, inherited: { chainState, lowest: contiguousFrom(this.#parts.log) }, connected }
         : { log, connected };
-    this.#newest = beginEpochRun(this.#parts, { own, from, guard, marks: marksIn(guard, own.epoch), self });
+    const marks = marksIn(guard, own.epoch);
+    this.#newest = beginEpochRun(this.#parts, { own, from, guard, marks, self, before: this.#run.core });
     return { run: this.#newest, guard, foreseen: connected };
   }
 

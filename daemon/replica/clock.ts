@@ -1,4 +1,4 @@
-// The replica's two clocks (STALL-5). Timers use the monotonic clock, which nobody can set. Block times use the wall clock. Its value is
+// The replica's two clocks (STALL-3). Timers use the monotonic clock, which nobody can set. Block times use the wall clock. Its value is
 // passed on uncorrected, because the core compares it with the peers' clocks (BLK-9).
 
 import { asMillis, type Millis } from '../../protocol/base/types.ts';

@@ -3,11 +3,9 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type InboxParts, type Opener, PeerInbox } from '../../loop/inbox.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
-import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Core } from '../../protocol/core.ts';
 import { epochOfFrame, openFrame, type VerifyContext, verifyMessage } from '../../protocol/verify/verify.ts';
-import { decodeFrame, encodePayload, isRefusal, kindInFrame } from '../../protocol/wire/codec.ts';
-import { asVerified, type ReplicaMessage, type SignedMessage } from '../../protocol/wire/replica-messages.ts';
+import { decodeFrame, isRefusal, kindInFrame } from '../../protocol/wire/codec.ts';
 import type { Meter } from '../ports.ts';
 
 export type FrameInbox = PeerInbox<Bytes>;
@@ -36,35 +34,15 @@ export function frameInbox({ core, shares, verify, meter, now, refused, requeste
     check: (signed, { from, key }) => {
       const { kind } = signed.message;
       const started = performance.now();
-      const checked = verifyWanted(signed, { core, shares, verify }, key);
+      const checked = verifyMessage(signed, verify, key);
       meter.observe('synod_verify_ms', performance.now() - started, { kind });
-      if (checked === null || !isRefusal(checked)) return checked;
+      if (!isRefusal(checked)) return checked;
       refused(from, checked.refused, kind);
       return null;
     },
   };
   const dropped = () => meter.count('synod_queue_dropped_total', { queue: 'frames' });
   return new PeerInbox({ core, shares, opener, now, refused, requested, dropped });
-}
-
-/** [SHARE-5] Verifies a message. Of a forward, verifies and keeps only the bundles that the core wants; returns null if it wants none. */
-function verifyWanted(
-  signed: SignedMessage<ReplicaMessage>,
-  { core, shares, verify }: Pick<FrameInboxParts, 'core' | 'shares' | 'verify'>,
-  key: Bytes | undefined,
-) {
-  const { message, sender } = signed;
-  if (message.kind !== 'forward') return verifyMessage(signed, verify, key);
-  const possible = message.bundles.filter((bundle) => core.wantsBundle?.(bundle, sender) ?? true);
-  const wanted = new Set(shares?.sample(possible) ?? possible);
-  if (wanted.size === message.bundles.length) return verifyMessage(signed, verify, key);
-  if (wanted.size === 0) return null;
-  const bundleVerified = (bundle: SignedBundle) => !wanted.has(bundle) || verify.bundleVerified?.(bundle) === true;
-  const checked = verifyMessage(signed, { ...verify, bundleVerified }, key);
-  if (isRefusal(checked)) return checked;
-  // The flight recorder stores the payload, and a replay must see the same bundles. Nobody relays a forward, so its signature is spent.
-  const rest = { ...message, bundles: [...wanted] };
-  return asVerified<ReplicaMessage>({ ...signed, message: rest, payload: encodePayload(rest) });
 }
 
 /** Returns a context in which the peer already has this key, only to open its frame. The content is verified as usual. */

@@ -55,7 +55,7 @@ export class LoopLag {
     return Math.floor(Math.max(behind ? since : 0, this.#delayMs(now)));
   }
 
-  /** [LINK-7] Returns the longest delay of a usual heartbeat, if that has changed much since it was last returned. Otherwise null. */
+  /** [LINK-4] Returns the longest delay of a usual heartbeat, if that has changed much since it was last returned. Otherwise null. */
   takeUsualMs(): number | null {
     if (Math.abs(this.#usualMs - this.#reportedMs) < resolutionMs / 2 + this.#reportedMs / 4) return null;
     this.#reportedMs = Math.round(this.#usualMs);

@@ -71,7 +71,7 @@ export class Replica implements PeerEvents {
 
   readonly #inbox: FrameInbox;
   readonly #shares: PeerShares | undefined;
-  /** [SHARE-6] The peers that were last reported as held back, and when. */
+  /** [SHARE-5] The peers that were last reported as held back, and when. */
   #reported = { peers: [] as readonly ReplicaId[], at: Number.NEGATIVE_INFINITY };
   readonly #uplinks: UplinkWatch;
   readonly #loop: Loop<Bytes>;
@@ -105,7 +105,7 @@ export class Replica implements PeerEvents {
     const faultyMax = quorumsOf(verify.document).f;
     const now = () => performance.now();
     this.#shares = core.needs && new PeerShares({ core, self, faultyMax, now, stopwatch });
-    this.#uplinks = new UplinkWatch(core, self);
+    this.#uplinks = new UplinkWatch(core);
     this.#inbox = frameInbox({
       core,
       shares: this.#shares,
@@ -213,16 +213,7 @@ export class Replica implements PeerEvents {
     this.#uplinks.note(now);
     meter.observe('synod_step_ms', performance.now() - started);
     meter.observe('synod_step_inputs', inputs.length);
-    for (const { to, message } of ready.send) {
-      this.#sawProposed(message);
-      // Only a new connection makes a primary retransmit its proposals to a single peer.
-      if (message.kind === 'pre-prepare' && typeof to === 'number')
-        this.#shares?.charge(
-          to,
-          'vote',
-          SHARE_PRICES.byteOut * (message.references ? 0 : message.block.header.payloadBytes),
-        );
-    }
+    for (const { message } of ready.send) this.#sawProposed(message);
     return ready;
   }
 
@@ -243,7 +234,7 @@ export class Replica implements PeerEvents {
     }
   }
 
-  /** [STALL-1] [LINK-7] */
+  /** [STALL-1] [LINK-4] */
   #stalls(lateMs: number): Input[] {
     const stalls: Stall[] = [
       { type: 'stalled', what: 'loop', ms: this.#loopLag.take(lateMs, this.#inbox.oldestAt) },
@@ -289,13 +280,13 @@ export class Replica implements PeerEvents {
     this.#setAlarm();
   }
 
-  /** [SHARE-6] [WHY-12] */
+  /** [SHARE-5] [WHY-12] */
   #reportLoad(): void {
     const { meter, logger, clock } = this.#parts;
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
-    const [peers, full] = [this.heldBack(), this.fullUplinks()];
+    const peers = this.heldBack();
+    meter.gauge('synod_uplink_full', Number(this.isUplinkFull()));
     for (const { id, name } of this.document.members) {
-      meter.gauge('synod_uplink_full', Number(full.includes(id)), { peer: name });
       if (id !== this.view.self) meter.gauge('synod_peer_held_back', Number(peers.includes(id)), { peer: name });
       if (peers.includes(id) && !this.#reported.peers.includes(id))
         logger.warn({ peer: name, code: 'held-back' }, 'a peer asks for more than its share, and is held back');
@@ -307,8 +298,8 @@ export class Replica implements PeerEvents {
     return this.#shares?.heldBack() ?? [];
   }
 
-  fullUplinks(): ReplicaId[] {
-    return this.#uplinks.full(this.#parts.clock.now());
+  isUplinkFull(): boolean {
+    return this.#uplinks.isFull(this.#parts.clock.now());
   }
 
   /** Takes no further turn. The owner prepares the next epoch meanwhile, and begins it when this epoch is durable. */
@@ -379,6 +370,7 @@ export class Replica implements PeerEvents {
       meter.count('synod_bundles_decided_total', {}, block.header.bundleCount);
       meter.count('synod_payload_decided_bytes_total', {}, block.header.payloadBytes);
       this.#phases.decided(block.header.height);
+      this.#shares?.decided(block.bundles);
     }
     for (const subscriber of this.#subscribers) subscriber.decided?.(blocks);
   }
@@ -412,7 +404,7 @@ export class Replica implements PeerEvents {
 
   // ---- the end ----------------------------------------------------------------------------------------------------
 
-  /** [CFT-H-1] [STALL-6] A leader transfers leadership first, so that the peers need not wait for a timeout. */
+  /** [CFT-H-1] [STALL-2] A leader transfers leadership first, so that the peers need not wait for a timeout. */
   async drain(): Promise<void> {
     this.#draining = true;
     this.#input({ type: 'hand-over' });

@@ -163,7 +163,6 @@ export class Metrics implements Meter {
     const { margin } = diagnose({ explanation: now, draining: false, writingMs: 0 });
     this.gauge('synod_failures_tolerated', margin.mayFail);
     this.gauge('synod_view_timeout_ms', now.timeoutMs);
-    this.gauge('synod_primary_pace_ratio', (now.pace?.percent ?? 100) / 100);
     this.gauge('synod_primary_late_ms', now.pace?.lateMs ?? 0);
     this.gauge('synod_clock_offset_ms', now.clock?.offMs ?? 0);
     this.gauge('synod_chain_ahead_ms', now.clock?.chainAheadMs ?? 0);

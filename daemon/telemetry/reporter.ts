@@ -195,7 +195,7 @@ export class Reporter {
       duplicates: duplicates?.(),
       failures: failures?.(),
       heldBack: replica.heldBack?.(),
-      fullUplinks: replica.fullUplinks?.(),
+      isUplinkFull: replica.isUplinkFull?.(),
       writingMs: Math.round(replica.writingMs()),
       app: app?.trouble ?? undefined,
       state: app?.progress ?? null,

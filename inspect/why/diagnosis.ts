@@ -69,7 +69,7 @@ export interface Report {
   /** [WHY-20] Why connections to peers fail. A later build may know more codes than reasons.ts. */
   readonly failures?: { replica: number; code: string; builds?: string[] | undefined }[] | undefined;
   readonly heldBack?: readonly number[] | undefined;
-  readonly fullUplinks?: readonly number[] | undefined;
+  readonly isUplinkFull?: boolean | undefined;
 }
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
@@ -82,7 +82,7 @@ export type ReplicaCause =
   | About<'draining'>
   /** [OPS-1] */
   | (About<'duplicate-process'> & { readonly addresses: readonly string[] })
-  /** [SHARE-6] These peers ask for more than their share of this replica's time. */
+  /** [SHARE-5] These peers ask for more than their share of this replica's time. */
   | About<'held-back'>
   /** [WHY-12] The uplinks of these members stay full. This limits the rate, and is no fault. */
   | About<'uplink-full'>
@@ -145,10 +145,9 @@ export type ReplicaCause =
   /** The window is used up until a checkpoint is signed by a quorum; who: those that answer and have not signed it. */
   | (About<'checkpoint-missing'> & Counted & { readonly height: Height })
   | (About<'primary-silent'> & { readonly view: View })
-  /** The primary (`who`) proposes late. `percent`: the share of its busy time in which it was not late. */
+  /** The primary (`who`) is often late (PACE-2). At `lateMsMax` this replica suspects it. */
   | (About<'primary-slow'> & {
       readonly view: View;
-      readonly percent: number;
       readonly lateMs: number;
       readonly lateMsMax: number;
     })
@@ -291,9 +290,7 @@ export function diagnose(report: Report): Diagnosis {
   if (held.length > 0) causes.push({ code: 'held-back', who: held, since: null });
   if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
   causes.push(...splitOf(report), ...logHeldOf(report));
-  // A replica cannot know the uplinks of other backups.
-  const full = [...new Set([explanation.self, explanation.primary])].filter((id) => report.fullUplinks?.includes(id));
-  if (full.length > 0) causes.push({ code: 'uplink-full', who: full.sort((a, b) => a - b), since: null });
+  if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
   const answering = explanation.peers.filter((peer) => answers(explanation, peer));
   return {
     state: stateOf(explanation, causes),
@@ -358,8 +355,6 @@ function causesOf(report: Report): ReplicaCause[] {
   const misdated = explanation.clock?.misdated ?? null;
   if (misdated !== null)
     causes.push({ code: 'proposal-misdated', who: [explanation.primary], since: null, ...misdated });
-  const slow = primarySlowOf(explanation);
-  if (slow !== null) causes.push(slow);
   const present = (who: readonly ReplicaId[]) => who.filter((id) => id !== self && !away.includes(id));
   for (const wait of explanation.phase === 'quarantine' ? [] : waits) {
     const late = at - wait.since > patienceMs(explanation);
@@ -370,6 +365,9 @@ function causesOf(report: Report): ReplicaCause[] {
     // One block in flight represents all, because they wait for the same thing.
     if (cause !== null && !causes.some(({ code }) => code === cause.code)) causes.push(cause);
   }
+  // Missing votes make the primary late too, so the waits come first.
+  const slow = primarySlowOf(explanation);
+  if (slow !== null) causes.push(slow);
   // [CHP-2] No election succeeds without the working set.
   const set = causes.find(({ code }) => code === 'working-set');
   if (set !== undefined) causes = [set, ...causes.filter((each) => each !== set && each.code !== 'view-change')];
@@ -506,11 +504,11 @@ function clockOffOf({ self, clock }: Explanation): ReplicaCause | null {
     : { code: 'clock-off', who: [self], since: null, offMs };
 }
 
-/** Reports a slow primary at half the delay that causes a view change. A shorter delay may be temporary. */
+/** Reports a slow primary when its account is a quarter full. A shorter delay may be temporary. */
 function primarySlowOf({ pace, primary, view }: Explanation): ReplicaCause | null {
-  if (pace === null || pace.lateMs <= pace.lateMsMax / 2) return null;
-  const { percent, lateMs, lateMsMax, owedSince } = pace;
-  return { code: 'primary-slow', who: [primary], since: owedSince, view, percent, lateMs, lateMsMax };
+  if (pace === null || pace.lateMs <= pace.lateMsMax / 4) return null;
+  const { lateMs, lateMsMax, owedSince } = pace;
+  return { code: 'primary-slow', who: [primary], since: owedSince, view, lateMs, lateMsMax };
 }
 
 /** The tolerated time without progress. Peers are asked in turn, each for one timeout. */

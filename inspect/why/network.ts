@@ -181,8 +181,9 @@ function respondentsOf(asked: readonly Asked[]): Respondent[] {
 }
 
 function moved(explanation: Explanation, by: number): Explanation {
-  const { at, waits, peers, catchUp } = explanation;
+  const { at, waits, peers, catchUp, pace, stalls } = explanation;
   const later = (time: Millis | null) => (time === null ? null : plus.millis(time, by));
+  const laterStall = (stall: typeof stalls.loop) => stall && { ...stall, at: plus.millis(stall.at, by) };
   return {
     ...explanation,
     at: plus.millis(at, by),
@@ -193,6 +194,8 @@ function moved(explanation: Explanation, by: number): Explanation {
       votes: peer.votes === null ? null : { ...peer.votes, silentSince: later(peer.votes.silentSince) },
     })),
     catchUp: catchUp === null ? null : { ...catchUp, since: plus.millis(catchUp.since, by) },
+    pace: pace === null ? null : { ...pace, owedSince: later(pace.owedSince) },
+    stalls: { ...stalls, loop: laterStall(stalls.loop), disk: laterStall(stalls.disk) },
   };
 }
 
@@ -325,13 +328,10 @@ function brokenPairs(respondents: readonly Respondent[], hidden: readonly Replic
 const connectionCodes: readonly CauseCode[] = ['no-quorum', 'member-away', 'link-down'];
 /** Local causes, independent of other replicas. */
 const selfCodes: readonly CauseCode[] = ['draining', 'quarantine', 'disk-slow', 'stalled', 'clock-off'];
+/** The local causes that keep a replica from voting in time. */
+const hinderingCodes: readonly CauseCode[] = selfCodes.filter((code) => code !== 'clock-off');
 /** A replica with one of these causes cannot vote or propose. */
-const lackingCodes: readonly CauseCode[] = [
-  ...selfCodes.filter((code) => code !== 'clock-off'),
-  'proposal-misdated',
-  'catching-up',
-  'behind',
-];
+const lackingCodes: readonly CauseCode[] = [...hinderingCodes, 'proposal-misdated', 'catching-up', 'behind'];
 
 function ownCauses(respondents: readonly Respondent[], connections: Connectivity, witnesses: number): NamedCause[] {
   const { stopped, out, inQuorum } = connections;
@@ -353,6 +353,7 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
       if (connectionCodes.includes(cause.code) || cause.code === 'duplicate-process') continue;
       if (cause.code === 'app-split' || (cause.code === 'working-set' && isLed)) continue;
       if (isElection(cause) && isFollowing(cause, respondent, respondents, connections)) continue;
+      if (cause.code === 'primary-slow' && hinderedBackups(cause.who, respondents) > connections.spare) continue;
       const isOwn = selfCodes.includes(cause.code) || ['application', 'log-held', 'proven-faulty'].includes(cause.code);
       if (!isOwn && (stopped || out.has(respondent.replica))) continue;
       const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set'; // these count members that are down or cut off, too
@@ -400,6 +401,13 @@ function isFollowing(
 /** [WHY-4] True if a replica reports that it cannot vote or propose. That explains a view change which no member delays. */
 const somebodyLacks = (respondents: readonly Respondent[]): boolean =>
   respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => lackingCodes.includes(code)));
+
+/** [WHY-4] Counts the backups that say why their own votes are late. If a quorum needs one of them, any primary would be late. */
+const hinderedBackups = (primary: readonly ReplicaId[], respondents: readonly Respondent[]): number =>
+  respondents.filter(
+    ({ replica, diagnosis }) =>
+      !primary.includes(replica) && diagnosis.causes.some(({ code }) => hinderingCodes.includes(code)),
+  ).length;
 
 /** Several members with one of these are one cause. */
 const unitedCodes: readonly CauseCode[] = [

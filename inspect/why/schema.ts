@@ -79,17 +79,15 @@ const explanationSchema = z.object({
     .nullable(),
   pace: z
     .object({
-      percent: count.max(100),
       lateMs: count,
       lateMsMax: count,
       allowedMs: count,
-      roundMs: count.nullable(),
       owedSince: time.nullable(),
     })
     .nullable(),
   proven: ids,
   disks: z.object({ low: ids, lowMax: count }),
-  stalls: z.object({ ms: count, msMax: count, loop: stall, disk: stall, loopMs: count, diskMs: count }),
+  stalls: z.object({ loop: stall, disk: stall, loopMs: count, diskMs: count }),
   peers: z
     .array(
       z.object({
@@ -178,6 +176,6 @@ export const reportSchema = z.object({
     .max(127)
     .optional()
     .describe("Members that ask for more than their share of this replica's time."),
-  fullUplinks: ids.optional().describe('This replica and the primary, if their uplinks stay full.'),
+  isUplinkFull: z.boolean().optional().describe("True if this replica's uplink stays full."),
   explanation: explanationSchema.describe('The explain() of the core, with hashes in hex.'),
 });

@@ -219,7 +219,7 @@ function plainWords(cause: Cause, speech: Speech): string {
     case 'primary-silent':
       return `${who()}, the primary of view ${cause.view}, has not been heard${lasting}`;
     case 'primary-slow':
-      return `${who()}, the primary of view ${cause.view}, orders ${cause.percent} % of what it could: it was late for ${age(cause.lateMs)}, and after ${age(cause.lateMsMax)} a view change is requested`;
+      return `${who()}, the primary of view ${cause.view}, lets bundles wait too long: it was late for ${age(cause.lateMs)}, and at ${age(cause.lateMsMax)} it is suspected`;
     case 'stalled':
       return cause.what === 'disk'
         ? `the disk of ${who()} itself took ${age(cause.ms)}${ago(cause.since, speech)}: it blames nobody for that time`
@@ -265,7 +265,7 @@ function electionWords(
 ): string {
   const lack = (done: string) =>
     who.length === 0 ? '' : `; ${named(who, speech)} ${answer(who)} and ${has(who)} not ${done}`;
-  const owner = speech.nameOf(asReplicaId(view % of));
+  const owner = speech.nameOf(asReplicaId(view % of)); // in crash-fault mode, member 0 owns view 0 of every epoch
   if (stage === 'noted')
     return `nothing new is ordered before the working set of view ${view} is noted by all its members, and by ${need} of ${of} replicas${lasting}: ${have} ${have === 1 ? 'has' : 'have'} done so${lack('noted it')}`;
   if (stage === 'leader') {

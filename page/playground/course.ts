@@ -429,19 +429,19 @@ export const CHAPTERS: readonly Chapter[] = [
       step(
         carried,
         560,
-        1_186,
+        1_246,
         'The timers run out, and the others, the **backups**, ask for the next **view**, with the next primary. In this **view change**, each request carries its sender’s latest certificate.',
       ),
       step(
         carried,
-        1_186,
         1_246,
+        1_306,
         'A liar could invent a promise, but not three signatures. The new primary must show three requests, and keep the value of their latest certificate.',
       ),
       step(
         carried,
-        1_246,
-        1_410,
+        1_306,
+        1_470,
         'Three replicas had stored that certificate, and the primary heard three. Those groups share two replicas, so at least one honest one. Bob keeps his coin.',
       ),
     ],

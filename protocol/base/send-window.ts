@@ -29,25 +29,28 @@ export class SendWindow {
   bytesMax = 2 * BYTES_MIN;
   /** The bytes in flight. */
   bytes = 0;
-  /** Copies that are still on their way to slower peers, although their message has been acknowledged. Set by the caller. */
-  lateBytes = 0;
   /** By the caller's key, in the order of sending. */
   flights = new Map<number, InFlight>();
   /** The round trip without a queue, in ms. Null until the first acknowledgement. */
   baseMs: number | null = null;
-  /** [LINK-7] The delay that busy processors explain, in ms. */
+  /** [LINK-4] The delay that busy processors explain, in ms. */
   slackMs = 0;
   /** The last round trips less the base and the slack, in ms. */
   delays: readonly number[] = [];
 
   /** The bytes that may be sent now. Negative after a message that was larger than the window. */
   get room(): number {
-    return this.bytesMax - this.bytes - this.lateBytes;
+    return this.bytesMax - this.bytes;
   }
 
   /** The time that a message now waits in queues, in ms. */
   get queueMs(): number {
     return this.delays.length < SAMPLES ? 0 : Math.min(...this.delays);
+  }
+
+  /** True if the smallest window does not remove the delay. It is then not this replica's queue: the path has become longer. */
+  get isPathLonger(): boolean {
+    return this.bytesMax === BYTES_MIN && this.queueMs > QUEUE_MS / 2;
   }
 
   /** The rate that a full window delivers. It is the link's rate only while the window is full. */
@@ -58,17 +61,20 @@ export class SendWindow {
   /** Notes a message. `key` must differ from the keys in flight. */
   sent(key: number, bytes: number, now: Millis): void {
     this.bytes += bytes;
-    this.flights.set(key, { bytes, sentAt: now, load: this.bytes + this.lateBytes });
+    this.flights.set(key, { bytes, sentAt: now, load: this.bytes });
   }
 
-  /** [LINK-1] Notes the acknowledgement of a message, and adapts the window. Ignores a key that is not in flight. */
-  delivered(key: number, now: Millis): void {
+  /**
+   * [LINK-1] Notes the acknowledgement of a message, and adapts the window. Ignores a key that is not in flight.
+   * @param queuedMs the part of the round trip that was a queue, if the caller knows better than the shortest round trip does
+   */
+  delivered(key: number, now: Millis, queuedMs?: number): void {
     const flight = this.forget(key);
     if (flight === undefined) return;
     const ms = now - flight.sentAt;
     this.baseMs = Math.min(ms, this.baseMs ?? ms);
-    // A delay that the smallest window does not remove is not this replica's queue: the path has become longer.
-    if (this.bytesMax === BYTES_MIN && this.queueMs > QUEUE_MS / 2) this.baseMs += (ms - this.baseMs) / 4;
+    if (this.isPathLonger) this.baseMs += (ms - this.baseMs) / 4;
+    if (queuedMs !== undefined) this.baseMs = Math.max(0, ms - queuedMs);
     const delayMs = Math.max(0, ms - this.baseMs - this.slackMs);
     this.delays = [...this.delays, delayMs].slice(-SAMPLES);
     // On a long path the messages leave in bursts, which make a queue although the link is often idle.

@@ -7,11 +7,11 @@ import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asReplicaId, hexOf, plus } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import type { Core, Stall } from '../core.ts';
+import type { Core } from '../core.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { adoptState, type CheckpointState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
-import { handOn } from '../engine/forward.ts';
+import { handOn, noteDecided } from '../engine/forward.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverChainState } from '../engine/recover.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { SharedPeer } from '../engine/state.ts';
@@ -107,10 +107,6 @@ export abstract class CrashCore extends Shell implements Core {
 
   // ---- a step -------------------------------------------------------------------------------------------------------
 
-  protected beginStep(): void {
-    this.s.stalls.keep(this.s.now, this.s.parameters.viewTimeoutMs);
-  }
-
   protected runRules(): void {
     heedDisks(this.s);
     for (const go of this.#course) if (!this.isOver) go();
@@ -129,7 +125,7 @@ export abstract class CrashCore extends Shell implements Core {
     () => this.onTime(),
     () => this.s.handOver !== null && handOver(this.s, this.lead),
     () => this.#repeat(),
-    () => handOn(this.s, this.forwardTo, this.s.parameters.viewTimeoutMs),
+    () => handOn(this.s, this.forwardTo, this.s.parameters.viewTimeoutMs / 2),
     () => sweep(this.s),
     () => this.propose(),
     () => this.flush(),
@@ -137,10 +133,8 @@ export abstract class CrashCore extends Shell implements Core {
   ];
 
   /** [CFT-T-1] [STALL-1] Records this replica's own stall, so that no peer is blamed (docs/explain/adversary.md, A32). */
-  protected blameSelf(what: Stall['what'], ms: number): void {
-    if (ms <= 0) return;
+  protected blameSelf(ms: number): void {
     const { s } = this;
-    s.stalls.note(s.now, what, ms);
     for (const peer of s.peers.values()) if (peer.heardAt !== null) peer.heardAt = this.later(peer.heardAt, ms);
     s.decidedAt = this.later(s.decidedAt, ms);
     this.forgive(ms);
@@ -218,6 +212,7 @@ export abstract class CrashCore extends Shell implements Core {
     const bytes = encodeStoredBlock(block);
     s.out.records.push({ type: 'block', height, hash: block.hash, bytes });
     deliver(s, extension, null);
+    noteDecided(s, block.bundles, s.parameters.viewTimeoutMs / 2);
     this.#passed(height);
     if (this.isOver) return endEpoch(s, block, null);
     s.checkpoints.sayResumed(s);

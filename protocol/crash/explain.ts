@@ -5,8 +5,8 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import { asHeight, hexOf, plus } from '../base/types.ts';
 import { explainDisks } from '../engine/disk-low.ts';
+import { forwardedAt } from '../engine/forward.ts';
 import { findTransaction } from '../engine/search.ts';
-import { explainStalls } from '../engine/stalls.ts';
 import { explainClock } from '../engine/wall-clock.ts';
 import type { BundleExplanation, Candidate, Explanation, HeightExplanation, Wait } from '../explanation.ts';
 import { leaderless } from './election.ts';
@@ -51,7 +51,7 @@ export function explainOf(s: CrashState, { ballot, primary, active, elections, w
     catchUp: catchUp === null ? null : { ...catchUp, since: Math.max(catchUp.since, s.decidedAt) as Millis }, // the later one
     clock: explainClock(s, s.chainState.head.header.time),
     pace: null,
-    stalls: explainStalls(s.stalls, s.parameters.viewTimeoutMs),
+    stalls: s.stalls,
     disks: explainDisks(s),
     proven: [],
     peers: [...s.peers]
@@ -167,6 +167,7 @@ export function explainBundle(s: CrashState, digest: Hash): BundleExplanation {
         ? null
         : {
             ...place,
+            forwardedAt: forwardedAt(s, found),
             session: found.session,
             sequence: found.sequence,
             nextSequence: s.chainState.nextSequence(s.chain, found, plus.height(s.chainState.height, 1)),

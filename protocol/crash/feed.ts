@@ -69,7 +69,7 @@ export function noteChosen({ feed, now, parameters, self, uplink }: CrashState, 
   // A value's own transfer is no queue. It counts only if it is long, and a smaller block would shorten it.
   const ownFrom = bundles.length > 1 ? now - parameters.viewTimeoutMs / 2 : 0;
   const firstByteAt = Math.max(flight.sentAt + (window.baseMs ?? ms), deliveredAt, ownFrom);
-  window.slackMs = uplink.slackMs; // LINK-7
+  window.slackMs = uplink.slackMs; // LINK-4
   window.delivered(header.height, asMillis(Math.min(now, firstByteAt)));
 }
 
@@ -86,7 +86,7 @@ export function flightMs({ feed: { window, busy }, parameters }: CrashState): nu
   return parameters.heartbeatMs * Math.floor(ms / parameters.heartbeatMs);
 }
 
-/** [LINK-12] Returns the peers that get a new value. A follower that lacks a block from 2 T to 4 T ago is left to its catch-up. */
+/** [LINK-11] Returns the peers that get a new value. A follower that lacks a block from 2 T to 4 T ago is left to its catch-up. */
 export function recipients(s: CrashState): 'all' | ReplicaId[] {
   const { feed, now, peers } = s;
   const sinceMs = now - feed.marks.at;
@@ -97,14 +97,14 @@ export function recipients(s: CrashState): 'all' | ReplicaId[] {
   return feed.followers.some(lags) ? [...peers.keys()].filter((id) => !lags(id)) : 'all';
 }
 
-/** [LINK-9] Returns the load on the uplink of a replica that proposes. */
+/** [LINK-5] Returns the load on the uplink of a replica that proposes. */
 export function loadOf(s: CrashState): UplinkLoad {
   const { window, busy, followers } = s.feed;
   const waitingBytes = Math.max(0, s.pool.bytes - Math.floor(window.bytes / followers.length));
   const bytesPerMs = busy.ms === 0 ? window.bytesPerMs : busy.bytes / busy.ms;
   return {
     isFull: window.bytes > 0 && waitingBytes * followers.length > Math.max(0, window.room),
-    fullPrimary: null,
+    isOffering: false,
     waitingBytes,
     bytesPerSecond: Math.ceil((1000 * bytesPerMs) / followers.length),
     bundleBytes: Math.min(s.parameters.bundleBytesMax, blockBytes(s)),

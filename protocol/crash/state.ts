@@ -12,7 +12,7 @@ import { Checkpoints } from '../engine/checkpoints.ts';
 import { Forwarder } from '../engine/forward.ts';
 import { CoreOutbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
-import { Stalls } from '../engine/stalls.ts';
+import { noStalls } from '../engine/stalls.ts';
 import { type CoreOptions, startOf } from '../engine/start.ts';
 import type { SharedPeer, SharedState } from '../engine/state.ts';
 import { ownWall } from '../engine/wall-clock.ts';
@@ -71,7 +71,7 @@ export function newState(
     sha256,
     now,
     wallAheadMs: 0,
-    stalls: new Stalls(now),
+    stalls: noStalls,
     out: new CoreOutbox(),
     chainState,
     checkpoints: new Checkpoints(votes, checkpointInterval, chainState.document.start.height),
@@ -124,7 +124,20 @@ export function statusOf(s: CrashState, { view, active }: Pick<Status, 'view' | 
   const { height, head } = chainState;
   const stable = checkpoints.stableHeight;
   const time = ownWall(s);
-  return { kind: 'status', epoch, view, active, height, hash: head.hash, stable, lowest, time, voting: true, diskLow };
+  return {
+    kind: 'status',
+    epoch,
+    view,
+    active,
+    height,
+    hash: head.hash,
+    stable,
+    lowest,
+    time,
+    voting: true,
+    diskLow,
+    suspects: false,
+  };
 }
 
 /** Slots above this height are ignored. */

@@ -1,12 +1,20 @@
-// The bodies of undecided bundles, and their exchange between replicas (BODY-1 to BODY-5, ADR 29). An `offer` carries bodies or their
-// references, and a `holding` acknowledges it. Castro, Practical Byzantine Fault Tolerance, 2001, section 5.1.5: separate request transmission.
-// This store is apart from the pool: its bodies start no timer, and no quota of a client refuses them.
+// The bodies of undecided bundles, and their exchange between replicas (BODY-1 to BODY-5, ADR 29). Castro, Practical Byzantine Fault
+// Tolerance, 2001, section 5.1.5, calls this separate request transmission.
+//
+// A member sends its users' bundles in a `forward` to the primary, or in an `offer` to everybody (forward.ts). An offer carries bodies, or
+// only their references. The receiver answers with a `holding`, which says what it has and what it lacks. The primary gets a copy of each
+// holding, and so learns which bundles it can propose by reference.
+//
+// The store is apart from the pool, so no quota of a client and no rival refuses a body. Each peer has its own share of the store, and its
+// own *lane*: the references of its unproposed bundles, in the order in which they came. A primary fills its blocks from the lanes.
+//
+// Whatever a peer sends, it fills only its own share and its own lane, and gets answers only at its own rate.
 
 import { concat } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
 import { isByzantine } from '../base/modes.ts';
-import { transferMs } from '../base/send-window.ts';
-import { asHash, asMillis, type Hex, hexOf, type Millis, plus, type ReplicaId } from '../base/types.ts';
+import { QUEUE_MS, THINNEST_BYTES_PER_MS, transferMs } from '../base/send-window.ts';
+import { asHash, asMillis, type Hex, hexOf, type Millis, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import { FORWARD_BUNDLES_MAX } from '../wire/limits.ts';
@@ -14,75 +22,68 @@ import type { Holding, Offer } from '../wire/replica-messages.ts';
 import { costOf } from './pool-limits.ts';
 import type { SharedState } from './state.ts';
 
-/** The room for the bodies of all peers together, and the least room of one peer. */
+/** The room for the bodies of all peers together. Each peer has an equal share. */
 const STORE = { bundles: 6144, cost: 96 << 20 } as const;
-const SHARE_MIN = { bundles: 64, cost: 2 << 20 } as const;
 /** A body that is not pooled is kept for this many T after it was last offered. */
 const KEPT_TIMEOUTS = 20;
-/** The most references that are remembered as held, or as asked for, by one peer. */
-const REMEMBERED_MAX = 8192;
 /** A peer gets no more bodies while it has not acknowledged this many bytes, and twice its part of the window. */
 const UNACKNOWLEDGED_BYTES_MIN = 1 << 20;
-const MESSAGE_BYTES_MAX = 512 << 10;
-/** The credit of a peer for holdings: what f faulty peers can make it send at once. This many references count as one more holding. */
-const HOLDINGS_DUE_MAX = STORE.bundles / 3;
-const REFERENCES_PER_HOLDING = 64;
-/** A backup takes this many overdue bundles from a peer in each heartbeat. One is enough to start a timer. */
-const OVERDUE_TAKEN_MAX = 4;
-
-/** Each acknowledgement leaves this part of the longest delay. */
-const DELAY_MEMORY = 7 / 8;
+/** The longest round trip between honest members that the bounds of progress assume. */
+const ROUND_TRIP_MS_MAX = 350;
 
 export interface KeptBody {
   readonly bundle: SignedBundle;
-  /** The peer whose share holds the body. Null if the body is here only because the bundle is pooled. */
-  readonly offeredBy: ReplicaId | null;
+  /** The peer whose share holds the body. Null if the bundle is pooled here, or decided. */
+  offeredBy: ReplicaId | null;
   at: Millis;
-  /** The `Pool.view` in which the primary was last told that the body is here. */
-  toldIn: number | null;
-  /** By peer: the number of the last offer that carried the body to that peer, or that was sent behind the body. */
-  readonly givenIn: Map<ReplicaId, number>;
+  /** When all members were last told that the body is here. */
+  announcedAt: Millis | null;
 }
 
 /** The exchange with one peer. */
 export interface BodyExchange {
-  /** The references that the peer says it holds, and those that it waits for. */
-  readonly held: Set<Hex>;
+  /** By reference: when the peer last said that it holds the body. */
+  readonly held: Map<Hex, Millis>;
+  /** The references that the peer waits for. */
   readonly asked: Set<Hex>;
-  /** The offers with bodies that the peer has not acknowledged, oldest first, and their bytes. The thinnest uplink delivers each by `dueAt`. */
-  unacknowledged: {
-    readonly number: number;
-    readonly bytes: number;
-    readonly isAnswer: boolean;
-    readonly sentAt: Millis;
-    readonly dueAt: number;
-  }[];
-  bytes: number;
-  /** [LINK-6] The longest recent time from an offer to the peer's acknowledgement, in ms. */
-  delayMs: number;
+  /** The offers that the peer has not acknowledged, oldest first, with their bodies. */
+  unacknowledged: { readonly number: number; readonly bundles: readonly SignedBundle[]; readonly sentAt: Millis }[];
+  /** The times from the last three offers to their acknowledgements, and the shortest such time on this connection. */
+  delays: readonly number[];
+  baseMs: number;
   /** The number of the peer's last offer. */
   seen: number;
   /** The peer's part of the store. */
   readonly share: { bundles: number; cost: number };
-  /** [SHARE-7] How many more holdings of the peer are free. */
+  /** [SHARE-1] How many more holdings of the peer are free. */
   holdingsDue: number;
-  overdueAt: Millis;
-  /** The earliest time of the next answer. */
-  answerAt: Millis;
-  /** [BODY-9] Until then, the peer does not count as a holder. */
-  doubtedUntil: Millis;
+  /** [BODY-4] When the peer has paid for the references that it has named, and for the bodies that it got. The number of the last answer. */
+  namedAt: number;
+  answerAt: number;
+  answered: number;
+  /** [BODY-7] How often the peer has not sent the bodies of a block that it has voted for. */
+  failures: number;
+  /** [REQ-6] The bundles that the peer calls overdue, and when it has paid for those that this replica took over. */
+  readonly overdue: Set<Hex>;
+  adoptAt: number;
+  /** [BODY-8] Until then, this replica proposes none of the peer's bodies that some member may lack. */
+  pausedUntil: number;
 }
 
 export class Bodies {
-  /** By reference. Every pooled bundle is here too. */
+  /** By reference. */
   kept = new Map<Hex, KeptBody>();
+  /** By the member that sent them, in the order of the members' turns: the unproposed references, and whether each was offered to all. */
+  lanes = new Map<ReplicaId, Map<Hex, boolean>>();
   exchanges = new Map<ReplicaId, BodyExchange>();
   /** The last key of the send window. An offer's key is its number. */
   number = 0;
-  /** By offer: the acknowledgements that are missing until the offer has left the window. */
+  /** By offer in the send window: the acknowledgements that are still missing. */
   awaited = new Map<number, number>();
-  /** [BODY-10] Offered bodies that the pool refused for a rival. */
-  rivals = new Set<Hex>();
+  /** [BODY-9] The factor on the rate of the bodies that some member may lack, and when it last changed. */
+  boost = { factor: 1, at: 0 };
+  /** [PACE-1] The usual time from accepting a block to its commit certificate. */
+  votingMs = 0;
   sweptAt = asMillis(0);
 }
 
@@ -101,55 +102,89 @@ export function exchangeWith({ bodies }: SharedState, peer: ReplicaId): BodyExch
   const known = bodies.exchanges.get(peer);
   if (known !== undefined) return known;
   const exchange: BodyExchange = {
-    held: new Set(),
+    held: new Map(),
     asked: new Set(),
     unacknowledged: [],
-    bytes: 0,
-    delayMs: 0,
+    delays: [],
+    baseMs: Number.POSITIVE_INFINITY,
     seen: 0,
     share: { bundles: 0, cost: 0 },
-    holdingsDue: HOLDINGS_DUE_MAX,
-    overdueAt: asMillis(0),
-    answerAt: asMillis(0),
-    doubtedUntil: asMillis(0),
+    holdingsDue: 0,
+    namedAt: 0,
+    answerAt: 0,
+    answered: 0,
+    failures: 0,
+    overdue: new Set(),
+    adoptAt: 0,
+    pausedUntil: 0,
   };
   bodies.exchanges.set(peer, exchange);
   return exchange;
 }
 
-export function connectedPeers(s: SharedState): ReplicaId[] {
-  const found: ReplicaId[] = [];
-  for (const [id, { connected }] of s.peers) if (connected) found.push(id);
-  return found;
-}
+export const connectedPeers = (s: SharedState): ReplicaId[] =>
+  [...s.peers.keys()].filter((id) => s.peers.get(id)!.connected); // a key of the map
 
-/** Called when a connection opens or closes. Frames may be lost, and the peer may have restarted. */
+/** Returns the connected peers that were heard within the last T. */
+export const livePeers = (s: SharedState): ReplicaId[] =>
+  connectedPeers(s).filter((id) => s.now - (s.peers.get(id)!.heardAt ?? 0) <= s.parameters.viewTimeoutMs); // as above
+
+/** [BODY-2] True if the peer has lately said that it holds the body. A peer drops a body after a while, and does not say so. */
+export const holds = ({ now, parameters }: SharedState, { held }: BodyExchange, reference: Hex): boolean =>
+  now - (held.get(reference) ?? Number.NEGATIVE_INFINITY) <= (KEPT_TIMEOUTS / 2) * parameters.viewTimeoutMs;
+
+/** Called when a connection opens or closes. Frames may be lost, the peer may have restarted, and the path may be another. */
 export function resetExchange(s: SharedState, peer: ReplicaId): void {
   const exchange = exchangeWith(s, peer);
   acknowledge(s, exchange, Number.POSITIVE_INFINITY);
   exchange.held.clear();
   exchange.asked.clear();
+  Object.assign(exchange, { delays: [], baseMs: Number.POSITIVE_INFINITY });
+}
+
+/**
+ * [LINK-3] Returns the round trips to the nearest quorum and to the farthest live peer that `counts`, in ms. Faulty peers can make the first
+ * no longer than an honest peer's. They could make the second as long as they like, so it has the assumed limit.
+ */
+export function roundTrips(s: SharedState, counts = (_: ReplicaId) => true): { quorumMs: number; farthestMs: number } {
+  const peers = livePeers(s).filter((peer) => exchangeWith(s, peer).delays.length > 0);
+  // Any member can make queues, by asking for blocks. So a queue counts only as far as the send windows of two members make one.
+  const msTo = (peer: ReplicaId) =>
+    Math.min(exchangeWith(s, peer).baseMs + 2 * QUEUE_MS, ...exchangeWith(s, peer).delays);
+  const others = peers.filter(counts).map(msTo);
+  const sorted = peers.map(msTo).sort((a, b) => a - b);
+  const quorumMs = sorted[s.quorums.quorum - 2];
+  if (quorumMs === undefined) return { quorumMs: ROUND_TRIP_MS_MAX, farthestMs: ROUND_TRIP_MS_MAX };
+  // The (f+1)th longest round trip is no longer than that to some honest peer.
+  const honestMs = sorted.at(-1 - s.quorums.f) ?? 0;
+  return { quorumMs, farthestMs: Math.min(Math.max(0, ...others), Math.max(ROUND_TRIP_MS_MAX, honestMs)) };
+}
+
+/**
+ * [PACE-1] Returns the round trip by which the primary is judged, in ms. The primary's own does not count. A backup beyond the nearest quorum
+ * counts only as far as votes take that long, which they do if near members withhold theirs.
+ */
+export function neededTripMs(s: SharedState): number {
+  const { quorumMs, farthestMs } = roundTrips(s, (peer) => peer !== s.forwarder.to);
+  return Math.max(quorumMs, Math.min(farthestMs, s.bodies.votingMs));
 }
 
 // ---- the store ------------------------------------------------------------------------------------------------------
 
-/** Returns how much of the store one peer may fill. */
-export function shareMax({ members }: SharedState): BodyExchange['share'] {
-  const peers = members.length - 1;
-  return {
-    bundles: Math.max(SHARE_MIN.bundles, STORE.bundles / peers),
-    cost: Math.max(SHARE_MIN.cost, STORE.cost / peers),
-  };
-}
+/** [BODY-2] True if `used` is less than this part of one peer's share of the store. */
+export const isWithinShare = ({ members }: SharedState, used: BodyExchange['share'], part = 1): boolean =>
+  used.bundles * (members.length - 1) < part * STORE.bundles && used.cost * (members.length - 1) < part * STORE.cost;
 
-/** Stores the body, unless it is here already. */
+export const hasShare = (s: SharedState, sender: ReplicaId): boolean =>
+  isWithinShare(s, s.bodies.exchanges.get(sender)?.share ?? { bundles: 0, cost: 0 });
+
+/** Stores the body, or keeps it longer. From now on it counts against the share of `offeredBy`. */
 export function keep(s: SharedState, bundle: SignedBundle, offeredBy: ReplicaId | null = null): KeptBody {
   const reference = referenceOf(s.sha256, bundle);
-  const known = s.bodies.kept.get(reference);
-  if (known !== undefined) return known;
-  const body = { bundle, offeredBy, at: s.now, toldIn: null, givenIn: new Map() };
+  const body = s.bodies.kept.get(reference) ?? { bundle, offeredBy: null, at: s.now, announcedAt: null };
   s.bodies.kept.set(reference, body);
-  count(s, body, 1);
+  count(s, body, -1);
+  count(s, Object.assign(body, { offeredBy, at: s.now }), 1);
   return body;
 }
 
@@ -160,36 +195,56 @@ function count(s: SharedState, { bundle, offeredBy }: KeptBody, sign: 1 | -1): v
   share.cost += sign * costOf(bundle);
 }
 
-function drop(s: SharedState, reference: Hex): void {
-  const body = s.bodies.kept.get(reference);
-  if (body === undefined) return;
-  s.bodies.kept.delete(reference);
-  s.bodies.rivals.delete(reference);
-  count(s, body, -1);
-  for (const { held } of s.bodies.exchanges.values()) held.delete(reference);
+/** Puts a stored body into a member's lane. A body that was only forwarded moves to the end when it is offered, as it does at its sender. */
+export function enterLane(s: SharedState, member: ReplicaId, bundle: SignedBundle, isOffered: boolean): void {
+  const reference = referenceOf(s.sha256, bundle);
+  const lane = s.bodies.lanes.get(member) ?? new Map<Hex, boolean>();
+  s.bodies.lanes.set(member, lane);
+  if (lane.get(reference) === true) return;
+  lane.delete(reference);
+  lane.set(reference, isOffered);
+  s.mayPropose = true;
 }
 
-export function dropDecided(s: SharedState, bundles: readonly SignedBundle[]): void {
-  if (s.bodies.kept.size > 0) for (const bundle of bundles) drop(s, referenceOf(s.sha256, bundle));
+export function leaveLanes({ bodies }: SharedState, reference: Hex): void {
+  for (const [member, lane] of bodies.lanes) if (lane.delete(reference) && lane.size === 0) bodies.lanes.delete(member);
 }
 
-/** [BODY-2] Once in T: drops the bodies that nobody has ordered, and takes lost offers out of the window. */
+/** Frees the shares of decided bodies. The bodies stay until a sweep, because a member that lacks one may still ask for it. */
+export function releaseDecided(s: SharedState, bundles: readonly SignedBundle[]): void {
+  for (const bundle of s.bodies.kept.size > 0 ? bundles : []) {
+    const reference = referenceOf(s.sha256, bundle);
+    leaveLanes(s, reference);
+    if (s.bodies.kept.has(reference)) keep(s, bundle);
+  }
+}
+
+/** [BODY-2] Twice in T: drops the bodies that nobody needs, and takes lost offers out of the window. */
 export function sweepBodies(s: SharedState): void {
   const { bodies, now } = s;
   const { viewTimeoutMs } = s.parameters;
-  if (now - bodies.sweptAt < viewTimeoutMs) return;
+  if (now - bodies.sweptAt < viewTimeoutMs / 2) return;
   bodies.sweptAt = now;
-  // Faulty peers can offer bodies to one backup alone, which then tells the primary.
-  expectHoldings(s, HOLDINGS_DUE_MAX / KEPT_TIMEOUTS);
-  for (const [reference, { bundle, offeredBy, at }] of bodies.kept) {
+  const exchanges = [...bodies.exchanges.values()];
+  for (const [reference, body] of bodies.kept) {
+    if (now - body.at < viewTimeoutMs / 2 || s.pool.has(body.bundle.digest)) continue;
     // A client could otherwise fill an honest peer's share with the rivals of decided bundles.
-    const isAwaited = offeredBy !== null && s.pool.chainStateProblem(bundle, s) === null;
-    const keptMs = isAwaited ? KEPT_TIMEOUTS * viewTimeoutMs : 0;
-    if (now - at > keptMs && !s.pool.has(bundle.digest)) drop(s, reference);
+    const isAwaited = body.offeredBy !== null && isPossible(s, body.bundle);
+    if (isAwaited && now - body.at <= KEPT_TIMEOUTS * viewTimeoutMs) continue;
+    bodies.kept.delete(reference);
+    count(s, body, -1);
+    leaveLanes(s, reference);
+    for (const { held } of exchanges) held.delete(reference);
   }
+  for (const exchange of exchanges)
+    exchange.unacknowledged = exchange.unacknowledged.filter(
+      ({ sentAt }) => now - sentAt <= KEPT_TIMEOUTS * viewTimeoutMs,
+    );
+  // [LINK-1] A long queue must not look like a loss, or the window would feed it. Under PBFT the answer to a probe clears a lost offer.
+  const lostMs = (isByzantine(s.chainState.document.protocol) ? KEPT_TIMEOUTS : 2) * viewTimeoutMs;
   for (const number of bodies.awaited.keys()) {
     const { sentAt = now, load = 0 } = s.uplink.flights.get(number) ?? {};
-    if (now - sentAt <= viewTimeoutMs + transferMs(load)) continue;
+    if (now - sentAt <= lostMs + transferMs(load)) continue;
     s.uplink.forget(number);
     bodies.awaited.delete(number);
   }
@@ -197,126 +252,134 @@ export function sweepBodies(s: SharedState): void {
 
 // ---- receiving ------------------------------------------------------------------------------------------------------
 
-/** [BODY-2] True if the sender fills less than `shares` times its share of the store. */
-export function hasShare(s: SharedState, sender: ReplicaId, shares = 1): boolean {
-  const share = s.bodies.exchanges.get(sender)?.share;
-  const most = shareMax(s);
-  return share === undefined || (share.bundles < shares * most.bundles && share.cost < shares * most.cost);
+/** True unless the bundle is ruled out. Its sender may be a few blocks ahead, so a bundle that is only too early here is possible. */
+export function isPossible(s: SharedState, bundle: SignedBundle): boolean {
+  const problem = s.pool.chainStateProblem(bundle, s);
+  return problem === null || problem === 'valid-until-too-far' || problem === 'sequence-gap';
 }
 
-/** True if the body is not here, and a block could still hold it. */
-export const isNewBody = (s: SharedState, bundle: SignedBundle): boolean =>
-  !s.bodies.kept.has(referenceOf(s.sha256, bundle)) && s.pool.chainStateProblem(bundle, s) === null;
+/** [BODY-3] Takes a peer's bundle: under PBFT into that peer's lane, and in crash-fault mode into the pool. */
+export function takeFrom(s: SharedState, peer: ReplicaId, bundle: SignedBundle, isOffered: boolean): void {
+  if (!hasShare(s, peer) || !isPossible(s, bundle)) return;
+  keep(s, bundle, peer);
+  if (isByzantine(s.chainState.document.protocol)) return enterLane(s, peer, bundle, isOffered);
+  if (isWithinShare(s, s.pool.usedBy(peer))) s.pool.admit(bundle, s, peer);
+  s.mayPropose = true;
+}
 
-/** [BODY-3] Stores the bodies, and tells the sender and the primary what is here. A replica that leads also pools the bundles. */
+/** [BODY-3] Stores the bodies, and tells the sender and the primary what is here. Everybody is told of an overdue body, at most once in 2 T. */
 export function onOffer(s: SharedState, offer: Offer, sender: ReplicaId, primary: ReplicaId | null): void {
   const exchange = exchangeWith(s, sender);
   exchange.seen = offer.number;
-  const leads = primary === null || primary === s.self;
-  if (leads) expectHoldings(s, weightOf(offer.references.length + offer.bundles.length));
-  for (const bundle of offer.bundles) if (isNewBody(s, bundle)) keep(s, bundle, sender);
-  // A backup needs only a sample of the overdue bundles: it offers each of them to all.
-  let takes = leads ? Number.POSITIVE_INFINITY : 0;
-  if (!leads && offer.isOverdue && s.now >= exchange.overdueAt) {
-    exchange.overdueAt = plus.millis(s.now, s.parameters.heartbeatMs);
-    takes = OVERDUE_TAKEN_MAX;
+  expectHoldings(s);
+  // [BODY-4] References cost their sender as little as the answer costs here, so the sender pays for that answer.
+  const named = exchange.namedAt - s.now > s.parameters.viewTimeoutMs ? [] : offer.references;
+  exchange.namedAt = Math.max(exchange.namedAt, s.now) + priceOf(s, 32 * named.length);
+  const known = named.flatMap((reference) => s.bodies.kept.get(reference)?.bundle ?? []);
+  for (const bundle of [...known, ...offer.bundles]) takeFrom(s, sender, bundle, true);
+  const all = [...named, ...offer.bundles.map((bundle) => referenceOf(s.sha256, bundle))];
+  const held = all.filter((reference) => s.bodies.kept.get(reference)?.at === s.now);
+  noteHeld(s, exchange, held);
+  const to = new Set([sender, held.length > 0 ? (primary ?? sender) : sender]);
+  for (const reference of offer.isOverdue ? held : []) {
+    const body = s.bodies.kept.get(reference)!; // it is held
+    if (body.announcedAt === null || s.now - body.announcedAt >= 2 * s.parameters.viewTimeoutMs) {
+      for (const peer of s.peers.keys()) to.add(peer);
+      body.announcedAt = s.now;
+    }
+    // [REQ-6] The other holders get the time to say so.
+    if (exchange.overdue.size === 0) exchange.adoptAt = Math.max(exchange.adoptAt, s.now + neededTripMs(s) + 1);
+    trim(exchange.overdue.add(reference));
   }
-  const held: Hex[] = [];
-  let isNews = takes > 0;
-  for (const reference of [...offer.references, ...offer.bundles.map((bundle) => referenceOf(s.sha256, bundle))]) {
-    const body = s.bodies.kept.get(reference);
-    if (body === undefined) continue;
-    if (sender === body.offeredBy || sender === primary) body.at = s.now;
-    held.push(reference);
-    isNews ||= body.toldIn !== s.pool.view;
-    body.toldIn = s.pool.view;
-    if (takes-- > 0) admitFrom(s, body.bundle, sender);
-    const pooled = s.pool.get(body.bundle.digest);
-    if (primary === s.self && (pooled === undefined || referenceOf(s.sha256, pooled) !== reference))
-      s.bodies.rivals.add(reference);
-  }
-  if (leads) noteHeld(exchange, held);
-  s.mayPropose = true;
-  const lacked = offer.references.filter((reference) => !s.bodies.kept.has(reference));
-  sayHolding(s, leads || primary === sender || !isNews ? [sender] : [sender, primary], {
+  to.delete(s.self);
+  sayHolding(s, [...to], {
     offeredBy: sender,
     held,
-    lacked,
+    lacked: named.filter((reference) => !s.bodies.kept.has(reference)),
   });
-}
-
-/** [BODY-10] Pools a peer's bundle, unless the peer has a whole share there. Otherwise bodies that nobody else holds could fill the pool. */
-export function admitFrom(s: SharedState, bundle: SignedBundle, peer: ReplicaId): void {
-  const [used, most] = [s.pool.usedBy(peer), shareMax(s)];
-  if (used.bundles < most.bundles && used.cost < most.cost) s.pool.admit(bundle, s, peer);
 }
 
 export function sayHolding(
   s: SharedState,
   to: readonly ReplicaId[],
-  { offeredBy, held = [], lacked = [], isFull = false }: Pick<Holding, 'offeredBy'> & Partial<Holding>,
+  fields: Pick<Holding, 'offeredBy' | 'held' | 'lacked'>,
 ): void {
-  const seen = offeredBy === s.self ? 0 : exchangeWith(s, offeredBy).seen;
-  s.out.say(to, { kind: 'holding', epoch: s.epoch, offeredBy, seen, held, lacked, isFull });
+  s.out.say(to, { kind: 'holding', epoch: s.epoch, seen: exchangeWith(s, fields.offeredBy).seen, ...fields });
 }
 
-const weightOf = (references: number): number => 1 + references / REFERENCES_PER_HOLDING;
-
-function expectHoldings(s: SharedState, weight: number): void {
-  for (const id of s.peers.keys()) {
-    const exchange = exchangeWith(s, id);
-    exchange.holdingsDue = Math.min(HOLDINGS_DUE_MAX, exchange.holdingsDue + weight);
+/** [SHARE-1] Each offer explains one holding of each peer. */
+function expectHoldings(s: SharedState): void {
+  for (const peer of s.peers.keys()) {
+    const exchange = exchangeWith(s, peer);
+    exchange.holdingsDue = Math.min(FORWARD_BUNDLES_MAX, exchange.holdingsDue + 1);
   }
 }
 
-/** [SHARE-7] True if the peer has sent no more holdings than the offers explain. */
-export const expectsHolding = (s: SharedState, sender: ReplicaId): boolean =>
-  (s.bodies.exchanges.get(sender)?.holdingsDue ?? 1) > 0;
-
-/** [BODY-4] Notes what the peer holds, and queues the bodies that it lacks, unless they are still on their way. */
+/** [BODY-4] Notes what the peer holds, and queues the bodies that it asks this replica for. */
 export function onHolding(s: SharedState, { offeredBy, seen, held, lacked }: Holding, sender: ReplicaId): void {
   const exchange = exchangeWith(s, sender);
-  exchange.holdingsDue = Math.max(-1, exchange.holdingsDue - weightOf(held.length + lacked.length));
-  noteHeld(exchange, held);
+  exchange.holdingsDue = Math.max(-FORWARD_BUNDLES_MAX, exchange.holdingsDue - 1);
+  noteHeld(s, exchange, held);
+  for (const reference of held) exchange.asked.delete(reference);
   for (const reference of lacked) exchange.held.delete(reference);
   s.mayPropose ||= held.length > 0;
   if (offeredBy !== s.self) return;
   acknowledge(s, exchange, seen);
-  for (const reference of lacked) {
-    const givenIn = s.bodies.kept.get(reference)?.givenIn;
-    // A connection keeps the order of its offers. So a peer that has seen a later offer will never get the earlier one.
-    if (givenIn !== undefined && seen >= (givenIn.get(sender) ?? 0) && exchange.asked.size < REMEMBERED_MAX)
-      exchange.asked.add(reference);
+  // A body that is on its way to the peer is not sent twice.
+  const sent = lacked.length === 0 ? [] : exchange.unacknowledged.flatMap(({ bundles }) => bundles);
+  const coming = new Set(sent.map((bundle) => referenceOf(s.sha256, bundle)));
+  for (const reference of lacked) if (!coming.has(reference)) exchange.asked.add(reference);
+  trim(exchange.asked);
+}
+
+function noteHeld({ now }: SharedState, { held }: BodyExchange, references: readonly Hex[]): void {
+  for (const reference of references) held.set(reference, now);
+  trim(held);
+}
+
+/** Forgets the oldest references if there are far more than the store can hold. */
+function trim(references: Set<Hex> | Map<Hex, Millis>): void {
+  for (const oldest of references.keys()) {
+    if (references.size <= 2 * STORE.bundles) break;
+    references.delete(oldest);
   }
 }
 
-function noteHeld({ held, asked }: BodyExchange, references: readonly Hex[]): void {
-  for (const reference of references) {
-    held.add(reference);
-    asked.delete(reference);
-  }
-  for (const oldest of held) {
-    if (held.size <= REMEMBERED_MAX) break;
-    held.delete(oldest);
-  }
-}
-
+/** [LINK-1] Notes that the peer has every offer up to `seen`. An offer leaves the window when all but f of its receivers have it. */
 function acknowledge(s: SharedState, exchange: BodyExchange, seen: number): void {
   const { awaited } = s.bodies;
-  for (const { number, bytes, isAnswer, sentAt } of exchange.unacknowledged.filter(({ number }) => number <= seen)) {
-    if (number === seen) exchange.delayMs = Math.max(s.now - sentAt, Math.floor(DELAY_MEMORY * exchange.delayMs));
-    exchange.bytes -= bytes;
+  const arrived = exchange.unacknowledged.filter(({ number }) => number <= seen);
+  exchange.unacknowledged = exchange.unacknowledged.slice(arrived.length);
+  for (const { number, sentAt } of arrived) {
+    if (number === seen) measure(s, exchange, s.now - sentAt);
     const missing = awaited.get(number) ?? 0;
-    if (missing > 1) {
-      awaited.set(number, missing - 1);
-      continue;
-    }
+    if (missing > 1) awaited.set(number, missing - 1);
+    if (missing !== 1) continue;
     awaited.delete(number);
-    // A single peer acknowledges an answer, and may choose the time. So an answer is not measured.
-    if (number === seen && !isAnswer) s.uplink.delivered(number, s.now);
+    if (number === seen) s.uplink.delivered(number, s.now, queueMs(s));
     else s.uplink.forget(number);
   }
-  exchange.unacknowledged = exchange.unacknowledged.filter(({ number }) => number > seen);
+}
+
+function measure(s: SharedState, exchange: BodyExchange, ms: number): void {
+  const { uplink } = s;
+  exchange.delays = [...exchange.delays, ms].slice(-3);
+  exchange.baseMs = Math.min(ms, exchange.baseMs);
+  if (uplink.isPathLonger && uplink.bytes <= 2 * uplink.bytesMax) exchange.baseMs += (ms - exchange.baseMs) / 4;
+  // [LINK-5] Answers to catch-up requests are outside the window, and can fill the uplink alone.
+  if (2 * uplink.bytes < uplink.bytesMax && queueMs(s) > QUEUE_MS + uplink.slackMs) s.forwarder.blockedAt = s.now;
+}
+
+/** [LINK-1] Returns the queue on the uplink, in ms. Each peer shows one, and f peers can make the (f+1)th shortest neither short nor long. */
+function queueMs(s: SharedState): number {
+  const measured = [...s.bodies.exchanges.values()].filter(({ delays }) => delays.length > 0);
+  const queues = measured
+    .map(
+      ({ delays, baseMs, unacknowledged }) =>
+        Math.max(delays.at(-1)!, s.now - (unacknowledged[0]?.sentAt ?? s.now)) - baseMs,
+    ) // it has a delay
+    .sort((a, b) => a - b);
+  return queues[s.quorums.oneHonest - 1] ?? 0;
 }
 
 // ---- sending --------------------------------------------------------------------------------------------------------
@@ -324,92 +387,101 @@ function acknowledge(s: SharedState, exchange: BodyExchange, seen: number): void
 export const bytesOf = (bundles: readonly SignedBundle[]): number =>
   bundles.reduce((sum, { payload }) => sum + payload.length, 0);
 
-/** [REQ-1] Returns the first bundles, as far as they fit into one message and into `bytesMax`. The first one always fits. */
-export function batchOf(bundles: Iterable<SignedBundle>, parameters: Parameters, bytesMax: number): SignedBundle[] {
-  const batch: SignedBundle[] = [];
-  let bytes = Math.min(bytesMax, MESSAGE_BYTES_MAX);
-  let transactions = blockTransactionsMax(parameters);
-  for (const bundle of bundles) {
-    bytes -= bundle.payload.length;
-    transactions -= bundle.transactions.length;
-    if (batch.length > 0 && (bytes < 0 || transactions < 0 || batch.length === FORWARD_BUNDLES_MAX)) break;
-    batch.push(bundle);
+/** [REQ-1] The bundles of one message or block. The first one always fits. */
+export class BundleBatch {
+  readonly bundles: SignedBundle[] = [];
+  #bytes: number;
+  #transactions: number;
+  readonly #bundlesMax: number;
+
+  constructor(parameters: Parameters, bytesMax: number, bundlesMax = FORWARD_BUNDLES_MAX) {
+    this.#bytes = Math.min(bytesMax, parameters.blockBytesMax);
+    this.#transactions = blockTransactionsMax(parameters);
+    this.#bundlesMax = bundlesMax;
   }
-  return batch;
+
+  fits({ payload, transactions }: SignedBundle): boolean {
+    const { length } = this.bundles;
+    return (
+      length === 0 ||
+      (length < this.#bundlesMax && payload.length <= this.#bytes && transactions.length <= this.#transactions)
+    );
+  }
+
+  /** Adds the bundle if it fits, and returns whether it did. */
+  add(bundle: SignedBundle): boolean {
+    if (!this.fits(bundle)) return false;
+    this.bundles.push(bundle);
+    this.#bytes -= bundle.payload.length;
+    this.#transactions -= bundle.transactions.length;
+    return true;
+  }
 }
 
-/** [LINK-2] True if another offer may leave. Two may always be in flight, so that the uplink works while an acknowledgement travels. */
-export function mayOffer({ uplink, bodies, now }: SharedState): boolean {
-  if (uplink.room > 0) return true;
-  // An offer that the thinnest link would have delivered does not count, because a faulty peer could withhold the acknowledgement.
-  const isOnItsWay = ({ sentAt = 0, load = 0 }) => now - sentAt <= (uplink.baseMs ?? 0) + transferMs(load);
-  return [...bodies.awaited.keys()].filter((number) => isOnItsWay(uplink.flights.get(number) ?? {})).length < 2;
-}
-
-/** [LINK-1] Returns the recent copies that slower peers have not acknowledged. A connection that has lost packets needs the queue to drain. */
-export function lateBytes({ bodies, now, parameters }: SharedState): number {
-  let sum = 0;
-  for (const { unacknowledged } of bodies.exchanges.values())
-    for (const { number, bytes, sentAt } of unacknowledged)
-      if (!bodies.awaited.has(number) && now - sentAt < 2 * parameters.viewTimeoutMs) sum += bytes;
-  return sum;
-}
-
-function isClogged(s: SharedState, { bytes }: BodyExchange): boolean {
+function isClogged(s: SharedState, { unacknowledged }: BodyExchange): boolean {
+  const bytes = unacknowledged.reduce((sum, { bundles }) => sum + bytesOf(bundles), 0);
   return bytes >= Math.max(UNACKNOWLEDGED_BYTES_MIN, (2 * s.uplink.bytesMax) / (s.members.length - 1));
 }
 
 /**
- * [BODY-5] Offers one batch. Each peer gets the bodies, unless it has been given all of them, or has stopped acknowledging. Such a peer
- * gets the references. `how` is 'answer' for bodies that the peer has asked for, and 'references' if nobody is to get bodies.
+ * [BODY-5] Sends one offer to the peers `to`, and returns its number. The peers in `withBodies` get the bodies, unless they have stopped
+ * acknowledging. The others get the references.
  */
 export function offer(
   s: SharedState,
-  batch: readonly SignedBundle[],
-  to: readonly ReplicaId[],
-  { how, isOverdue = false }: { readonly how: 'bodies' | 'answer' | 'references'; readonly isOverdue?: boolean },
-): void {
+  bundles: readonly SignedBundle[],
+  {
+    to,
+    withBodies = [],
+    isOverdue = false,
+  }: { to: readonly ReplicaId[]; withBodies?: readonly ReplicaId[]; isOverdue?: boolean },
+): number {
   const number = ++s.bodies.number;
-  const kept = batch.map((bundle) => keep(s, bundle));
-  const bytes = bytesOf(batch);
-  const isAnswer = how === 'answer';
-  const lacks = (peer: ReplicaId) =>
-    how === 'bodies' && kept.some(({ offeredBy, givenIn }) => offeredBy === null && !givenIn.has(peer));
-  const getBodies = to.filter((peer) => isAnswer || (lacks(peer) && !isClogged(s, exchangeWith(s, peer))));
-  const others = to.filter((peer) => !getBodies.includes(peer));
+  const served = withBodies.filter((peer) => !isClogged(s, exchangeWith(s, peer)));
+  const others = to.filter((peer) => !served.includes(peer));
   const common = { kind: 'offer', epoch: s.epoch, number, isOverdue } as const;
-  expectHoldings(s, weightOf(batch.length));
+  if (served.length > 0) s.out.say(served, { ...common, references: [], bundles });
   if (others.length > 0)
-    s.out.say(others, { ...common, references: batch.map((bundle) => referenceOf(s.sha256, bundle)), bundles: [] });
-  if (getBodies.length === 0) return;
-  s.out.say(getBodies, { ...common, references: [], bundles: batch });
-  for (const peer of getBodies) {
-    const exchange = exchangeWith(s, peer);
-    const aheadMs = Math.max(0, (exchange.unacknowledged.at(-1)?.dueAt ?? 0) - s.now);
-    const copies = getBodies.length;
-    const dueAt = s.now + Math.min(aheadMs, transferMs(exchange.bytes * copies)) + transferMs(bytes * copies);
-    exchange.unacknowledged.push({ number, bytes, isAnswer, sentAt: s.now, dueAt });
-    exchange.bytes += bytes;
-    for (const { givenIn } of kept) givenIn.set(peer, number);
-  }
-  const faulty = isByzantine(s.chainState.document.protocol) ? s.quorums.f : 0;
-  s.bodies.awaited.set(number, Math.max(1, Math.min(getBodies.length, s.members.length - 1 - faulty)));
-  s.uplink.sent(number, bytes * getBodies.length, s.now);
+    s.out.say(others, { ...common, references: bundles.map((bundle) => referenceOf(s.sha256, bundle)), bundles: [] });
+  for (const peer of to)
+    exchangeWith(s, peer).unacknowledged.push({ number, bundles: served.includes(peer) ? bundles : [], sentAt: s.now });
+  expectHoldings(s);
+  return number;
 }
 
-/** [BODY-4] Sends the bodies that peers have asked for. Each peer gets one answer at a time, so that asking cannot take the whole uplink. */
+/** Returns this replica's uplink in bytes per ms: what the send window has shown, and at least what the bounds of progress assume. */
+export const uplinkRate = ({ uplink }: SharedState): number => Math.max(THINNEST_BYTES_PER_MS, uplink.bytesPerMs);
+
+/** [BODY-4] Returns the price of an answer, in ms. The answers to f peers get a third of the uplink together. */
+const priceOf = (s: SharedState, bytes: number): number => (3 * s.quorums.f * bytes) / uplinkRate(s);
+
+const isStalled = (s: SharedState): boolean =>
+  s.chain.length > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs / 2;
+const awaitsAnswer = ({ unacknowledged, answered }: BodyExchange): boolean =>
+  unacknowledged.some(({ number }) => number === answered);
+
+/** [BODY-4] True while the chain may be waiting for an answer that this replica has sent lately. New bundles would only delay it. */
+export const isRepairing = (s: SharedState): boolean =>
+  isStalled(s) && [...s.bodies.exchanges.values()].some((each) => each.answerAt > s.now && awaitsAnswer(each));
+
+/** [BODY-4] Sends the bodies that peers have asked for, as soon as each peer has acknowledged the last ones, and paid for them. */
 export function answerRequests(s: SharedState): void {
+  // The chain may be waiting for the peer, so the peer then has credit for a block.
+  const creditMs = isStalled(s) ? priceOf(s, s.parameters.blockBytesMax) : 0;
   for (const [peer, exchange] of s.bodies.exchanges) {
-    const { asked, unacknowledged } = exchange;
-    if (asked.size === 0 || s.now < exchange.answerAt) continue;
-    if (unacknowledged.some(({ isAnswer }) => isAnswer) || isClogged(s, exchange)) continue;
-    for (const reference of asked) if (!s.bodies.kept.has(reference)) asked.delete(reference);
-    const waiting = [...asked].map((reference) => s.bodies.kept.get(reference)!.bundle); // the others were just deleted
-    const batch = batchOf(waiting, s.parameters, s.uplink.bytesMax / Math.max(1, s.quorums.f));
-    for (const bundle of batch) asked.delete(referenceOf(s.sha256, bundle));
-    // A second copy is needed only after a loss. So those get half of the peer's even part of the uplink.
-    const repeated = bytesOf(batch.filter((bundle) => keep(s, bundle).givenIn.has(peer)));
-    exchange.answerAt = plus.millis(s.now, Math.floor((2 * (s.members.length - 1) * repeated) / s.uplink.bytesPerMs));
-    if (batch.length > 0) offer(s, batch, [peer], { how: 'answer' });
+    if (exchange.asked.size === 0 || s.now + creditMs < exchange.answerAt || isClogged(s, exchange)) continue;
+    if (awaitsAnswer(exchange)) continue;
+    const batch = new BundleBatch(s.parameters, ((QUEUE_MS + roundTrips(s).quorumMs) * uplinkRate(s)) / s.quorums.f);
+    const accepted = new Map(
+      s.chain.flatMap(({ block }) => block.bundles).map((each) => [referenceOf(s.sha256, each), each]),
+    );
+    for (const reference of exchange.asked) {
+      const bundle = s.bodies.kept.get(reference)?.bundle ?? accepted.get(reference);
+      if (bundle !== undefined && !batch.add(bundle)) break;
+      exchange.asked.delete(reference);
+    }
+    // An empty answer has a price too, because finding nothing takes time.
+    exchange.answerAt = Math.max(exchange.answerAt, s.now) + priceOf(s, Math.max(1_024, bytesOf(batch.bundles)));
+    if (batch.bundles.length > 0) exchange.answered = offer(s, batch.bundles, { to: [peer], withBodies: [peer] });
   }
 }

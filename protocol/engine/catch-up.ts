@@ -76,7 +76,7 @@ interface Want {
   readonly hash: Hash;
   readonly holders: readonly ReplicaId[];
   readonly since: Millis;
-  /** [LINK-22] True if the block may come without a request. */
+  /** [LINK-21] True if the block may come without a request. */
   inTransit: boolean;
   turn: number;
   /** The last request for this block. */
@@ -156,7 +156,7 @@ export class CatchUp {
     return this.#announced || this.#transfer !== null;
   }
 
-  /** [PBFT-NV-4] Requests a block by its hash. `holders` are the replicas that voted for it. [LINK-22] A proposal may be `inTransit`. */
+  /** [PBFT-NV-4] Requests a block by its hash. `holders` are the replicas that voted for it. [LINK-21] A proposal may be `inTransit`. */
   want(host: CatchUpHost, height: Height, hash: Hash, holders: readonly ReplicaId[], inTransit = false): void {
     const key = toHex(hash) as Hex; // toHex of 32 bytes is what Hex means
     const known = this.#wants.get(key);
@@ -195,8 +195,8 @@ export class CatchUp {
     if (block.header.height > host.chainState.height) host.known.set(key, { block, stored: false });
   }
 
-  /** [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step. */
-  tick(host: CatchUpHost): void {
+  /** [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step. `awaitsBodies`: the next block lacks only bodies. */
+  tick(host: CatchUpHost, awaitsBodies = false): void {
     this.#askForWants(host);
     for (const peer of this.#blockRequests.expire(host.now, host.parameters.viewTimeoutMs)) this.#passOver(host, peer);
     if (this.#ranges.size > 0) this.#decideRanges(host);
@@ -213,9 +213,10 @@ export class CatchUp {
     }
     if (this.#behind === null || (this.#behind.at < height && !this.#announced))
       this.#behind = { since: host.now, at: height };
-    // [LINK-22] Votes usually arrive shortly after the status, and large blocks some time later, so wait for them.
+    // [LINK-21] Votes usually arrive shortly after the status, and large blocks some time later, so wait for them.
     const near = goal <= horizonAbove(height, host.parameters) && !this.#announced;
-    if (near && host.now - this.#behind.since < 2 * host.parameters.heartbeatMs + transitMs(host)) return;
+    const isSoon = host.now - this.#behind.since < 2 * host.parameters.heartbeatMs + transitMs(host);
+    if (near && (isSoon || awaitsBodies)) return;
     this.#ask(host, goal);
   }
 
@@ -525,7 +526,7 @@ export class CatchUp {
   }
 
   #askForWants(host: CatchUpHost): void {
-    // [LINK-22] Ranges will bring these blocks, or the lower ones that they need.
+    // [LINK-21] Ranges will bring these blocks, or the lower ones that they need.
     const isFetching = this.#ranges.size > 0 && honestClaim(host, 'height') > host.chainState.height;
     for (const [key, want] of this.#wants) {
       if (want.height <= host.chainState.height || want.holders.length === 0) {
@@ -616,7 +617,7 @@ function rotated(peers: readonly ReplicaId[], turn: number): ReplicaId[] {
 const serves = ({ peers }: CatchUpHost, peer: ReplicaId, height: number): boolean =>
   (peers.get(peer)?.status?.lowest ?? 0) <= height;
 
-/** [LINK-22] Returns how long the copies of a block like the last one take on the thinnest uplink, in ms. At most half a view timeout. */
+/** [LINK-21] Returns how long the copies of a block like the last one take on the thinnest uplink, in ms. At most half a view timeout. */
 const transitMs = ({ peers, chainState, parameters }: CatchUpHost): number =>
   Math.floor(Math.min(parameters.viewTimeoutMs / 2, transferMs(peers.size * chainState.head.header.payloadBytes)));
 

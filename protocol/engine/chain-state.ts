@@ -295,7 +295,7 @@ export class ChainState {
 
   #nextAfter(successor: Successor | null, { header, hash }: Block): EpochDocument | null {
     if (successor === null) return null;
-    return nextEpoch(this.#sha256, this.document, successor, { height: header.height, hash });
+    return nextEpoch(this.#sha256, this.document, successor, { header, hash });
   }
 
   /** [SES-1] [SES-2] [SES-5] Adds one bundle to `running`, or returns the rule that the bundle would break. */
@@ -346,7 +346,20 @@ export class ChainState {
   }
 
   /**
-   * [REQ-5] Builds a proposal on top of `chain` from the valid candidates, in order. So no client can make a primary propose an invalid
+   * [REQ-2] Returns a function that tries bundles for a block on top of `chain`, one after another. The function returns the rule that a
+   * bundle would break, or takes the bundle and returns null. The caller keeps the block within its limits of size.
+   */
+  draft(chain: readonly Extension[]): (bundle: SignedBundle) => BlockProblem | null {
+    const height = asHeight(this.height + chain.length + 1);
+    const running = new Execution();
+    return (bundle) => {
+      if (this.controlProblem(bundle, height) !== null) return 'block-control';
+      return this.#execute(chain, bundle, height, running);
+    };
+  }
+
+  /**
+   * [REQ-2] Builds a proposal on top of `chain` from the valid candidates, in order. So no client can make a primary propose an invalid
    * block. Returns null if no candidate is valid, except in crash-fault mode (CFT-V-3). [EPO-8] If some candidates would end the epoch, the
    * block holds only the first of them.
    */

@@ -47,10 +47,6 @@ export const validBlocksMax = (
   { validUntilHorizon }: Pick<Parameters, 'validUntilHorizon'>,
 ): number => Math.min(validUntilHorizon, FIRST_VALID_BLOCKS * Math.ceil(sequence / EARNING_BUNDLES));
 
-/** [SES-7] True if a block with these bundles may open no further session. */
-export const opensMost = (bundles: readonly Pick<Bundle, 'sequence'>[]): boolean =>
-  bundles.filter(({ sequence }) => sequence === 1).length >= BLOCK_OPENINGS_MAX;
-
 /** Returns the bucket that a new session tries first: hashed, so that a client's many sessions spread. */
 export function bucketOf(sha256: Sha256, bundle: Pick<Bundle, 'client' | 'session'>): number {
   return sha256(concat(bundle.client, new LayoutWriter(8).u64(bundle.session).done()))[0]!;

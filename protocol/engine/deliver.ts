@@ -7,14 +7,13 @@ import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
 import type { Millis } from '../base/types.ts';
 import type { Block, BlockHeader } from '../chain/block.ts';
-import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
+import type { Parameters } from '../chain/genesis.ts';
 import type { LogRecord } from '../chain/log-records.ts';
 import type { Admission, Decided, EpochEnd } from '../core.ts';
 import { encodeCertificate, encodeCheckpointCertificate, encodeCheckpointContent } from '../wire/codec.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import type { ChainState, Extension } from './chain-state.ts';
 import { type Checkpoints, checkpointOf, logTreeOf } from './checkpoints.ts';
-import { opensMost } from './client-sessions.ts';
 import { endsBetween } from './grants.ts';
 import type { Pool } from './pool.ts';
 
@@ -42,8 +41,8 @@ export function deliver(s: DeliveryHost, extension: Extension, certificate: Cert
   });
   if (isFrontierKept(s.chainState.height)) s.out.records.push(logTreeOf(s.chainState));
   s.out.deliver.push({ block, certificate });
-  s.out.admissions.push(...s.pool.settle(block.bundles, { now: s.now, hadRoom: hadRoom(s.parameters, block) }));
-  // [GRANT-7] If these bundles stayed until a new grant, they would look as if the primary had skipped them.
+  s.out.admissions.push(...s.pool.settle(block.bundles, s.now));
+  // [GRANT-7] The clients of these bundles learn at once that they have no grant.
   if (endsGrant || extension.grants !== null) s.out.admissions.push(...s.pool.sweep(s.chainState, s.chain));
 }
 
@@ -76,17 +75,6 @@ export function endEpoch(
     waiting: [...s.pool.waiting()],
     ...(endsQuarantine && { endsQuarantine }),
   };
-}
-
-/** True if the block had room for one more bundle of the largest allowed size. */
-export function hadRoom(parameters: Parameters, { header, bundles }: Block): boolean {
-  const { blockBundlesMax, blockBytesMax, bundleBytesMax, bundleTransactionsMax } = parameters;
-  return (
-    !opensMost(bundles) &&
-    header.bundleCount < blockBundlesMax &&
-    header.payloadBytes + bundleBytesMax <= blockBytesMax &&
-    header.transactionCount + bundleTransactionsMax <= blockTransactionsMax(parameters)
-  );
 }
 
 /** The state at a stable checkpoint, every chunk proved against its digest. */

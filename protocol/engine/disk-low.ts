@@ -11,6 +11,7 @@ interface DiskHost {
   readonly peers: ReadonlyMap<ReplicaId, { readonly connected: boolean; readonly status: Status | null }>;
   readonly quorums: { readonly f: number };
   readonly pool: Pool;
+  readonly forwarder: { to: ReplicaId | null };
   mayPropose: boolean;
 }
 
@@ -19,7 +20,7 @@ export function heedDisks(s: DiskHost): void {
   if (s.pool.controlOnly === lowDisks(s).length > s.quorums.f) return;
   s.pool.controlOnly = !s.pool.controlOnly;
   // Forward the bundles that were held back again.
-  s.pool.beginView();
+  s.forwarder.to = null;
   s.mayPropose = true;
 }
 

@@ -1,334 +1,485 @@
-// Brings pooled bundles to the proposer, as fast as the uplink allows (REQ-1, LINK-2 to LINK-4), for every protocol that has one proposer
-// at a time. A bundle is forwarded if it fits into the send window. Otherwise it is offered (bodies.ts), and under PBFT to all members.
+// Brings a member's pooled bundles to the proposer, and times them (REQ-1, REQ-2, REQ-5, REQ-6, LINK-2). Every protocol that has one
+// proposer at a time uses this file. The clock and the adoption matter only under PBFT.
+//
+//   pool ──▶ waiting ──▶ forwarded to the primary ──(not proposed in time)──┐
+//               │                                                           ▼
+//               └──(the primary or the window has no room)──────────▶ offered to all ──(still not proposed)──▶ overdue
+//
+// A forward is the short way: the primary passes the body on with its proposal. An offer uses this member's own uplink instead. The choice
+// is this member's alone, and depends only on what became of its own bundles.
+//
+// The bundles that have left and are undecided are this member's *lane*. The primary keeps the same lane, and takes from it in order. So
+// one clock is enough: that of the first bundle that could be ordered. Only the member itself knows that it has sent the bundle to
+// everybody, so only the member times it. A member that is left out cannot depose the primary alone. It calls its bundles overdue, and the
+// others *adopt* them: each sends them to the members that lack them, and then times them in its own lane.
 
+import { toHex } from '../../crypto/bytes.ts';
 import { isByzantine } from '../base/modes.ts';
 import { QUEUE_MS, transferMs } from '../base/send-window.ts';
-import { asMillis, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
+import { asMillis, type Height, type Hex, hexOf, type Millis, type ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
+import { blockTransactionsMax } from '../chain/genesis.ts';
 import type { UplinkLoad } from '../explanation.ts';
 import { FORWARD_BUNDLES_MAX } from '../wire/limits.ts';
 import {
   answerRequests,
-  type BodyExchange,
-  batchOf,
+  BundleBatch,
   bytesOf,
   connectedPeers,
+  enterLane,
   exchangeWith,
+  holds,
+  isRepairing,
+  isWithinShare,
   keep,
-  lateBytes,
-  mayOffer,
+  livePeers,
+  neededTripMs,
   offer,
   referenceOf,
-  shareMax,
+  releaseDecided,
   sweepBodies,
+  uplinkRate,
 } from './bodies.ts';
-import type { PooledBundle } from './pool.ts';
+import { BLOCK_OPENINGS_MAX } from './client-sessions.ts';
+import { isSelfAuthorised } from './grants.ts';
 import { costOf } from './pool-limits.ts';
 import type { SharedState } from './state.ts';
 
 /** An offer costs about a kilobyte for each peer in headers and acknowledgements. So a smaller batch waits briefly for more. */
 const WORTHWHILE_BYTES = 8 << 10;
-/** The pause between offers of one bundle doubles this many times. */
-const DOUBLINGS_MAX = 3;
-/** The wait for a slow holder grows with the bytes that it has not acknowledged, up to this many. */
-const AWAITED_BYTES_MAX = 2 << 20;
+/** After a forward was late, or the window was full, all bundles are offered for this many T. */
+const OFFERING_TIMEOUTS = 16;
+/** The most references that are offered again in one heartbeat. */
+const REPEATED_MAX = 32;
+/** However small a bundle is, it counts as at least this share of a block. Its signature costs more than its bytes. */
+const BLOCK_SHARE_MIN = 1 / 128;
 
-/** A message and its acknowledgement wait for several turns of busy event loops. */
-const SLACK_TURNS = 4;
-const SLACK_MS_MAX = 400;
-
-/** Copies that fill no more than this part of the window leave together, even if it is nearly full. */
-const COPIES_SHARE = 3 / 4;
-
-/** A bundle that has left this replica, and that is not yet proposed. */
+/** A bundle in this member's lane. */
 interface SentBundle {
   readonly bundle: SignedBundle;
-  /** The key in the send window, if the bundle was forwarded and not offered. */
-  readonly flight: number | null;
-  /** When the bundle is offered again, and how often it was. */
-  dueAt: Millis;
-  repeats: number;
-  /** [REQ-6] When a quorum first held the bundle. 'counted' once the bundle counts against the primary. */
-  heldAt: Millis | 'counted' | null;
+  /** The key in the send window. */
+  readonly flight: number;
+  readonly isOffered: boolean;
+  readonly sentAt: Millis;
+  /** True if the lane held an earlier bundle when this one left. */
+  readonly isQueued: boolean;
+  /** When the bundle's clock starts: when it left, or when a quorum has acknowledged its offer, or when it was last stuck. */
+  at: number;
+  /** The height at which the bundle is proposed in this view. Null if it is not. */
+  height: Height | null;
+  /** True if no block could hold the bundle at the last heartbeat, even behind those before it. */
+  isStuck: boolean;
+  /** True if the bundle is offered, and a live backup had not acknowledged it at the last heartbeat. */
+  isLacked: boolean;
+  /** When the reference was last offered again. Null if it never was. */
+  repeatedAt: Millis | null;
 }
 
 export class Forwarder {
-  /** The proposer, and `Pool.view`, to which the rest refers. */
+  /** The proposer to which the lane was sent. Null makes the lane go out again. */
   to: ReplicaId | null = null;
-  view = 0;
-  /** False while there is nobody to send to. Bundles are then not queued. */
-  isActive = false;
-  /** Unsent bundles, by the replica that they came from. Those behind a gap in their session have their own queue. The queues take turns. */
-  waiting = new Map<ReplicaId | 'early', SignedBundle[]>();
+  /** Unsent bundles by digest, oldest first. The same digests by client, in the order of the clients' turns. */
+  waiting = new Map<Hex, SignedBundle>();
+  clients = new Map<string, Hex[]>();
+  isOldestsTurn = true;
   waitingBytes = 0;
-  /** By reference, and their memory use. */
-  sent = new Map<Hex, SentBundle>();
-  sentCost = 0;
-  /** [LINK-2] A batch whose copies do not all fit into the window, and the peers that are still to get it. */
-  spreading: { readonly batch: SignedBundle[]; to: ReplicaId[]; readonly isOverdue: boolean } | null = null;
-  /** [LINK-5] Until then, the primary's uplink counts as full. */
-  fullUntil = asMillis(0);
-  /** When a bundle last had to wait for room, and when the last offer left. */
+  /** Bundles that leave before all others: signed changes, grants, and those that have left once already. */
+  urgent: SignedBundle[] = [];
+  /** By reference, in the order of sending. */
+  lane = new Map<Hex, SentBundle>();
+  /** The lane's use of a peer's store, and the blocks that its bundles fill, without the stuck ones. */
+  used = { bundles: 0, cost: 0 };
+  blocks = 0;
+  /** [REQ-5] The time up to which the primary has served the lane. */
+  servedUntil = 0;
+  /** [PACE-2] When the last bundle was decided, if that was late. */
+  lateAt: Millis | null = null;
+  offersUntil = 0;
+  /** When a bundle last had to wait for room, when the last offer left, and when the lane is checked next. */
   blockedAt: Millis | null = null;
   offeredAt = asMillis(0);
-  checkedAt = asMillis(0);
-  /** [LINK-7] How late this replica's event loop usually is. */
+  checkAt = 0;
+  /** [REQ-2] The others' height at some time, and the latest such time whose blocks are all decided here. */
+  others = { height: 0, at: 0 };
+  knownUntil = 0;
+  /** [LINK-4] How late this replica's event loop usually is. */
   lagMs = 0;
 }
 
-/**
- * [REQ-1] Sends new bundles, answers requests for bodies, and offers overdue bundles again. `primary` is null if this replica sends no
- * bundles now. It is this replica itself for a primary whose uplink is full.
- */
-export function handOn(s: SharedState, primary: ReplicaId | null, timeoutMs: number): void {
+/** A message and its acknowledgement wait for several turns of busy event loops. Returns that time, in ms. */
+export const busyMs = ({ forwarder }: SharedState): number => 4 * forwarder.lagMs;
+
+/** [REQ-1] Sends new bundles, answers requests for bodies, and repeats late bundles. `primary` is null if no bundles can leave now. */
+export function handOn(s: SharedState, primary: ReplicaId | null, allowedMs: number, mayAdopt = false): void {
   const { forwarder } = s;
-  const fresh = s.pool.takeFresh();
-  for (const { bundle } of fresh) keep(s, bundle);
   sweepBodies(s);
-  // [LINK-7] If the link is known to be the limit, a longer queue would only lose packets.
-  s.uplink.slackMs = Math.min(SLACK_MS_MAX, forwarder.lagMs * (s.now < forwarder.fullUntil ? 1 : SLACK_TURNS));
-  s.uplink.lateBytes = lateBytes(s);
+  s.uplink.slackMs = Math.min(s.parameters.viewTimeoutMs, isBlocked(s) ? forwarder.lagMs : busyMs(s));
   answerRequests(s);
-  const isNewView = primary !== null && (primary !== forwarder.to || s.pool.view !== forwarder.view);
-  if (isNewView) {
-    for (const reference of forwarder.sent.keys()) forget(s, reference);
-    // A new primary may hold a body, but has not pooled it.
-    if (primary !== s.self) exchangeWith(s, primary).held.clear();
-    Object.assign(forwarder, { to: primary, view: s.pool.view });
-  }
-  const isResumed = isNewView || !forwarder.isActive;
-  if (forwarder.isActive && (isNewView || primary === null))
-    Object.assign(forwarder, { waiting: new Map(), waitingBytes: 0, spreading: null });
-  forwarder.isActive = primary !== null;
-  if (primary !== null) for (const each of isResumed ? s.pool.unproposed() : fresh) enqueue(s, each, timeoutMs);
-  if (s.now >= forwarder.checkedAt) checkSent(s, primary, timeoutMs);
-  if (primary !== null) sendWaiting(s, primary, timeoutMs);
+  const fresh = s.pool.takeFresh();
+  const isNew = primary !== forwarder.to;
+  if (isNew) sendAgain(s, primary);
+  if (primary === null) return;
+  for (const bundle of isNew ? s.pool.waiting() : fresh) enqueue(s, bundle);
+  if (s.now >= forwarder.checkAt) checkLane(s, allowedMs);
+  if (mayAdopt) for (const peer of s.peers.keys()) adoptFrom(s, peer);
+  if (forwarder.lane.size === 0 || !isRepairing(s)) sendWaiting(s, primary);
 }
 
-function enqueue(s: SharedState, entry: PooledBundle, timeoutMs: number): void {
+const audienceOf = (s: SharedState): ReplicaId[] =>
+  connectedPeers(s).filter((peer) => isByzantine(s.chainState.document.protocol) || peer === s.forwarder.to);
+
+/** [PBFT-NV-6] Begins again with another proposer. The offered bodies are with all members, so their references are enough. */
+function sendAgain(s: SharedState, primary: ReplicaId | null): void {
   const { forwarder } = s;
-  const { bundle } = entry;
-  const source = entry.source ?? s.self;
-  const sent = forwarder.sent.get(referenceOf(s.sha256, bundle));
-  // [LINK-41] The primary may have refused the bundle before.
-  if (sent !== undefined) return void Object.assign(sent, { dueAt: s.now, heldAt: null });
-  // A peer is offering this bundle to all. The primary steps in only if that fails.
-  if (forwarder.to === s.self && source !== s.self)
-    return noteSent(s, bundle, null, timeoutMs + transferMs(bundle.payload.length * (s.members.length - 1)));
-  queueOf(s, entry.isEarly ? 'early' : source).push(bundle);
-  forwarder.waitingBytes += bundle.payload.length;
+  const isShared = primary !== null && isByzantine(s.chainState.document.protocol);
+  const offered = [...forwarder.lane.values()].filter(({ isOffered }) => isOffered && isShared);
+  for (const reference of forwarder.lane.keys()) forget(s, reference);
+  Object.assign(forwarder, {
+    to: primary,
+    waiting: new Map(),
+    clients: new Map(),
+    waitingBytes: 0,
+    urgent: [],
+    lateAt: null,
+  });
+  for (const part of inParts(offered)) sendOffer(s, part, []);
 }
 
-function queueOf({ forwarder }: SharedState, source: ReplicaId | 'early'): SignedBundle[] {
-  const queue = forwarder.waiting.get(source) ?? [];
-  forwarder.waiting.set(source, queue);
-  return queue;
+/** Returns the bundles in parts whose references fit into one offer. */
+function inParts(sent: readonly SentBundle[]): SignedBundle[][] {
+  return Array.from({ length: Math.ceil(sent.length / FORWARD_BUNDLES_MAX) }, (_, i) =>
+    sent.slice(i * FORWARD_BUNDLES_MAX, (i + 1) * FORWARD_BUNDLES_MAX).map(({ bundle }) => bundle),
+  );
 }
 
-const audienceOf = (s: SharedState, primary: ReplicaId): readonly ReplicaId[] =>
-  isByzantine(s.chainState.document.protocol) ? connectedPeers(s) : [primary];
+/** [PBFT-HB-2] Tells a peer that has just connected which bodies it should have. */
+export function offerLaneTo(s: SharedState, peer: ReplicaId): void {
+  const offered = [...s.forwarder.lane.values()].filter(({ isOffered }) => isOffered);
+  if (audienceOf(s).includes(peer)) for (const part of inParts(offered)) offer(s, part, { to: [peer] });
+}
 
-/** [LINK-2] */
-function sendWaiting(s: SharedState, primary: ReplicaId, timeoutMs: number): void {
-  const { forwarder, uplink, pool } = s;
-  if (!spreadCopies(s, timeoutMs)) return;
-  // A source that has been served moves to the end of the map, and so comes again in this loop.
-  for (const [source, queue] of forwarder.waiting) {
-    // Early bundles may never be ordered, so they must leave room for the others.
-    if (source === 'early' && !hasShareLeft(s, 1 / 4)) continue;
-    const first = queue[0]!; // no queue is empty
-    const fits = first.payload.length <= uplink.room;
-    const spread = spreadOf(s, first, primary);
-    const isFull = s.now < forwarder.fullUntil;
-    const isForward = fits && !isFull && spread === 'unsent';
-    const to = isForward ? [primary] : audienceOf(s, primary);
-    if (!(isForward || mayOffer(s)) || to.length === 0 || !hasShareLeft(s, 1 / 2)) {
+// ---- from the pool into the lane ------------------------------------------------------------------------------------
+
+function enqueue(s: SharedState, bundle: SignedBundle): void {
+  const { lane, waiting, clients, urgent } = s.forwarder;
+  const [digest, client] = [hexOf(bundle.digest), toHex(bundle.client)];
+  const sent = lane.get(referenceOf(s.sha256, bundle));
+  // [LINK-40] The gap before the bundle has closed, and a leader's pool may have refused the bundle until now.
+  if (sent !== undefined) sent.repeatedAt = null;
+  if (sent !== undefined || waiting.has(digest)) return;
+  if (isSelfAuthorised(bundle) && bundle.sequence === 1) return void urgent.push(bundle);
+  waiting.set(digest, bundle);
+  s.forwarder.waitingBytes += bundle.payload.length;
+  if (clients.get(client)?.push(digest) === undefined) clients.set(client, [digest]);
+}
+
+/** [REQ-4] Returns the next bundle to leave. The oldest bundle and the clients in turn alternate, so that neither can starve the other. */
+function peek({ urgent, waiting, clients, isOldestsTurn }: Forwarder): SignedBundle | undefined {
+  if (urgent.length > 0 || waiting.size === 0) return urgent[0];
+  return isOldestsTurn ? waiting.values().next().value : waiting.get(clients.values().next().value![0]!); // a bundle waits
+}
+
+/** Takes the bundle that `peek` has returned. It is the first one of its client. */
+function take(forwarder: Forwarder, bundle: SignedBundle): void {
+  if (forwarder.urgent.shift() !== undefined) return;
+  const client = toHex(bundle.client);
+  const rest = forwarder.clients.get(client)!; // the bundle waits
+  forwarder.waiting.delete(rest.shift()!); // as above
+  forwarder.waitingBytes -= bundle.payload.length;
+  forwarder.isOldestsTurn = !forwarder.isOldestsTurn;
+  forwarder.clients.delete(client);
+  if (rest.length > 0) forwarder.clients.set(client, rest);
+}
+
+/** [LINK-2] Sends waiting bundles, as far as the lane and the send window have room. */
+function sendWaiting(s: SharedState, primary: ReplicaId): void {
+  const { forwarder, uplink, pool, parameters } = s;
+  const copies = isByzantine(s.chainState.document.protocol) ? s.members.length - 1 : 1;
+  // [REQ-5] The lanes of all members together hold about four windows, so that the primary can serve a whole lane in bounded time.
+  const blocksMax = Math.max(2, parameters.window * Math.min(1, 4 / s.members.length));
+  const hasRoom = () =>
+    forwarder.urgent.length > 0
+      ? isWithinShare(s, forwarder.used, 3 / 4)
+      : forwarder.blocks < blocksMax && isWithinShare(s, forwarder.used, 1 / 2);
+  for (let first = peek(forwarder); first !== undefined && hasRoom(); first = peek(forwarder)) {
+    const { length } = first.payload;
+    const isForward = s.now >= forwarder.offersUntil && length <= uplink.room && length * copies <= uplink.bytesMax;
+    if (!isForward && !mayOffer(s)) {
       forwarder.blockedAt = s.now;
+      if (copies > 1) keepOffering(s);
       return;
     }
     const isSoon = s.bodies.awaited.size > 0 && s.now - forwarder.offeredAt < QUEUE_MS / 2;
-    if (!isForward && isSoon && forwarder.waitingBytes < WORTHWHILE_BYTES) return;
-    const taken = batchOf(queue, s.parameters, isForward ? uplink.room : bundleBytesFor(s, to.length));
-    const other = taken.findIndex((bundle) => spreadOf(s, bundle, primary) !== spread);
-    if (other > 0) taken.length = other;
-    queue.splice(0, taken.length);
-    forwarder.waitingBytes -= bytesOf(taken);
-    forwarder.waiting.delete(source);
-    if (queue.length > 0) forwarder.waiting.set(source, queue);
-    const batch = taken.filter(
-      (bundle) => pool.isUnproposed(bundle.digest) && !forwarder.sent.has(referenceOf(s.sha256, bundle)),
+    if (!isForward && isSoon && forwarder.urgent.length === 0 && forwarder.waitingBytes < WORTHWHILE_BYTES) return;
+    const batch = new BundleBatch(
+      parameters,
+      isForward ? Math.min(uplink.room, uplink.bytesMax / copies) : bundleBytesFor(s, copies),
     );
-    if (batch.length === 0) continue;
-    // The primary comes last, so that it proposes nothing that a backup has not been sent.
-    const peers = [...to.filter((peer) => peer !== primary), ...to.filter((peer) => peer === primary)];
-    if (isForward) forward(s, batch, primary, timeoutMs / 2);
-    else forwarder.spreading = { batch, to: peers, isOverdue: spread === 'forwarded' && !isFull };
-    if (!spreadCopies(s, timeoutMs)) return;
+    const flight = s.bodies.number + 1;
+    for (let next = peek(forwarder); next !== undefined && hasRoom() && batch.fits(next); next = peek(forwarder)) {
+      take(forwarder, next);
+      // [LINK-40] Early bundles may never be ordered, so they must leave room for the others. The pool reports them again.
+      const mustWait = pool.isEarly(next.digest) && !isWithinShare(s, forwarder.used, 1 / 4);
+      if (pool.has(next.digest) && !mustWait && batch.add(next)) noteSent(s, next, flight, !isForward);
+    }
+    if (batch.bundles.length === 0) continue;
+    if (isForward) sendForward(s, batch.bundles, primary);
+    else sendOffer(s, batch.bundles, audienceOf(s));
   }
 }
 
-/** Returns how far the body has come. A batch holds bundles that are alike in this, so that no peer gets a body twice. */
-function spreadOf(s: SharedState, bundle: SignedBundle, primary: ReplicaId): 'unsent' | 'forwarded' | 'offered' {
-  const body = s.bodies.kept.get(referenceOf(s.sha256, bundle));
-  if (body === undefined) return 'unsent';
-  if (body.offeredBy !== null || body.givenIn.size > 1) return 'offered';
-  return body.givenIn.has(primary) ? 'forwarded' : 'unsent';
+function keepOffering({ forwarder, now, parameters }: SharedState): void {
+  forwarder.offersUntil = now + OFFERING_TIMEOUTS * parameters.viewTimeoutMs;
 }
 
-/** [BODY-2] An honest replica uses half of its share of a peer's store, because that peer may decide later. */
-function hasShareLeft(s: SharedState, part: number): boolean {
-  const { bundles, cost } = shareMax(s);
-  return s.forwarder.sent.size < bundles * part && s.forwarder.sentCost < cost * part;
-}
+/** [LINK-2] True if another offer may leave. Two may always be in flight, so that the uplink works while an acknowledgement travels. */
+const mayOffer = ({ uplink, bodies }: SharedState): boolean => uplink.room > 0 || bodies.awaited.size < 2;
 
 const bundleBytesFor = (s: SharedState, copies: number): number =>
   Math.max(WORTHWHILE_BYTES, Math.floor((s.uplink.bytesPerMs * QUEUE_MS) / 2 / copies));
 
-/** A forward gets no acknowledgement. Its bundles leave the window when they are proposed, or when they are overdue. */
-function forward(s: SharedState, bundles: readonly SignedBundle[], primary: ReplicaId, pauseMs: number): void {
+/** A forward gets no acknowledgement. It leaves the window when one of its bundles is proposed, or is late. */
+function sendForward(s: SharedState, bundles: readonly SignedBundle[], primary: ReplicaId): void {
+  const flight = ++s.bodies.number;
+  if (primary === s.self) return;
   s.out.say(primary, { kind: 'forward', bundles });
-  for (const bundle of bundles) {
-    const flight = ++s.bodies.number;
-    s.uplink.sent(flight, bundle.payload.length, s.now);
-    keep(s, bundle).givenIn.set(primary, flight);
-    noteSent(s, bundle, flight, pauseMs);
-    s.pool.markOwed(bundle, s.now);
-  }
+  s.uplink.sent(flight, bytesOf(bundles), s.now);
 }
 
-/** [LINK-2] Sends the copies of an offer, and returns false while some must wait. Many large copies at once would overflow the link's queue. */
-function spreadCopies(s: SharedState, timeoutMs: number): boolean {
-  const { forwarder, uplink } = s;
-  if (forwarder.spreading === null) return true;
-  const { batch, to, isOverdue } = forwarder.spreading;
-  const bytes = bytesOf(batch);
-  while (to.length > 0 && mayOffer(s)) {
-    const copies = Math.max(1, Math.floor(Math.max(uplink.room, uplink.bytesMax * COPIES_SHARE) / bytes));
-    const peers = to.splice(0, copies).filter((peer) => s.peers.get(peer)?.connected === true);
-    offer(s, batch, peers, { how: 'bodies', isOverdue });
-    forwarder.offeredAt = s.now;
-  }
-  if (to.length > 0) {
-    forwarder.blockedAt = s.now;
-    return false;
-  }
-  forwarder.spreading = null;
-  for (const bundle of batch) {
-    noteSent(s, bundle, null, timeoutMs + transferMs(uplink.bytes));
-    s.pool.markOffered(bundle, s.now);
-  }
-  return true;
+/** Offers the bundles to all, and puts them at the end of the lane. Only the peers in `withBodies` get the bodies. */
+function sendOffer(s: SharedState, bundles: readonly SignedBundle[], withBodies: readonly ReplicaId[]): void {
+  const to = audienceOf(s);
+  const flight = offer(s, bundles, { to, withBodies });
+  s.bodies.awaited.set(flight, Math.max(1, Math.min(to.length, s.quorums.quorum - 1)));
+  // The acknowledgement of a reference shows nothing about the uplink.
+  s.uplink.sent(flight, withBodies.length < to.length ? 0 : bytesOf(bundles) * to.length, s.now);
+  s.forwarder.offeredAt = s.now;
+  for (const bundle of bundles) noteSent(s, bundle, flight, true);
 }
 
-function noteSent(s: SharedState, bundle: SignedBundle, flight: number | null, pauseMs: number): void {
+function noteSent(s: SharedState, bundle: SignedBundle, flight: number, isOffered: boolean): void {
+  const { forwarder } = s;
   const reference = referenceOf(s.sha256, bundle);
+  if (forwarder.lane.get(reference)?.flight === flight) return;
   forget(s, reference);
-  s.forwarder.sent.set(reference, {
+  const isStuck = s.pool.isEarly(bundle.digest);
+  forwarder.lane.set(reference, {
     bundle,
     flight,
-    dueAt: plus.millis(s.now, Math.ceil(pauseMs)),
-    repeats: 0,
-    heldAt: null,
+    isOffered,
+    sentAt: s.now,
+    isQueued: forwarder.lane.size > 0,
+    at: s.now,
+    height: null,
+    isStuck,
+    isLacked: false,
+    repeatedAt: null,
   });
-  s.forwarder.sentCost += costOf(bundle);
+  forwarder.used.bundles += 1;
+  forwarder.used.cost += costOf(bundle);
+  if (!isStuck) forwarder.blocks += blockShareOf(s, bundle);
+  keep(s, bundle);
+  if (forwarder.to === s.self) enterLane(s, s.self, bundle, isOffered);
 }
 
-function forget({ forwarder, uplink }: SharedState, reference: Hex): void {
-  const sent = forwarder.sent.get(reference);
-  if (sent === undefined) return;
-  forwarder.sent.delete(reference);
-  forwarder.sentCost -= costOf(sent.bundle);
-  if (sent.flight !== null) uplink.forget(sent.flight);
-}
-
-/** Notes that these bundles are in a block. */
-export function noteArrived(s: SharedState, bundles: readonly SignedBundle[]): void {
-  if (s.forwarder.sent.size > 0) for (const bundle of bundles) forget(s, referenceOf(s.sha256, bundle));
-}
-
-/** [LINK-3] At each heartbeat: offers again what the primary has not proposed. Only a peer that was never given a body gets it unasked. */
-function checkSent(s: SharedState, primary: ReplicaId | null, timeoutMs: number): void {
+function forget(s: SharedState, reference: Hex): void {
   const { forwarder } = s;
-  forwarder.checkedAt = plus.millis(s.now, s.parameters.heartbeatMs);
-  for (const [reference, { bundle }] of forwarder.sent) if (!s.pool.isUnproposed(bundle.digest)) forget(s, reference);
-  if (primary === null) return;
-  dropUnwaited(s);
-  countHeld(s, forwarder.sent.keys(), timeoutMs);
-  const isFull = s.now < forwarder.fullUntil;
-  const due = [...forwarder.sent.values()].filter(({ dueAt, flight }) => s.now >= dueAt || (isFull && flight !== null));
-  const to = audienceOf(s, primary);
-  const forwarded = due.filter(({ flight }) => flight !== null).map(({ bundle }) => bundle);
-  for (const bundle of forwarded) {
-    forget(s, referenceOf(s.sha256, bundle));
-    s.pool.markOffered(bundle, s.now);
-  }
-  if (forwarded.length > 0) forwarder.waiting.set(s.self, [...forwarded, ...queueOf(s, s.self)]);
-  forwarder.waitingBytes += bytesOf(forwarded);
-  const offered = due.filter(({ flight }) => flight === null).slice(0, FORWARD_BUNDLES_MAX);
-  for (const sent of offered) postpone(s, sent, timeoutMs);
-  const bundles = offered.map(({ bundle }) => bundle);
-  const isOverdue = offered.some(({ heldAt }) => heldAt === 'counted');
-  if (bundles.length > 0) offer(s, bundles, to, { how: 'references', isOverdue });
+  const sent = forwarder.lane.get(reference);
+  if (sent === undefined) return;
+  forwarder.lane.delete(reference);
+  forwarder.used.bundles -= 1;
+  forwarder.used.cost -= costOf(sent.bundle);
+  if (!sent.isStuck) forwarder.blocks -= blockShareOf(s, sent.bundle);
+  if (!sent.isOffered) s.uplink.forget(sent.flight);
 }
 
-/** Takes the bundles that were proposed or dropped meanwhile out of the queues. A blocked queue would otherwise outgrow the pool. */
-function dropUnwaited({ forwarder, pool }: SharedState): void {
-  for (const [source, queue] of forwarder.waiting) {
-    const rest = queue.filter(({ digest }) => pool.isUnproposed(digest));
-    forwarder.waitingBytes -= bytesOf(queue) - bytesOf(rest);
-    if (rest.length > 0) forwarder.waiting.set(source, rest);
-    else forwarder.waiting.delete(source);
+/** Notes that the bundles with these references are proposed at this height. */
+export function noteProposed(s: SharedState, references: readonly Hex[], height: Height): void {
+  for (const reference of references) {
+    const sent = s.forwarder.lane.get(reference);
+    if (sent === undefined) continue;
+    sent.height = height;
+    if (!sent.isOffered) s.uplink.forget(sent.flight);
   }
 }
 
-function postpone(s: SharedState, sent: SentBundle, timeoutMs: number): void {
-  sent.dueAt = plus.millis(s.now, Math.ceil((timeoutMs / 2) * 2 ** Math.min(sent.repeats++, DOUBLINGS_MAX)));
+// ---- the clock of the lane ------------------------------------------------------------------------------------------
+
+/** Returns the share of a block that the bundle takes, by the limit that it comes nearest to. */
+function blockShareOf({ parameters }: SharedState, { payload, transactions, sequence }: SignedBundle): number {
+  return Math.max(
+    payload.length / parameters.blockBytesMax,
+    transactions.length / blockTransactionsMax(parameters),
+    1 / parameters.blockBundlesMax,
+    sequence === 1 ? 1 / BLOCK_OPENINGS_MAX : BLOCK_SHARE_MIN,
+  );
 }
 
 /**
- * [REQ-6] Lets offered bundles count against the primary once every connected peer holds them. A faulty peer may never say so. So a quorum
- * is enough, after the others have had time to get the bodies.
+ * [REQ-5] Returns when this bundle's turn has come. An honest primary gives each member a block in n, and decides a window in less than half
+ * of the allowance. The lane is owed a quarter of that rate, and never more than half a block in each allowance. A primary also limits the
+ * bodies that a backup may lack (BODY-9). Of those the lane is owed two thirds of what its own uplink can offer.
  */
-export function countHeld(s: SharedState, references: Iterable<Hex>, timeoutMs: number): void {
-  if (!isByzantine(s.chainState.document.protocol)) return;
-  const peers = connectedPeers(s).map((peer) => exchangeWith(s, peer));
-  for (const reference of references) {
-    const sent = s.forwarder.sent.get(reference);
-    if (sent === undefined || sent.flight !== null || sent.heldAt === 'counted') continue;
-    const late = peers.filter(({ held }) => !held.has(reference));
-    if (peers.length - late.length + 1 < s.quorums.quorum) continue;
-    sent.heldAt ??= s.now;
-    const arrivedAt = arrivalOf(sent.bundle, sent.heldAt, late);
-    // [PACE-1] A primary gains no time by not acknowledging.
-    if (s.now >= arrivedAt) s.pool.markOwed(sent.bundle, arrivedAt);
-    if (late.length > 0 && s.now < arrivedAt + timeoutMs / 2) continue;
-    sent.heldAt = 'counted';
-    // The others must start their timers before this replica's ends. Otherwise it would leave the view alone.
-    sent.dueAt = asMillis(Math.min(sent.dueAt, s.now + Math.ceil(timeoutMs / 2)));
-    s.pool.markHeld(sent.bundle, s.now);
+function turnOf(s: SharedState, { bundle, at, isQueued, isLacked }: SentBundle, allowedMs: number): number {
+  const blockMs = allowedMs * Math.max(2, (2 * s.members.length) / s.parameters.window);
+  const offerMs = isLacked ? (bundle.payload.length * (s.members.length - 1)) / uplinkRate(s) : 0;
+  const gapMs = Math.max(1.5 * offerMs, isQueued ? Math.min(allowedMs * 2, blockMs * blockShareOf(s, bundle)) : 0);
+  return Math.max(at, s.forwarder.servedUntil + gapMs);
+}
+
+/** [REQ-2] Returns the first bundle of the lane that the primary owes: it has arrived, could be ordered, and is not known to be decided. */
+function firstOwed(s: SharedState, isUnproposed = false): SentBundle | undefined {
+  const certified = s.headCertificate?.height ?? 0;
+  for (const sent of s.forwarder.lane.values()) {
+    if (s.bodies.awaited.has(sent.flight)) sent.at = Math.max(sent.at, s.now);
+    else if (sent.height !== null && sent.height <= certified) s.forwarder.servedUntil = s.now;
+    else if (!sent.isStuck && !(isUnproposed && sent.height !== null)) return sent;
+  }
+  return undefined;
+}
+
+/** [REQ-5] Returns since when the primary owes the lane's first bundle. Null if it owes none. */
+export function owedSince(s: SharedState, allowedMs: number): number | null {
+  const sent = firstOwed(s);
+  return sent === undefined ? null : turnOf(s, sent, allowedMs);
+}
+
+/** [REQ-5] Takes decided bundles out of the lane. Only the first one pays for the primary, so that no bundle can be passed over. */
+export function noteDecided(s: SharedState, bundles: readonly SignedBundle[], allowedMs: number): void {
+  const { forwarder } = s;
+  releaseDecided(s, bundles);
+  for (const bundle of forwarder.lane.size > 0 ? bundles : []) {
+    const reference = referenceOf(s.sha256, bundle);
+    const sent = forwarder.lane.get(reference);
+    if (sent === undefined) continue;
+    sent.height = null;
+    if (sent === firstOwed(s)) {
+      const turn = turnOf(s, sent, allowedMs);
+      forwarder.servedUntil = Math.min(s.now, turn);
+      forwarder.lateAt = s.now > turn + allowedMs ? s.now : null;
+    }
+    forget(s, reference);
   }
 }
 
-/** Returns when the thinnest link would have brought the bundle to these peers too. A quorum has held it since `heldAt`. */
-function arrivalOf({ payload }: SignedBundle, heldAt: Millis, late: readonly BodyExchange[]): Millis {
-  const waits = late.map(({ bytes, unacknowledged }) =>
-    Math.min(transferMs(Math.min(AWAITED_BYTES_MAX, bytes)), (unacknowledged.at(-1)?.dueAt ?? 0) - heldAt),
+/** Finds the bundles that are stuck or gone, offers the forwarded ones that are late, and calls late offered ones overdue. */
+function checkLane(s: SharedState, allowedMs: number): void {
+  const { forwarder, chainState, pool } = s;
+  const { heartbeatMs, viewTimeoutMs } = s.parameters;
+  forwarder.checkAt = s.now + heartbeatMs / 2;
+  // A replica that is behind cannot know which of its bundles are decided, so it judges as of an earlier time.
+  const others = { height: s.catchUp.believed(s), at: s.now };
+  for (const { height, at } of [forwarder.others, others])
+    if (height <= chainState.height) Object.assign(forwarder, { knownUntil: at, others });
+  const now = forwarder.knownUntil;
+  for (let next = peek(forwarder); next !== undefined && !pool.has(next.digest); next = peek(forwarder))
+    take(forwarder, next);
+  if (forwarder.lane.size === 0) return;
+  const tryNext = chainState.draft([]);
+  const backups = livePeers(s).flatMap((peer) => (peer === forwarder.to ? [] : exchangeWith(s, peer)));
+  forwarder.blocks = 0;
+  for (const [reference, sent] of forwarder.lane) {
+    sent.isLacked = sent.isOffered && backups.some((backup) => !holds(s, backup, reference));
+    sent.isStuck = !pool.has(sent.bundle.digest) || pool.holdsBack(sent.bundle) || tryNext(sent.bundle) !== null;
+    if (sent.isStuck || s.bodies.awaited.has(sent.flight)) sent.at = Math.max(sent.at, s.now);
+    if (!sent.isStuck) forwarder.blocks += blockShareOf(s, sent.bundle);
+    if (sent.height !== null && sent.height <= chainState.height) sent.height = null;
+    if (!pool.has(sent.bundle.digest)) forget(s, reference);
+  }
+  const isPbft = isByzantine(chainState.document.protocol);
+  const proposedMs = isPbft ? viewTimeoutMs / 8 + 2 * neededTripMs(s) + busyMs(s) : viewTimeoutMs / 2;
+  const lane = [...forwarder.lane.values()];
+  const late = lane.filter(
+    ({ isOffered, height, at }) => isPbft && !isOffered && height === null && now - at > proposedMs,
   );
-  return plus.millis(heldAt, late.length === 0 ? 0 : Math.floor(Math.max(transferMs(payload.length), ...waits)));
+  const unproposed = firstOwed(s, true);
+  const isOverdue =
+    now > (owedSince(s, allowedMs) ?? now) + allowedMs ||
+    (unproposed !== undefined && now > turnOf(s, unproposed, allowedMs) + proposedMs);
+  if (isPbft && (isOverdue || late.length > 0)) keepOffering(s);
+  for (const { bundle } of late) forget(s, referenceOf(s.sha256, bundle));
+  forwarder.urgent.push(...late.map(({ bundle }) => bundle));
+  // [BODY-2] A reference also repairs a lost offer, and keeps the body in the peers' stores.
+  const isDue = ({ sentAt, at, isStuck, repeatedAt, flight }: SentBundle) => {
+    const isFirst = repeatedAt === null && (isStuck || (isOverdue && now - at > proposedMs));
+    return !s.bodies.awaited.has(flight) && (isFirst || now - (repeatedAt ?? sentAt) > 4 * viewTimeoutMs);
+  };
+  const repeated = [...forwarder.lane.values()].filter(isDue).slice(0, REPEATED_MAX);
+  for (const sent of repeated) sent.repeatedAt = s.now;
+  const bundles = repeated.map(({ bundle }) => bundle);
+  if (bundles.length > 0) offer(s, bundles, { to: audienceOf(s), isOverdue: isOverdue && isPbft });
 }
 
-/** [LINK-9] */
+/**
+ * [REQ-6] Adopts the bundles that the peer calls overdue, if a quorum holds them. The members that may lack them get the bodies. So does the
+ * primary, which therefore cannot propose them before the others have them. All adoptions together get a third of the uplink,
+ * or an eighth while this member's own users need it.
+ */
+function adoptFrom(s: SharedState, peer: ReplicaId): void {
+  const exchange = exchangeWith(s, peer);
+  if (exchange.overdue.size === 0 || s.now < exchange.adoptAt || !isWithinShare(s, s.forwarder.used, 3 / 4)) return;
+  // More adoptions do not help while the earlier ones are undecided.
+  const bytesMax = ((QUEUE_MS + neededTripMs(s)) * uplinkRate(s)) / s.quorums.f;
+  if (s.pool.usedBy(peer).cost > 2 * bytesMax) return;
+  const batch = new BundleBatch(s.parameters, bytesMax);
+  const lacking = new Set<ReplicaId>();
+  for (const reference of exchange.overdue) {
+    const body = s.bodies.kept.get(reference);
+    const others = livePeers(s).filter((id) => !holds(s, exchangeWith(s, id), reference));
+    const isWaiting = body !== undefined && s.bodies.lanes.get(peer)?.has(reference) === true;
+    if (isWaiting && (livePeers(s).length - others.length < s.quorums.quorum - 1 || !batch.fits(body.bundle))) break;
+    exchange.overdue.delete(reference);
+    if (!isWaiting || s.pool.admit(body.bundle, s, peer, true) !== 'pooled') continue;
+    batch.add(body.bundle);
+    for (const id of others) lacking.add(id);
+  }
+  if (batch.bundles.length === 0) return;
+  const withBodies = connectedPeers(s).filter((id) => lacking.has(id) || (lacking.size > 0 && id === s.forwarder.to));
+  const bytes = bytesOf(batch.bundles) * withBodies.length;
+  const sources = 1 + [...s.bodies.exchanges.values()].filter(({ adoptAt }) => adoptAt > s.now).length;
+  exchange.adoptAt =
+    s.now +
+    Math.max(
+      s.parameters.heartbeatMs / 2,
+      ((s.now < s.forwarder.offersUntil ? 8 : 3) * sources * bytes) / uplinkRate(s),
+    );
+  sendOffer(s, batch.bundles, withBodies);
+  // The members that got references acknowledge at once, while the bodies still travel.
+  for (const bundle of batch.bundles)
+    Object.assign(s.forwarder.lane.get(referenceOf(s.sha256, bundle))!, {
+      at: s.now + transferMs(bytes),
+      repeatedAt: s.now,
+    }); // just sent
+}
+
+/** Returns when `handOn` next has something to do without an input. Infinity if the next heartbeat is early enough. */
+export function handOnAt({ forwarder, bodies, now }: SharedState): number {
+  let at = forwarder.lane.size > 0 && forwarder.checkAt > now ? forwarder.checkAt : Number.POSITIVE_INFINITY;
+  for (const { asked, answerAt, overdue, adoptAt } of bodies.exchanges.values()) {
+    if (asked.size > 0 && answerAt > now) at = Math.min(at, answerAt);
+    if (overdue.size > 0 && adoptAt > now) at = Math.min(at, adoptAt);
+  }
+  return Math.ceil(at);
+}
+
+const isBlocked = ({ forwarder: { blockedAt }, now, parameters }: SharedState): boolean =>
+  blockedAt !== null && now - blockedAt < parameters.viewTimeoutMs;
+
+/** [LINK-5] */
 export function uplinkLoad(s: SharedState): UplinkLoad {
-  const { to, blockedAt, fullUntil, waitingBytes } = s.forwarder;
+  const { offersUntil, waitingBytes } = s.forwarder;
   const copies = isByzantine(s.chainState.document.protocol) ? s.members.length - 1 : 1;
-  const isFull = blockedAt !== null && s.now - blockedAt < s.parameters.viewTimeoutMs;
-  const fullPrimary = s.now < fullUntil ? to : null;
-  const { bundleBytesMax } = s.parameters;
   return {
-    isFull,
-    fullPrimary,
+    isFull: isBlocked(s),
+    isOffering: s.now < offersUntil,
     waitingBytes,
     bytesPerSecond: Math.ceil((1_000 * s.uplink.bytesPerMs) / copies),
-    bundleBytes: Math.min(bundleBytesMax, bundleBytesFor(s, copies)),
+    bundleBytes: Math.min(s.parameters.bundleBytesMax, bundleBytesFor(s, copies)),
   };
+}
+
+/** Returns when this pooled bundle left for another replica. Null if it has not. */
+export function forwardedAt(s: SharedState, bundle: SignedBundle): Millis | null {
+  const sent = s.forwarder.to === s.self ? undefined : s.forwarder.lane.get(referenceOf(s.sha256, bundle));
+  return sent?.sentAt ?? null;
 }

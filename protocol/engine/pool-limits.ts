@@ -10,7 +10,7 @@ export const POOL_LIMITS = {
   sessionWindowMax: 4_096,
   /** [LINK-40] An early bundle is admitted only within this part of the pool's limits, and of its client's. */
   earlyShare: 0.25,
-  /** [LINK-41] For how many view timeouts an early bundle waits for its session to advance. */
+  /** [LINK-40] For how many view timeouts an early bundle waits for its session to advance. */
   earlyTimeoutsMax: 8,
 } as const;
 

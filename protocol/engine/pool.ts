@@ -1,4 +1,5 @@
-// The pool of admitted, undecided bundles: bounded, and fair between clients. Tracks which bundles could be ordered, and since when.
+// The pool (mempool): the undecided bundles of this member's users, and those that it has taken over from peers. It is bounded, and fair
+// between clients.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -20,25 +21,15 @@ export interface PoolEntry {
   readonly arrivedAt: Millis;
   /** The peer that sent the bundle. Null for a client of this replica. */
   readonly source: ReplicaId | null;
-  /** [REQ-6] Set once the others hold the bundle. The counts of decided blocks and waiting bundles bound what a fair primary may order first. */
-  held: { readonly at: Millis; readonly blocks: BlockCounters; readonly waiting: number } | null;
-  /** When the bundle was last sent to the primary. */
-  forwardedAt: Millis | null;
-  /** Since when this view's primary owes the bundle. Null if it does not. */
-  handedAt: Millis | null;
-  /** True if the bundle is in a block that was accepted in this view. */
-  proposed: boolean;
   /** [LINK-40] True from admission behind a gap in its session until a sweep finds the gap closed. The primary may have refused it. */
   isEarly: boolean;
 }
 
-export type PooledBundle = Pick<PoolEntry, 'bundle' | 'source' | 'isEarly'>;
-
 export interface Queue {
   readonly key: SessionKey;
   readonly bySequence: Map<number, PoolEntry>;
-  /** The time and block counts when the session last advanced. Its next bundle could not be ordered earlier. */
-  advanced: { readonly at: Millis; readonly blocks: BlockCounters } | null;
+  /** When the session last advanced. Its next bundle could not be ordered earlier. */
+  advancedAt: Millis | null;
 }
 
 export interface PoolClient {
@@ -48,27 +39,7 @@ export interface PoolClient {
   cost: number;
 }
 
-/** Counters of decided blocks. */
-export interface BlockCounters {
-  readonly all: number;
-  /** Blocks that had room for one more bundle. */
-  readonly roomy: number;
-}
-
-/** An overdue bundle, with the data that shows whether the primary is to blame. */
-export interface OverdueBundle {
-  readonly bundle: SignedBundle;
-  readonly since: Millis;
-  /** Decided blocks from this view's primary that could have held the bundle but did not. */
-  readonly passedOver: BlockCounters;
-  /** The number of bundles that a fair primary may order first. */
-  readonly waitingBefore: number;
-}
-
 const hex = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is what Hex means
-
-/** The most bundles that `owedSince` examines. Those that it skips cannot be ordered, and the next sweep removes them. */
-const OWED_LOOKED_AT_MAX = 16;
 
 /** [GRANT-7] A backup may decide a grant before the primary does. So the primary must not refuse a client that its accepted blocks allow. */
 const forbidden = (chainState: ChainState, chain: readonly Extension[], bundle: SignedBundle) =>
@@ -93,24 +64,13 @@ export class Pool {
   readonly #clients = new Map<Hex, PoolClient>();
   /** Admitted since takeFresh was last called. */
   #fresh: PoolEntry[] = [];
-  /** Bundles that were forwarded to this view's primary and not yet proposed, in forwarding order. */
-  readonly #owed = new Map<Hex, PoolEntry>();
-  /** When a full block was last accepted. The primary is not blamed for waiting time before that. */
-  #fullAt: Millis | null = null;
   readonly #sources = new Map<ReplicaId | null, { bundles: number; cost: number }>();
   #bytes = 0;
   #cost = 0;
-  #blocks: BlockCounters = { all: 0, roomy: 0 };
-  #view = 0;
   readonly #limits = POOL_LIMITS;
 
   get bundles(): number {
     return this.#entries.size;
-  }
-
-  /** Counts the calls of `beginView`. */
-  get view(): number {
-    return this.#view;
   }
 
   get bytes(): number {
@@ -134,10 +94,16 @@ export class Pool {
       const control = controlIn([bundle]);
       if (control !== null && controls.push(control) === POOLED_CONTROLS_MAX) break;
     }
-    const [oldest] = this.overdue(chainState, now, 1);
-    // [WHY-13] `oldest.since` begins anew with each primary, but a user's wait does not.
-    const entry = oldest && this.#entries.get(hex(oldest.bundle.digest));
-    return { oldestMs: entry ? now - Math.max(entry.arrivedAt, entry.session.advanced?.at ?? 0) : null, controls };
+    const oldest = this.#oldest(chainState);
+    const oldestMs = oldest ? now - Math.max(oldest.arrivedAt, oldest.session.advancedAt ?? 0) : null;
+    return { oldestMs, oldest: oldest?.bundle.digest ?? null, controls };
+  }
+
+  /** [REQ-2] [WHY-13] Returns the oldest bundle that the next block could hold. */
+  #oldest(chainState: ChainState): PoolEntry | undefined {
+    for (const entry of this.#entries.values())
+      if (!entry.isEarly && !this.holdsBack(entry.bundle) && chainState.draft([])(entry.bundle) === null) return entry;
+    return undefined;
   }
 
   *waiting(): Generator<SignedBundle> {
@@ -145,9 +111,7 @@ export class Pool {
   }
 
   /** Returns a bundle's arrival time and the number of bundles ahead of it. Undefined if it is not pooled. Takes linear time. */
-  place(
-    digest: Hash,
-  ): { readonly since: Millis; readonly ahead: number; readonly forwardedAt: Millis | null } | undefined {
+  place(digest: Hash): { readonly since: Millis; readonly ahead: number } | undefined {
     const entry = this.#entries.get(hex(digest));
     if (entry === undefined) return undefined;
     let ahead = 0;
@@ -155,7 +119,7 @@ export class Pool {
       if (other === entry) break;
       ahead += 1;
     }
-    return { since: entry.arrivedAt, ahead, forwardedAt: entry.forwardedAt };
+    return { since: entry.arrivedAt, ahead };
   }
 
   /** Returns the part of the pool that came from this peer, or from clients. */
@@ -165,11 +129,9 @@ export class Pool {
     return used;
   }
 
-  /** [BODY-10] Removes the bundle that has this one's place in its session, if a peer sent it, no block holds it, and `mayLeave` agrees. */
-  evictRival(bundle: SignedBundle, mayLeave: (rival: SignedBundle) => boolean): void {
-    const client = this.#clients.get(toHex(bundle.client) as Hex); // as above
-    const rival = client?.sessions.get(sessionKey(bundle))?.bySequence.get(bundle.sequence);
-    if (rival !== undefined && rival.source !== null && !rival.proposed && mayLeave(rival.bundle)) this.#remove(rival);
+  /** [LINK-40] True if the bundle waits behind a gap in its session. */
+  isEarly(digest: Hash): boolean {
+    return this.#entries.get(hex(digest))?.isEarly === true;
   }
 
   has(digest: Hash): boolean {
@@ -180,7 +142,7 @@ export class Pool {
     return this.#entries.get(hex(digest))?.bundle;
   }
 
-  /** [SHARE-5] Returns why the chain state rules the bundle out, or null. The answer depends on no signature and on no other pooled bundle. */
+  /** Returns why the chain state rules the bundle out, or null. The answer depends on no signature and on no other pooled bundle. */
   chainStateProblem(
     bundle: SignedBundle,
     { chainState, chain, parameters }: Omit<PoolHost, 'now'>,
@@ -195,8 +157,11 @@ export class Pool {
     return problem ?? (bundle.sequence >= nextSequence + this.#limits.sessionWindowMax ? 'sequence-gap' : null);
   }
 
-  /** [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been checked. */
-  admit(bundle: SignedBundle, host: PoolHost, source: ReplicaId | null = null): AdmissionCode {
+  /**
+   * [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been checked.
+   * [REQ-6] The caller bounds the adopted bundles, so those find room even in a full pool.
+   */
+  admit(bundle: SignedBundle, host: PoolHost, source: ReplicaId | null = null, isAdopted = false): AdmissionCode {
     const { now, chainState, chain, parameters } = host;
     if (this.has(bundle.digest)) return 'known';
     const problem = this.chainStateProblem(bundle, host);
@@ -206,7 +171,7 @@ export class Pool {
     const name = toHex(bundle.client) as Hex; // as above
     const client = this.#clients.get(name) ?? { name, sessions: new Map(), bundles: 0, cost: 0 };
     const key = sessionKey(bundle);
-    const session = client.sessions.get(key) ?? { key, bySequence: new Map<number, PoolEntry>(), advanced: null };
+    const session = client.sessions.get(key) ?? { key, bySequence: new Map<number, PoolEntry>(), advancedAt: null };
     if (session.bySequence.has(bundle.sequence)) return 'sequence-taken';
     const next = chainState.nextSequence(chain, bundle, nextHeight);
     const isEarly = followsGap(session, bundle, next);
@@ -214,11 +179,11 @@ export class Pool {
     if (isEarly && next === 1) return 'sequence-gap';
     if (nextSequence === 1 && chainState.isSessionTableFull(bundle, nextHeight)) return 'sessions-full';
     if (chainState.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
-    if (this.#holdsBack(bundle)) return 'disk-low';
+    if (this.holdsBack(bundle)) return 'disk-low';
     const cost = costOf(bundle);
     const { poolBundlesMax, poolCostMax, earlyShare } = this.#limits;
     const exceeds = (used: { bundles: number; cost: number }, part: number) =>
-      used.bundles >= poolBundlesMax * part || used.cost + cost > poolCostMax * part;
+      !isAdopted && (used.bundles >= poolBundlesMax * part || used.cost + cost > poolCostMax * part);
     if (exceeds(this, 1)) return 'pool-full';
     // [REQ-4] A client that floods the pool must leave room for the others.
     const share = parameters.clientPoolPercent / 100;
@@ -227,18 +192,7 @@ export class Pool {
     // Always allow one bundle. Otherwise a bundle larger than the share would be refused forever.
     if (exceeds(client, share) && client.bundles > 0) return 'client-quota';
 
-    const entry: PoolEntry = {
-      bundle,
-      client,
-      session,
-      arrivedAt: now,
-      source,
-      held: null,
-      forwardedAt: null,
-      handedAt: null,
-      proposed: false,
-      isEarly,
-    };
+    const entry: PoolEntry = { bundle, client, session, arrivedAt: now, source, isEarly };
     this.#clients.set(name, client);
     client.sessions.set(key, session);
     this.#put(entry);
@@ -246,13 +200,8 @@ export class Pool {
     return 'pooled';
   }
 
-  /** [REQ-4] Returns bundles for the next block on top of `chain`: clients in turn, each session in order, within the block's limits. */
-  pick(
-    chain: readonly Extension[],
-    chainState: ChainState,
-    parameters: Parameters,
-    isReady?: (bundle: SignedBundle) => boolean,
-  ): SignedBundle[] {
+  /** [REQ-4] In crash-fault mode, returns bundles for the next block on top of `chain`: clients in turn, each session in order, within the block's limits. */
+  pick(chain: readonly Extension[], chainState: ChainState, parameters: Parameters): SignedBundle[] {
     const height = plus.height(chainState.height, chain.length + 1);
     const picked: SignedBundle[] = [];
     const transactionsMax = blockTransactionsMax(parameters);
@@ -265,7 +214,7 @@ export class Pool {
     /** [GRANT-7] The last picked serial of each issuer. Copies of a grant would take the places of others, and the block would have room. */
     const serials = new Map<string, number>();
     const mayStand = ({ bundle, client }: PoolEntry): boolean => {
-      if (bundle.validUntil < height || this.#holdsBack(bundle) || isReady?.(bundle) === false) return false;
+      if (bundle.validUntil < height || this.holdsBack(bundle)) return false;
       if (chainState.accessProblem(chain, bundle) !== null) return false;
       const change = grantIn(bundle);
       if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
@@ -332,7 +281,8 @@ export class Pool {
     return undefined;
   }
 
-  #holdsBack(bundle: SignedBundle): boolean {
+  /** [DISK-2] True if the bundle must wait until the disks have room. */
+  holdsBack(bundle: SignedBundle): boolean {
     return this.controlOnly && !isSelfAuthorised(bundle);
   }
 
@@ -345,19 +295,15 @@ export class Pool {
   }
 
   /** Removes a decided block's bundles. Also drops and returns the bundles that conflict with them (REQ-3). */
-  settle(
-    bundles: readonly SignedBundle[],
-    { now, hadRoom }: { now: Millis; hadRoom: boolean },
-  ): { readonly digest: Hash; readonly code: AdmissionCode }[] {
+  settle(bundles: readonly SignedBundle[], now: Millis): { readonly digest: Hash; readonly code: AdmissionCode }[] {
     const dropped: { digest: Hash; code: AdmissionCode }[] = [];
-    this.#blocks = { all: this.#blocks.all + 1, roomy: this.#blocks.roomy + (hadRoom ? 1 : 0) };
     for (const bundle of bundles) {
       const own = this.#entries.get(hex(bundle.digest));
       if (own !== undefined) this.#remove(own);
       const client = this.#clients.get(toHex(bundle.client) as Hex); // as above
       const session = client?.sessions.get(sessionKey(bundle));
       if (session === undefined) continue;
-      session.advanced = { at: now, blocks: this.#blocks };
+      session.advancedAt = now;
       const rival = session.bySequence.get(bundle.sequence);
       if (rival === undefined) continue;
       this.#remove(rival);
@@ -395,7 +341,7 @@ export class Pool {
     return dropped;
   }
 
-  /** [LINK-41] Ends the wait of early bundles: forwards them anew if their gap is closed, or drops them if their session stands still. */
+  /** [LINK-40] Ends the wait of early bundles: forwards them anew if their gap is closed, or drops them if their session stands still. */
   sweepEarly({
     now,
     chainState,
@@ -407,12 +353,11 @@ export class Pool {
     const dropped: { digest: Hash; code: AdmissionCode }[] = [];
     for (const entry of early.sort((a, b) => a.bundle.sequence - b.bundle.sequence)) {
       const { bundle, session } = entry;
-      const waitedMs = now - Math.max(entry.arrivedAt, session.advanced?.at ?? 0);
+      const waitedMs = now - Math.max(entry.arrivedAt, session.advancedAt ?? 0);
       entry.isEarly = followsGap(session, bundle, chainState.nextSequence(chain, bundle, nextHeight));
       if (!entry.isEarly) {
-        // The primary gets the bundle again, and its full time to order it.
-        session.advanced = { at: now, blocks: this.#blocks };
-        if (!entry.proposed) this.#fresh.push(entry);
+        session.advancedAt = now;
+        this.#fresh.push(entry);
       } else if (waitedMs > this.#limits.earlyTimeoutsMax * parameters.viewTimeoutMs) {
         this.#remove(entry);
         dropped.push({ digest: bundle.digest, code: 'sequence-gap' });
@@ -421,151 +366,42 @@ export class Pool {
     return dropped;
   }
 
-  /** Returns the entries that were admitted since the last call and are still pooled. */
-  takeFresh(): PooledBundle[] {
+  /** Returns the bundles that were admitted since the last call and are still pooled. */
+  takeFresh(): SignedBundle[] {
     const fresh = this.#fresh.filter((entry) => this.#entries.get(hex(entry.bundle.digest)) === entry);
     this.#fresh = [];
-    return fresh;
+    return fresh.map(({ bundle }) => bundle);
   }
 
-  /** Returns the entries that are in no block of this view, oldest first. */
-  unproposed(): PooledBundle[] {
-    return [...this.#entries.values()].filter(({ proposed }) => !proposed);
-  }
-
-  isUnproposed(digest: Hash): boolean {
-    return this.#entries.get(hex(digest))?.proposed === false;
-  }
-
-  /** [PACE-1] Notes that the primary has the bundle, or soon will. */
-  markOwed({ digest }: SignedBundle, now: Millis): PoolEntry | undefined {
-    const key = hex(digest);
-    const entry = this.#entries.get(key);
-    if (entry === undefined) return undefined;
-    entry.forwardedAt ??= now;
-    if (entry.isEarly) return entry; // LINK-42
-    entry.handedAt ??= now;
-    if (!entry.proposed) this.#owed.set(key, entry);
-    return entry;
-  }
-
-  /** [REQ-6] Notes that the bundle is on its way to the others. The primary does not owe it meanwhile. */
-  markOffered({ digest }: SignedBundle, now: Millis): void {
-    const entry = this.#entries.get(hex(digest));
-    if (entry !== undefined) Object.assign(entry, { forwardedAt: now, handedAt: null });
-    this.#owed.delete(hex(digest));
-  }
-
-  /** [REQ-6] Notes that the others hold the bundle, and starts its timer. */
-  markHeld(bundle: SignedBundle, now: Millis): void {
-    const entry = this.markOwed(bundle, now);
-    if (entry !== undefined) entry.held ??= { at: now, blocks: this.#blocks, waiting: this.#entries.size - 1 };
-  }
-
-  /** Records a block that was accepted in this view. The primary no longer owes its bundles. */
-  noteProposed(bundles: readonly SignedBundle[], { now, hadRoom }: { now: Millis; hadRoom: boolean }): void {
-    for (const { digest } of bundles) {
-      const key = hex(digest);
-      const entry = this.#entries.get(key);
-      if (entry === undefined) continue;
-      entry.proposed = true;
-      this.#owed.delete(key);
-    }
-    if (!hadRoom) this.#fullAt = now;
-  }
-
-  /**
-   * [PACE-1] Returns since when the primary could have proposed a forwarded bundle that is valid in the next block on top of `chain`. Null
-   * if the primary owes no bundle.
-   */
-  owedSince(chainState: ChainState, chain: readonly Extension[]): Millis | null {
-    const height = plus.height(chainState.height, chain.length + 1);
-    let looked = 0;
-    for (const { bundle, handedAt } of this.#owed.values()) {
-      if (++looked > OWED_LOOKED_AT_MAX) break;
-      if (bundle.validUntil < height || this.#holdsBack(bundle)) continue;
-      const next = chainState.nextSequence(chain, bundle, height);
-      if (next !== bundle.sequence || (next === 1 && chainState.isSessionTableFull(bundle, height))) continue;
-      if (chainState.accessProblem(chain, bundle) !== null) continue; // GRANT-7
-      return Math.max(handedAt ?? 0, this.#fullAt ?? 0) as Millis; // the later of two Millis; an owed bundle has `handedAt`
-    }
-    return null;
-  }
-
-  /** Called when the primary changes. All bundles are forwarded again (PBFT-NV-6), and the new primary is not blamed for earlier delays. */
-  beginView(): void {
-    for (const entry of this.#entries.values()) {
-      entry.forwardedAt = null;
-      entry.handedAt = null;
-      entry.held = null;
-      entry.proposed = false;
-    }
-    this.#owed.clear();
-    this.#fullAt = null;
-    this.#view += 1;
-  }
-
-  /** [REQ-2] Returns up to `most` bundles that could already have been ordered at `before`, oldest first. `isHeldOnly`: only those that count against the primary (REQ-6). */
-  overdue(chainState: ChainState, before: Millis, most: number, isHeldOnly = false): OverdueBundle[] {
-    const nextHeight = plus.height(chainState.height, 1);
-    const found: OverdueBundle[] = [];
-    for (const { arrivedAt, bundle, session, held, isEarly } of this.#entries.values()) {
-      if (arrivedAt > before || found.length >= most) break; // in order of arrival
-      if (isEarly || (held === null && isHeldOnly)) continue; // [LINK-42]
-      const { at, blocks, waiting } = held ?? { at: arrivedAt, blocks: this.#blocks, waiting: 0 };
-      const since = session.advanced !== null && session.advanced.at > at ? session.advanced.at : at;
-      if (since > before || bundle.validUntil < nextHeight || this.#holdsBack(bundle)) continue;
-      const next = chainState.nextSequence([], bundle, nextHeight);
-      if (next !== bundle.sequence || (next === 1 && chainState.isSessionTableFull(bundle, nextHeight))) continue;
-      if (chainState.controlProblem(bundle, nextHeight) !== null) continue;
-      if (chainState.accessProblem([], bundle) !== null) continue; // GRANT-7
-      const from = [blocks, session.advanced?.blocks ?? blocks];
-      const passed = (kind: keyof BlockCounters) =>
-        this.#blocks[kind] - Math.max(...from.map((blocks) => blocks[kind]));
-      found.push({
-        bundle,
-        since,
-        passedOver: { all: passed('all'), roomy: passed('roomy') },
-        waitingBefore: waiting,
-      });
-    }
-    return found;
-  }
-
-  /** Lists entries by arrival, clients and sessions in turn order, and fresh or owed entries by index. `load` recomputes the totals. */
+  /** Lists entries by arrival, clients and sessions in turn order, and fresh entries by index. `load` recomputes the totals. */
   dump() {
     const entries = [...this.#entries.values()];
     const places = new Map(entries.map((entry, at) => [entry, at]));
     const clients = [...this.#clients.values()].map(({ name, sessions }) => ({
       name,
-      sessions: [...sessions.values()].map(({ key, advanced }) => ({ key, advanced })),
+      sessions: [...sessions.values()].map(({ key, advancedAt }) => ({ key, advancedAt })),
     }));
     // Skip the entries that takeFresh would skip: their bundles were removed, or readmitted as later entries.
-    const placesOf = (some: Iterable<PoolEntry>) => [...some].flatMap((entry) => places.get(entry) ?? []);
+    const fresh = this.#fresh.flatMap((entry) => places.get(entry) ?? []);
     return {
       // The other fields of an entry are not shared.
       entries: entries.map(({ client: _client, session: _session, ...fields }) => fields),
       clients,
-      fresh: placesOf(this.#fresh),
-      owed: placesOf(this.#owed.values()),
-      fullAt: this.#fullAt,
-      blocks: this.#blocks,
-      view: this.#view,
+      fresh,
       controlOnly: this.controlOnly,
     };
   }
 
-  load({ entries, clients, fresh, owed, fullAt, blocks, view, controlOnly }: ReturnType<Pool['dump']>): void {
+  load({ entries, clients, fresh, controlOnly }: ReturnType<Pool['dump']>): void {
     this.#entries.clear();
     this.#clients.clear();
-    this.#owed.clear();
     this.#sources.clear();
     this.#bytes = 0;
     this.#cost = 0;
     for (const { name, sessions } of clients) {
-      const queues = sessions.map(({ key, advanced }): [SessionKey, Queue] => [
+      const queues = sessions.map(({ key, advancedAt }): [SessionKey, Queue] => [
         key,
-        { key, advanced, bySequence: new Map() },
+        { key, advancedAt, bySequence: new Map() },
       ]);
       this.#clients.set(name, { name, sessions: new Map(queues), bundles: 0, cost: 0 });
     }
@@ -580,14 +416,10 @@ export class Pool {
     });
     const entryAt = (at: number): PoolEntry => {
       const entry = loaded[at];
-      assert(entry !== undefined, 'what is fresh or owed is in the pool');
+      assert(entry !== undefined, 'what is fresh is in the pool');
       return entry;
     };
     this.#fresh = fresh.map(entryAt);
-    for (const entry of owed.map(entryAt)) this.#owed.set(hex(entry.bundle.digest), entry);
-    this.#fullAt = fullAt;
-    this.#blocks = blocks;
-    this.#view = view;
     this.controlOnly = controlOnly;
   }
 
@@ -607,7 +439,6 @@ export class Pool {
   #remove(entry: PoolEntry): void {
     const key = hex(entry.bundle.digest);
     this.#entries.delete(key);
-    this.#owed.delete(key);
     const cost = costOf(entry.bundle);
     this.#bytes -= entry.bundle.payload.length;
     this.#cost -= cost;

@@ -7,6 +7,7 @@ import type { SendWindow } from '../base/send-window.ts';
 import type { Epoch, Height, Hex, Member, Millis, ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Parameters } from '../chain/genesis.ts';
+import type { StallsView } from '../explanation.ts';
 import type { Status } from '../wire/replica-messages.ts';
 import type { Bodies } from './bodies.ts';
 import type { CatchUp } from './catch-up.ts';
@@ -15,7 +16,6 @@ import type { Checkpoints } from './checkpoints.ts';
 import type { Forwarder } from './forward.ts';
 import type { CoreOutbox } from './outbox.ts';
 import type { Pool } from './pool.ts';
-import type { Stalls } from './stalls.ts';
 
 export interface SharedPeer {
   connected: boolean;
@@ -38,7 +38,7 @@ export interface SharedState {
   decidedAt: Millis;
   /** How far the wall clock is ahead of `now` (engine/wall-clock.ts). */
   wallAheadMs: number;
-  readonly stalls: Stalls;
+  stalls: StallsView;
   out: CoreOutbox;
   readonly chainState: ChainState;
   readonly checkpoints: Checkpoints;
@@ -55,7 +55,7 @@ export interface SharedState {
   readonly pool: Pool;
   readonly bodies: Bodies;
   readonly forwarder: Forwarder;
-  /** Offers and forwards have positive keys. A whole pre-prepare has the negative of its height. */
+  /** The send window of offers and forwards, by their numbers. */
   readonly uplink: SendWindow;
   /** True after a bundle arrived or the chain advanced. Proposals wait for this flag instead of a timer. */
   mayPropose: boolean;

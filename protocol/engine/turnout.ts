@@ -108,6 +108,11 @@ export class Turnout {
     this.places = this.places.filter((place) => isOver(place, now, viewTimeoutMs));
   }
 
+  /** Discards the place of the epoch's last block, because the core has ended before its late votes came. */
+  beginEpoch(start: Height): void {
+    this.places = this.places.filter(({ height, decidedAt }) => decidedAt !== null && height < start);
+  }
+
   of(member: ReplicaId, now: Millis, viewTimeoutMs: number): TurnoutView {
     const status = this.members.get(member);
     if (status === undefined) return { heard: 0, of: 0, silentSince: null };

@@ -8,7 +8,7 @@ import { assert } from '../base/assert.ts';
 import { domainTag, LayoutReader, LayoutWriter } from '../base/layout.ts';
 import { protocols, quorumsOf } from '../base/modes.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
-import type { Epoch, Hash, Height, Member } from '../base/types.ts';
+import type { Epoch, Hash, Height, Member, ReplicaId } from '../base/types.ts';
 import { asEpoch, asHash, asHeight, asReplicaId } from '../base/types.ts';
 import { type AppVersion, appField, appValues, CODE_PATTERN, SETTINGS_PATTERN } from '../chain/app.ts';
 import { memberSetHash } from '../chain/block.ts';
@@ -32,6 +32,8 @@ export interface EpochDocument extends EpochSettings {
   readonly epoch: Epoch;
   /** The last block of the previous epoch, or the genesis block for epoch 0. */
   readonly start: { readonly height: Height; readonly hash: Hash };
+  /** [PBFT-PP-1] The primary of view 0. In epoch 0 and in crash-fault mode it is member 0. */
+  readonly firstPrimary: ReplicaId;
   /** [EPO-33] Absent in an agreed epoch. */
   readonly ownChanges?: OwnChanges;
   /** [EPO-1] The member set hash in every header of the epoch. */
@@ -45,6 +47,12 @@ export interface OwnChanges {
   readonly changedIn: readonly Epoch[];
 }
 
+/** [PBFT-PP-1] Returns the member that leads a view of this epoch, or owns a ballot. The members take turns in their order. */
+export const primaryIn = (
+  { firstPrimary, members }: Pick<EpochDocument, 'firstPrimary' | 'members'>,
+  view: number,
+): ReplicaId => asReplicaId((firstPrimary + view) % members.length);
+
 /** [EPO-33] Returns the last agreed epoch: the latest one, up to this one, that no own change began. */
 export const agreedOf = (document: EpochDocument): OwnChanges['agreed'] => document.ownChanges?.agreed ?? document;
 
@@ -53,7 +61,7 @@ export const stillCounts = (document: EpochDocument, signedFor: number): boolean
   signedFor >= agreedOf(document).epoch && signedFor <= document.epoch;
 
 const tag = domainTag('synod-v1:epoch');
-const DOCUMENT_FIELDS = 9;
+const DOCUMENT_FIELDS = 10;
 const MEMBER_FIELDS = 4;
 /** Exceeds the largest document: 128 members, each with a name, two keys and an address of 480 characters. */
 export const EPOCH_DOCUMENT_BYTES_MAX = 96 << 10;
@@ -66,6 +74,7 @@ export function genesisEpoch(sha256: Sha256, genesis: Genesis): EpochDocument {
     chainId: genesis.chainId,
     epoch: asEpoch(0),
     start: { height: asHeight(0), hash: genesisBlock({ sha256, genesis, memberSetHash: hash }).hash },
+    firstPrimary: asReplicaId(0),
     hash,
   };
 }
@@ -90,6 +99,7 @@ function encodeFields({
   app,
   parameters,
   policy,
+  firstPrimary,
   ownChanges,
 }: Omit<EpochDocument, 'hash'>): Bytes {
   return encodeMsgpack([
@@ -102,6 +112,7 @@ function encodeFields({
     members.map(({ name, publicKey, operatorKey, address }) => [name, publicKey, operatorKey ?? null, address ?? null]),
     parameterNames.map((name) => parameters[name]),
     policy.signatures === 'quorum' ? 0 : policy.signatures,
+    firstPrimary,
     ...(issuers === undefined ? [] : [issuers]),
     ...(app === undefined ? [] : [[...appValues(app), app.from]]),
     ...(ownChanges === undefined ? [] : [encodeOwnChanges(ownChanges)]),
@@ -143,6 +154,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const range = { min: parameterNames.length, max: parameterNames.length };
   const values = fields.values('parameters', range, (item) => item.uint('parameters'));
   const policy = fields.uint('policy', MEMBERS_MAX);
+  const firstPrimary = asReplicaId(fields.uint('firstPrimary', Math.max(0, members.length - 1)));
   const issuers = isClosed
     ? fields.values('issuers', { min: 1, max: ISSUERS_MAX }, (item) => item.owned('issuers', 32))
     : [];
@@ -158,6 +170,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
     chainId,
     epoch,
     start,
+    firstPrimary,
     protocol,
     members,
     ...issuersField(issuers),

@@ -7,7 +7,7 @@ import { unreachable } from '../base/assert.ts';
 import { isByzantine, isProtocol, membersMin, quorumsOf } from '../base/modes.ts';
 import { asEpoch, asReplicaId, type Epoch, type Hash, type Height, type Member } from '../base/types.ts';
 import { appField, appValues } from '../chain/app.ts';
-import { blockHash, decodeHeader } from '../chain/block.ts';
+import { type BlockHeader, blockHash, decodeHeader } from '../chain/block.ts';
 import { type Genesis, type GenesisProblem, issuersField, parameterProblem } from '../chain/genesis.ts';
 import { MEMBERS_MAX } from '../wire/fields.ts';
 import { type Change, type Control, type ControlBody, recoveryIn } from './control.ts';
@@ -107,14 +107,19 @@ export function nextEpoch(
   sha256: Sha256,
   epoch: EpochDocument,
   { protocol, members, issuers, app, parameters, policy, rules, ownChanges }: Successor,
-  start: { readonly height: Height; readonly hash: Hash },
+  { header, hash }: { readonly header: Pick<BlockHeader, 'height' | 'proposer'>; readonly hash: Hash },
 ): EpochDocument {
   const { chainId } = epoch;
+  const start = { height: header.height, hash };
+  // [PBFT-VC-8] The proposer of the last block goes on leading. If it leaves, the next member that stays leads.
+  const inTurn = [...epoch.members.slice(header.proposer), ...epoch.members];
+  const staying = inTurn.flatMap(({ name }) => members.find((member) => member.name === name) ?? []);
   return epochDocument(sha256, {
     rules,
     chainId,
     epoch: asEpoch(epoch.epoch + 1),
     start,
+    firstPrimary: asReplicaId(isByzantine(protocol) ? (staying[0]?.id ?? 0) : 0),
     protocol,
     members,
     ...issuersField(issuers),

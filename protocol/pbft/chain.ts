@@ -3,27 +3,25 @@
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';
-import { transferMs } from '../base/send-window.ts';
 import type { Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
+import { enterLane, keep, leaveLanes, referenceOf } from '../engine/bodies.ts';
 import type { Extension } from '../engine/chain-state.ts';
-import { deliver, endEpoch, hadRoom } from '../engine/deliver.ts';
-import { noteArrived } from '../engine/forward.ts';
+import { deliver, endEpoch } from '../engine/deliver.ts';
+import { noteDecided, noteProposed } from '../engine/forward.ts';
 import { encodeStoredBlock } from '../wire/codec.ts';
 import { compareVotes, keepProposals } from './accuse.ts';
 import { noticeOwnVote } from './own-signatures.ts';
-import { hexOf, type PbftState } from './state.ts';
-import { noteDecided } from './timeouts.ts';
+import { noteRound } from './rounds.ts';
+import { hexOf, isWaiting, type PbftState } from './state.ts';
+import { noteProgress } from './suspicion.ts';
 
 /** [PBFT-P-1] Appends the block and pledges its prepare. [PBFT-CU-4] A height that is known to be decided gets no prepare. */
 export function accept(s: PbftState, extension: Extension, { broadcast }: { broadcast: boolean }): void {
-  if (s.chain.length === 0) s.waitingSince = s.now;
-  s.chain.push(extension);
-  remember(s, extension);
+  append(s, extension);
   const { height } = extension.block.header;
   s.ownWords.height = Math.max(s.ownWords.height, height);
   s.view.phases.set(height, { acceptedAt: s.now, preparedAt: null });
-  noteProposed(s, extension.block);
   if (s.headCertificate !== null && height <= s.headCertificate.height) return;
   s.out.pledge(
     { kind: 'prepare', epoch: s.epoch, view: s.view.number, height, hash: extension.block.hash },
@@ -31,18 +29,18 @@ export function accept(s: PbftState, extension: Extension, { broadcast }: { broa
   );
 }
 
-/** [PACE-1] Notes that the primary no longer owes the bundles of this block. */
-export function noteProposed(s: PbftState, block: Block): void {
-  s.pace.loadMs += transferMs(block.header.payloadBytes * (s.members.length - 1));
-  noteArrived(s, block.bundles);
-  s.pool.noteProposed(block.bundles, { now: s.now, hadRoom: hadRoom(s.parameters, block) });
-}
-
-/** Writes the block and its acceptance in this view to the log. */
-export function remember(s: PbftState, { block }: Extension): void {
+/** Appends the block to the chain, and writes the block and its acceptance in this view to the log. Its bundles leave the lanes. */
+export function append(s: PbftState, extension: Extension): void {
+  const { block } = extension;
   const { height } = block.header;
+  if (!isWaiting(s) && !s.view.proposed.has(height)) s.movedAt = s.now;
+  s.chain.push(extension);
   store(s, block);
   s.out.records.push({ type: 'accepted', height, hash: block.hash, view: s.view.number });
+  // A backup without bundles of its own need not compute the references.
+  const references = s.bodies.kept.size === 0 ? [] : block.bundles.map((bundle) => referenceOf(s.sha256, bundle));
+  noteProposed(s, references, height);
+  for (const reference of references) leaveLanes(s, reference);
 }
 
 function store(s: PbftState, block: Block): void {
@@ -65,7 +63,7 @@ export function noteCommitCertificate(s: PbftState, certificate: Certificate): v
     );
   if (s.headCertificate !== null && certificate.height <= s.headCertificate.height) return;
   s.headCertificate = certificate;
-  s.certifiedAt = s.now;
+  s.movedAt = s.now;
 }
 
 /**
@@ -75,12 +73,12 @@ export function noteCommitCertificate(s: PbftState, certificate: Certificate): v
 export function decide(s: PbftState, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
   const { height } = block.header;
-  const phases = s.view.phases.get(height);
-  if (phases !== undefined) s.pace.measure(s.now - phases.acceptedAt, s.parameters);
+  noteRound(s, height);
   store(s, block);
   deliver(s, extension, certificate);
   s.decidedAt = s.now;
-  noteDecided(s, height);
+  noteDecided(s, block.bundles, s.suspicion.allowedMs);
+  noteProgress(s);
   s.mayPropose = true;
   forgetUndecided(s, height);
   if (s.chainState.ended !== null) {
@@ -102,10 +100,11 @@ const endsQuarantine = ({ quarantine, quorums }: PbftState, end: Height): boolea
 export function forgetUndecided(s: PbftState, height: Height): void {
   keepProposals(s, height);
   s.view.votes.forgetUpTo(height);
-  s.uplink.forget(-height);
+  s.carrying.forget(height);
   for (const map of [s.view.proposals, s.view.proposed]) for (const at of map.keys()) if (at <= height) map.delete(at);
-  for (const at of s.view.commitPledged) if (at <= height) s.view.commitPledged.delete(at);
-  for (const map of [s.view.pledged, s.view.phases, s.view.outlines, s.view.outlined])
+  for (const set of [s.view.commitPledged, s.view.outlined])
+    for (const at of set) if (at <= height) set.delete(at as Height); // a height
+  for (const map of [s.view.pledged, s.view.phases, s.view.outlines, s.view.risks])
     for (const at of map.keys()) if (at <= height) map.delete(at);
   for (const [key, { block }] of s.known) if (block.header.height <= height) s.known.delete(key);
 }
@@ -126,10 +125,18 @@ export function decideFetched(s: PbftState, block: Block, certificate: Certifica
   decide(s, extension, certificate);
 }
 
-/** [PBFT-NV-6] The accepted blocks leave the chain; their bundles go back to the pool. The blocks stay known. */
+/**
+ * [PBFT-NV-6] The accepted blocks leave the chain, and stay known. Their bundles go into the lane of their proposer, so that a later primary
+ * can propose them again. No member sends them anew unless they are its own: a faulty proposer may have padded its blocks.
+ */
 export function giveUpChain(s: PbftState): void {
-  for (const { block } of s.chain) for (const bundle of block.bundles) s.pool.admit(bundle, s);
-  for (const { block } of s.chain) s.uplink.forget(-block.header.height);
+  for (const { header, bundles } of s.chain.map(({ block }) => block)) {
+    s.carrying.forget(header.height);
+    for (const bundle of bundles) {
+      keep(s, bundle, header.proposer);
+      enterLane(s, header.proposer, bundle, false);
+    }
+  }
   s.chain = [];
   s.mayPropose = true;
 }

@@ -4,6 +4,7 @@ import { equalBytes } from '../../crypto/bytes.ts';
 import { type Hash, type Height, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
+import { forwardedAt } from '../engine/forward.ts';
 import { findTransaction } from '../engine/search.ts';
 import type { BundleExplanation, Candidate, HeightExplanation } from '../explanation.ts';
 import { acceptedAt, hexOf, type PbftState } from './state.ts';
@@ -70,6 +71,7 @@ export function explainBundle(s: PbftState, digest: Hash): BundleExplanation {
         ? null
         : {
             ...place,
+            forwardedAt: forwardedAt(s, bundle),
             session: bundle.session,
             sequence: bundle.sequence,
             nextSequence: s.chainState.nextSequence(s.chain, bundle, next),
@@ -89,6 +91,7 @@ function bundleWith(s: PbftState, digest: Hash): { bundle: SignedBundle; transac
 function* undecidedAndWaiting(s: PbftState): Generator<SignedBundle> {
   yield* undecided(s);
   yield* s.pool.waiting();
+  for (const { bundle, offeredBy } of s.bodies.kept.values()) if (offeredBy !== null) yield bundle;
 }
 
 function* blocks(s: PbftState): Generator<Block> {

@@ -2,15 +2,14 @@
 // explain-place.ts covers single heights and bundles.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
-import { asHeight, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';
+import { asHeight, asMillis, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';
 import { explainDisks } from '../engine/disk-low.ts';
-import { explainStalls } from '../engine/stalls.ts';
 import { explainClock } from '../engine/wall-clock.ts';
 import type { CatchUpView, ClockView, Explanation, PaceView, Wait } from '../explanation.ts';
 import { timeProblemOf } from './normal-case.ts';
 import { boundOf, type Quarantine } from './quarantine.ts';
 import { isPrimary, type PbftState, parentOf, primaryOf, tip } from './state.ts';
-import { timeoutOf } from './timeouts.ts';
+import { lateMsMax, timeoutOf } from './suspicion.ts';
 import { askersOf } from './view-change.ts';
 
 /** After this many missed heartbeats, a wait for the primary is reported. */
@@ -39,7 +38,7 @@ export function explain(s: PbftState): Explanation {
     catchUp: catchUpOf(s),
     clock: clockOf(s),
     pace: paceOf(s),
-    stalls: explainStalls(s.stalls, s.parameters.viewTimeoutMs),
+    stalls: s.stalls,
     disks: explainDisks(s),
     proven: [...s.accused].sort((a, b) => a - b),
     peers: [...s.peers]
@@ -81,17 +80,10 @@ function clockOf(s: PbftState): ClockView {
 }
 
 function paceOf(s: PbftState): PaceView | null {
-  const { pace, parameters } = s;
+  const { lateMs, allowedMs, since } = s.suspicion;
   if (s.view.mode !== 'active' || isPrimary(s)) return null;
-  const { percent, lateMs, roundMs, owedSince } = pace;
-  return {
-    percent,
-    lateMs: Math.round(lateMs),
-    lateMsMax: pace.lateMsMax(parameters),
-    allowedMs: Math.round(pace.allowedMs(parameters)),
-    roundMs: roundMs === null ? null : Math.round(roundMs),
-    owedSince,
-  };
+  const owedSince = since === null ? null : asMillis(Math.min(s.now, Math.round(since)));
+  return { lateMs: Math.round(lateMs), lateMsMax: lateMsMax(s), allowedMs: Math.round(allowedMs), owedSince };
 }
 
 function waitsOf(s: PbftState): Wait[] {

@@ -8,7 +8,7 @@ import { asHeight, type Hex } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { NewView, Verified } from '../wire/replica-messages.ts';
 import { compareNewView } from './accuse.ts';
-import { accept, decideFetched, noteCommitCertificate, noteProposed, remember } from './chain.ts';
+import { accept, append, decideFetched, noteCommitCertificate } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
 import { awaitsBodies } from './outline.ts';
 import { noticeOwnViewChange, noticeOwnVote } from './own-signatures.ts';
@@ -56,9 +56,7 @@ export function enterView(s: PbftState, signed: Verified<NewView>): void {
   entered.base = base !== null && base.certificate.height > s.chainState.height ? base : null;
   forgetUnreachable(s);
   persistHardState(s);
-  s.pool.beginView(); // PBFT-NV-6
-  s.pace.beginView(s.now);
-  s.stalls.beginView();
+  s.forwarder.to = null; // PBFT-NV-6
   s.out.events.push({ type: 'view-entered', view, primary: primaryOf(s, view) });
   // Send a status now, so that peers that are behind learn of the view.
   s.heartbeatAt = s.now;
@@ -78,14 +76,8 @@ export function reachBase(s: PbftState): void {
     const extension = s.chainState.extend(s.chain, block);
     assert(!('refused' in extension), () => `a block that a quorum prepared is valid: ${JSON.stringify(extension)}`);
     const isBase = index === path.length - 1;
-    if (isBase && kind === 'prepared') {
-      accept(s, extension, { broadcast: true });
-    } else {
-      if (s.chain.length === 0) s.waitingSince = s.now;
-      s.chain.push(extension);
-      noteProposed(s, block);
-      remember(s, extension);
-    }
+    if (isBase && kind === 'prepared') accept(s, extension, { broadcast: true });
+    else append(s, extension);
   }
   s.view.base = null;
 }
@@ -140,7 +132,7 @@ export function reachDecided(s: PbftState): void {
   const certificate = s.headCertificate;
   const distance = certificate === null ? 0 : certificate.height - s.chainState.height;
   if (certificate === null || distance <= 0 || distance > 2 * s.parameters.window) return;
-  const path = walkBack(s, certificate, true); // LINK-22
+  const path = walkBack(s, certificate, true); // LINK-21
   if (path === undefined) return;
   assert(path !== 'apart', 'a decided block extends the decided head: more than f replicas are faulty');
   for (const block of path) decideFetched(s, block, block.header.height === certificate.height ? certificate : null);

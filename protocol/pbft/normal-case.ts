@@ -1,61 +1,22 @@
-// The normal case: pre-prepare, prepare, commit. Castro and Liskov, OSDI 1999, section 4.2, over chained blocks.
+// The normal case: pre-prepare, prepare, commit. Castro and Liskov, OSDI 1999, section 4.2, over chained blocks. propose.ts has the primary's part.
 // The on… functions only record a message. The functions under "moving on" make all possible progress, and can be called at any time.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
-import { ACCEPTED_INTERVALS, ACCEPTED_MAX, PROPOSED_INTERVALS } from '../base/bounds.ts';
+import { ACCEPTED_INTERVALS, ACCEPTED_MAX } from '../base/bounds.ts';
 import { isLater } from '../base/certificate.ts';
 import { asHeight, type Height, next, plus, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
-import type { SignedBundle } from '../chain/bundle.ts';
-import { bytesOf } from '../engine/bodies.ts';
+import { roundTrips } from '../engine/bodies.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
-import { blockClock, timeProblem } from '../engine/wall-clock.ts';
+import { noteProposed } from '../engine/forward.ts';
+import { timeProblem } from '../engine/wall-clock.ts';
 import type { Outline, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accuse.ts';
 import { accept, decide, noteCommitCertificate } from './chain.ts';
-import { awaitsBodies, chooseBundles, notePrepared, sayNewProposal } from './outline.ts';
+import { awaitsBodies } from './outline.ts';
 import { acceptedAt, hexOf, horizonOf, isWaiting, type PbftState, parentOf, primaryOf, tip } from './state.ts';
 import { startViewChange } from './view-change.ts';
-
-/** A block of this size is worth its votes at any depth. */
-const WORTHWHILE_BYTES = 48 << 10;
-
-// ---- the primary --------------------------------------------------------------------------------------------------
-
-/** [PBFT-PP-2] [PBFT-PP-6] [PBFT-PP-7] Proposes what the pool holds, as far as the window allows. */
-export function propose(s: PbftState): void {
-  if (!s.view.leading || s.view.mode !== 'active' || s.view.base !== null) return;
-  const { window, checkpointInterval } = s.parameters;
-  while (s.mayPropose && s.chain.length < window && !s.chainState.endsEpoch(s.chain)) {
-    const height = plus.height(tip(s).height, 1);
-    if (height > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return;
-    const chosen = chooseBundles(s);
-    if (chosen === null) return;
-    const { bundles, isOutline } = chosen;
-    if (bundles.length === 0) {
-      s.mayPropose = false;
-      return;
-    }
-    if (s.chain.length >= s.pace.eagerDepth && !isWorthwhile(s, chosen)) return;
-    const extension = s.chainState.build(s.chain, { bundles, time: blockClock(s), proposer: s.self });
-    if (extension === null) {
-      s.mayPropose = false;
-      return;
-    }
-    accept(s, extension, { broadcast: false });
-    sayNewProposal(s, extension.block, isOutline);
-  }
-}
-
-/** [PACE-6] The bodies of an outline have already travelled, so waiting leaves no link idle, and saves votes. */
-function isWorthwhile(s: PbftState, { bundles, isOutline }: { bundles: SignedBundle[]; isOutline: boolean }): boolean {
-  const { blockBytesMax, blockBundlesMax } = s.parameters;
-  if (!isOutline) return bytesOf(bundles) >= WORTHWHILE_BYTES;
-  return 2 * bytesOf(bundles) >= blockBytesMax || 2 * bundles.length >= blockBundlesMax;
-}
-
-// ---- the backups --------------------------------------------------------------------------------------------------
 
 export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
   const { message, sender } = signed;
@@ -75,7 +36,7 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
     return startViewChange(s, next.view(s.view.number), 'the primary proposed two blocks for one height');
   }
   // From now on this replica waits for something to be decided.
-  if (!isWaiting(s) && !s.view.outlined.has(header.height)) s.waitingSince = s.now;
+  if (!isWaiting(s) && !s.view.outlined.has(header.height)) s.movedAt = s.now;
   s.view.outlines.delete(header.height);
   s.view.proposed.set(header.height, signed);
   s.view.proposals.set(header.height, signed);
@@ -85,16 +46,19 @@ export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
 /** [BODY-7] Keeps an outline until its bodies are here. Its signature counts as the primary's prepare at once. */
 export function onOutline(s: PbftState, signed: Verified<Outline>): void {
   const { message, sender } = signed;
-  const { height, payloadBytes } = message.header;
+  const { height } = message.header;
   if (message.view < s.view.number || height <= s.chainState.height) return;
   if (sender !== primaryOf(s, message.view)) return s.out.refuse(sender, message.kind, 'not-primary'); // PBFT-PP-1
   if (message.view > s.view.number || s.view.mode !== 'active') return keepForLater(s, signed);
   if (height > horizonOf(s)) return;
   onVote(s, voteOfProposal(signed));
-  if (s.view.proposed.has(height)) return;
-  if (!isWaiting(s)) s.waitingSince = s.now;
-  s.view.outlines.set(height, { at: s.now, hasAsked: false, ...s.view.outlines.get(height), signed, found: 0 });
-  s.view.outlined.set(height, payloadBytes);
+  if (s.view.proposed.has(height) || s.view.outlined.has(height)) return;
+  if (!isWaiting(s)) s.movedAt = s.now;
+  // A body usually travels beside its proposal, on the other connection. The first votes show who holds it.
+  const askAt = s.now + Math.ceil(s.parameters.viewTimeoutMs / 8 + s.forwarder.lagMs + roundTrips(s).quorumMs / 2);
+  s.view.outlines.set(height, { signed, found: [], askAt, asked: [] });
+  s.view.outlined.add(height);
+  noteProposed(s, message.references, height);
 }
 
 export function onVote(s: PbftState, signed: Verified<Vote>): void {
@@ -190,7 +154,7 @@ export function fetchWithheld(s: PbftState): void {
   if (s.view.mode !== 'active' || s.view.base !== null) return;
   const { height: accepted } = tip(s);
   const movedAt = Math.max(s.view.phases.get(accepted)?.acceptedAt ?? 0, s.decidedAt, s.view.since);
-  if (s.now - movedAt < s.parameters.viewTimeoutMs / 2) return;
+  if (s.now - movedAt < s.parameters.viewTimeoutMs / 2 || awaitsBodies(s, plus.height(accepted, 1))) return;
   for (const height of s.view.votes.heights()) {
     if (height <= accepted || s.view.proposals.has(height)) continue;
     for (const hash of s.view.votes.hashes(height)) {
@@ -211,7 +175,8 @@ export function prepareAccepted(s: PbftState): void {
     if (certificate === undefined) continue;
     const phases = s.view.phases.get(height);
     if (phases !== undefined) phases.preparedAt ??= s.now;
-    notePrepared(s, height);
+    s.carrying.slackMs = s.uplink.slackMs;
+    s.carrying.delivered(height, s.now);
     const isHighest = s.prepared === null || isLater(certificate, s.prepared);
     if (isHighest) s.prepared = certificate;
     if (s.quarantine !== null) continue; // REC-1: the others' certificate (REC-4); no commit follows, and the guard keeps no lock
@@ -229,6 +194,8 @@ export function noticeCommitQuorums(s: PbftState): void {
     if (hash === undefined) continue;
     const certificate = s.view.votes.certificate('commit', s.view.number, height, hash);
     assert(certificate !== undefined, 'a quorum makes a certificate');
+    const acceptedAt = height > (s.headCertificate?.height ?? 0) ? s.view.phases.get(height)?.acceptedAt : undefined;
+    if (acceptedAt !== undefined) s.bodies.votingMs += (s.now - acceptedAt - s.bodies.votingMs) / 4; // PACE-1
     noteCommitCertificate(s, certificate);
     return;
   }
@@ -246,7 +213,6 @@ export function decideCovered(s: PbftState): void {
     s.chain.shift();
     decide(s, extension, index === count - 1 ? certificate : null);
   }
-  s.waitingSince = s.now;
 }
 
 /** [WHY-8] Samples one place at a time, for which every vote is wanted. The place is above all known ones, so no vote was dropped yet. */

@@ -8,18 +8,17 @@ import { ACCEPTED_MAX } from '../base/bounds.ts';
 import { byzantineQuorums } from '../base/quorum.ts';
 import { SendWindow } from '../base/send-window.ts';
 import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from '../base/types.ts';
-import type { SignedBundle } from '../chain/bundle.ts';
-import type { Core, Stall } from '../core.ts';
+import type { Core } from '../core.ts';
 import { Bodies } from '../engine/bodies.ts';
 import { CatchUp } from '../engine/catch-up.ts';
 import type { ChainState } from '../engine/chain-state.ts';
 import { Checkpoints } from '../engine/checkpoints.ts';
 import { adoptState, type CheckpointState } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
-import { countHeld, Forwarder } from '../engine/forward.ts';
+import { Forwarder } from '../engine/forward.ts';
 import { CoreOutbox } from '../engine/outbox.ts';
 import { Pool } from '../engine/pool.ts';
-import { Stalls } from '../engine/stalls.ts';
+import { noStalls } from '../engine/stalls.ts';
 import { type CoreOptions, type CoreRecovery, startOf } from '../engine/start.ts';
 import { Turnout } from '../engine/turnout.ts';
 import { Tally } from '../engine/votes.ts';
@@ -41,26 +40,27 @@ import {
   onPrePrepare,
   onVote,
   prepareAccepted,
-  propose,
 } from './normal-case.ts';
-import { heedHolding, isFull, rebuildOutlines } from './outline.ts';
-import { Pace } from './pace.ts';
+import { awaitsBodies, rebuildOutlines } from './outline.ts';
+import { propose } from './propose.ts';
 import { onFetchStanding, onReadmitted, onStanding } from './quarantine.ts';
 import { recover } from './recover.ts';
+import { noteLacked } from './rounds.ts';
 import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
-import { newTiming, timeoutOf } from './timeouts.ts';
-import { blameSelf, keepAccounts, onHandOver, onTime, sayAgainTo, sendBundles, statusOf, wakeAt } from './timers.ts';
+import { forgive, inheritSuspicion, keepAccount, Suspicion } from './suspicion.ts';
+import { onHandOver, onTime, sayAgainTo, sendBundles, statusOf, wakeAt } from './timers.ts';
 import { activeView } from './view.ts';
 import {
   followPrimary,
   followViewChanges,
   leaveContradicted,
   leaveGuiltyPrimary,
+  leaveSuspected,
   onRefusedPledge,
   onViewChange,
   showNewView,
 } from './view-change.ts';
-import { isAwaited, isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
+import { isNeeded, mayComplete, tellsNews, wantsProposal, wantsVote } from './wants.ts';
 
 export class Pbft extends Shell implements Core {
   protected readonly s: PbftState;
@@ -73,12 +73,22 @@ export class Pbft extends Shell implements Core {
     recover(s, recovery);
   }
 
-  protected beginStep(): void {
-    keepAccounts(this.s);
+  override takeOver(before: Core): void {
+    super.takeOver(before);
+    if (!(before instanceof Pbft)) return;
+    const { s } = this;
+    inheritSuspicion(s, before.s);
+    if (s.chainState.document.ownChanges === undefined) return;
+    Object.assign(s, { carrying: before.s.carrying, probed: before.s.probed, turnout: before.s.turnout });
+    s.turnout.beginEpoch(s.chainState.height);
   }
 
-  protected blameSelf(what: Stall['what'], ms: number): void {
-    blameSelf(this.s, what, ms);
+  protected override beginStep(): void {
+    keepAccount(this.s);
+  }
+
+  protected blameSelf(ms: number): void {
+    forgive(this.s, ms);
   }
 
   protected runRules(): void {
@@ -92,9 +102,10 @@ export class Pbft extends Shell implements Core {
       followPrimary,
       advance,
       countTurnout,
+      leaveSuspected,
       onTime,
-      propose,
       sendBundles,
+      propose,
     ])
       if (s.chainState.ended === null) go(s); // EPO-12
   }
@@ -113,14 +124,14 @@ export class Pbft extends Shell implements Core {
   }
 
   protected override receive(signed: Verified<ReplicaMessage>): void {
-    // [LINK-8] Offers use the other connection, so they arrive while a lost heartbeat is repeated.
-    if (signed.kind === 'offer' && signed.sender === this.primary && isFull(this.s)) this.s.primaryHeardAt = this.s.now;
+    // [PBFT-HB-1] Offers use the other connection, so they arrive while TCP repeats a lost heartbeat.
+    if (signed.kind === 'offer' && signed.sender === this.primary && this.peer(signed.sender).status?.active === true)
+      this.s.primaryHeardAt = this.s.now;
     super.receive(signed);
   }
 
-  protected override afterHolding(message: Holding, sender: ReplicaId): void {
-    heedHolding(this.s, message, sender);
-    countHeld(this.s, message.held, timeoutOf(this.s));
+  protected override afterHolding({ lacked }: Holding): void {
+    noteLacked(this.s, lacked);
   }
 
   protected onInput(input: ProtocolInput): void {
@@ -243,8 +254,6 @@ export class Pbft extends Shell implements Core {
       case 'pre-prepare':
       case 'outline':
         return wantsProposal(s, message);
-      case 'offer':
-        return isAwaited(s, message, sender);
       case 'view-change':
         return (
           message.view > (s.viewChanges.get(sender)?.message.view ?? -1) ||
@@ -254,7 +263,8 @@ export class Pbft extends Shell implements Core {
         if (message.view !== s.view.number) return message.view > s.view.number;
         return s.view.mode === 'changing' || (!s.accused.has(sender) && isOtherNewView(s, message, sender));
       case 'standing':
-        return s.quarantine !== null && !s.quarantine.answered.has(sender);
+        if (s.quarantine !== null) return !s.quarantine.answered.has(sender);
+        return sender === this.primary && (message.commit?.height ?? 0) > (s.headCertificate?.height ?? 0);
       case 'shown-votes':
         return proofIn(s, message) !== null;
       default:
@@ -264,13 +274,6 @@ export class Pbft extends Shell implements Core {
 
   needs(message: ReplicaMessage, sender: ReplicaId): boolean {
     return isNeeded(this.s, message, sender);
-  }
-
-  /** [SHARE-5] A primary proposes its bundles. Its forwards are left over from an earlier view, and would delay its proposals. */
-  wantsBundle(bundle: SignedBundle, sender: ReplicaId): boolean {
-    const { s } = this;
-    if (sender === this.primary && s.view.mode === 'active') return false;
-    return s.pool.has(bundle.digest) || s.pool.chainStateProblem(bundle, s) === null;
   }
 
   get primary(): ReplicaId {
@@ -310,7 +313,8 @@ export class Pbft extends Shell implements Core {
   }
 }
 
-const tick = (s: PbftState): void => s.catchUp.tick(s);
+const tick = (s: PbftState): void =>
+  s.catchUp.tick(s, awaitsBodies(s, asHeight(s.chainState.height + s.chain.length + 1)));
 
 /** Reaches the base, accepts proposals, prepares and decides, as far as possible. */
 function advance(s: PbftState): void {
@@ -364,9 +368,6 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     quarantine: null,
     ownWords: { givenUp: -1, view: 0, height: 0 },
     viewChanges: new Tally(),
-    lonely: new Map(),
-    lonelyFollowedAt: null,
-    timing: newTiming(now),
     viewChangeCount: 0,
     accused: new Set(),
     proofs: new Map(),
@@ -375,17 +376,17 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     bodies: new Bodies(),
     forwarder: new Forwarder(),
     uplink: new SendWindow(),
-    pace: new Pace(now),
-    stalls: new Stalls(now),
+    carrying: new SendWindow(),
+    suspicion: new Suspicion(now),
+    stalls: noStalls,
     peers: new Map(),
     turnout: new Turnout(),
     primaryHeardAt: now,
     decidedAt: now,
-    certifiedAt: now,
-    waitingSince: now,
+    movedAt: now,
+    probed: { at: now, height: chainState.document.start.height },
     heartbeatAt: now,
     sweptAt: now,
-    requestsCheckedAt: now,
     mayPropose: true,
   };
   for (const member of members) if (member.id !== self) peerOf(s, member.id);

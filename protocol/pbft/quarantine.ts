@@ -10,6 +10,7 @@ import { asHeight, asView, plus } from '../base/types.ts';
 import type { RecoveredLog } from '../chain/log-records.ts';
 import type { QuarantineStart } from '../engine/start.ts';
 import type { FetchStanding, StandingMessage, Verified } from '../wire/replica-messages.ts';
+import { noteCommitCertificate } from './chain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { pledgeAccepted } from './new-view.ts';
 import { isPrimary, type PbftState, peerOf } from './state.ts';
@@ -98,6 +99,7 @@ function termsOf(s: PbftState, quarantine: Quarantine): Readmission | null {
 export function onStanding(s: PbftState, signed: Verified<StandingMessage>): void {
   const { quarantine } = s;
   const { message, sender } = signed;
+  if (message.commit !== null && quarantine === null) noteCommitCertificate(s, message.commit); // PBFT-HB-3
   if (quarantine === null || quarantine.terms !== null || !equalBytes(message.nonce, quarantine.nonce)) return;
   if (quarantine.answered.has(sender)) return;
   // A liar could otherwise answer last, with the block that ends the epoch (REC-14).

@@ -3,17 +3,18 @@
 
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';
-import { asReplicaId, type Hash, type Height, type Millis, type ReplicaId, type View } from '../base/types.ts';
+import type { SendWindow } from '../base/send-window.ts';
+import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import type { SharedPeer, SharedState } from '../engine/state.ts';
 import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
+import { primaryIn } from '../epoch/document.ts';
 import type { PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
 import type { OwnWords } from './own-signatures.ts';
-import type { Pace } from './pace.ts';
 import type { Quarantine } from './quarantine.ts';
-import type { Timing } from './timeouts.ts';
+import type { Suspicion } from './suspicion.ts';
 import type { ViewState } from './view.ts';
 
 export interface PbftPeer extends SharedPeer {
@@ -48,12 +49,6 @@ export interface PbftState extends SharedState {
 
   // ---- view change
   readonly viewChanges: Tally<Verified<ViewChange>>;
-  /** Replicas that ask for a later view alone, and since when in this view. */
-  readonly lonely: Map<ReplicaId, Millis>;
-  /** When one of them was last followed; null: none was. */
-  lonelyFollowedAt: Millis | null;
-  /** The measurements that determine the timeout. */
-  readonly timing: Timing;
   viewChangeCount: number;
   /** Members accused since the start. More evidence against them is not worth verifying a large message. */
   readonly accused: Set<ReplicaId>;
@@ -63,24 +58,24 @@ export interface PbftState extends SharedState {
   readonly early: Map<ReplicaId, Verified<PbftMessage>[]>;
 
   // ---- pool and timers
-  /** The account of the primary's delays. */
-  readonly pace: Pace;
+  readonly suspicion: Suspicion;
+  /** [BODY-6] The send window of the bodies in this replica's proposals, by height. */
+  readonly carrying: SendWindow;
   readonly peers: Map<ReplicaId, PbftPeer>;
   /** Which peers vote. Only explain.ts uses the result. */
   readonly turnout: Turnout;
   /** When this replica last lost its quorum, and until when a proposal from then may still come. */
   cutOff: { readonly since: Millis; readonly until: Millis } | null;
   primaryHeardAt: Millis;
-  /** When `headCertificate` last rose. */
-  certifiedAt: Millis;
-  /** When the chain last went from empty to not empty. */
-  waitingSince: Millis;
+  /** When `headCertificate` last rose, a view began, or a block began to wait after none had. */
+  movedAt: Millis;
+  /** [LINK-3] The time and the decided height of the last empty offer. */
+  probed: { readonly at: Millis; readonly height: Height };
   heartbeatAt: Millis;
   sweptAt: Millis;
-  requestsCheckedAt: Millis;
 }
 
-export const primaryOf = (s: Pick<PbftState, 'members'>, view: View): ReplicaId => asReplicaId(view % s.members.length);
+export const primaryOf = (s: PbftState, view: View): ReplicaId => primaryIn(s.chainState.document, view);
 
 export function peerOf(s: PbftState, replica: ReplicaId): PbftPeer {
   let peer = s.peers.get(replica);
@@ -117,9 +112,16 @@ export function tip(s: PbftState): { readonly height: Height; readonly hash: Has
 export const acceptedAt = (s: PbftState, height: Height): Extension | undefined =>
   s.chain[height - s.chainState.height - 1];
 
-/** True if a block of this view waits to be decided here. */
-export const isWaiting = ({ chain, view }: PbftState): boolean =>
-  chain.length > 0 || view.proposals.size > 0 || view.outlines.size > 0;
+/** True if a block of this view waits for its commit certificate. A certified block whose bodies are missing here does not count. */
+export function isWaiting({ chain, view, chainState, headCertificate }: PbftState): boolean {
+  const heights = [
+    chainState.height + chain.length,
+    view.base?.certificate.height ?? 0,
+    ...view.proposals.keys(),
+    ...view.outlines.keys(),
+  ];
+  return Math.max(...heights) > Math.max(chainState.height, headCertificate?.height ?? 0);
+}
 
 /** Votes and proposals above this height are ignored, which bounds their memory. */
 export const horizonOf = (s: PbftState): Height => horizonAbove(s.chainState.height, s.parameters);

@@ -1,13 +1,14 @@
 // Leaving a view: Castro and Liskov, OSDI 1999, section 4.4, with one prepared certificate instead of a set of slots (ADR 1).
 
 import { assert } from '../base/assert.ts';
-import { asMillis, asView, next, type ReplicaId, type View } from '../base/types.ts';
+import { asView, next, type ReplicaId, type View } from '../base/types.ts';
 import type { Evidence } from '../core.ts';
 import type { NewView, ReplicaPledge, Status, Verified, ViewChange } from '../wire/replica-messages.ts';
 import { compareViewChange, keepProposals } from './accuse.ts';
 import { giveUpChain } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
-import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
+import { isPrimary, type PbftState, peerOf, primaryOf } from './state.ts';
+import { judgePrimary, noteViewEnds, suspecting } from './suspicion.ts';
 import { changingView, type ViewState } from './view.ts';
 
 /** [PBFT-VC-1] [PBFT-VC-2] Stops voting below `view` and asks for it; the request leaves when that promise is durable. */
@@ -30,9 +31,18 @@ export function viewChangeOf(s: PbftState): ViewChange {
 export function replaceView(s: PbftState, view: ViewState): void {
   giveUpChain(s);
   keepProposals(s, Number.POSITIVE_INFINITY);
+  if (view.number > s.view.number) noteViewEnds(s);
   s.view = view;
-  s.forwarder.fullUntil = asMillis(0);
+  s.movedAt = s.now;
   s.turnout.beginView(s.now, s.parameters.viewTimeoutMs);
+}
+
+/** [PBFT-VC-7] Leaves the view if a quorum suspects its primary. [PBFT-VC-4] A view that no quorum has asked for is never left this way. */
+export function leaveSuspected(s: PbftState): void {
+  judgePrimary(s);
+  const { suspected, mode, quorumAskedAt, number } = s.view;
+  if (suspected !== null && suspecting(s) + 1 >= s.quorums.quorum && (mode === 'active' || quorumAskedAt !== null))
+    startViewChange(s, next.view(number), suspected.reason);
 }
 
 /** [PBFT-VC-1] Starts a view change if this step found evidence against the primary. */
@@ -82,7 +92,6 @@ export function followViewChanges(s: PbftState): void {
     const higher = s.viewChanges.entries().filter(([, vote]) => vote.message.view > s.view.number);
     if (higher.length < s.quorums.oneHonest) break;
     const smallest = asView(Math.min(...higher.map(([, vote]) => vote.message.view)));
-    if (s.view.mode === 'active') noteFollowed(s);
     startViewChange(s, smallest, `${higher.length} replicas asked for it`);
   }
   if (s.view.mode !== 'changing') return;
@@ -119,7 +128,7 @@ function resendNewView(s: PbftState, to: ReplicaId): void {
 }
 
 /**
- * [STALL-3] If the primary asks for a later view, follows without a timeout, because no more proposals will come.
+ * [STALL-2] If the primary asks for a later view, follows without a timeout, because no more proposals will come.
  * Advances by only one view: the primary may be lying, and may give up only its own view.
  */
 export function followPrimary(s: PbftState): void {
@@ -127,48 +136,6 @@ export function followPrimary(s: PbftState): void {
   const asked = s.viewChanges.get(primaryOf(s, s.view.number));
   if (asked !== undefined && asked.message.view > s.view.number)
     startViewChange(s, next.view(s.view.number), 'the primary gave its view up');
-}
-
-/** How long a replica asks for a view alone before the others follow it, in T. */
-const LONELY_TIMEOUTS = 8;
-/** How long they then follow nobody, in T. */
-const UNFOLLOWED_TIMEOUTS = 56;
-
-/**
- * [PBFT-VC-6] Follows a replica that asks for a later view alone. It has promised not to vote in this one, and cannot come back: without it the others
- * tolerate one fault fewer. It may also be lying, so all such replicas share one allowance: at most one view change in 56 T, by one view.
- */
-export function followTheLonely(s: PbftState): void {
-  for (const [replica, peer] of s.peers) {
-    const since = s.lonely.get(replica);
-    if (awaitedBy(s, replica, peer) <= s.view.number) s.lonely.delete(replica);
-    else if (since === undefined || since < s.view.since) s.lonely.set(replica, s.now);
-  }
-  const { viewTimeoutMs } = s.parameters;
-  const mayFollow = s.lonelyFollowedAt === null || s.now - s.lonelyFollowedAt > UNFOLLOWED_TIMEOUTS * viewTimeoutMs;
-  if (!mayFollow || longestAlone(s, s.view.number) <= LONELY_TIMEOUTS * viewTimeoutMs) return;
-  s.lonelyFollowedAt = s.now;
-  // Advance by one view: an honest replica is never further above a view that a quorum has asked for (ADR 6).
-  startViewChange(s, next.view(s.view.number), 'a replica has waited for a later view alone for long');
-}
-
-/** For how long a replica has waited alone for a view above this one, in ms; 0: none does. */
-function longestAlone(s: PbftState, view: View): number {
-  let longest = 0;
-  for (const [replica, since] of s.lonely)
-    if (awaitedBy(s, replica, peerOf(s, replica)) > view) longest = Math.max(longest, s.now - since);
-  return longest;
-}
-
-/** Returns the view that a replica asks for, or awaits according to its status (REC-5). -1 if there is none. */
-function awaitedBy(s: PbftState, replica: ReplicaId, { status }: PbftPeer): number {
-  const asked = s.viewChanges.get(replica)?.message.view ?? -1;
-  return status === null || status.active ? asked : Math.max(asked, status.view);
-}
-
-/** [PBFT-VC-6] If the others were a little sooner to follow a lonely replica, the allowance is spent here too. */
-function noteFollowed(s: PbftState): void {
-  if (longestAlone(s, s.view.number) > (LONELY_TIMEOUTS * s.parameters.viewTimeoutMs) / 2) s.lonelyFollowedAt = s.now;
 }
 
 /** Returns the replicas that ask for the same view as this one, or for a later view. */

@@ -2,7 +2,8 @@
 
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';
-import type { Epoch, Height, Millis, View } from '../base/types.ts';
+import type { Epoch, Height, Millis, ReplicaId, View } from '../base/types.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
 import { VoteBox } from '../engine/votes.ts';
 import type { NewView, Outline, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
 
@@ -13,14 +14,23 @@ export interface ViewBase {
   readonly certificate: Certificate;
 }
 
+export interface PendingOutline {
+  readonly signed: Verified<Outline>;
+  /** The first bodies of the block, as far as they are here. */
+  readonly found: SignedBundle[];
+  /** When the missing bodies are asked for next, and who was asked so far. */
+  askAt: number;
+  readonly asked: ReplicaId[];
+}
+
 /** A rule may read every field in both modes. To write a field of one mode, the rule must first check the mode. */
 export type ViewState = ActiveView | ChangingView;
 
 interface AnyView {
   /** Never lower than that of the view before. */
   readonly number: View;
-  /** When the view was asked for or entered. Moves forward if this replica stalls or is cut off. */
-  since: Millis;
+  /** When the view was asked for or entered. */
+  readonly since: Millis;
   resentAt: Millis;
   /** The guard remembers that this replica leads the view, and the replica has not restarted since. */
   leading: boolean;
@@ -30,23 +40,22 @@ interface AnyView {
   readonly proposals: Map<Height, Verified<PrePrepare>>;
   /** The primary's proposals in this view, by height, to detect a second one. */
   readonly proposed: Map<Height, Verified<PrePrepare>>;
-  /** [BODY-7] Outlines that wait for bodies, by height. The first `found` bodies are here. */
-  readonly outlines: Map<
-    Height,
-    { readonly signed: Verified<Outline>; readonly at: Millis; found: number; hasAsked: boolean }
-  >;
-  /** The payload bytes of the undecided blocks that came as outlines. */
-  readonly outlined: Map<Height, number>;
-  /** [LINK-5] At the primary: how long its uplink last counted as full, and since when a bundle waits for room. */
-  fullMs: number;
-  blockedSince: Millis | null;
-  /** At the primary: when it last had load, and the bytes that it has proposed since. */
-  loadedAt: Millis;
-  proposedBytes: number;
+  /** [BODY-7] Outlines that wait for bodies, by height. */
+  readonly outlines: Map<Height, PendingOutline>;
+  /** The undecided heights whose blocks came as outlines. */
+  readonly outlined: Set<number>;
+  /** [BODY-8] At the primary, by height: the member whose bodies some backup may lack, their bytes, and whether a backup has asked for one. */
+  readonly risks: Map<Height, { readonly sender: ReplicaId; readonly bytes: number; isAsked: boolean }>;
+  /** [PACE-3] At the primary: the short rounds, less the others. */
+  nearRounds: number;
+  /** [PBFT-VC-7] Why this replica suspects the primary, and when that was last true. Null if it does not. */
+  suspected: { readonly reason: string; readonly at: Millis } | null;
+  /** [PBFT-VC-8] True if this replica had left this primary when the previous epoch ended. */
+  isBarred: boolean;
   readonly votes: VoteBox;
   /** Heights of this view for which a commit was pledged. */
   readonly commitPledged: Set<Height>;
-  /** When the blocks of this view were accepted and prepared here: for explain.ts and pace.ts. */
+  /** When the blocks of this view were accepted and prepared here: for explain.ts and propose.ts. */
   readonly phases: Map<Height, { readonly acceptedAt: Millis; preparedAt: Millis | null }>;
   /** This replica's signed votes in this view, by height, for retransmission. */
   readonly pledged: Map<Height, Verified<Vote>[]>;
@@ -99,11 +108,11 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
     proposals: new Map(),
     proposed: new Map(),
     outlines: new Map(),
-    outlined: new Map(),
-    fullMs: 0,
-    blockedSince: null,
-    loadedAt: now,
-    proposedBytes: 0,
+    outlined: new Set(),
+    risks: new Map(),
+    nearRounds: 0,
+    suspected: null,
+    isBarred: false,
     votes: new VoteBox(epoch, quorums),
     commitPledged: new Set(),
     phases: new Map(),

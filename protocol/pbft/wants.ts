@@ -1,10 +1,8 @@
 // Decides, before any signature is checked, which messages are worth verifying and which need a step at once (LOOP-1, LOOP-2).
 
 import { equalBytes } from '../../crypto/bytes.ts';
-import { plus, type ReplicaId } from '../base/types.ts';
-import { expectsHolding, hasShare, isNewBody, referenceOf } from '../engine/bodies.ts';
-import { POOL_LIMITS } from '../engine/pool-limits.ts';
-import type { Offer, Outline, PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
+import type { ReplicaId } from '../base/types.ts';
+import type { Outline, PrePrepare, ReplicaMessage, Status, Vote } from '../wire/replica-messages.ts';
 import { proposalAgainst } from './accuse.ts';
 import { horizonOf, type PbftState, primaryOf, tip } from './state.ts';
 
@@ -55,13 +53,14 @@ export function mayComplete(s: PbftState, vote: Vote, sender: ReplicaId, others:
 /** True if the status needs a step now. The status of a peer that is unchanged or behind can wait. */
 export function tellsNews(
   s: PbftState,
-  { epoch, view, active, height, stable, lowest }: Status,
+  { epoch, view, active, height, stable, lowest, suspects }: Status,
   sender: ReplicaId,
 ): boolean {
   const known = s.peers.get(sender)?.status;
   if (known === null || known === undefined || s.view.mode !== 'active' || s.quarantine !== null) return true;
   const isAhead = height > s.chainState.height || stable > s.checkpoints.stableHeight;
-  return epoch !== s.epoch || view !== s.view.number || active !== known.active || lowest !== known.lowest || isAhead;
+  const isChanged = active !== known.active || lowest !== known.lowest || suspects !== known.suspects;
+  return epoch !== s.epoch || view !== s.view.number || isChanged || isAhead;
 }
 
 /** True if the proposal is new and within the horizon, or is for a view not yet entered. Proposals are expensive to verify. */
@@ -73,16 +72,6 @@ export function wantsProposal(s: PbftState, proposal: PrePrepare | Outline): boo
   if (view > s.view.number || s.view.mode !== 'active') return true;
   const known = s.view.proposed.get(height);
   return height <= horizonOf(s) && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
-}
-
-/** [BODY-2] True if the primary sends bodies that an outline waits for. Those are taken even if its share of the store is full. */
-export function isAwaited(s: PbftState, { bundles }: Offer, sender: ReplicaId): boolean {
-  const references = s.view.outlines.get(plus.height(tip(s).height, 1))?.signed.message.references ?? [];
-  return (
-    sender === primaryOf(s, s.view.number) &&
-    bundles.some((bundle) => references.includes(referenceOf(s.sha256, bundle)) && isNewBody(s, bundle)) &&
-    hasShare(s, sender, 2)
-  );
 }
 
 /** [SHARE-1] True if ordering needs this wanted message. A peer can send only a few such messages for each block, view or request. */
@@ -104,14 +93,10 @@ export function isNeeded(s: PbftState, message: ReplicaMessage, sender: ReplicaI
       const isNew = height <= tip(s).height + 2 * s.parameters.window && !s.view.outlined.has(height);
       return isCurrent && isNew && sender === primaryOf(s, message.view);
     }
-    case 'offer': // SHARE-7
-      return message.bundles.length > 0 && message.bundles.every((bundle) => isNewBody(s, bundle));
     case 'holding':
-      return expectsHolding(s, sender);
+      return message.lacked.length === 0 && (s.bodies.exchanges.get(sender)?.holdingsDue ?? 0) > 0;
     case 'view-change':
       return !isCurrent && (message.view === s.view.number || message.view === s.view.number + 1);
-    case 'forward':
-      return s.pool.bundles < POOL_LIMITS.poolBundlesMax / 2 && s.pool.cost < POOL_LIMITS.poolCostMax / 2;
     case 'new-view':
     case 'standing':
     case 'blocks':

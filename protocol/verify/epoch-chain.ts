@@ -243,7 +243,7 @@ export class EpochChain {
     if (problem !== null) return { ...problem, kind: 'epoch-link' };
     if (recovery === null) return epochAfter(this.#crypto, epoch, { header, hash, control });
     if (!equalBytes(recovery.header, headerBytes)) return refuseVerify('epoch-control', 'epoch-link', 'header');
-    const next = epochRecovered(this.#crypto, epoch, recovery.control, { height: header.height, hash });
+    const next = epochRecovered(this.#crypto, epoch, recovery.control, { header, hash });
     // Check acceptance last, so that users are never asked about a recovery that no quorum of operators signed.
     const { digest } = recovery.control;
     if ('refused' in next || this.#accepted.some((accepted) => equalBytes(accepted, digest))) return next;
@@ -263,7 +263,7 @@ function epochRecovered(
   crypto: Crypto,
   epoch: EpochDocument,
   recovery: Control,
-  base: EpochDocument['start'],
+  base: { readonly header: BlockHeader; readonly hash: Hash },
 ): EpochDocument | VerifyRefusal {
   const successor = judgeRecovery(crypto.sha256, epoch, recovery);
   if ('refused' in successor) return refuseVerify('epoch-control', 'epoch-link', `control.${successor.field}`);
@@ -285,13 +285,12 @@ export function epochAfter(
   // The transaction is alone in the block, so the root equals its leaf hash.
   if (header.transactionCount !== 1 || !equalBytes(leafHash(crypto.sha256, transaction), header.transactionRoot))
     return refuseVerify('epoch-control', 'epoch-link', 'control');
-  const start = { height: header.height, hash };
   const control: Control | WireRefusal = decodeControl(crypto.sha256, transaction);
   if ('refused' in control) return control;
   // Honest members checked all this before they voted, but a verifier does not rely on that.
-  const successor = judgeControl(epoch, control, start.height);
+  const successor = judgeControl(epoch, control, header.height);
   if ('refused' in successor) return refuseVerify('epoch-control', 'epoch-link', `control.${successor.field}`);
   const flaw = controlFlaw(crypto, epoch.chainId, control);
   if (flaw !== null) return refuseVerify('epoch-control', 'epoch-link', `control.${flaw.field}`);
-  return nextEpoch(crypto.sha256, epoch, successor, start);
+  return nextEpoch(crypto.sha256, epoch, successor, { header, hash });
 }

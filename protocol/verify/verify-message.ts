@@ -114,6 +114,10 @@ export function epochIn(message: ReplicaMessage): Epoch | null {
   return message.kind === 'checkpoint-proof' ? message.checkpoint.epoch : null;
 }
 
+/** [EPO-13] True if a message of epoch `named` counts in `epoch`. A large offer may travel for longer than a short epoch lasts. */
+export const countsIn = (epoch: Epoch, named: Epoch, kind: string): boolean =>
+  named === epoch || (named < epoch && (kind === 'offer' || kind === 'holding'));
+
 /** [WIRE-19] Checks everything that needs no protocol state. The expensive checks come last. */
 export function verifyMessage(
   signed: SignedMessage<ReplicaMessage>,
@@ -182,7 +186,7 @@ function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRe
       return verifyBundles(message.block.bundles, message.kind, context);
     case 'outline':
       return equalBytes(message.header.chainId, context.chainId)
-        ? null
+        ? verifyBundles(message.bundles, message.kind, context)
         : refuseVerify('chain-mismatch', message.kind, 'header.chainId');
     case 'accept':
     case 'fast-accept': {
@@ -216,7 +220,7 @@ function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRe
 /** [WIRE-20] [CFT-W-2] Checks the clients' signatures. Crash-fault mode skips this, because the admitting member has checked them. */
 function verifyBundles(
   bundles: readonly SignedBundle[],
-  kind: 'forward' | 'offer' | 'pre-prepare' | 'block-data',
+  kind: 'forward' | 'offer' | 'outline' | 'pre-prepare' | 'block-data',
   context: VerifyContext,
 ): VerifyRefusal | null {
   if (!isByzantine(context.protocol)) return null; // CFT-W-2

@@ -78,6 +78,7 @@ export {
 } from './verify-certificate.ts';
 export { type ChainOptions, ChainVerifier, type ProvenBlock, type TrustedHead } from './verify-chain.ts';
 export {
+  countsIn,
   epochIn,
   epochOfFrame,
   openFrame,

@@ -15,11 +15,11 @@ export function describeMessage(message: ReplicaMessage): string {
   } else if ('height' in message) parts.push(`height ${message.height}`);
   if (message.kind === 'prepare' || message.kind === 'commit') parts.push(short(message.hash));
   if (message.kind === 'status' && !message.active) parts.push('between views');
+  if (message.kind === 'status' && message.suspects) parts.push('suspects the primary');
   if (message.kind === 'forward') parts.push(`${message.bundles.length} bundles`);
   if (message.kind === 'offer')
     parts.push(`${message.number}: ${message.bundles.length} bundles, ${message.references.length} references`);
-  if (message.kind === 'holding')
-    parts.push(message.isFull ? 'with a full uplink' : `${message.held.length}, lacking ${message.lacked.length}`);
+  if (message.kind === 'holding') parts.push(`${message.held.length}, lacking ${message.lacked.length}`);
   if (message.kind === 'outline')
     parts.push(`height ${message.header.height}, ${message.references.length} bundles`, short(message.hash));
   if (message.kind === 'blocks') parts.push(`${message.blocks.length} blocks`);

@@ -158,6 +158,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
     time: scalar((f, name) => asWallTime(f.uint(name))),
     voting: flag,
     diskLow: flag,
+    suspects: flag,
   },
   holding: {
     epoch: epoch(),
@@ -165,7 +166,6 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
     seen: uint(),
     held: references(2 * limit.FORWARD_BUNDLES_MAX),
     lacked: references(),
-    isFull: flag,
   },
   'fetch-blocks': { from: height(1), to: scalar((f, name, { from }) => f.height(name, from)) },
   'fetch-block': { height: height(1), hash },
@@ -297,7 +297,7 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'fetch-standing':
     case 'read-query':
     case 'read-reply':
-      return { bytesMax: 256, depthMax: 1, valuesMax: 11 };
+      return { bytesMax: 256, depthMax: 1, valuesMax: 12 };
     case 'shown-votes':
       return { bytesMax: 256, depthMax: 3, valuesMax: 13 };
     case 'holding':

@@ -44,3 +44,7 @@ export const EPOCH_PROOFS_MAX = 64;
 export const EPOCH_PROOFS_BYTES_MAX = 256 << 10;
 /** Hashes of a range proof: two for each level. */
 export const RANGE_PROOF_HASHES_MAX = 106;
+
+/** [BODY-6] The bodies that may travel in an outline, and their payload bytes. An outline shares a connection with the votes. */
+export const OUTLINE_BODIES_MAX = 32;
+export const OUTLINE_BODY_BYTES_MAX = 4096;

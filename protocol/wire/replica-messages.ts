@@ -29,6 +29,8 @@ export interface Status {
   readonly voting: boolean;
   /** [DISK-2] True if the sender's disk is nearly full. */
   readonly diskLow: boolean;
+  /** [PBFT-VC-7] True if the sender suspects the primary of `view`. Always false in crash-fault mode. */
+  readonly suspects: boolean;
 }
 
 /** Bundles forwarded to a possible proposer. Each carries its client's signature, so the sender need not be trusted. */
@@ -43,7 +45,7 @@ export interface Offer {
   readonly epoch: Epoch;
   /** Rises with each offer of the sender, from 1 at each start. */
   readonly number: number;
-  /** True if the primary has left these bundles unordered, so that every replica should start a timer. */
+  /** True if the primary has left these bundles unordered, so that every replica should adopt them (REQ-6). */
   readonly isOverdue: boolean;
   readonly references: readonly Hex[];
   readonly bundles: readonly SignedBundle[];
@@ -58,8 +60,6 @@ export interface Holding {
   readonly seen: number;
   readonly held: readonly Hex[];
   readonly lacked: readonly Hex[];
-  /** [LINK-5] True if the primary's uplink has no room for bodies. From a backup, this is a warning (LINK-6). */
-  readonly isFull: boolean;
 }
 
 /** Asks for decided blocks from..to, both included; answered by `blocks`, as many as fit. */
@@ -175,7 +175,7 @@ export interface PrePrepare {
   readonly view: View;
   readonly block: Block;
   /** Only in a core's output. If set, the caller signs the proposal as usual, and sends `outlineOf` it instead. */
-  readonly references?: readonly Hex[];
+  readonly outline?: Pick<Outline, 'references' | 'bundles'>;
 }
 
 /** [BODY-6] A proposal with a reference in place of each bundle. It has the signature of the pre-prepare. */
@@ -183,13 +183,16 @@ export interface Outline extends Pick<Block, 'header' | 'headerBytes' | 'hash'> 
   readonly kind: 'outline';
   readonly epoch: Epoch;
   readonly view: View;
+  /** One for each bundle of the block. */
   readonly references: readonly Hex[];
+  /** The bodies that travel with the proposal. The header covers them, as it does the others. */
+  readonly bundles: readonly SignedBundle[];
 }
 
 /** Returns the outline that travels in place of this message, or null if the message travels as it is. */
 export function outlineOf(message: ReplicaMessage): Outline | null {
-  if (message.kind !== 'pre-prepare' || message.references === undefined) return null;
-  const { epoch, view, block, references } = message;
+  if (message.kind !== 'pre-prepare' || message.outline === undefined) return null;
+  const { epoch, view, block, outline } = message;
   return {
     kind: 'outline',
     epoch,
@@ -197,7 +200,7 @@ export function outlineOf(message: ReplicaMessage): Outline | null {
     header: block.header,
     headerBytes: block.headerBytes,
     hash: block.hash,
-    references,
+    ...outline,
   };
 }
 

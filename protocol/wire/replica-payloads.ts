@@ -24,7 +24,14 @@ import { type Fields, MEMBERS_MAX } from './fields.ts';
 import { PAYLOAD_BYTES_MAX } from './frame.ts';
 import type { ReplicaKind } from './kinds.ts';
 import { decodeFlat, encodeFlat, frameLimits, header, links, nonce, references } from './layouts.ts';
-import { BLOCKS_MAX, FORWARD_BUNDLES_MAX, REFERENCES_MAX, VIEW_CHANGE_BYTES_MAX } from './limits.ts';
+import {
+  BLOCKS_MAX,
+  FORWARD_BUNDLES_MAX,
+  OUTLINE_BODIES_MAX,
+  OUTLINE_BODY_BYTES_MAX,
+  REFERENCES_MAX,
+  VIEW_CHANGE_BYTES_MAX,
+} from './limits.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
 import type {
   AppendEntries,
@@ -68,7 +75,7 @@ const offerHead = new Tuple<Omit<Offer, 'bundles'>>({
   isOverdue: flag,
   references: references(FORWARD_BUNDLES_MAX),
 });
-const outline = new Tuple<Pick<Outline, 'view' | 'headerBytes' | 'references'>>({
+const outlineHead = new Tuple<Pick<Outline, 'view' | 'headerBytes' | 'references'>>({
   view: view(),
   headerBytes: header,
   references: references(),
@@ -85,15 +92,14 @@ export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
     }
     case 'forward':
       return writeBody(new Scribe(1 + bodyBytes(message.bundles)).array(1), message.bundles).done();
-    case 'offer': {
-      const head = encodeMsgpack(offerHead.write(message));
+    case 'offer':
+    case 'outline': {
+      const head = encodeMsgpack(message.kind === 'offer' ? offerHead.write(message) : outlineHead.write(message));
       return writeBody(
         new Scribe(1 + head.length + bodyBytes(message.bundles)).array(2).raw(head),
         message.bundles,
       ).done();
     }
-    case 'outline':
-      return encodeMsgpack(outline.write(message));
     case 'blocks':
       return encodeBlocks(message);
     case 'block-data':
@@ -156,7 +162,11 @@ function blockLimits(parameters: Parameters, bytes: number, depthMax: number, va
 
 const forwardLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 2 + 3 * FORWARD_BUNDLES_MAX };
 const offerLimits = { ...forwardLimits, valuesMax: 7 + 4 * FORWARD_BUNDLES_MAX };
-const outlineLimits = { bytesMax: 280 + 34 * REFERENCES_MAX, depthMax: 2, valuesMax: 4 + REFERENCES_MAX };
+const outlineLimits = {
+  bytesMax: 290 + 34 * REFERENCES_MAX + OUTLINE_BODY_BYTES_MAX + 72 * OUTLINE_BODIES_MAX,
+  depthMax: 3,
+  valuesMax: 6 + REFERENCES_MAX + 3 * OUTLINE_BODIES_MAX,
+};
 const newViewLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 4 + 4 * MEMBERS_MAX };
 const standingLimits = { bytesMax: 2 * VIEW_CHANGE_BYTES_MAX, depthMax: 4, valuesMax: 8 + 3 * CERTIFICATE_VALUES_MAX };
 
@@ -178,7 +188,7 @@ export function decodeReplicaPayload(
         withBundles({ ...offerHead.read(f, 'head'), kind }, f, context),
       );
     case 'outline':
-      return decodeOutline(payload, context);
+      return decodeFields(kind, payload, outlineLimits, 2, (f) => readOutline(f, context));
     case 'blocks':
       return decodeFields(kind, payload, frameLimits, 2, (f) => readBlocks(f, context));
     case 'block-data':
@@ -225,13 +235,13 @@ function soundVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
 }
 
 /** [REQ-1] Stops decoding as soon as there are too many transactions. A member could send 300,000 one-byte transactions in a frame. */
-function withBundles<M extends { readonly kind: 'forward' | 'offer' }>(
+function withBundles<M extends { readonly kind: 'forward' | 'offer' | 'outline' }>(
   message: M,
   f: Fields,
   context: WireContext,
 ): (M & { readonly bundles: readonly SignedBundle[] }) | WireRefusal {
   const { kind } = message;
-  const items = readBundleItems(f, FORWARD_BUNDLES_MAX);
+  const items = readBundleItems(f, kind === 'outline' ? OUTLINE_BODIES_MAX : FORWARD_BUNDLES_MAX);
   const bundles: SignedBundle[] = [];
   let transactions = 0;
   for (const item of f.problem.found === undefined ? items : []) {
@@ -245,13 +255,13 @@ function withBundles<M extends { readonly kind: 'forward' | 'offer' }>(
   return { ...message, bundles };
 }
 
-function decodeOutline(payload: Bytes, { sha256 }: WireContext): Outline | WireRefusal {
-  const fields = outline.decode('outline', payload, outlineLimits);
+function readOutline(f: Fields, context: WireContext): Outline | WireRefusal {
+  const fields = withBundles({ ...outlineHead.read(f, 'head'), kind: 'outline' as const }, f, context);
   if (isRefusal(fields)) return fields;
   const header = decodeHeader(fields.headerBytes);
   if (header === undefined) return refuse('payload-malformed', 'outline', 'headerBytes');
   if (header.bundleCount !== fields.references.length) return refuse('block-body-mismatch', 'outline', 'bundleCount');
-  return { kind: 'outline', epoch: header.epoch, ...fields, header, hash: blockHash(sha256, fields.headerBytes) };
+  return { ...fields, epoch: header.epoch, header, hash: blockHash(context.sha256, fields.headerBytes) };
 }
 
 function readBlocks(f: Fields, context: WireContext): ReplicaMessage | WireRefusal {

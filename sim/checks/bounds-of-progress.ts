@@ -10,8 +10,14 @@ export function waitMsMax(bound: { timeoutMs: number; faultyPrimaries: number; n
   return 20 * timeoutMs * (faultyPrimaries + 1) + ((n - 1) * bytes) / ASSUMED_BYTES_PER_MS;
 }
 
-/** The second bound: over this time, users keep this share of their rate, and their median wait grows by this factor at most. */
-export const SLOWED = { timeouts: 120, rateShareMin: 1 / 2, medianFactorMax: 3 } as const;
+/**
+ * The second bound: over this time, users keep this share of their rate, and their median wait grows by this factor at most. Two
+ * faulty members that imitate a far network can raise the median to `imitatedTimeouts`.
+ */
+export const SLOWED = { timeouts: 120, rateShareMin: 1 / 2, medianFactorMax: 3, imitatedTimeouts: 6 } as const;
 
 /** The third bound: a view changes for a readmission at most once in this time. */
 export const READMISSION_TIMEOUTS = 64;
+
+/** The bounds hold from this time after the end of an outage. */
+export const SETTLED_TIMEOUTS = 180;

@@ -67,8 +67,6 @@ export function withChanges(faults: readonly Fault[], changes: readonly Fault[],
 }
 
 export class Changes {
-  /** While true, the hostile operator changes nothing. */
-  isHostileResting = false;
   readonly #cluster: Cluster;
   readonly #operators: Operators;
   readonly #broken: ReadonlySet<number>;
@@ -118,7 +116,7 @@ export class Changes {
     let last: { readonly epoch: number; readonly bundle: SignedBundle } | null = null;
     const look = () => {
       this.#cluster.after(HOSTILE_MS, look);
-      if (this.isHostileResting || !this.hasHostile || !this.#isOld) return;
+      if (!this.hasHostile || !this.#isOld) return;
       const { epoch } = this.#operators.epoch;
       const change = { change: 'change-address', name: `node-${node}`, address: `ws://hostile:${1 + epoch}` } as const;
       if (last?.epoch !== epoch) last = { epoch, bundle: this.#operators.bundle([change], [], [node]) };

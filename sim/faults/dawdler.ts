@@ -21,7 +21,7 @@ export type Dawdling =
 
 /** The adaptive primary's first delay, its longest delay in timeouts, and the share of the allowed lateness that it uses. */
 const ADAPTIVE_MS_MIN = 5;
-const ADAPTIVE_TIMEOUTS_MAX = 0.9;
+const ADAPTIVE_TIMEOUTS_MAX = 4;
 const DARES = 0.6;
 const TICK_MS = 5;
 
@@ -133,7 +133,8 @@ export function shirk(cluster: Cluster, liar: number): void {
   cluster.byzantine.add(liar);
   cluster.tamper = (from, to, message) => {
     if (from !== liar) return tamper === null ? message : tamper(from, to, message);
-    if (message.kind === 'status') return { ...message, view: asView(message.view + 1_000_000), active: false };
+    if (message.kind === 'status')
+      return { ...message, view: asView(message.view + 1_000_000), active: false, voting: false };
     return DUTIES.includes(message.kind) ? null : message;
   };
 }

@@ -24,7 +24,7 @@ export type Smuggling = keyof typeof SMUGGLINGS;
 const LATE_TIMEOUTS = 0.9;
 const TWICE_SIGNED = { bundles: 30, everyMs: 200 } as const;
 
-/** Makes this replica lie about bodies from now on. It also warns the primary at each heartbeat, so that bodies travel apart (LINK-6). */
+/** Makes this replica lie about bodies from now on. Its own bundles are offered, and never only forwarded. */
 export function smuggle(cluster: Cluster, liar: number, how: Smuggling): void {
   const { tamper } = cluster;
   const node = cluster.nodes[liar]!;
@@ -35,22 +35,26 @@ export function smuggle(cluster: Cluster, liar: number, how: Smuggling): void {
     return null;
   };
   const lie = (to: number, message: ReplicaMessage): ReplicaMessage | null => {
-    if (message.kind === 'status' && to === cluster.primary && node.member !== null) {
-      const nothing = { seen: 0, held: [], lacked: [] };
-      cluster.inject(liar, to, {
-        kind: 'holding',
-        epoch: message.epoch,
-        offeredBy: node.member,
-        ...nothing,
-        isFull: true,
-      });
-    }
     if (message.kind === 'prepare' || message.kind === 'commit') return how === 'no-vote' ? null : message;
     if (message.kind === 'pre-prepare' && (how === 'withholds' || how === 'trickles')) {
       const references = message.block.bundles.map((bundle) => referenceOf(native.sha256, bundle));
-      return outlineOf({ ...message, references });
+      return outlineOf({ ...message, outline: { references, bundles: [] } });
     }
     if ((message.kind !== 'offer' && message.kind !== 'forward') || message.bundles.length === 0) return message;
+    if (message.kind === 'forward') {
+      const { bundles } = message;
+      const offer = {
+        kind: 'offer',
+        epoch: node.epoch.epoch,
+        number: 1,
+        isOverdue: false,
+        references: [],
+        bundles,
+      } as const;
+      for (const peer of cluster.live())
+        if (peer !== liar && lie(peer, offer) !== null) cluster.inject(liar, peer, offer);
+      return null;
+    }
     if (how === 'late' || how === 'trickles') return later(to, message);
     const isLeftOut = how === 'withholds' || how === (to === cluster.primary ? 'backups-only' : 'primary-only');
     return isLeftOut ? null : message;

@@ -18,15 +18,36 @@ export const SUBJECTS = {
 const LIE_VALUES = {
   /** liars.ts says what each does. */
   how: [
-    ...['withhold', 'withhold', 'delay', 'delay', 'ignore', 'hear-late', 'pad', 'smuggle', 'smuggle', 'change-address'],
+    ...[
+      'withhold',
+      'withhold',
+      'delay',
+      'delay',
+      'ignore',
+      'ignore',
+      'hear-late',
+      'hear-late',
+      'pad',
+      'smuggle',
+      'smuggle',
+      'change-address',
+    ],
     ...['claim-lack', 'claim-receipt', 'claim-overdue', 'claim-suspicion', 'claim-quarantine', 'ask-view', 'fetch'],
   ],
-  subject: Object.keys(SUBJECTS) as (keyof typeof SUBJECTS)[], // the keys of a literal
+  /** Most of the protocol's time goes to bodies, proposals and votes, so these are drawn more often. */
+  subject: [
+    ...(Object.keys(SUBJECTS) as (keyof typeof SUBJECTS)[]),
+    'bodies',
+    'bodies',
+    'bodies',
+    'proposals',
+    'votes',
+  ], // the keys of a literal
   /** The first faulty member alone, the other faulty members, or all of them. */
   by: ['first', 'others', 'all', 'all'],
   role: ['primary', 'backup', 'any', 'any'],
   /** How many honest members the lie is aimed at. */
-  victims: ['one', 'f', 'f+1', 'all'],
+  victims: ['one', 'f', 'f+1', 'all', 'all'],
   firstVictim: [0, 1, 2, 3, 4, 5, 6],
   /** The victims change after this time. 0: never. */
   rotateMs: [0, 0, 0, 100, 700, 5_000],
@@ -79,8 +100,14 @@ function draw<Values extends Record<string, readonly unknown[]>>(dice: Dice, val
   return Object.fromEntries(Object.entries(values).map(([field, list]) => [field, dice.pick(list)])) as Drawn<Values>;
 }
 
+/** Half of the lies are told by everybody and all the time. Their effect shows most clearly, and the search can refine them later. */
+const drawLie = (dice: Dice): Lie => ({
+  ...draw(dice, LIE_VALUES),
+  ...(dice.chance(1 / 2) && ({ by: 'all', role: 'any', rotateMs: 0, spellMs: 0 } as const)),
+});
+
 export function drawAttack(dice: Dice): Attack {
-  const lies = Array.from({ length: dice.between(1, LIES_MAX - 2) }, () => draw(dice, LIE_VALUES));
+  const lies = Array.from({ length: dice.between(1, LIES_MAX - 2) }, () => drawLie(dice));
   return { setting: draw(dice, SETTING_VALUES), lies };
 }
 
@@ -94,7 +121,7 @@ export function vary(dice: Dice, { setting, lies }: Attack, other: Attack): Atta
   const [chosen, ...rest] = dice.shuffled(lies);
   if (dice.chance(0.55)) return { setting, lies: [...rest, redrawn(chosen!, draw(dice, LIE_VALUES))] }; // an attack has a lie
   if (lies.length === LIES_MAX || (rest.length > 0 && dice.chance(0.25))) return { setting, lies: rest };
-  return { setting, lies: [...lies, dice.chance(0.5) ? dice.pick(other.lies) : draw(dice, LIE_VALUES)] };
+  return { setting, lies: [...lies, dice.chance(0.5) ? dice.pick(other.lies) : drawLie(dice)] };
 }
 
 /** Returns the attack in a parsed script, or a sentence that names the wrong field. A number may be any in the range of its list. */

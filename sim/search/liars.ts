@@ -83,6 +83,7 @@ export class Liars {
     for (const lie of this.#aimedAt(liar, to)) {
       if (lie.how === 'withhold' && concerns(lie, message)) return null;
       if (lie.how === 'delay' && concerns(lie, message)) delayMs += lie.ms;
+      if (lie.how === 'claim-suspicion' && said.kind === 'status') said = { ...said, suspects: true };
       if (lie.how === 'claim-quarantine' && said.kind === 'status')
         said = { ...said, view: asView(said.view + 1), active: false, voting: false };
     }
@@ -107,8 +108,8 @@ export class Liars {
     return false;
   }
 
-  #claim(liar: number, to: number, { lacked = [], seen = 0, isFull = false }: Claim): void {
-    if (lacked.length === 0 && seen === 0 && !isFull) return;
+  #claim(liar: number, to: number, { lacked = [], seen = 0 }: Claim): void {
+    if (lacked.length === 0 && seen === 0) return;
     const { epoch } = this.#cluster.nodes[liar]!.epoch;
     this.#cluster.inject(liar, to, {
       kind: 'holding',
@@ -117,12 +118,11 @@ export class Liars {
       seen,
       held: [],
       lacked,
-      isFull,
     });
   }
 
   #repeat(liar: number, lie: Lie): void {
-    this.#cluster.after(Math.ceil(Math.max(lie.ms / 4, lie.bytes * MS_PER_BYTE)), () => {
+    this.#cluster.after(Math.ceil(Math.max(lie.ms / 2, lie.bytes * MS_PER_BYTE)), () => {
       if (this.#tells(liar, lie)) this.#act(liar, lie);
       this.#repeat(liar, lie);
     });
@@ -145,11 +145,11 @@ export class Liars {
     }
     if (lie.how === 'claim-overdue') offer(victims, true);
     if (lie.how === 'claim-receipt') for (const peer of victims) this.#claim(liar, peer, { seen: 2 ** 40 });
-    if (lie.how === 'claim-suspicion') for (const peer of victims) this.#claim(liar, peer, { isFull: true });
     if (lie.how === 'ask-view')
       tell(victims, { kind: 'view-change', epoch, view: asView(view + 1), commit: null, prepared: null });
+    const hasRoom = (peer: number) => cluster.network.uplinks[peer]!.waitingBytes < BACKLOG_BYTES_MAX;
     if (lie.how === 'fetch')
-      tell(victims, { kind: 'fetch-blocks', from: asHeight(Math.max(1, height - 30)), to: height });
+      tell(victims.filter(hasRoom), { kind: 'fetch-blocks', from: asHeight(Math.max(1, height - 30)), to: height });
   }
 
   #bundle(liar: number, { bytes }: Lie): SignedBundle {
@@ -163,7 +163,6 @@ export class Liars {
 interface Claim {
   readonly lacked?: readonly Hex[];
   readonly seen?: number;
-  readonly isFull?: boolean;
 }
 
 const concerns = ({ subject }: Lie, { kind }: ReplicaMessage): boolean =>

@@ -9,7 +9,7 @@ import { type Attack, drawAttack, vary } from './attack.ts';
 import type { AttackOutcome } from './trial.ts';
 
 export const BOUNDS = ['wait', 'slowed', 'deposed'] as const;
-export type Bound = (typeof BOUNDS)[number];
+export type ProgressBound = (typeof BOUNDS)[number];
 
 /** The attacks that are kept for each bound. No two have the same setting, so that one network does not take all trials. */
 const KEPT_MAX = 8;
@@ -20,7 +20,7 @@ export class AttackSearch {
   trials = 0;
   readonly #dice: Dice;
   /** The most harmful first. */
-  readonly #kept: Record<Bound, AttackOutcome[]> = { wait: [], slowed: [], deposed: [] };
+  readonly #kept: Record<ProgressBound, AttackOutcome[]> = { wait: [], slowed: [], deposed: [] };
 
   constructor(seed: number) {
     this.#dice = new Dice(seed);
@@ -51,7 +51,7 @@ export class AttackSearch {
   }
 
   /** Returns the most harmful attack on this bound. Undefined before the first trial. */
-  worst(bound: Bound): AttackOutcome | undefined {
+  worst(bound: ProgressBound): AttackOutcome | undefined {
     return this.#kept[bound][0];
   }
 }

@@ -5,7 +5,7 @@ import type { Cluster } from '../world/cluster.ts';
 
 /** [PBFT-VC-4] After so many blocks the trouble is forgotten. */
 const RECOVERY_BLOCKS = 10;
-/** The longest timeout during those blocks, in units of T. */
+/** The longest pause during those blocks, in units of T. */
 const RECOVERY_TIMEOUTS_MAX = 256;
 const WATCHED_BLOCKS = 40;
 /** The time that a client may take to find a healthy replica, in units of T. */
@@ -20,7 +20,7 @@ export function holdProgress(cluster: Cluster, sound: readonly number[]): void {
       fail('keeps-ordering', `the chain stops at height ${height} for ${ms} ms, ${when}`);
   };
   for (let i = 0; i < RECOVERY_BLOCKS; i++) next(RECOVERY_TIMEOUTS_MAX, 'though all faults have ended');
-  // A primary with pending work gets two timeouts, and each failed view doubles them.
+  // A primary with pending work gets two timeouts, and each failed view doubles them at most.
   const viewChanges = 2 * (2 ** (members.length - sound.length + 1) - 1);
   for (let i = 0; i < WATCHED_BLOCKS; i++) next(viewChanges + CLIENT_TIMEOUTS, 'after it had recovered');
 }

@@ -6,14 +6,14 @@ import type { Dice } from '../random.ts';
 import type { Courier } from '../users/courier.ts';
 import type { Cluster } from '../world/cluster.ts';
 
-/** How long a quorum may take to order everything: a view timeout that has doubled 8 times is 128 s, and f + 1 of them may come. */
-export const LIVENESS_MS_MAX = 900_000;
+/** Ends a run that hangs. Under PBFT, waits.ts fails much sooner if a bundle waits too long. */
+export const LIVENESS_MS_MAX = 300_000;
 /** The blocks that a member misses. The largest number exceeds every retention and checkpoint interval that is drawn. */
 const MISSED_BLOCKS = [2, 10, 80];
 /** The others may lack a quorum while a member is away. */
 const AWAY_MS_MAX = 4_000;
 const RETURN_MS_MAX = 30_000;
-/** [REQ-5] If every block is full, a bundle may wait for a few hundred blocks. */
+/** Ends a hopeless wait early, while the chain is busy with other bundles. */
 const LIVENESS_BLOCKS_MAX = 600;
 
 /** Runs until the condition holds. False if too much time or too many blocks pass first. */
@@ -46,6 +46,8 @@ export function holdChange(cluster: Cluster, changes: Changes, courier: Courier,
   const { epoch } = cluster.latestEpoch;
   const control = changes.signed(dice);
   if (changes.hasHostile) cluster.until(() => cluster.checks.ends.has(epoch), RETURN_MS_MAX);
+  // The change arrives while the replicas switch to the next epoch, or afterwards.
+  if (changes.hasHostile) cluster.run(dice.between(0, 200));
   // [DISK-2] Low disks hold back no change.
   if (dice.chance(0.25)) for (const node of cluster.nodes) node.isDiskLow = true;
   let height: number | null | undefined;

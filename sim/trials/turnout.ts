@@ -10,10 +10,10 @@ import { sampled } from '../world/timeline.ts';
 const KNOWN_MS_MAX = 30_000;
 
 /**
- * First checks that no replica in `sound` is reported as silent. Then one backup withholds its votes, and all others must report it. They
+ * First checks that no replica in `sound` is reported as silent. Then the backup `mute` withholds its votes, and all others must report it. They
  * must stop soon after it votes again. Clients must keep submitting.
  */
-export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
+export function holdTurnout(cluster: Cluster, sound: readonly number[], mute: number): void {
   const explained = () =>
     sound.flatMap((id) => {
       const { core, epoch } = cluster.nodes[id]!;
@@ -38,8 +38,6 @@ export function holdTurnout(cluster: Cluster, sound: readonly number[]): void {
     fail('silence-is-known', `${what}, and after ${KNOWN_MS_MAX / 1000} s these reports are still wrong: ${wrong}`);
   };
   hold(null, 'all vote');
-  const mute = sound.find((id) => id !== cluster.primary);
-  if (mute === undefined) return;
   const { tamper } = cluster;
   cluster.remark(`node-${mute} withholds its votes`);
   cluster.tamper = (from, to, message) => {

@@ -12,7 +12,7 @@ import { asHeight, asReplicaId, type Height, type ReplicaId } from '../../protoc
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis, GenesisDocument } from '../../protocol/chain/genesis.ts';
 import type { Audience, Decided, Ready } from '../../protocol/core.ts';
-import { type EpochDocument, genesisEpoch } from '../../protocol/epoch/document.ts';
+import { type EpochDocument, genesisEpoch, primaryIn } from '../../protocol/epoch/document.ts';
 import { SeenSignatures } from '../../protocol/verify/verify.ts';
 import { describeMessage } from '../../protocol/wire/describe.ts';
 import type { ReplicaMessage, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
@@ -251,7 +251,7 @@ export class Cluster {
       counted: ({ id }, signed) => this.byzantine.has(id) || this.rolledBack.has(id) || this.checks.counted(id, signed),
       observe: (replica, ready) => this.#observe(replica, this.#hasHistory ? ready : deserved(this, replica, ready)),
       followed: ({ id }, block) => this.byzantine.has(id) || this.checks.followed(id, block),
-      began: (replica) => this.#began(replica),
+      began: (replica, staysConnected) => (staysConnected ? this.#starts(replica) : this.#began(replica)),
       broke: (replica, error) => this.#broke(replica, error),
       strikes: (replica, point) => this.strikes(replica, point),
     };
@@ -605,7 +605,7 @@ export class Cluster {
   get primary(): number {
     const epoch = this.latestEpoch;
     const views = this.nodes.map((node) => (node.epoch.epoch === epoch.epoch ? (node.core?.explain().view ?? 0) : 0));
-    return nodeOf(epoch, asReplicaId(Math.max(...views) % epoch.members.length));
+    return nodeOf(epoch, primaryIn(epoch, Math.max(...views)));
   }
 
   live(): number[] {

@@ -97,8 +97,8 @@ export interface Surroundings {
   checkpointFor(replica: SimReplica, above: number): FetchedState | null;
   /** Returns the latest epoch that this replica or a reachable node can prove. */
   latestEpochFor(replica: SimReplica): EpochDocument;
-  /** Reports that the replica has begun a new epoch, with a new core and new connections. */
-  began(replica: SimReplica): void;
+  /** Reports that the replica has begun a new epoch, with a new core, and with new connections unless they stay. */
+  began(replica: SimReplica, staysConnected?: boolean): void;
   /** Reports that the core now counts its own pledge. */
   counted(replica: SimReplica, signed: SignedMessage<ReplicaMessage>): void;
   /** Reports a Ready, after its messages were sent. */
@@ -200,7 +200,8 @@ export class SimReplica {
 
   // ---- start and crash ----------------------------------------------------------------------------------------------
 
-  boot(inherited: Inheritance | null = null, endsQuarantine = false): void {
+  /** `connected`: the peers whose connections stay open from the previous epoch. */
+  boot(inherited: Inheritance | null = null, endsQuarantine = false, connected: readonly ReplicaId[] = []): void {
     this.life += 1;
     this.#stops();
     this.#woken = false;
@@ -226,10 +227,10 @@ export class SimReplica {
     }
     const quarantine = this.#quarantine(log);
     const guard = this.guard.recovery;
-    if (inherited === null || quarantine !== null) this.core = this.makeCore({ log, quarantine, guard });
+    if (inherited === null || quarantine !== null) this.core = this.makeCore({ log, connected, quarantine, guard });
     else {
-      this.core = this.makeCore({ log: null, inherited, connected: [], quarantine, guard });
-      this.#assertAlike(this.core, { log, connected: [], guard });
+      this.core = this.makeCore({ log: null, inherited, connected, quarantine, guard });
+      this.#assertAlike(this.core, { log, connected, guard });
     }
     this.#runs(this.core, this.member);
     this.wake();
@@ -267,9 +268,9 @@ export class SimReplica {
   }
 
   /** Ends the current role, and begins the next one. */
-  #goOn(last: Course['last'], inherited: Inheritance | null = null, endsQuarantine = false): void {
+  #goOn(last: Course['last'], ...from: Parameters<SimReplica['boot']>): void {
     this.#last = last;
-    this.boot(inherited, endsQuarantine);
+    this.boot(...from);
   }
 
   #runs(core: Core, self: ReplicaId): void {
@@ -335,7 +336,7 @@ export class SimReplica {
       wake: () => this.wake(),
     });
     this.#inbox = inbox;
-    this.#uplinks = new UplinkWatch(core, self);
+    this.#uplinks = new UplinkWatch(core);
     this.#persister = persister;
     this.#loop = loop;
   }
@@ -593,18 +594,24 @@ export class SimReplica {
   }
 
   /** [EPO-12] Starts the next epoch once the end of this one is durable. Works like a restart, but keeps the pool. */
-  #nextEpoch({ waiting, endsQuarantine }: EpochEnd): void {
+  #nextEpoch({ next, waiting, endsQuarantine }: EpochEnd): void {
     if (this.world.strikes(this, 'epoch-ended')) return;
-    const chainState = this.core?.successor ?? null;
+    const before = this.core!; // as below
+    const chainState = before.successor;
     const { bundles, frames } = this.#loop!.leave(); // it has ended, and did not crash
+    // [EPO-22] An own change leaves the members as they are, and so their connections.
+    const staysConnected = next.ownChanges !== undefined;
+    const connected = before.explain().peers.flatMap((peer) => (staysConnected && peer.connected ? peer.replica : []));
     this.#goOn(
       'epoch-ended',
       chainState === null ? null : { chainState, lowest: contiguousFrom(this.disk) },
       endsQuarantine,
+      connected,
     );
+    if (this.core !== null && this.core !== before) this.core.takeOver(before);
     for (const bundle of [...waiting, ...bundles])
       if (fits(bundle, this.epoch.parameters)) this.input({ type: 'bundle', bundle });
-    this.world.began(this);
+    this.world.began(this, staysConnected);
     for (const { frame } of frames) this.arrive(frame.from, frame.signed); // EPO-22
   }
 

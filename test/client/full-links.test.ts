@@ -64,7 +64,7 @@ t.test('LINK-45: the shares of the members follow their links', async (t) => {
 
   const picks = () => range(1, 100).filter(() => carriers.pick(members, 40_000)?.id === 0).length;
   carriers.failed(members[0]!, 'kept');
-  t.ok(picks() <= 1, 'LINK-47: a member that failed gets almost nothing');
+  t.ok(picks() <= 1, 'LINK-46: a member that failed gets almost nothing');
   for (const member of members.slice(1)) carriers.waited(member, 16_000, members);
   t.ok(picks() >= 10, 'until the client has waited as long for the others');
 });
@@ -87,7 +87,7 @@ const names = range(1, 200).map((number) => String(number).padEnd(1_000));
 const submitAll = (client: Client) => Promise.all(names.map((name) => client.submit(text(name))));
 const counts = (replicas: readonly Replica[]) => replicas.map(({ submitted }) => submitted.length);
 
-t.test('LINK-44, LINK-45: only on full links, small bundles go to all members, once and in order', async (t) => {
+t.test('LINK-43, LINK-45: only on full links, small bundles go to all members, once and in order', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   log.keepsEarly = true;
   const client = await connect();
@@ -117,7 +117,7 @@ t.test('LINK-43: a client sends no more than its window', async (t) => {
   await all;
 });
 
-t.test('LINK-46: a bundle that waits for a full uplink is not copied', async (t) => {
+t.test('LINK-45: a bundle that waits for a full uplink is not copied', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ escalateMs: 1, headIntervalMs: 1 });
   await fill(replicas, client);
@@ -131,7 +131,7 @@ t.test('LINK-46: a bundle that waits for a full uplink is not copied', async (t)
 });
 
 for (const code of ['queued', 'pooled', 'sequence-gap', 'busy', 'expired'] as const)
-  t.test(`LINK-47: the client gets past a member that answers ${code} and keeps the bundles`, async (t) => {
+  t.test(`LINK-46: the client gets past a member that answers ${code} and keeps the bundles`, async (t) => {
     const { log, replicas, connect } = await cluster(t);
     log.keepsEarly = true;
     const client = await connect(code === 'queued' || code === 'pooled' ? { retryMs: 100, escalateMs: 100 } : {});
@@ -141,7 +141,7 @@ for (const code of ['queued', 'pooled', 'sequence-gap', 'busy', 'expired'] as co
     t.same(mine(log), ['first', ...names]);
   });
 
-t.test('LINK-48: if the members refuse early bundles, all bundles go to the primary', async (t) => {
+t.test('LINK-46: if the members refuse early bundles, all bundles go to the primary', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect();
   await fill(replicas, client);

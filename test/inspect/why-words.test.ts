@@ -276,11 +276,10 @@ const sentences: readonly (readonly [Cause, string])[] = [
       who: ids(0),
       since: ago(320),
       view: asView(4),
-      percent: 12,
       lateMs: 600,
       lateMsMax: 1_000,
     },
-    'north, the primary of view 4, orders 12 % of what it could: it was late for 600 ms, and after 1.0 s a view change is requested',
+    'north, the primary of view 4, lets bundles wait too long: it was late for 600 ms, and at 1.0 s it is suspected',
   ],
   [
     { code: 'stalled', who: ids(0), since: ago(320), what: 'disk', ms: 4_000 },

@@ -279,6 +279,39 @@ t.test('a block is withheld by its primary: the primary is named', async (t) => 
   t.strictSame(network(cluster).causes[0]?.by, [2, 3]);
 });
 
+t.test('PACE-2: a primary that is always late is named, from long before its fall until it falls', async (t) => {
+  const { cluster, client } = begin();
+  let isHolding = true;
+  cluster.tamper = (from, to, message) => {
+    if (from !== 0 || !isHolding || (message.kind !== 'pre-prepare' && message.kind !== 'outline')) return message;
+    cluster.after(T, () => {
+      isHolding = false;
+      cluster.inject(from, to, message);
+      isHolding = true;
+    });
+    return null;
+  };
+  const named: boolean[] = [];
+  while (
+    own(cluster, 2).state !== 'view-change' &&
+    cluster.nodes[2]!.core!.explain().view === 0 &&
+    named.length < 400
+  ) {
+    const { codes } = network(cluster);
+    named.push(codes.includes('primary-slow 0') && codesOf(own(cluster, 2).causes).includes('primary-slow 0'));
+    give(cluster, client);
+    cluster.run(T / 10);
+  }
+  t.ok(cluster.height(2) > 5, 'blocks are decided meanwhile');
+  t.ok(named.length < 400, 'it falls');
+  t.ok(named.slice(named.length / 2).every(Boolean), 'it is named throughout the second half of that time');
+  cluster.run(2 * T);
+  t.notOk(
+    network(cluster).codes.some((code) => code.startsWith('primary-slow')),
+    'and its successor is not',
+  );
+});
+
 t.test('a certified block is withheld from one: that block', async (t) => {
   const { cluster, client } = begin();
   cluster.tamper = (_, to, message) =>

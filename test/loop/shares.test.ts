@@ -17,11 +17,12 @@ import { PeerShares, SHARE_LIMITS } from '../../loop/shares.ts';
 import { asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Input } from '../../protocol/core.ts';
-import { firstSpan, genesisEpoch, openFrame, signingBytes } from '../../protocol/verify/verify.ts';
+import { firstSpan, genesisEpoch, signingBytes } from '../../protocol/verify/verify.ts';
 import { encodeFrame, encodePayload } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { settingOf } from '../../sim/world/setting.ts';
+import { offer, sized } from '../support/core/offers.ts';
 import { altered, epoch, other, proposal, Solo, said, text, viewChange, vote } from '../support/core/solo.ts';
 
 t.setTimeout(0);
@@ -113,7 +114,7 @@ class World {
 const forward = (bundles: readonly SignedBundle[]): ReplicaMessage => ({ kind: 'forward', bundles });
 const nonce = new Uint8Array(32);
 
-t.test('[SHARE-1] [SHARE-2] [SHARE-6] a member that floods gets its share, whatever it sends', async (t) => {
+t.test('[SHARE-1] [SHARE-2] [SHARE-5] a member that floods gets its share, whatever it sends', async (t) => {
   const floods: Record<string, (world: World) => ReplicaMessage> = {
     'proposals for a later view': ({ solo }) => proposal(solo.block(), 5),
     'votes for a later view': ({ solo }) => vote('prepare', solo.block(), 5),
@@ -181,7 +182,7 @@ t.test(
     const block = world.solo.block();
     world.turn();
     world.shares.charge(one, 'bulk', 2 * SHARE_LIMITS.creditMs);
-    world.push(1, forward(world.bundles('waits', 1)));
+    world.push(1, offer(world.bundles('waits', 1)));
     world.push(1, vote('prepare', block));
     t.strictSame(
       world.turn().map(({ kind }) => kind),
@@ -212,51 +213,43 @@ t.test('[SHARE-4] valid bundles of a backup take all the time that no other sour
   t.ok(partOf(200) > 0.9, 'beside others that ask for as much');
 });
 
-t.test('[SHARE-4] a backup pools a sample of what a peer forwards, and the peer never waits', async (t) => {
-  for (const votes of [true, false]) {
+t.test('[SHARE-4] a backup charges offered bodies in advance, and refunds the decided ones', async (t) => {
+  const partOf = (isDecided: boolean) => {
     const world = new World(3);
-    for (let i = 0; i < 8; i++) {
-      world.push(1, forward(world.bundles(`client ${i}`, 100)));
-      world.turn({ votes });
-      t.notOk(world.inbox.isBlocked(one, 'bulk'));
-    }
-    t.strictSame([world.checks, world.inbox.size], [97, 0]);
-  }
-  // Each new session is dear, so a large forward must not be cheaper for each bundle than a small one.
-  const world = new World(3);
-  world.push(1, forward(Array.from({ length: 100 }, (_, i) => world.bundles(`client ${i}`, 1)[0]!)));
-  world.turn();
-  t.equal(world.solo.core.explain().pool.bundles, 28);
+    const client = new SimClient(world.solo.genesis, 'many');
+    const offered: SignedBundle[] = [];
+    const next = () => {
+      offered.push(...Array.from({ length: 8 }, () => client.bundle([text('x')])));
+      return world.frame(1, offer(offered.slice(-8)));
+    };
+    const beforeTurn = () => {
+      if (isDecided) world.shares.decided(offered.splice(0, offered.length - 8 * world.inbox.size));
+    };
+    return world.flood(1, next, { beforeTurn });
+  };
+  t.ok(partOf(false) <= SHARE_LIMITS.share.bulk, 'bodies that are never ordered');
+  t.ok(partOf(true) > 0.9, 'bodies that are ordered');
 });
 
-t.test('[SHARE-5] a forwarded bundle that the ledger rules out costs no signature check', async (t) => {
+t.test('[SHARE-4] a copy takes nobody’s refund, and a small body refunds only its own price', async (t) => {
   const world = new World(3);
-  const { solo } = world;
-  const decided = solo.block();
-  solo.decide(decided);
-  const client = new SimClient(solo.genesis, 'late');
-  const dead = [
-    ...decided.bundles,
-    ...[1, 2 ** 40].map((until) => client.bundle([text('x')], { validUntil: asHeight(until) })),
-  ];
-  world.push(1, forward(dead));
-  world.push(0, forward(world.bundles('left over', 1)));
+  const { shares } = world;
+  const pay = (peer: typeof one, bundles: SignedBundle[]) =>
+    shares.charge(peer, 'bulk', shares.bodies(peer, bundles, SHARE_LIMITS.creditMs));
+  const owing = () => [one, two].map((peer) => shares.isInDebt(peer, 'bulk'));
+  const small = world.bundles('small', 3);
+  shares.voted();
+  pay(one, small);
+  pay(two, [...small, sized(world.solo, 120_000)]);
+  t.strictSame(owing(), [true, true]);
+  shares.decided(small);
+  t.strictSame(owing(), [false, true]);
+});
+
+t.test('[SHARE-4] a forward costs a backup no signature check', async (t) => {
+  const world = new World(3);
+  world.push(1, forward(world.bundles('misdirected', 100)));
   t.strictSame([world.turn(), world.checks], [[], 0]);
-
-  const [good] = world.bundles('good', 1);
-  world.push(1, forward([...dead, good!]));
-  const [{ payload, signature }] = world.turn() as [ReturnType<World['turn']>[number]]; // checked below
-  t.equal(world.checks, 2, 'the frame and one bundle');
-  t.ok(solo.core.pooled(good!.digest));
-  const sender = solo.genesis.initial.members[1]!.publicKey;
-  t.match(
-    openFrame({ kind: 'forward', payload, sender, signature }, world.verify),
-    { message: { bundles: { length: 1 } } },
-    'a replay sees the same',
-  );
-
-  world.push(1, forward([...dead, { ...world.bundles('forged', 1)[0]!, signature: good!.signature }]));
-  t.strictSame([world.turn(), world.refusals], [[], ['bundle-signature']]);
 });
 
 t.test('[SHARE-1] only the view-change for the next view is free', async (t) => {

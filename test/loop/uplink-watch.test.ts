@@ -9,23 +9,23 @@ import { asReplicaId } from '../../protocol/base/types.ts';
 import type { UplinkLoad } from '../../protocol/explanation.ts';
 import { begin, codesOf, T } from '../support/core/why-cluster.ts';
 
-const [primary, self, peer] = [asReplicaId(0), asReplicaId(1), asReplicaId(2)];
+const [primary, peer] = [asReplicaId(0), asReplicaId(2)];
 
 function watching() {
   const idle: UplinkLoad = {
     isFull: false,
-    fullPrimary: null,
+    isOffering: false,
     waitingBytes: 0,
     bytesPerSecond: 160_000,
     bundleBytes: 1,
   };
   let [load, now] = [idle, 0];
-  const watch = new UplinkWatch({ uplink: () => load }, self);
+  const watch = new UplinkWatch({ uplink: () => load });
   /** Lets time pass under this load, and returns the report. */
   const pass = (ms: number, more: Partial<UplinkLoad> = {}) => {
     load = { ...idle, ...more };
     for (const end = now + ms; now < end; now += 100) watch.note(now);
-    return watch.full(now);
+    return watch.isFull(now);
   };
   return {
     pass,
@@ -36,16 +36,15 @@ function watching() {
 
 t.test('[WHY-12] a burst is not reported, and a pause does not end a report', async (t) => {
   const { pass } = watching();
-  for (let i = 0; i < 3; i++) t.same([pass(1_500, { isFull: true }), pass(1_500)], [[], []]);
-  t.same(pass(2_500, { isFull: true }), [self]);
-  t.same([pass(4_000), pass(100, { isFull: true }), pass(4_000)], [[self], [self], [self]]);
-  t.same(pass(2_500, { fullPrimary: primary }), [primary]);
-  t.same(pass(5_000), []);
+  for (let i = 0; i < 3; i++) t.same([pass(1_500, { isFull: true }), pass(1_500)], [false, false]);
+  t.ok(pass(2_500, { isFull: true }));
+  t.same([pass(4_000), pass(100, { isFull: true }), pass(4_000)], [true, true, true]);
+  t.notOk(pass(2_500, { isOffering: true }));
 });
 
 t.test('[LINK-23] answers are paced for each peer, and only while ordering needs the uplink', async (t) => {
   const { pass, delay, size } = watching();
-  pass(100, { fullPrimary: primary });
+  pass(100, { isOffering: true });
   t.same([delay(), delay()], [0, 0]);
   pass(100, { isFull: true });
   t.same([delay(), delay(), delay(), delay(primary)], [0, 500, 1_000, 0]);
@@ -58,12 +57,11 @@ t.test('[LINK-23] answers are paced for each peer, and only while ordering needs
 
 t.test('[WHY-12] `synod why` names every full uplink last, and every replica stays ready', async (t) => {
   const { cluster } = begin();
-  // Replica 2 reports no uplinks, and replica 3 cannot know the uplink of replica 2.
-  const said = [[0], [0, 1], undefined, [0, 2]];
+  const said = [true, true, undefined, false];
   const ask = () =>
     cluster.nodes.map(({ id, core }) => ({
       replica: id,
-      report: core && { explanation: core.explain(), draining: false, writingMs: 0, fullUplinks: said[id] },
+      report: core && { explanation: core.explain(), draining: false, writingMs: 0, isUplinkFull: said[id] },
     }));
   const asked = ask();
   const { action } = diagnoseNetwork({ members: 4, quorum: 3, asked });

@@ -18,11 +18,11 @@ const folders: Readonly<Record<string, readonly [budget: number, imports: string
   inspect: [5_300, 'crypto protocol'],
   loop: [1_500, 'crypto protocol keys'],
   client: [7_700, 'crypto protocol keys'],
-  sim: [8_900, 'crypto protocol keys storage loop'],
+  sim: [9_700, 'crypto protocol keys storage loop'],
   daemon: [19_600, 'crypto protocol keys storage loop client inspect'],
   drivers: [1_800, 'client'],
   page: [5_300, 'crypto protocol inspect client sim'],
-  cli: [13_800, 'crypto protocol keys storage client inspect daemon drivers sim'],
+  cli: [13_900, 'crypto protocol keys storage client inspect daemon drivers sim'],
   examples: [300, 'crypto protocol keys client daemon cli'],
   bench: [4_800, 'crypto protocol keys storage loop client inspect daemon drivers cli examples'],
 };

@@ -142,7 +142,7 @@ function steps(s: State<Name>, parameters: Parameters, mistake?: Mistake) {
   );
   return {
     ...normal,
-    // [PBFT-VC-6] n asks for at most one view above those that a quorum has asked for.
+    // [PBFT-VC-4] n asks for at most one view above those that a quorum has asked for.
     'view-change': {
       needs: [...normal['view-change'].needs, maySign, unless('a member asks for any view', isNextView)],
       sets: { ...normal['view-change'].sets, givenUp: addForN(s.givenUp, belowV) },

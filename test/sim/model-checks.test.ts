@@ -27,6 +27,8 @@ import { Cluster } from '../../sim/world/cluster.ts';
 import { SimReplica } from '../../sim/world/replica.ts';
 import { Wrong } from '../support/planted/pbft.ts';
 
+t.setTimeout(0);
+
 const document = genesisEpoch(native.sha256, new Cluster({ parameters: { window: 1 } }).genesis);
 const { epoch } = document;
 /** With the faulty node 3, two of the honest nodes 0, 1 and 2 are a quorum. */

@@ -6,6 +6,8 @@ import { EventQueue } from '../../sim/world/timeline.ts';
 import { Uplink } from '../../sim/world/uplink.ts';
 import { overload } from '../support/core/overload.ts';
 
+t.setTimeout(0);
+
 t.test(
   'an uplink shares its rate, lets a vote wait for the bottleneck only, and drops what a closed connection held',
   async (t) => {

@@ -283,6 +283,7 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
       time: asWallTime(cluster.now),
       voting: true,
       diskLow: false,
+      suspects: false,
     } as const;
     cluster.checks.said(a, cluster.sign(a, { ...status, view: asView(3) }));
     cluster.checks.said(a, cluster.sign(a, { ...status, view: asView(2) }));

@@ -15,6 +15,7 @@ import { laneOf } from '../../loop/kinds.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asEpoch, asReplicaId, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
+import type { Core } from '../../protocol/core.ts';
 import { firstSpan, openFrame, signingBytes } from '../../protocol/verify/verify.ts';
 import { decodeFrame, encodeFrame, encodePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { ReplicaMessage } from '../../protocol/wire/replica-messages.ts';
@@ -87,6 +88,20 @@ function ownMessage(bytes: Uint8Array, { chainId, initial }: Genesis): ReplicaMe
   return isRefusal(signed) || signed.sender !== self ? null : signed.message;
 }
 
+/** Makes the core send no outlines. The liar sees only finished frames, and cannot build the rival of a block from its outline. */
+function proposeWhole(core: Core): void {
+  const step = core.step.bind(core);
+  core.step = (inputs, now) => {
+    const ready = step(inputs, now);
+    const send = ready.send.map((each) => {
+      if (each.message.kind !== 'pre-prepare') return each;
+      const { outline: _, ...message } = each.message;
+      return { ...each, message };
+    });
+    return { ...ready, send };
+  };
+}
+
 let mouth: Mouth | null = null;
 const liar = new LyingReplica(LIES[lie as LieName], {
   self,
@@ -103,7 +118,10 @@ const end = (code: number): never => {
 };
 const course = { mayObserve: false, last: 'none' } as const;
 const node = await MemberNode.start(config, await loadKeys(config, logger), logger, course, {
-  core: (core) => liar.deceive(core),
+  core(core) {
+    proposeWhole(core);
+    liar.deceive(core);
+  },
   peers: (transport) => {
     mouth = new Mouth(transport);
     return mouth;

@@ -171,11 +171,13 @@ t.test('[WHY-1] looking for a transaction costs a bounded number of hashes, howe
 });
 
 t.test('[REQ-1] bundles are forwarded in messages that are cheap to check', async (t) => {
-  const { genesis, epoch: document } = new EpochWorld();
+  // A block holds 4,096 transactions, so that this limit binds before the send window does.
+  const parameters = { blockBytesMax: 1 << 17, bundleBytesMax: 1 << 16, transactionBytesMax: 1 << 15 };
+  const { genesis, epoch: document } = new EpochWorld(undefined, { parameters });
   const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
   const client = new SimClient(genesis, 'alice');
   const tiny = Array.from({ length: 1024 }, () => Uint8Array.of(1));
-  const bundles = Array.from({ length: 17 }, () => client.bundle(tiny));
+  const bundles = Array.from({ length: 5 }, () => client.bundle(tiny));
   const whole = decodePayload('forward', encodePayload({ kind: 'forward', bundles }), context);
   t.match(whole, { refused: 'field-out-of-range', field: 'bundles.transactions' }, 'more than a block may have');
 
@@ -193,5 +195,5 @@ t.test('[REQ-1] bundles are forwarded in messages that are cheap to check', asyn
     t.notOk('refused' in decodePayload('forward', encodePayload(message), context));
     return [message.bundles.length];
   });
-  t.strictSame(sizes, [16, 1]);
+  t.strictSame(sizes, [4, 1]);
 });

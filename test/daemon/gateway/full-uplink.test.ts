@@ -5,7 +5,7 @@ import t from 'tap';
 import { PoolShares } from '../../../daemon/gateway/pool-shares.ts';
 import { UplinkTurns } from '../../../daemon/gateway/uplink-turns.ts';
 import { RequestQueue } from '../../../daemon/http/request-queue.ts';
-import { asEpoch, asReplicaId } from '../../../protocol/base/types.ts';
+import { asEpoch } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { adding, controlFor, EpochWorld } from '../../support/core/epoch-world.ts';
 import { bundleOf, type FakeReplica, turn, Waits, type World, world } from '../../support/sockets/gateway-world.ts';
@@ -14,7 +14,7 @@ import * as fixture from '../../support/wire/fixtures.ts';
 t.setTimeout(0);
 
 /** The backlog is 10,000 bytes, and a bundle holds three requests of `post`. */
-const thin = { isFull: true, fullPrimary: null, waitingBytes: 0, bytesPerSecond: 100_000, bundleBytes: 3_500 };
+const thin = { isFull: true, isOffering: false, waitingBytes: 0, bytesPerSecond: 100_000, bundleBytes: 3_500 };
 
 /** Makes the uplink full, and counts each submitted bundle as waiting. The returned function sends all that waits. */
 function fill(replica: FakeReplica): () => void {
@@ -75,7 +75,7 @@ async function settled({ replica }: World): Promise<number> {
   return replica.submitted.length;
 }
 
-t.test('[LINK-30] [LINK-31] HTTP: a full uplink gets a short backlog of small bundles', async (t) => {
+t.test('[LINK-30] HTTP: a full uplink gets a short backlog of small bundles', async (t) => {
   let now = 0;
   const here = await world(t, { now: () => now });
   const { replica } = here;
@@ -105,12 +105,9 @@ function settledAt({ replica, gateway }: World): true | undefined {
   return isFree || undefined;
 }
 
-t.test('LINK-31: bundles are small if this uplink is full, or that of the primary', async (t) => {
+t.test('LINK-30: bundles are small if the uplink is full, or this replica sends them to all members', async (t) => {
   const sizeAt = (load: object) => new UplinkTurns({ uplink: () => ({ ...thin, ...load }) }).bundleBytes;
-  t.same(
-    [sizeAt({}), sizeAt({ isFull: false, fullPrimary: asReplicaId(0) }), sizeAt({ isFull: false })],
-    [3_500, 3_500, 10_000],
-  );
+  t.same([sizeAt({}), sizeAt({ isFull: false, isOffering: true }), sizeAt({ isFull: false })], [3_500, 3_500, 10_000]);
 });
 
 t.test('[LINK-32] addresses get equal bytes of the queue, and senders of the uplink', async (t) => {
@@ -188,7 +185,7 @@ t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and cli
   t.same(
     busy.queued.map(({ digest }) => [...digest]),
     many.map(({ digest }) => [...digest]),
-    'LINK-44: each is reported as queued, once',
+    'LINK-43: each is reported as queued, once',
   );
   // Another member has had this one ordered.
   await replica.decide([[many[0]!]]);

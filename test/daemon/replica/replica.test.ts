@@ -258,9 +258,13 @@ class TestCore implements Core {
   }
 
   uplink(): ReturnType<Core['uplink']> {
-    return { isFull: false, fullPrimary: null, waitingBytes: 0, bytesPerSecond: 1 << 30, bundleBytes: 1 << 18 };
+    return { isFull: false, isOffering: false, waitingBytes: 0, bytesPerSecond: 1 << 30, bundleBytes: 1 << 18 };
   }
-  explainPool = () => ({ oldestMs: null, controls: [] });
+  explainPool = () => ({ oldestMs: null, oldest: null, controls: [] });
+
+  takeOver(): never {
+    throw new Error('not asked for');
+  }
 
   explainBundle(): never {
     throw new Error('not asked for');
@@ -270,7 +274,7 @@ class TestCore implements Core {
     throw new Error('not asked for');
   }
 
-  /** Senders of the received messages, per step. Omits the loop's own reports (STALL-1, STALL-5, LINK-7). */
+  /** Senders of the received messages, per step. Omits the loop's own reports (STALL-1, STALL-3, LINK-4). */
   get heard(): (number | string)[][] {
     return this.steps.map(({ inputs }) =>
       inputs
@@ -429,6 +433,7 @@ const status = (view = 0): Status => ({
   time: asWallTime(0),
   voting: true,
   diskLow: false,
+  suspects: false,
 });
 
 const stored = ({ header, headerBytes, hash, bundles }: Block): LogRecord => ({
@@ -1022,7 +1027,7 @@ t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new c
   t.match(
     diagnose(report).causes.find(({ code }) => code === 'held-back'),
     { who: [2] },
-    'SHARE-6: it is named',
+    'SHARE-5: it is named',
   );
 });
 
@@ -1074,7 +1079,7 @@ t.test('the core is called only on input or at the time it requested (PBFT-HB-1)
   core.answer = () => ({ wakeAt: asMillis(wakeAt) });
   const replica = stage.replica(t, core, time.clock);
   await turns();
-  /** The time and input count of each call of the core, ignoring real stalls and lags of this machine (STALL-1, LINK-7). */
+  /** The time and input count of each call of the core, ignoring real stalls and lags of this machine (STALL-1, LINK-4). */
   const called = () =>
     core.steps
       .splice(0)

@@ -98,7 +98,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   await grow('node-6');
   t.equal(members.length, 7, 'seven');
 
-  // The first remaining member leads each new epoch, so each removal usually hits the current primary.
+  // The primary stays in each new epoch, and the next member follows one that leaves. So a removal usually hits the current primary.
   const removed: string[] = [];
   const led: string[] = [];
   const shrinkFirst = async () => {

@@ -88,10 +88,12 @@ t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members
   await rotate('once', 'net/once/third.key');
   await inEpoch(2, ['node-0', 'node-1', 'node-3', 'once']);
   await comeBack('once', 'twice');
-  await eventually('readmitted', async () => {
+  const isReadmitted = async () => {
     await order();
     return (await status('twice'))?.ready === true;
-  });
+  };
+  // [PBFT-VC-6] If the first return has caused a view change, the next one comes 64 T later at the earliest.
+  await eventually('readmitted', isReadmitted, 180_000);
   // Three of four are a quorum, so this one votes.
   await stop('node-1');
   await order();

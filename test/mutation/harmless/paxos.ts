@@ -103,7 +103,7 @@ export const paxos: Readonly<Record<string, readonly string[]>> = {
   ],
   'Unreachable: `reading` of Multi-Paxos is never null.': ['protocol/paxos/fast.ts reading: reading === null => false'],
   'The acceptor and the learner hold nothing of the decided slot.': [
-    'protocol/paxos/fast.ts sayAgain: s.chainState.height + 1 => s.chainState.height',
+    'protocol/paxos/fast.ts proposals: s.chainState.height + 1 => s.chainState.height',
     'protocol/paxos/fast.ts settle: s.chainState.height + 1 => s.chainState.height',
     'protocol/paxos/fast.ts waits: s.chainState.height + 1 => s.chainState.height',
   ],

@@ -29,19 +29,6 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.chainState.height => false',
     'protocol/pbft/normal-case.ts decideCovered: certificate.height <= s.chainState.height => certificate.height < s.chainState.height',
   ],
-  '`ChainState.build` returns null above the end of an epoch and without bundles.': [
-    'protocol/pbft/normal-case.ts propose: !s.chainState.endsEpoch(s.chain) => true',
-    'protocol/pbft/normal-case.ts propose: bundles.length === 0 => false',
-  ],
-  'The flag only saves a look at the pool.': [
-    'protocol/pbft/normal-case.ts propose: s.mayPropose = false; => nothing #2',
-    'protocol/pbft/normal-case.ts propose: s.mayPropose => true',
-    'protocol/pbft/normal-case.ts propose: s.mayPropose = false; => nothing',
-  ],
-  'Time never runs back, and 0 ms change no account.': [
-    'protocol/pbft/pace.ts keep: elapsed <= 0 => elapsed < 0',
-    'protocol/pbft/pace.ts keep: elapsed <= 0 => false',
-  ],
   'If the view has changed, this message has opened it: the other half of the condition holds.': [
     'protocol/pbft/pbft.ts onMessage: s.view.number !== before => false',
   ],
@@ -53,7 +40,6 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
   ],
   'Both branches give the same value if the two sides are equal.': [
     'protocol/pbft/quarantine.ts onStanding: proof.height > quarantine.proven => proof.height >= quarantine.proven',
-    'protocol/pbft/timeouts.ts doublingsFor: failed <= USUAL_DOUBLINGS_MAX => failed < USUAL_DOUBLINGS_MAX',
   ],
   'A view that is only asked for has no new-view and no accepted blocks.': [
     "protocol/pbft/recover.ts recover: s.view.mode === 'active' => true",
@@ -62,24 +48,7 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
     'protocol/pbft/recover.ts recoverView: isPrimary(s) => true',
     'protocol/pbft/recover.ts recoverView: isPrimary(s) => true #2',
   ],
-  'Half of 0 is 0.': [
-    'protocol/pbft/timeouts.ts noteHeartbeat: s.timing.failed > 0 => s.timing.failed >= 0',
-    'protocol/pbft/timeouts.ts noteHeartbeat: s.timing.failed > 0 => true',
-  ],
-  '`doublingsFor` takes at most 5 from the result.': [
-    'protocol/pbft/timeouts.ts rarity: twos < DOUBLINGS_MAX => twos <= DOUBLINGS_MAX',
-  ],
-  'The chain is empty while the base is missing.': [
-    'protocol/pbft/timers.ts handsOver: s.view.base !== null => false',
-    'protocol/pbft/pbft.ts advance: s.view.base === null => true',
-  ],
-  'A primary forwards nothing, so nothing is owed to it and its account of lateness stays at 0.': [
-    'protocol/pbft/timers.ts keepAccounts: !isPrimary(s) => true',
-    'protocol/pbft/timers.ts suspectPrimary: !isPrimary(s) => true #2',
-  ],
-  'Nothing reads the account between views, and `enterView` clears it.': [
-    "protocol/pbft/timers.ts keepAccounts: s.view.mode === 'active' => true",
-  ],
+  'The chain is empty while the base is missing.': ['protocol/pbft/pbft.ts advance: s.view.base === null => true'],
   'Between views no lower request is held: `startViewChange` deletes them, and `onViewChange` ignores them.': [
     'protocol/pbft/view-change.ts askersOf: message.view >= s.view.number => true',
   ],
@@ -107,9 +76,6 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
       'protocol/pbft/new-view.ts reachBase: certificate.height <= s.chainState.height => certificate.height < s.chainState.height',
       'protocol/pbft/new-view.ts reachDecided: distance <= 0 => distance < 0',
     ],
-  '`decide` has just set `decidedAt`, and the timers run from the later of the two.': [
-    'protocol/pbft/normal-case.ts decideCovered: s.waitingSince = s.now; => nothing',
-  ],
   '`onMessage` has already dropped messages of the own key.': [
     'protocol/pbft/normal-case.ts onPrePrepare: sender === s.self => false',
   ],
@@ -127,9 +93,6 @@ export const pbft: Readonly<Record<string, readonly string[]>> = {
   ],
   'A view that is asked for is at least 1, and `null >= 1` is false.': [
     'protocol/pbft/recover.ts recoverView: guard.led !== null => true',
-  ],
-  'Without a stall of the disk all stalls are of the loop, so the comparison is false as well.': [
-    'protocol/pbft/timers.ts handsOver: s.stalls.disk !== null => true',
   ],
   '`newState` makes an entry for every other member.': [
     'protocol/pbft/wants.ts tellsNews: known === undefined => false',

@@ -14,9 +14,6 @@ export const proofs: Readonly<Record<string, readonly string[]>> = {
   'A missing byte is undefined, and so differs from the byte of the tag.': [
     'protocol/epoch/control.ts isControl: transaction.length < controlTag.length => false',
   ],
-  'The list is not empty here, and has no more values than there are names.': [
-    'protocol/epoch/document.ts decodeEpoch: last !== undefined => true',
-  ],
   'Null counts as height 0, at which nothing has expired and nobody is behind.': [
     'protocol/epoch/successor.ts discontinuous: height !== null => true',
     'protocol/epoch/successor.ts outOfPlace: height !== null => true',

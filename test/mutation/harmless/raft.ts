@@ -82,7 +82,4 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
   'The election is due no sooner than T after the leader was heard: at most one millisecond differs.': [
     'protocol/raft/raft.ts runForLeader: this.#election.hears(this.s) => false',
   ],
-  'A message to an empty list of followers goes nowhere.': [
-    'protocol/raft/raft.ts replicateLast: followers.length > 0 => followers.length >= 0',
-  ],
 };

@@ -57,7 +57,7 @@ for (const protocol of CRASH_FAULT) {
 }
 
 for (const protocol of ['raft', 'multi-paxos'] as const) {
-  t.test(`LINK-12: ${protocol} stops sending values to a follower that hangs, which then catches up`, async (t) => {
+  t.test(`LINK-11: ${protocol} stops sending values to a follower that hangs, which then catches up`, async (t) => {
     const { cluster, copies, submit } = begin(protocol);
     cluster.nodes[4]!.stalledUntil = cluster.now + 10 * T;
     for (let i = 0; i < 20; i++) {

@@ -57,7 +57,7 @@ const willing: Lead = { mayLead: () => true, holdsAll: () => true, yieldTo() {} 
 
 for (const protocol of LED)
   for (const n of [membersMin(protocol), membersMin(protocol) + 2])
-    t.test(`CFT-H-1 CFT-H-2 CFT-H-3 STALL-6: ${protocol}, ${n} replicas, a transfer needs no timeout`, async (t) => {
+    t.test(`CFT-H-1 CFT-H-2 CFT-H-3 STALL-2: ${protocol}, ${n} replicas, a transfer needs no timeout`, async (t) => {
       const { cluster, client, leader, mains } = begin(protocol, n);
       const before = started(cluster).length;
       const others = mains.filter((id) => id !== leader);

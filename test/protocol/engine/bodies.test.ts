@@ -17,15 +17,18 @@ import {
   traffic,
   unanswered,
 } from '../../support/core/offers.ts';
-import { connected, disconnected, saysFull, wants } from '../../support/core/pbft-kit.ts';
+import { connected, disconnected, wants } from '../../support/core/pbft-kit.ts';
 import { heard, holding, referencesOf, type Solo, T, text } from '../../support/core/solo.ts';
-import { outline } from '../../support/wire/fixtures.ts';
 
 t.setTimeout(0);
 
-/** Asks as replica 2, which is neither the primary nor the sender of any body here. */
-const holds = (solo: Solo, bundle: SignedBundle) =>
-  holdingsIn(solo.hear(2, offerByReference([bundle])))[0]?.held.length === 1;
+/** Asks for the body as replica 2. An offer of its reference would keep the body longer. */
+function holds(solo: Solo, bundle: SignedBundle): boolean {
+  const lacked = referencesOf([bundle]);
+  const [answer] = offersIn(solo.all(connected(2), heard(2, holding(solo.self, { lacked }))));
+  solo.wait(10);
+  return answer?.bundles.length === 1;
+}
 const pooled = (solo: Solo) => solo.core.explain().pool.bundles;
 const many = (solo: Solo, count: number) => Array.from({ length: count }, () => sized(solo));
 
@@ -49,18 +52,18 @@ t.test(
     solo.hear(1, offer([decided, rival, idle, repeated]));
     t.strictSame(held(), [true, true, true, true]);
     solo.decide(solo.block({ bundles: [decided] }));
-    solo.wait(20 * T);
+    solo.wait(19 * T);
     t.strictSame(held(), [false, false, true, true]);
     solo.hear(1, offerByReference([repeated]));
-    solo.wait(T + 50);
-    t.strictSame(held(), [false, false, false, true], "another peer's offer keeps nothing in the sender's share");
-    t.strictSame([pooled(solo), solo.view], [0, '0'], 'a stored body starts no timer');
+    solo.wait(2 * T);
+    t.strictSame(held(), [false, false, false, true], 'a reference keeps the body');
+    t.has(solo.core.explain(), { pool: { bundles: 0 }, pace: { lateMs: 0 } }, 'a stored body starts no clock');
     solo.hear(1, offer([rival]));
     t.notOk(holds(solo, rival), 'what is ruled out is not stored');
   },
 );
 
-t.test('[BODY-2] a peer fills only its own share, and the primary has more for an outline', async (t) => {
+t.test('[BODY-2] a peer fills only its own share', async (t) => {
   const n = 97;
   const solo = unanswered(3, n);
   const share = 6144 / (n - 1);
@@ -71,10 +74,10 @@ t.test('[BODY-2] a peer fills only its own share, and the primary has more for a
   solo.hear(0, offer([sized(solo)]));
   t.strictSame([wants(solo, next, 0), wants(solo, next, 1)], [false, true]);
   t.ok(wants(solo, offerByReference(first), 0), 'references take no room');
-  solo.hear(0, outline(solo.block({ bundles: [...next.bundles] })));
-  t.strictSame([wants(solo, next, 0), wants(solo, offer([sized(solo)]), 0)], [true, false]);
-  solo.hear(0, offer(many(solo, share)));
-  t.notOk(wants(solo, next, 0), 'twice its share');
+  const extra = sized(solo);
+  t.strictSame(holdingsIn(solo.hear(0, offer([extra])))[0]?.held, [], 'a full share takes nothing');
+  solo.decide(solo.block({ bundles: first.slice(0, 1) }));
+  t.ok(wants(solo, next, 0), 'a decision makes room');
 
   const large = unanswered(3, n);
   large.hear(1, offer(Array.from({ length: 21 }, () => sized(large, 100_000))));
@@ -92,40 +95,60 @@ t.test('[BODY-3] an offer is acknowledged to its sender and to the primary', asy
   t.strictSame(holdingsIn(solo.hear(1, offer([body], { number: 7, references: lacked }))), [
     { to: [1, 0], ...holding(1, { seen: 7, held, lacked }) },
   ]);
-  t.strictSame(holdingsIn(solo.hear(2, offerByReference([body])))[0]?.to, [2], 'the primary knows already');
+  t.strictSame(holdingsIn(solo.hear(2, offerByReference([missing])))[0]?.to, [2], 'nothing is held');
   t.strictSame(holdingsIn(solo.hear(0, offerByReference([body])))[0]?.to, [0]);
   t.equal(pooled(solo), 0);
   const primary = unanswered(0);
   t.strictSame(traffic(primary.hear(1, offer(many(primary, 6)))), ['block of 6 to all']);
 });
 
-t.test('[BODY-3] a backup admits four bundles of an overdue offer, once in a heartbeat for each peer', async (t) => {
+t.test('[BODY-3] everybody is told of an overdue body, at most once in 2 T', async (t) => {
   const solo = unanswered();
-  const after = (sender: number) => {
-    solo.hear(sender, offer(many(solo, 6), { isOverdue: true }));
-    return pooled(solo);
-  };
-  t.strictSame([after(1), after(1), after(2)], [4, 4, 8]);
-  solo.wait(100);
-  t.equal(after(1), 12);
+  const overdue = offer([sized(solo)], { isOverdue: true });
+  const told = () => holdingsIn(solo.hear(1, overdue))[0]?.to;
+  t.strictSame(
+    [told(), told()],
+    [
+      [1, 0, 2],
+      [1, 0],
+    ],
+  );
+  solo.wait(2 * T);
+  t.strictSame(told(), [1, 0, 2]);
+});
+
+t.test('[BODY-3] only the primary wants a forward', async (t) => {
+  const isWanted = (solo: Solo) => wants(solo, { kind: 'forward', bundles: [sized(solo)] }, 1);
+  t.strictSame([unanswered(0), unanswered(3)].map(isWanted), [true, false]);
+});
+
+t.test('[BODY-4] a peer pays for the references that it names', async (t) => {
+  const solo = unanswered();
+  const named = offerByReference(new Array(256).fill(sized(solo)));
+  const lacked = (peer: number) => holdingsIn(solo.hear(peer, named))[0]?.lacked.length;
+  const answers = Array.from({ length: 40 }, () => lacked(1));
+  t.strictSame([answers[0], answers.at(-1), lacked(2)], [256, 0, 256]);
+  solo.wait(T);
+  t.equal(lacked(1), 256);
 });
 
 t.test('[BODY-4] a lacked body is sent unless it is on its way, one answer at a time', async (t) => {
   const solo = unanswered();
-  const [first, second] = [sized(solo), sized(solo)];
-  const { number } = offersIn(solo.all(saysFull(0), ...submitted(first, second)))[0]!;
+  const [first, second] = [sized(solo, 26_000), sized(solo)];
+  solo.hear(2, offer([second]));
+  const { number } = offersIn(solo.all(...submitted(first)))[0]!;
   const ask = (peer: number, bundle: SignedBundle, seen: number) =>
     traffic(solo.hear(peer, holding(3, { seen, lacked: referencesOf([bundle]) })));
   t.strictSame(ask(1, first, number - 1), []);
   t.strictSame(ask(1, first, number), ['1 bodies to 1']);
   t.strictSame(ask(1, second, number), []);
-  t.strictSame(traffic(solo.wait(50)), []);
+  t.strictSame(traffic(solo.wait(100)), []);
   t.strictSame(traffic(solo.hear(1, holding(3, { seen: number + 1 }))), ['1 bodies to 1']);
   t.strictSame(ask(2, sized(solo), number), [], 'an unknown body');
   t.strictSame(traffic(solo.hear(2, holding(1, { seen: 9, lacked: referencesOf([first]) }))), [], 'asked of another');
 });
 
-t.test('[BODY-4] a peer that keeps asking gets a small part of the uplink, and cannot change the window', async (t) => {
+t.test('[BODY-4] a peer that keeps asking gets a third of the uplink, and cannot change the window', async (t) => {
   const solo = unanswered();
   const bundle = sized(solo, 60_000);
   solo.hear(2, offer([bundle]));
@@ -133,40 +156,40 @@ t.test('[BODY-4] a peer that keeps asking gets a small part of the uplink, and c
   const ask = () => [heard(1, holding(3, { seen: answers, lacked: referencesOf([bundle]) }))];
   let answers = 0;
   for (let ms = 0; ms < 3_000; ms += 50) answers += timeline(solo, 50, ask).length;
-  const repeated = (answers - 2) * bundle.payload.length; // the first copy is free, and the last one is not yet paid for
-  t.ok(repeated > 0 && repeated <= (3 * bytesPerSecond) / 2, `${answers} answers`);
+  const repeated = (answers - 1) * bundle.payload.length; // the last copy is not yet paid for
+  t.ok(repeated > 0 && repeated <= 3 * bytesPerSecond, `${answers} answers`);
   t.equal(solo.core.uplink().bytesPerSecond, bytesPerSecond);
 });
 
 t.test('[BODY-5] a peer that has stopped acknowledging gets references, until it connects again', async (t) => {
   const solo = unanswered();
   solo.holders = [0, 1];
+  // These fill the window, so that all later bundles are offered.
+  const filling = Array.from({ length: 3 }, () => sized(solo, 26_000));
+  solo.all(...submitted(...filling));
+  solo.decide(solo.block({ bundles: filling }));
   const send = () => {
     solo.now += 100;
     const bundle = sized(solo, 120_000);
-    const offers = offersIn(solo.all(heard(0, solo.status()), saysFull(0), ...submitted(bundle)));
+    const offers = offersIn(solo.all(heard(0, solo.status()), ...submitted(bundle)));
     solo.decide(solo.block({ bundles: [bundle] }));
     return `${offers.flatMap(({ to, bundles }) => (bundles.length > 0 ? to : [])).sort()}`;
   };
-  t.strictSame(new Set(Array.from({ length: 9 }, send)), new Set(['0,1,2']));
+  t.strictSame(new Set(Array.from({ length: 8 }, send)), new Set(['0,1,2']));
   t.equal(Array.from({ length: 20 }, send).at(-1), '0,1', 'the window has grown meanwhile');
   solo.all(disconnected(2), connected(2));
   t.equal(send(), '0,1,2');
 });
 
-t.test('[SHARE-7] new bodies are needed, and so are the holdings that offers explain', async (t) => {
+t.test('[SHARE-1] the holdings that offers explain are needed', async (t) => {
   const solo = unanswered(0);
   const needs = (message: Parameters<Solo['hear']>[1], sender = 1) => solo.core.needs(message, asReplicaId(sender));
   const [known, fresh] = [sized(solo), sized(solo)];
   solo.hear(2, offer([known]));
-  const offers = [offer([fresh]), offer([fresh, known]), offerByReference([fresh])];
-  t.strictSame(
-    offers.map((message) => needs(message)),
-    [true, false, false],
-  );
+  t.notOk(needs(holding(2, { lacked: referencesOf([fresh]) })), 'a request is not');
   let free = 0;
   for (; needs(holding(2)) && free < 10_000; free++) solo.hear(1, holding(2));
-  t.equal(free, 2048);
+  t.equal(free, 1);
   t.ok(needs(holding(2), 3), 'another peer');
   solo.hear(2, offer([fresh]));
   t.ok(needs(holding(2)));

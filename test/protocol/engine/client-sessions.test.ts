@@ -12,7 +12,6 @@ import {
   BLOCK_OPENINGS_MAX,
   bucketOf,
   type ClientSession,
-  opensMost,
   SESSION_BUCKETS,
   SessionTable,
   sessionKey,
@@ -449,13 +448,12 @@ t.test('SES-6: a session remembers the positions of the transactions of its last
   });
 });
 
-t.test('SES-7: a block opens 64 sessions at most, and then counts as full', async (t) => {
+t.test('SES-7: a block opens 64 sessions at most', async (t) => {
   const world = new World();
   const bundle = world.bundle('x');
   const flood = Array.from({ length: BLOCK_OPENINGS_MAX + 1 }, (_, session) => ({ ...bundle, session }));
   const { bundles } = world.build(flood)!.block;
   t.equal(bundles.length, BLOCK_OPENINGS_MAX);
-  t.same([bundles, [...bundles.slice(1), { sequence: 2 }]].map(opensMost), [true, false]);
 });
 
 t.test('SES-7: later bundles of a session open nothing', async (t) => {

@@ -68,24 +68,21 @@ const large = (solo: Solo) => solo.block({ bundles: [solo.client.bundle([new Uin
 const rangesOf = (out: Out) =>
   sentKinds(out, 'fetch-blocks').map(({ to, message }) => ({ ...(message as FetchBlocks), peer: Number(to) }));
 
-t.test(
-  '[LINK-21] [LINK-22] after a large block, the next one gets time to arrive, and so does its answer',
-  async (t) => {
-    const solo = replica();
-    solo.decide(large(solo));
-    const next = large(solo);
-    const ahead = { height: asHeight(2) };
-    t.same(rangesOf(solo.wait(400, { ahead })), [], 'the proposal may be in transit');
-    const [first] = rangesOf(solo.wait(200, { ahead }));
-    t.match(first, { from: 2, to: 2 });
-    t.same(rangesOf(solo.wait(3 * T, { ahead })), []);
-    t.equal(rangesOf(solo.wait(T, { ahead })).length, 1, 'then another peer is asked');
-    const blocks = [{ block: next, certificate: solo.certificate('commit', next) }];
-    t.equal(solo.hear(first!.peer, { kind: 'blocks', blocks, tail: null }).deliver.length, 1, 'a late answer counts');
-  },
-);
+t.test('[LINK-21] after a large block, the next one gets time to arrive, and so does its answer', async (t) => {
+  const solo = replica();
+  solo.decide(large(solo));
+  const next = large(solo);
+  const ahead = { height: asHeight(2) };
+  t.same(rangesOf(solo.wait(400, { ahead })), [], 'the proposal may be in transit');
+  const [first] = rangesOf(solo.wait(200, { ahead }));
+  t.match(first, { from: 2, to: 2 });
+  t.same(rangesOf(solo.wait(3 * T, { ahead })), []);
+  t.equal(rangesOf(solo.wait(T, { ahead })).length, 1, 'then another peer is asked');
+  const blocks = [{ block: next, certificate: solo.certificate('commit', next) }];
+  t.equal(solo.hear(first!.peer, { kind: 'blocks', blocks, tail: null }).deliver.length, 1, 'a late answer counts');
+});
 
-t.test('[LINK-21] [LINK-22] the same holds for a block that is fetched by its hash', async (t) => {
+t.test('[LINK-21] the same holds for a block that is fetched by its hash', async (t) => {
   const solo = replica();
   solo.decide(large(solo));
   t.same(fetches(solo.all(...votes('prepare', large(solo)))), []);
@@ -113,7 +110,7 @@ t.test('[PBFT-CU-8] ranges are requested from several peers at once, and are dec
   t.equal(solo.core.explain().height, Math.min(200, higher.at(-1)!.to));
 });
 
-t.test('[LINK-22] no block is requested by hash while ranges are open', async (t) => {
+t.test('[LINK-21] no block is requested by hash while ranges are open', async (t) => {
   const solo = replica();
   const blocks = history(solo, 3);
   t.equal(rangesOf(solo.wait(300, { ahead: { height: asHeight(2) } })).length, 1);
@@ -121,16 +118,16 @@ t.test('[LINK-22] no block is requested by hash while ranges are open', async (t
 });
 
 t.test(
-  '[PBFT-CU-9] a replica that catches up does not leave the view for a block that it cannot decide yet',
+  '[PBFT-CU-9] a replica that catches up does not blame the primary for a block that it cannot decide yet',
   async (t) => {
-    for (const [height, view] of [
-      [0, '1?'],
-      [100, '0'],
+    for (const [height, isLate] of [
+      [0, true],
+      [100, false],
     ] as const) {
       const solo = replica();
       solo.all(...proposals([solo.block()]));
       solo.wait(4 * T, { ahead: { height: asHeight(height) } });
-      t.equal(solo.view, view);
+      t.equal(solo.core.explain().pace!.lateMs > 0, isLate);
     }
   },
 );

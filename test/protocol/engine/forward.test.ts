@@ -1,13 +1,43 @@
-// The send window, and how a backup brings its bundles to the primary within it.
+// The send window, and how a backup brings its bundles to the primary and times them.
 
 import t from 'tap';
 import { SendWindow } from '../../../protocol/base/send-window.ts';
 import { asMillis } from '../../../protocol/base/types.ts';
-import { heldBy, offersIn, sized, submitted, timeline, traffic, unanswered } from '../../support/core/offers.ts';
-import { proposed, saysFull, votes } from '../../support/core/pbft-kit.ts';
-import { heard, holding, proposal, referencesOf, T } from '../../support/core/solo.ts';
+import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import {
+  timeline as allLines,
+  heldBy,
+  newSession,
+  offer,
+  offersIn,
+  sized,
+  submitted,
+  traffic,
+  unanswered,
+} from '../../support/core/offers.ts';
+import { connected, disconnected, enter, replica } from '../../support/core/pbft-kit.ts';
+import { heard, holding, type Out, proposal, referencesOf, type Solo, T, text } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
+
+/** Three copies of a bundle of this size exceed the first window, so the bundle is offered. */
+const LARGE = 26_000;
+const several = (solo: Solo, count: number, bytes = 1) => Array.from({ length: count }, () => sized(solo, bytes));
+const pace = (solo: Solo) => solo.core.explain().pace!;
+const decide = (solo: Solo, ...bundles: SignedBundle[]) => solo.decide(solo.block({ bundles }));
+const sentIn = ({ send }: Out) => send.flatMap(({ message }) => ('bundles' in message ? message.bundles : []));
+
+/** Leaves out the empty offers that measure the round trips. */
+const timeline = (solo: Solo, ms: number) => allLines(solo, ms).filter((line) => !line.includes(' 0 references'));
+
+/** Returns a backup whose peers acknowledge at once, and that has measured this. */
+function near(options: Parameters<typeof replica>[0] = {}): Solo {
+  const solo = replica(options);
+  solo.wait(T);
+  solo.decide(solo.block());
+  solo.wait(T);
+  return solo;
+}
 
 /** Sends this part of the window, and has it acknowledged after `ms`. Returns the sign of the window's change. */
 function round(window: SendWindow, ms: number, part = 1): number {
@@ -27,153 +57,202 @@ t.test('[LINK-1] the window grows while it is used and quick, and shrinks after 
   t.strictSame([window.bytesMax, window.bytes], [37_500, 0]);
 });
 
-t.test('[LINK-2] a bundle is forwarded if it fits, and otherwise offered or kept', async (t) => {
+t.test('[LINK-1] [LINK-2] a bundle is forwarded if it fits, and otherwise offered or kept', async (t) => {
   const solo = unanswered();
-  const submit = (bytes = 18_000) => solo.all(...submitted(sized(solo, bytes)));
-  t.strictSame(traffic(submit(60_000)), ['1 forwarded to 0']);
+  const submit = (bytes = LARGE) => solo.all(...submitted(sized(solo, bytes)));
+  t.strictSame(traffic(submit(24_000)), ['1 forwarded to 0']);
   const first = submit();
   t.strictSame([first, submit(), submit()].map(traffic), [['1 bodies to 0,1,2'], ['1 bodies to 0,1,2'], []]);
   const acknowledge = (peer: number) => traffic(solo.hear(peer, holding(3, { seen: offersIn(first)[0]!.number })));
   t.strictSame([acknowledge(1), acknowledge(2)], [[], ['1 bodies to 0,1,2']], 'all but f peers free the window');
-
-  const told = unanswered();
-  t.strictSame(traffic(told.all(saysFull(1), ...submitted(sized(told)))), ['1 forwarded to 0'], 'a backup says so');
 });
 
-t.test('[LINK-2] large copies leave two at a time, and the copy for the primary last', async (t) => {
+t.test('[LINK-1] lost offers leave the window after 20 T, or when a later probe is answered', async (t) => {
+  const waitsAfter = (timeouts: number, holders: number[]) => {
+    const solo = unanswered();
+    t.equal(offersIn(solo.all(...submitted(...several(solo, 3, LARGE)))).length, 2);
+    solo.holders = holders;
+    solo.wait(timeouts * T);
+    return solo.core.uplink().waitingBytes > 0;
+  };
+  t.strictSame([waitsAfter(19, []), waitsAfter(22, []), waitsAfter(2, [1, 2])], [true, false, false]);
+});
+
+t.test('[REQ-1] [LINK-2] after a forward that is not proposed, all bundles are offered for 16 T', async (t) => {
+  const solo = near();
+  const late = sized(solo);
+  solo.all(...submitted(late));
+  t.strictSame(timeline(solo, 100), ['100: 1 bodies to 0,1,2']);
+  decide(solo, late);
+  const next = () => {
+    const bundle = sized(solo);
+    const lines = traffic(solo.all(...submitted(bundle)));
+    decide(solo, bundle);
+    return [...lines, solo.core.uplink().isOffering];
+  };
+  solo.wait(15 * T);
+  t.strictSame(next(), ['1 bodies to 0,1,2', true]);
+  solo.wait(T);
+  t.strictSame(next(), ['1 forwarded to 0', false]);
+
+  const block = solo.block();
+  solo.all(...submitted(...block.bundles));
+  solo.hear(0, proposal(block));
+  t.strictSame(timeline(solo, 250), [], 'a proposed bundle is not offered');
+});
+
+t.test('[REQ-1] a new primary gets the whole lane, and a new connection gets its references', async (t) => {
+  const solo = replica();
+  solo.all(...submitted(sized(solo), sized(solo, LARGE)));
+  t.strictSame(traffic(solo.all(disconnected(2), connected(2))), ['1 references to 2']);
+  t.strictSame(traffic(enter(solo, 1)), ['1 references to 0,1,2', '1 forwarded to 1']);
+});
+
+t.test('[REQ-1] a message holds no more than a block does', async (t) => {
+  const limits = { blockBytesMax: 2048, bundleBytesMax: 1024, transactionBytesMax: 700, bundleTransactionsMax: 30 };
+  const solo = replica({ parameters: limits });
+  t.strictSame(traffic(solo.all(...submitted(...several(solo, 3, 700)))), ['2 forwarded to 0', '1 forwarded to 0']);
+  const dense = Array.from({ length: 3 }, () => newSession(solo).bundle(new Array(30).fill(text('x'))));
+  t.strictSame(traffic(solo.all(...submitted(...dense))), ['2 forwarded to 0', '1 forwarded to 0'], '64 transactions');
+});
+
+t.test('[REQ-2] the primary owes a bundle only if it has arrived and could be ordered', async (t) => {
   const solo = unanswered();
-  const first = solo.all(saysFull(0), ...submitted(sized(solo, 50_000)));
-  t.strictSame(traffic(first), ['1 bodies to 1', '1 bodies to 2']);
-  t.strictSame(traffic(solo.hear(1, holding(3, { seen: offersIn(first)[0]!.number }))), ['1 bodies to 0']);
+  const { number } = offersIn(solo.all(...submitted(sized(solo, LARGE))))[0]!;
+  const owedAfter = (peer: number) => {
+    solo.hear(peer, holding(3, { seen: number }));
+    solo.wait(100);
+    return pace(solo).owedSince;
+  };
+  t.strictSame([owedAfter(1), typeof owedAfter(2)], [null, 'number'], 'a quorum has acknowledged the offer');
 
-  const unacknowledged = unanswered();
-  unacknowledged.all(saysFull(0), ...submitted(sized(unacknowledged, 50_000)));
-  t.equal(timeline(unacknowledged, T)[0], '100: 1 bodies to 0', 'silent peers hold it up for the transfer time');
+  const gap = near();
+  const session = newSession(gap);
+  const [first, second, third] = [1, 2, 3].map(() => session.bundle([text('x')]));
+  decide(gap, first!);
+  gap.all(...submitted(third!));
+  gap.wait(2 * T);
+  t.has(pace(gap), { owedSince: null, lateMs: 0 }, 'behind a gap');
+  const closedAt = gap.now;
+  decide(gap, second!);
+  gap.wait(T);
+  t.ok((pace(gap).owedSince ?? 0) >= closedAt, 'its clock starts with its turn');
 });
 
-t.test('[LINK-7] the delay that a busy event loop explains is no queue', async (t) => {
+t.test('[REQ-4] the oldest bundle and the clients in turn leave alternately', async (t) => {
+  const solo = replica();
+  const flood = several(solo, 5);
+  const other = solo.client.bundle([text('x')]);
+  const order = referencesOf(sentIn(solo.all(...submitted(...flood, other))));
+  t.strictSame(order, referencesOf([flood[0]!, other, ...flood.slice(1)]));
+});
+
+t.test('[REQ-5] a lane holds a window of blocks, and less among more members', async (t) => {
+  for (const [n, blocks] of [
+    [4, 8],
+    [7, 5],
+    [31, 2],
+  ] as const) {
+    const solo = replica({ n, parameters: { window: 8, blockBundlesMax: 1 } });
+    const sent = sentIn(solo.all(...submitted(...several(solo, 10))));
+    t.equal(sent.length, blocks, `${n} members`);
+    t.equal(sentIn(decide(solo, sent[0]!)).length, 1, 'a decision makes room');
+  }
+});
+
+t.test('[REQ-5] only the first bundle of the lane pays for the primary', async (t) => {
+  const owedAfter = (decided: number) => {
+    const solo = near({ parameters: { blockBundlesMax: 2 } });
+    const lane = several(solo, 3, LARGE);
+    const sentAt = solo.now;
+    solo.all(...submitted(...lane));
+    solo.now += 50;
+    decide(solo, lane[decided]!);
+    solo.wait(400);
+    return pace(solo).owedSince! - sentAt;
+  };
+  t.strictSame([0, 1, 2].map(owedAfter), [300, 0, 0], 'the next one is owed at half a block in each allowance');
+});
+
+t.test('[REQ-6] a bundle that stays unproposed is called overdue, and then named every 4 T', async (t) => {
+  const solo = near();
+  solo.all(...submitted(sized(solo, LARGE)));
+  t.strictSame(
+    timeline(solo, 9 * T),
+    [100, 2_150, 4_200].map((ms) => `${ms}: 1 references to 0,1,2, overdue`),
+  );
+});
+
+t.test('[REQ-6] an overdue bundle is adopted if a quorum holds it, and then sent to those that lack it', async (t) => {
+  const adoption = (holders: number[], isOverdue = true) => {
+    const solo = near();
+    const bundle = sized(solo);
+    solo.all(heard(1, offer([bundle], { isOverdue })), ...heldBy(holders, [bundle], 1));
+    return [timeline(solo, 50), solo.core.pooled(bundle.digest) !== undefined, pace(solo).owedSince !== null];
+  };
+  t.strictSame(adoption([0, 2]), [['50: 1 references to 0,1,2'], true, true]);
+  t.strictSame(adoption([2]), [['50: 1 bodies to 0', '50: 1 references to 1,2'], true, true]);
+  t.strictSame(adoption([0]), [['50: 1 bodies to 0,2', '50: 1 references to 1'], true, true], 'and to the primary');
+  t.strictSame(adoption([]), [[], false, false], 'only its sender holds it');
+  t.strictSame(adoption([0, 2], false), [[], false, false], 'not overdue');
+});
+
+t.test('[REQ-6] one peer cannot make a replica adopt without limit', async (t) => {
+  const solo = near();
+  const bundles = several(solo, 12, LARGE);
+  solo.all(heard(1, offer(bundles, { isOverdue: true })), ...heldBy([0, 2], bundles, 1));
+  solo.wait(T / 2);
+  const adopted = solo.core.explain().pool.bundles;
+  t.ok(adopted > 0 && adopted < bundles.length, `${adopted} are adopted while none is decided`);
+});
+
+t.test('[LINK-3] the round trip is that to the nearest quorum, so no single peer can stretch it', async (t) => {
+  /** Returns the allowance after each peer has acknowledged a probe with this delay. */
+  const allowed = (...delays: number[]) => {
+    const solo = unanswered();
+    solo.wait(T);
+    solo.decide(solo.block());
+    solo.now += 100;
+    const [{ number: seen }, sentAt] = [offersIn(solo.all())[0]!, solo.now];
+    for (const [peer, ms] of [...delays.entries()].sort(([, a], [, b]) => a - b)) {
+      solo.wait(sentAt + ms - solo.now);
+      solo.hear(peer, holding(3, { seen }));
+    }
+    solo.wait(100);
+    return pace(solo).allowedMs;
+  };
+  const of = (tripMs: number) => T / 4 + 3.5 * tripMs;
+  t.strictSame([allowed(100, 100, 100), allowed(400, 100, 100), allowed(100, 100, 400)], [100, 100, 100].map(of));
+  t.equal(allowed(100, 200, 200), of(200));
+  t.equal(allowed(100), of(350), 'without a measurement it is the longest that the bounds assume');
+});
+
+t.test('[LINK-4] the delay that a busy event loop explains is no queue, and makes no forward late', async (t) => {
   const changes = (slackMs: number) => {
     const window = Object.assign(new SendWindow(), { slackMs });
     return [10, 200, 200, 200].map((ms) => round(window, ms)).at(-1);
   };
   t.strictSame([changes(0), changes(200)], [-1, 1]);
-
-  const fills = (lagMs: number) => {
-    const solo = unanswered(0);
-    solo.all({ type: 'lag', ms: lagMs });
-    for (const ms of [1, 90, 90, 90]) {
-      const [block] = proposed(solo.all(...submitted(sized(solo, 15_000))));
-      solo.now += ms;
-      solo.all(...votes('prepare', block!, 0, [1, 2]));
-      solo.all(...votes('commit', block!, 0, [1, 2]));
-    }
-    return solo.core.uplink().fullPrimary !== null;
-  };
-  t.strictSame([fills(0), fills(25)], [true, false]);
+  const solo = near();
+  solo.all({ type: 'lag', ms: 50 }, ...submitted(sized(solo)));
+  t.strictSame(timeline(solo, 300), ['300: 1 bodies to 0,1,2']);
 });
 
-t.test('[LINK-8] on a full uplink the load lengthens the timers of the order, by at most 2 T', async (t) => {
-  const leavesAt = (bytes: number, isFull: boolean) => {
-    const solo = unanswered();
-    const says = () => (isFull ? [saysFull(0)] : []);
-    solo.all(
-      ...says(),
-      heard(0, proposal(solo.block({ bundles: Array.from({ length: 4 }, () => sized(solo, bytes)) }))),
-    );
-    return Number.parseInt(timeline(solo, 6 * T, says).at(-1) ?? '', 10);
-  };
-  t.strictSame([leavesAt(120_000, false), leavesAt(1, true)], [2 * T + 50, 2 * T + 50]);
-  const longer = leavesAt(120_000, true);
-  t.ok(longer > 2 * T + 50 && longer <= 4 * T + 50, `${longer} ms`);
-});
-
-t.test('[LINK-2] the sources of waiting bundles take turns', async (t) => {
-  const solo = unanswered();
-  const large = () => Array.from({ length: 3 }, () => sized(solo, 18_000));
-  const [own, relayed] = [large(), large()];
-  const out = solo.all(saysFull(0), ...submitted(...own), heard(1, { kind: 'forward', bundles: relayed }));
-  t.strictSame(referencesOf(offersIn(out).flatMap(({ bundles }) => bundles)), referencesOf([own[0]!, relayed[0]!]));
-});
-
-t.test('[LINK-2] lost offers leave the window', async (t) => {
-  const solo = unanswered();
-  const bundles = Array.from({ length: 3 }, () => sized(solo, 18_000));
-  t.equal(offersIn(solo.all(saysFull(0), ...submitted(...bundles))).length, 2);
-  solo.wait(3 * T);
-  t.equal(solo.core.uplink().waitingBytes, 0);
-});
-
-t.test('[LINK-3] an unproposed bundle is offered, and then named with growing pauses', async (t) => {
-  const solo = unanswered();
-  solo.all(...submitted(sized(solo)));
-  t.strictSame(timeline(solo, 14 * T), [
-    '300: 1 references to 0, overdue',
-    '300: 1 bodies to 1,2, overdue',
-    ...[900, 1_200, 1_700, 2_700, 4_700, 6_700].map((ms) => `${ms}: 1 references to 0,1,2`),
-  ]);
-
-  const told = unanswered();
-  told.all(...submitted(sized(told)));
-  t.strictSame(traffic(told.all(saysFull(0))), ['1 references to 0', '1 bodies to 1,2']);
-
-  const served = unanswered();
-  const block = served.block();
-  served.all(...submitted(...block.bundles));
-  served.hear(0, proposal(block));
-  t.strictSame(timeline(served, T), []);
-});
-
-t.test('[REQ-6] a timer starts when all peers hold the bundle, or half a timeout after a quorum does', async (t) => {
-  const leavesAt = (holders: number[]) => {
-    const solo = unanswered();
-    const bundle = sized(solo);
-    solo.all(saysFull(0), ...submitted(bundle));
-    solo.all(...heldBy(holders, [bundle], 3));
-    return timeline(solo, 6 * T).find((line) => line.endsWith('leaves'));
-  };
-  t.strictSame([[0, 1, 2], [1, 2], [1]].map(leavesAt), ['600: leaves', '900: leaves', undefined]);
-});
-
-t.test('[PACE-1] [REQ-6] a primary gains no time by leaving bodies unacknowledged', async (t) => {
-  const solo = unanswered();
-  solo.holders = [1, 2];
-  for (let i = 0; i < 3; i++) {
-    const large = sized(solo, 100_000);
-    solo.all(saysFull(0), ...submitted(large));
-    solo.decide(solo.block({ bundles: [large] }));
-    solo.wait(T);
-  }
-  solo.all(saysFull(0), ...submitted(sized(solo)));
-  const offeredAt = solo.now;
-  solo.wait(100);
-  t.ok((solo.core.explain().pace?.owedSince ?? Number.NaN) <= offeredAt + 1);
-  t.equal(timeline(solo, 4 * T).at(-1), '800: leaves');
-});
-
-t.test('[REQ-6] the others are told of an overdue bundle before this replica leaves the view', async (t) => {
-  const solo = unanswered();
-  solo.holders = null;
-  solo.all(saysFull(0), ...submitted(sized(solo, 10_000)));
-  const lines = timeline(solo, 2 * T, () => [saysFull(0)]);
-  t.strictSame([lines[0], lines.at(-1)], ['300: 1 references to 0,1,2, overdue', '600: leaves']);
-});
-
-t.test('[LINK-9] a core reports its own full uplink, and that of the primary', async (t) => {
+t.test('[LINK-5] a core reports its full uplink, and the bytes that wait for it', async (t) => {
   const solo = unanswered();
   const load = () => {
-    const { isFull, fullPrimary, waitingBytes } = solo.core.uplink();
-    return [isFull, fullPrimary, waitingBytes];
+    const { isFull, isOffering, waitingBytes } = solo.core.uplink();
+    return [isFull, isOffering, waitingBytes];
   };
-  t.strictSame(load(), [false, null, 0]);
-  const bundles = Array.from({ length: 3 }, () => sized(solo, 100_000));
-  solo.all(saysFull(0), ...submitted(...bundles));
+  t.strictSame(load(), [false, false, 0]);
+  const bundles = several(solo, 4, LARGE);
+  solo.all(...submitted(...bundles));
   const bytes = bundles[2]!.payload.length;
-  t.strictSame(load(), [true, 0, 2 * bytes]);
-  solo.decide(solo.block({ bundles: bundles.slice(2) }));
-  solo.now += 100;
-  solo.all();
-  t.strictSame(load(), [true, 0, bytes], 'a decided bundle leaves a blocked queue');
-  solo.decide(solo.block({ bundles: bundles.slice(0, 2) }));
+  t.strictSame(load(), [true, true, 2 * bytes]);
+  decide(solo, bundles[2]!);
+  solo.wait(100);
+  t.strictSame(load(), [true, true, bytes], 'a decided bundle leaves a blocked queue');
+  decide(solo, bundles[0]!, bundles[1]!, bundles[3]!);
   solo.wait(2 * T);
-  t.strictSame(load(), [false, null, 0]);
+  t.strictSame(load(), [false, true, 0]);
 });

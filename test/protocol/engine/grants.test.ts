@@ -230,14 +230,15 @@ t.test('GRANT-5: only a single grant carries its own authority', async (t) => {
   t.strictSame(bundles.map(isSelfAuthorised), [false, true, false]);
 });
 
-t.test('GRANT-7: the bundle of a revoked client is dropped, and the primary keeps its view', async (t) => {
+t.test('GRANT-7: the bundle of a revoked client is dropped, and the primary is not late for it', async (t) => {
   for (const more of [{ share: 0 }, { share: 5 }]) {
     const { solo, change } = backup();
     solo.decide(change());
     solo.all({ type: 'bundle', bundle: solo.client.bundle([text('x')]) });
     const dropped = solo.decide(change({ serial: 2, ...more })).admissions.map(({ code }) => code);
     solo.wait(3 * T);
-    t.same([dropped, solo.view], more.share === 0 ? [['not-granted'], '0'] : [[], '1?']);
+    const isLate = solo.core.explain().pace!.lateMs > 0;
+    t.same([dropped, isLate], more.share === 0 ? [['not-granted'], false] : [[], true]);
   }
 });
 
@@ -245,13 +246,14 @@ t.test('GRANT-7: no primary owes a forbidden bundle', async (t) => {
   const { w, change } = closed();
   w.decide(change());
   const [pool, now, { chainState }, { parameters }] = [new Pool(), asMillis(1), w, w.epoch];
-  pool.admit(w.bundle('x'), { now, chainState, chain: [], parameters });
-  for (const { bundle } of pool.takeFresh()) pool.markOwed(bundle, now);
+  const bundle = w.bundle('x');
+  pool.admit(bundle, { now, chainState, chain: [], parameters });
   const revoking = chainState.build([], { bundles: [change({ serial: 2, share: 0 })], ...byPrimary })!;
-  t.same([pool.owedSince(chainState, []), pool.owedSince(chainState, [revoking])], [now, null]);
+  t.not(pool.explain(chainState, now).oldest, null);
+  t.same([chainState.draft([])(bundle), chainState.draft([revoking])(bundle) !== null], [null, true]);
   t.same(pool.pick([revoking], chainState, parameters), []);
   chainState.apply(revoking);
-  t.same(pool.overdue(chainState, now, 1), []);
+  t.equal(pool.explain(chainState, now).oldest, null);
 });
 
 t.test('GRANT-7: copies of a grant leave room for other clients', async (t) => {

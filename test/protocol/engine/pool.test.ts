@@ -3,7 +3,7 @@
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { asHash, asHeight, asMillis, asReplicaId, asWallTime, type Millis } from '../../../protocol/base/types.ts';
+import { asHash, asHeight, asMillis, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import { Pool } from '../../../protocol/engine/pool.ts';
@@ -29,9 +29,9 @@ function world(parameters: Parameters<typeof settingOf>[1] = {}) {
     if (extension === null || extension.block.bundles.length < bundles.length) throw new Error('not as a block');
     return extension;
   };
-  const decide = (bundles: readonly SignedBundle[], hadRoom = true) => {
+  const decide = (bundles: readonly SignedBundle[]) => {
     chainState.apply(build(bundles));
-    return pool.settle(bundles, { now: state.now, hadRoom });
+    return pool.settle(bundles, state.now);
   };
   return { genesis, chainState, pool, state, admit, pick, build, decide };
 }
@@ -238,73 +238,31 @@ t.test('REQ-4, SES-1, SES-2: picked bundles are valid in the block they are pick
   t.equal(tight.pick().length, 2, 'within the bytes of a block');
 });
 
-t.test('REQ-6: a bundle counts against the primary only once the others hold it, and anew in each view', async (t) => {
-  const { admit, pool, state, chainState } = world();
-  const a = bundle(1);
-  admit(a);
-  t.match(pool.takeFresh(), [{ bundle: a, source: null }]);
-  t.strictSame(pool.takeFresh(), []);
-  const at = (ms: number) => asMillis(state.now + ms);
-  const counted = () => [pool.owedSince(chainState, []), pool.overdue(chainState, at(900), 1, true)[0]?.since ?? null];
-  pool.markOwed(a, at(1));
-  t.strictSame(counted(), [at(1), null], 'a forward starts no timer');
-  pool.markOffered(a, at(2));
-  t.strictSame(counted(), [null, null], 'the body is on its way');
-  pool.markHeld(a, at(3));
-  t.strictSame(counted(), [at(3), at(3)]);
-  pool.beginView();
-  t.strictSame(counted(), [null, null]);
-  t.match(pool.unproposed(), [{ bundle: a }], 'a new primary gets everything');
+t.test('REQ-6: an adopted bundle finds room beyond its client’s share, and counts for its source', async (t) => {
+  const { admit, pool, state } = world({ clientPoolPercent: 1, bundleBytesMax: 524_288, bundleTransactionsMax: 4096 });
+  const [first, second] = [1, 2].map((sequence) => bundle(1, { sequence, bytes: 100, transactions: 4096 }));
+  const peer = asReplicaId(2);
+  admit(first!);
+  t.strictSame(
+    [false, true].map((isAdopted) => pool.admit(second!, state, peer, isAdopted)),
+    ['client-quota', 'pooled'],
+  );
+  t.strictSame([pool.usedBy(peer).bundles, pool.usedBy(null).bundles], [1, 1]);
 });
 
-t.test('REQ-2: a bundle is overdue only if it could have been ordered', async (t) => {
+t.test('REQ-2: a bundle waits only while it could be ordered', async (t) => {
   const { admit, pool, state, chainState, decide } = world();
-  const first = bundle(1);
-  const second = bundle(1, { sequence: 2 });
-  const late = bundle(2, { validUntil: 1 });
-  for (const one of [first, second, late]) admit(one);
-  const overdue = (ms: number) =>
-    pool
-      .overdue(chainState, asMillis(state.now + ms) as Millis, 9)
-      .map(({ bundle: b, since }) => [name(b), since - state.now]);
-  t.strictSame(overdue(-1), []);
-  t.strictSame(overdue(0), [
-    ['1.1.1', 0],
-    ['2.1.1', 0],
-  ]);
+  const [first, late, second] = [bundle(1), bundle(2, { validUntil: 1 }), bundle(1, { sequence: 2 })];
+  for (const one of [first, late, second]) admit(one);
   state.now = asMillis(state.now + 100);
+  t.has(pool.explain(chainState, state.now), { oldest: first.digest, oldestMs: 100 });
   decide([first]);
-  t.strictSame(overdue(-1), [], 'the second one counts from its turn, the late one not at all');
-  t.strictSame(overdue(0), [['1.1.2', 0]]);
+  t.has(
+    pool.explain(chainState, state.now),
+    { oldest: second.digest, oldestMs: 0 },
+    'the second one counts from its turn, the late one not at all',
+  );
 });
-
-t.test(
-  'REQ-5, REQ-2: the pool tracks which clients were skipped in this view, by full and non-full blocks',
-  async (t) => {
-    const { admit: admitOnly, pool, state, chainState, decide } = world();
-    const admit = (each: SignedBundle) => [admitOnly(each), pool.markHeld(each, state.now)];
-    for (const client of [1, 2]) admit(bundle(client));
-    const other = (sequence: number) => bundle(9, { sequence });
-    const passed = () =>
-      pool.overdue(chainState, state.now, 9).map(({ passedOver }) => [passedOver.all, passedOver.roomy]);
-    decide([other(1)], true);
-    decide([other(2)], false);
-    t.strictSame(passed(), [
-      [2, 1],
-      [2, 1],
-    ]);
-    admit(bundle(3));
-    decide([other(3)], true);
-    t.strictSame(passed().at(-1), [1, 1], 'only blocks since it came');
-    pool.beginView();
-    t.strictSame(passed().at(0), [0, 0], "what the last primary did is not this one's fault");
-    admit(bundle(1, { sequence: 2 }));
-    decide([other(4)], true);
-    decide([bundle(1)], true);
-    const [, , second] = [...pool.overdue(chainState, state.now, 9)];
-    t.strictSame([second?.bundle.sequence, second?.passedOver.all], [2, 0], 'and only blocks since its turn');
-  },
-);
 
 // ---- the model ---------------------------------------------------------------------------------------------------------
 
@@ -361,7 +319,7 @@ t.test('LINK-40: early bundles wait for their turn, within a part of the pool', 
   t.equal(admit(bundle(2, { sequence: 2 })), 'pooled', 'a gap can still be closed');
 });
 
-t.test('LINK-41: an early bundle is dropped if its session stands still', async (t) => {
+t.test('LINK-40: an early bundle is dropped if its session stands still', async (t) => {
   const { admit, decide, pool, state } = world();
   const after = (timeouts: number) => {
     state.now = asMillis(state.now + timeouts * state.parameters.viewTimeoutMs);
@@ -376,23 +334,16 @@ t.test('LINK-41: an early bundle is dropped if its session stands still', async 
   t.equal(pool.bundles, 0);
 });
 
-t.test('LINK-42: the primary owes an early bundle only after it was forwarded without a gap', async (t) => {
-  const { admit, decide, pool, state, chainState } = world();
-  const forward = () => {
-    const fresh = pool.takeFresh().map(({ bundle }) => bundle);
-    for (const each of fresh) pool.markOwed(each, state.now);
-    return fresh.map(name);
-  };
-  const owed = () => [pool.owedSince(chainState, []), pool.overdue(chainState, state.now, 1)[0]?.since ?? null];
+t.test('LINK-40: an early bundle is sent again when its gap has closed', async (t) => {
+  const { admit, decide, pool, state } = world();
+  const fresh = () => pool.takeFresh().map(name);
+  const early = bundle(1, { sequence: 3 });
   decide([bundle(1)]);
-  admit(bundle(1, { sequence: 3 }));
-  t.strictSame(forward(), ['1.1.3']);
+  admit(early);
+  t.strictSame([fresh(), fresh(), pool.isEarly(early.digest)], [['1.1.3'], [], true]);
   decide([bundle(1, { sequence: 2 })]);
-  state.now = asMillis(state.now + 400);
-  t.strictSame(owed(), [null, null], 'the primary may have refused it');
   pool.sweepEarly(state);
-  t.strictSame(forward(), ['1.1.3']);
-  t.strictSame(owed(), [state.now, state.now]);
+  t.strictSame([fresh(), pool.isEarly(early.digest)], [['1.1.3'], false]);
 });
 
 t.test('REQ-3: an admitted bundle is there, decided, or reported; and the counts agree', async (t) => {

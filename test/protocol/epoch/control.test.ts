@@ -395,7 +395,7 @@ t.test(
       controlFor(world.epoch, { changes: [set('blockBytesMax', 400_000)], by: abc, body: { validUntil: asHeight(2) } }),
     );
     t.equal(admit(late), 'pooled');
-    t.equal(pool.overdue(chainState, asMillis(9), 9).length, 3);
+    t.equal(pool.bundles, 3);
     world.idle(2);
     t.strictSame(
       pool.sweep(chainState).map(({ digest, code }) => [toHex(digest), code]),

@@ -122,10 +122,13 @@ t.test('[WIRE-32] an epoch document has one encoding, which keeps every field', 
   const upTo = (last: (typeof parameterNames)[number]) => {
     const values = parameterNames.slice(0, parameterNames.indexOf(last) + 1).map((name) => epoch1.parameters[name]);
     const members = epoch1.members.map(({ name, publicKey }) => [name, publicKey, null, null]);
-    return decodeEpoch(sha256, encodeMsgpack([1, genesis.chainId, 1, 4, other, 'pbft', members, values, 0]));
+    return decodeEpoch(sha256, encodeMsgpack([1, genesis.chainId, 1, 4, other, 'pbft', members, values, 0, 0]));
   };
   t.equal(codeOf(upTo(parameterNames.at(-1)!)), 'ok');
   t.has(upTo(parameterNames.at(-2)!), { refused: 'field-out-of-range', field: 'parameters' });
+  t.has(decodeEpoch(sha256, encodeEpoch({ ...epoch1, firstPrimary: asReplicaId(epoch1.members.length) })), {
+    field: 'firstPrimary',
+  });
   t.has(decodeEpoch(sha256, noMsgpack), { msgpack: 'msgpack-type' });
 });
 

@@ -142,7 +142,7 @@ t.test('VER-7 GRANT-1 APP-28: rules, issuers and the application survive a recov
   const recover: Change = { change: 'recover', header: block.headerBytes, certificate: encodeCertificate(certificate) };
   const successor = judgeRecovery(native.sha256, closed, opened(controlFor(closed, { changes: [recover], by })));
   if ('refused' in successor) throw new Error(successor.problem);
-  const next = nextEpoch(sha256, closed, successor, world.epoch.start);
+  const next = nextEpoch(sha256, closed, successor, block);
   t.has(decodeEpoch(sha256, encodeEpoch(next)), {
     rules: later,
     issuers,

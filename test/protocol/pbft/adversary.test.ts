@@ -29,6 +29,7 @@ import {
   text,
   views,
 } from '../../support/core/cluster-world.ts';
+import { offer } from '../../support/core/offers.ts';
 import { LIES, type LieName, lieIn, NEW_VIEW_FORGERIES } from '../../support/liars.ts';
 import { epoch, hashOf, outline } from '../../support/wire/fixtures.ts';
 
@@ -143,12 +144,16 @@ t.test('A1 another block to one replica: [ACC-5] [ACC-6] every honest member get
       const send = cluster.network.send.bind(cluster.network);
       cluster.network.send = (from, to, signed) =>
         cluster.after(from === victim ? lateMs : 0, () => send(from, to, signed));
-      cluster.submit(0, client.bundle([text(story)]));
+      const first = client.bundle([text(story)]);
+      cluster.submit(0, first);
       const ids = () => cluster.live().filter((id) => id !== 0);
       const isProven = () => ids().every((id) => cluster.nodes[id]!.core!.explain().proven.join() === '0');
       const bound = 2 * heartbeat + lateMs + VC(0);
       within(t, msUntil(cluster, isProven, bound), bound, what);
-      t.ok(orders(cluster, client, { at: 1, ids: ids(), ms: bound + 4 * lateMs }), `${what}: the chain goes on`);
+      // A pool refuses the second bundle of a session that the chain does not know yet.
+      const end = cluster.now + bound + 4 * lateMs;
+      cluster.until(() => cluster.has(1, first), end - cluster.now);
+      t.ok(orders(cluster, client, { at: 1, ids: ids(), ms: end - cluster.now }), `${what}: the chain goes on`);
       t.strictSame([...new Set(views(cluster, ids()))], [1], `${what}: the victim is not left alone`);
       for (const id of absent) cluster.boot(id);
       within(t, msUntil(cluster, isProven, bound), bound, `${what}: a member that was away`);
@@ -207,9 +212,9 @@ t.test('A2 a silent primary is replaced, idle or loaded', async (t) => {
 t.test('A2 a primary that sends heartbeats but proposes nothing is replaced', async (t) => {
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n });
-    const { T, VC } = boundsOf(cluster);
+    const { idle, VC } = boundsOf(cluster);
     cluster.tamper = (from, _, message) => (from === 0 && message.kind === 'pre-prepare' ? null : message);
-    ordered(t, cluster, { client, at: 2, ids: others(cluster, 0), bound: T + VC(0), what: `n = ${n}` });
+    ordered(t, cluster, { client, at: 2, ids: others(cluster, 0), bound: idle + VC(0), what: `n = ${n}` });
   }
 });
 
@@ -219,7 +224,7 @@ t.test('A3 f faulty primaries in a row, silent or opening no view', async (t) =>
     for (const mute of [true, false]) {
       const bad = Array.from({ length: faultsOf(n) }, (_, id) => id);
       const { cluster, client } = begin({ n });
-      const { VC } = boundsOf(cluster);
+      const { idle, VC } = boundsOf(cluster);
       const ids = others(cluster, ...bad);
       // The second kind votes and sends heartbeats, but never leads.
       cluster.tamper = mute
@@ -227,7 +232,7 @@ t.test('A3 f faulty primaries in a row, silent or opening no view', async (t) =>
         : (from, _, message) =>
             bad.includes(from) && (message.kind === 'pre-prepare' || message.kind === 'new-view') ? null : message;
       const what = `n = ${n}, ${mute ? 'silent' : 'leading nothing'}`;
-      ordered(t, cluster, { client, at: n - 1, ids, bound: VC(bad.length), what });
+      ordered(t, cluster, { client, at: n - 1, ids, bound: mute ? VC(bad.length) : idle + VC(bad.length - 1), what });
       t.strictSame([...new Set(views(cluster, ids))], [bad.length], what);
     }
 });
@@ -254,10 +259,11 @@ t.test('A6 a proposal kept from f replicas is fetched from the others', async (t
 t.test('A6 a proposal kept from f + 1 replicas causes a view change', async (t) => {
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n, realSignatures: true });
-    const { T, VC } = boundsOf(cluster);
+    const { T, idle, VC } = boundsOf(cluster);
     cluster.tamper = (from, to, message) =>
       from === 0 && message.kind === 'pre-prepare' && to >= n - faultsOf(n) - 1 ? null : message;
-    ordered(t, cluster, { client, at: 1, ids: others(cluster, 0), bound: 2 * T + VC(0), what: `n = ${n}` });
+    // [REQ-6] The others lack the body when it is first called overdue. They adopt it at the next call, 4 T later.
+    ordered(t, cluster, { client, at: 1, ids: others(cluster, 0), bound: idle + 4 * T + VC(0), what: `n = ${n}` });
   }
 });
 
@@ -455,7 +461,7 @@ t.test('A9 a block that one honest replica has decided keeps its height through 
   for (const n of [4, 7]) {
     const f = faultsOf(n);
     const { cluster, client } = begin({ n, realSignatures: true });
-    const { VC } = boundsOf(cluster);
+    const { late, VC } = boundsOf(cluster);
     const only = n - 1;
     // All replicas prepare the block. Only the last one receives the commits, and then it fails.
     cluster.tamper = (_, to, message) => (message.kind === 'commit' && to !== only ? null : message);
@@ -468,7 +474,7 @@ t.test('A9 a block that one honest replica has decided keeps its height through 
     // The commits of f views are lost. Each view times out, and passes its prepared block to the next.
     cluster.tamper = (_, __, message) => (message.kind === 'commit' && message.view < f ? null : message);
     const ids = cluster.live();
-    const bound = 2 * VC(f);
+    const bound = f * late + VC(f);
     within(
       t,
       msUntil(cluster, () => ids.every((id) => cluster.height(id) >= 1), bound),
@@ -492,7 +498,7 @@ t.test('A24 a replica locked in an old view is unlocked by the certificate in th
   for (const n of [4, 7]) {
     const f = faultsOf(n);
     const { cluster, client } = begin({ n, realSignatures: true });
-    const { VC } = boundsOf(cluster);
+    const { late, VC } = boundsOf(cluster);
     t.ok(orders(cluster, client));
     // Only f replicas prepare the block. Then the others continue without them.
     const locked = Array.from({ length: f }, (_, i) => n - 1 - i);
@@ -507,8 +513,8 @@ t.test('A24 a replica locked in an old view is unlocked by the certificate in th
       (message.kind === 'prepare' || message.kind === 'commit') && message.view === 0 ? null : message;
     within(
       t,
-      msUntil(cluster, () => views(cluster, rest).every((view) => view >= 1), VC(1)),
-      VC(1),
+      msUntil(cluster, () => views(cluster, rest).every((view) => view >= 1), late + VC(0)),
+      late + VC(0),
       `n = ${n}: without them`,
     );
     const after = new SimClient(cluster.genesis, 'bob');
@@ -529,16 +535,13 @@ t.test('A12 a bundle with an invalid signature is refused by all replicas alike'
   // REQ-3, PBFT-PP-3: signatures are public, so there is nothing that is valid for some replicas only.
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n, realSignatures: true });
-    const { VC } = boundsOf(cluster);
+    const { idle, VC } = boundsOf(cluster);
     const good = client.bundle([text('good')]);
     const bad: SignedBundle = { ...good, signature: good.signature.map((byte, i) => (i === 5 ? byte ^ 1 : byte)) };
-    // A faulty backup forwards the bundle to all replicas.
-    for (const to of others(cluster, 2)) cluster.inject(2, to, { kind: 'forward', bundles: [bad] });
+    // A faulty backup offers the bundle to all replicas.
+    for (const to of others(cluster, 2)) cluster.inject(2, to, offer([bad]));
     cluster.run(50);
-    t.equal(
-      cluster.refusals.filter(({ code, kind }) => code === 'bundle-signature' && kind === 'forward').length,
-      n - 1,
-    );
+    t.equal(cluster.refusals.filter(({ code, kind }) => code === 'bundle-signature' && kind === 'offer').length, n - 1);
     t.strictSame(started(cluster), [], 'nobody is blamed for not ordering it');
     // A faulty primary puts the bundle into a block.
     cluster.tamper = (from, _, message) =>
@@ -549,7 +552,7 @@ t.test('A12 a bundle with an invalid signature is refused by all replicas alike'
       client: new SimClient(cluster.genesis, 'bob'),
       at: 1,
       ids: others(cluster, 0),
-      bound: 2 * VC(0),
+      bound: idle + VC(0),
       what: `n = ${n}`,
     });
     const refused = cluster.refusals.filter(({ kind }) => kind === 'pre-prepare');
@@ -600,7 +603,7 @@ t.test('A14 a client that floods leaves the others at least half their throughpu
       const { cluster, client } = begin({ n, parameters: { blockBundlesMax: 4 } });
       const mallory = clientOf(cluster, 'mallory');
       const flood = () => {
-        for (let i = 0; i < 15; i++) {
+        for (let i = 0; i < (n === 4 ? 25 : 15); i++) {
           const bundle = mallory.bundle([text('f'.repeat(64))], { validUntil: 4_000 });
           for (const id of cluster.live()) cluster.submit(id, bundle);
         }

@@ -24,6 +24,7 @@ import {
 } from '../../../protocol/wire/codec.ts';
 import type { ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../../protocol/wire/replica-messages.ts';
 import { Conspiracy } from '../../../sim/faults/conspiracy.ts';
+import { shirk } from '../../../sim/faults/dawdler.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster, calm } from '../../../sim/world/cluster.ts';
 import { keyPair } from '../../../sim/world/signatures.ts';
@@ -146,7 +147,7 @@ t.test(
       return view === 1 && phase !== 'view-change' && inFlight === 1;
     };
     t.ok(
-      cluster.until(() => cluster.live().every(inViewOne), 3_000),
+      cluster.until(() => cluster.live().every(inViewOne), 20 * T),
       'view 1 begins from block 1',
     );
     cluster.run(10);
@@ -210,7 +211,7 @@ t.test('PBFT-NV-2, GEN-1: two valid new-views of one primary stop no honest repl
     cluster.run(30);
   }
   t.ok(
-    cluster.until(() => honest.every((id) => explain(cluster, id).view === 1), 3_000),
+    cluster.until(() => honest.every((id) => explain(cluster, id).view === 1), 20 * T),
     'view 1 is asked for',
   );
   cluster.run(20);
@@ -358,11 +359,11 @@ t.test('REQ-5, A5: a primary that leaves out one client is replaced at a low rat
   };
   five();
   t.ok(
-    cluster.until(() => has(cluster, victim, [1, 2, 3]), 8 * T),
-    'after eight blocks that had room for it',
+    cluster.until(() => has(cluster, victim, [1, 2, 3]), 20 * T),
+    'within the first bound of progress',
   );
   t.ok(explain(cluster, 1).view > 0);
-  t.match(started(cluster)[0]!.detail, /keeps skipping a bundle|orders \d+ % of what it could/);
+  t.match(started(cluster)[0]!.detail, /too often late/);
 });
 
 // ---- small requests, large answers --------------------------------------------------------------------------------------------
@@ -484,7 +485,7 @@ t.test('PBFT-VC-6: on an idle chain, the others follow a replica that left its v
     cluster.live().every((id) => explain(cluster, id).view === 1 && explain(cluster, id).phase === 'idle');
   t.ok(cluster.until(together, 8 * T + 4 * HEARTBEAT), 'followed');
   t.ok(cluster.now - since > 8 * T, 'not sooner');
-  t.match(started(cluster)[1]!.detail, /alone for long/);
+  t.match(started(cluster)[1]!.detail, /needs a later view/);
   // The replica votes again: ordering continues when another replica is down.
   cluster.crash(3);
   const bundle = client.bundle([text('2')]);
@@ -492,22 +493,21 @@ t.test('PBFT-VC-6: on an idle chain, the others follow a replica that left its v
   t.ok(cluster.until(() => has(cluster, bundle), T));
 });
 
-t.test('PBFT-VC-6: a replica that keeps asking alone is followed once in 56 T', async (t) => {
+t.test('PBFT-VC-6: a replica that keeps asking alone is followed once in 64 T', async (t) => {
   const cluster = begin({ n: 7 });
-  const puppet = new Puppet(cluster, 6);
+  shirk(cluster, 6);
   const honest = [0, 1, 2, 3, 4, 5];
   const waits: number[] = [];
   for (let round = 0; round < 3; round++) {
     const since = cluster.now;
     const view = round + 1;
-    puppet.askFor(honest, view);
     const entered = () =>
       honest.every((id) => explain(cluster, id).view === view && explain(cluster, id).phase === 'idle');
-    t.ok(cluster.until(entered, 60 * T), `view ${view}`);
+    t.ok(cluster.until(entered, 68 * T), `view ${view}`);
     waits.push((cluster.now - since) / T);
   }
   for (const [round, wait] of waits.entries()) {
-    const due = round === 0 ? 8 : 55;
+    const due = round === 0 ? 8 : 63;
     t.ok(wait > due, `round ${round}: ${wait} T`);
     t.ok(wait < due + 3);
   }

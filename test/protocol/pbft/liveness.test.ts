@@ -2,11 +2,12 @@
 // Suite: long.
 
 import t from 'tap';
+import { asHeight, asView } from '../../../protocol/base/types.ts';
 import { shirk } from '../../../sim/faults/dawdler.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
-import { type Faults, fair } from '../../../sim/world/network.ts';
+import type { Faults } from '../../../sim/world/network.ts';
 import { begin, boundsOf, everywhere, orders, others, started, text, views } from '../../support/core/cluster-world.ts';
-import { heard, Solo, T, viewChange, vote } from '../../support/core/solo.ts';
+import { epoch, other, T } from '../../support/core/solo.ts';
 
 // These tests take seconds on an idle machine, but much longer beside a whole suite.
 t.setTimeout(0);
@@ -78,7 +79,9 @@ t.test('PBFT-VC-4: on a quiet chain ten heartbeats of a quorum bring the timeout
   const { cluster, client } = begin();
   const { heartbeat } = boundsOf(cluster);
   t.ok(orders(cluster, client));
-  cluster.tamper = (_, __, message) => (message.kind === 'status' || LARGE.includes(message.kind) ? null : message);
+  // The first primary is not heard, and no later view opens.
+  cluster.tamper = (from, _, message) =>
+    LARGE.includes(message.kind) || (from === 0 && message.kind === 'status' && message.view === 0) ? null : message;
   cluster.run(60 * T);
   t.ok(
     timeouts(cluster, cluster.live()).some((ms) => ms >= 8 * T),
@@ -90,7 +93,7 @@ t.test('PBFT-VC-4: on a quiet chain ten heartbeats of a quorum bring the timeout
   t.strictSame(timeouts(cluster, cluster.live()), [T, T, T, T]);
 });
 
-t.test('PBFT-VC-4: if every round takes several T, the timeouts stay as long as rounds need', async (t) => {
+t.test('PACE-1: if every round takes several T, the allowance grows, and the view changes stop', async (t) => {
   const { cluster, client } = begin();
   const slow: Faults = { ...cluster.faults, delayMs: [T, 1.2 * T] };
   cluster.faults = slow;
@@ -106,10 +109,13 @@ t.test('PBFT-VC-4: if every round takes several T, the timeouts stay as long as 
   const before = started(cluster).length;
   for (let i = 0; i < 6; i++) t.ok(order());
   t.equal(started(cluster).length, before, 'no more view changes');
-  t.ok(timeouts(cluster, cluster.live()).every((ms) => ms >= 4 * T));
+  t.strictSame(
+    cluster.live().flatMap((id) => explain(cluster, id).pace?.allowedMs ?? []),
+    [4 * T, 4 * T, 4 * T],
+  );
 });
 
-t.test('PBFT-VC-6: an honest lone replica is followed within 64 T, whatever a liar asks for', async (t) => {
+t.test('PBFT-VC-6: an honest lone replica is followed after at most 64 T, whatever a liar asks for', async (t) => {
   const { cluster } = begin({ n: 7 });
   shirk(cluster, 6);
   const honest = others(cluster, 6);
@@ -117,17 +123,17 @@ t.test('PBFT-VC-6: an honest lone replica is followed within 64 T, whatever a li
     cluster.until(() => views(cluster, honest).every((view) => view === 1) && areTogether(cluster, honest), 10 * T),
     'the liar is followed once',
   );
-  // One replica receives nothing from the primary of view 1, and leaves the view alone.
-  cluster.setWeather(1, 5, { ...fair, cut: true });
+  // [PBFT-VC-5] One replica leaves view 1 alone, because its guard refuses a vote.
+  const pledge = { kind: 'prepare', epoch, view: asView(1), height: asHeight(1), hash: other(1) } as const;
+  cluster.nodes[5]!.input({ type: 'refused', pledge });
   t.ok(cluster.until(() => explain(cluster, 5).phase === 'view-change', 2 * T));
-  cluster.setWeather(1, 5, fair);
   t.notOk(
     cluster.until(() => areTogether(cluster, honest), 40 * T),
-    'the allowance is spent',
+    'the liar has used up these 64 T',
   );
   t.ok(
-    cluster.until(() => areTogether(cluster, honest), 24 * T),
-    'within 64 T',
+    cluster.until(() => areTogether(cluster, honest), 24 * T + boundsOf(cluster).VC(0)),
+    '64 T and a view change',
   );
 });
 
@@ -141,10 +147,9 @@ t.test('LIVE-1, A37: a long chain that a silent primary kept from one replica co
       if (from !== 0) return message;
       return unheard.includes(message.kind) || (to === 3 && message.kind === 'pre-prepare') ? null : message;
     };
-    const bundles = Array.from({ length: window }, () =>
-      client.bundle([Buffer.alloc(48 << 10)], { validUntil: 1_000 }),
-    );
-    for (const bundle of bundles) cluster.submit(0, bundle);
+    // [PACE-3] The primary proposes a small block above two undecided ones only if more bundles wait.
+    const bundles = Array.from({ length: window + 1 }, () => client.bundle([text('x')], { validUntil: 1_000 }));
+    cluster.inject(1, 0, { kind: 'forward', bundles });
     t.ok(
       cluster.until(() => [1, 2].every((id) => explain(cluster, id).inFlight === window), 2 * T),
       `${window} blocks are accepted`,
@@ -152,23 +157,9 @@ t.test('LIVE-1, A37: a long chain that a silent primary kept from one replica co
     cluster.byzantine.add(0);
     cluster.tamper = (from, _, message) => (from === 0 ? null : message);
     const since = cluster.now;
-    const last = bundles.at(-1)!;
+    const last = bundles[window - 1]!;
     const done = cluster.until(() => everywhere(cluster, last, [1, 2, 3]), 100 * T);
     const ms = cluster.now - since;
     t.ok(done && ms <= 2 * T + VC(0), `window ${window}: decided after ${ms} of ${2 * T + VC(0)} ms`);
   }
-});
-
-t.test('STALL-4: a vote for the base of a view is one for the undecided blocks below it', async (t) => {
-  const solo = new Solo({ self: 1 }).connect();
-  const blocks = [solo.block(), solo.block(), solo.block()];
-  solo.all(
-    ...blocks.map((block) => heard(0, { kind: 'pre-prepare', epoch: solo.status().epoch, view: 0 as never, block })),
-  );
-  const prepared = solo.certificate('prepare', blocks[2]!);
-  solo.all(heard(2, viewChange(1, { prepared })), heard(3, viewChange(1, { prepared })));
-  t.equal(solo.view, '1');
-  solo.hear(2, vote('prepare', blocks[2]!, 1));
-  solo.wait(1.5 * T);
-  t.equal(solo.view, '1', 'somebody votes for what it leads');
 });

@@ -7,11 +7,13 @@ import type { Block } from '../../../protocol/chain/block.ts';
 import { baseOf } from '../../../protocol/pbft/new-view.ts';
 import type { PbftMessage, PrePrepare, ViewChange } from '../../../protocol/wire/replica-messages.ts';
 import { afterViews, begin, everywhere } from '../../support/core/cluster-world.ts';
+import { sized } from '../../support/core/offers.ts';
 import {
   asking,
   bundle,
   candidates,
   catchUp,
+  depose,
   enter,
   fetches,
   give,
@@ -371,7 +373,7 @@ t.test('PBFT-NV-5: a replica in an older view is sent the new-view', async (t) =
 
   // [A24] One new-view is enough for a replica that is locked in an older view.
   const behind = new Solo().connect();
-  behind.wait(T + 50, { alive: [1, 2] });
+  depose(behind);
   t.equal(behind.view, '1?');
   behind.hear(1, behind.newView(5));
   t.equal(behind.view, '5');
@@ -396,24 +398,24 @@ t.test('PBFT-NV-5: the new-view goes only to a peer that is behind, every other 
   }
 });
 
-t.test('PBFT-NV-6: bundles of a block that was given up go to the new primary', async (t) => {
+t.test("PBFT-NV-6: a new primary gets the members' own bundles, and proposes those of abandoned blocks", async (t) => {
   const solo = new Solo().connect();
   const block = solo.block();
-  const pooled = solo.client.bundle([text('y')]);
+  const pooled = sized(solo);
   solo.hear(0, proposal(block));
   solo.all({ type: 'bundle', bundle: pooled });
   const out = join(solo.hear(1, solo.newView(1)), solo.wait(100));
   const handed = sentKinds(out, 'forward').flatMap(({ to, message }) =>
     message.kind === 'forward' && to === 1 ? message.bundles.map(({ digest }) => toHex(digest)) : [],
   );
-  t.strictSame(handed.sort(), [block.bundles[0]!, pooled].map(({ digest }) => toHex(digest)).sort());
+  t.strictSame(handed, [toHex(pooled.digest)], 'not those of the block, which its proposer may have padded');
 
   const leads = new Solo({ self: 1 }).connect();
   const lost = leads.block();
   leads.hear(0, proposal(lost));
   const opened = leads.all(heard(2, viewChange(1)), heard(3, viewChange(1)));
   const [again] = sentKinds(opened, 'pre-prepare').map(({ message }) => (message as PrePrepare).block);
-  t.ok(equalBytes(again!.bundles[0]!.digest, lost.bundles[0]!.digest), 'or are proposed, by the new primary itself');
+  t.ok(equalBytes(again!.bundles[0]!.digest, lost.bundles[0]!.digest), 'the bundle of the abandoned block');
   t.equal(again!.header.proposer, 1);
 });
 

@@ -21,6 +21,7 @@ import {
   catchUp,
   connected,
   culprits,
+  depose,
   enter,
   give,
   install,
@@ -45,7 +46,6 @@ import {
   proposal,
   resentKinds,
   Solo,
-  type Step,
   said,
   sentKinds,
   signatureOf,
@@ -188,9 +188,8 @@ t.test('PBFT-PP-2: proposals in order, each on top of the last accepted one', as
 
 t.test('PBFT-PP-2: a primary goes W blocks ahead and no further', async (t) => {
   const solo = new Solo({ self: 0, parameters: { window: 3, blockBundlesMax: 1 } }).connect();
-  const large = new Uint8Array(60_000).fill(1);
-  const bundles = Array.from({ length: 6 }, () => solo.client.bundle([large]));
-  const out = solo.all(...bundles.map((bundle): Step => ({ type: 'bundle', bundle })));
+  const bundles = Array.from({ length: 6 }, () => solo.client.bundle([text('x')]));
+  const out = solo.hear(1, { kind: 'forward', bundles });
   const blocks = sentKinds(out, 'pre-prepare').map(({ message }) => (message as PrePrepare).block);
   t.strictSame(
     blocks.map(({ header }) => header.height),
@@ -221,7 +220,7 @@ t.test(
   async (t) => {
     const solo = replica({ self: 0 });
     const [first] = submit(solo);
-    const refusing = t.capture(ChainState.prototype, 'build', () => null);
+    const refusing = t.capture(ChainState.prototype, 'draft', () => () => 'block-bundle-out-of-sequence');
     t.same(proposed(solo.all(bundle(solo))), []);
     refusing.restore();
     t.equal(proposed(solo.decide(first!)).length, 1);
@@ -470,7 +469,7 @@ t.test(
     t.equal(solo.hear(1, vote('prepare', two)).lock?.height, 2);
     t.equal(solo.hear(1, vote('prepare', one)).lock, null);
     t.strictSame(solo.commits(), ['0/2', '0/1'], 'both are committed');
-    solo.wait(T + 50, { alive: [1, 2] });
+    depose(solo);
     t.equal(solo.pledgesOf('view-change')[0]?.prepared?.height, 2);
   },
 );

@@ -4,7 +4,7 @@
 import t from 'tap';
 import { InvariantViolation } from '../../../protocol/base/assert.ts';
 import type { VotePhase } from '../../../protocol/base/certificate.ts';
-import { asEpoch, asHeight, asView, asWallTime } from '../../../protocol/base/types.ts';
+import { asHeight, asView } from '../../../protocol/base/types.ts';
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import type { StandingMessage } from '../../../protocol/wire/replica-messages.ts';
 import {
@@ -23,6 +23,8 @@ import {
   restart,
   rivals,
   statusOf,
+  suspectedAfter,
+  suspicions,
   votes,
 } from '../../support/core/pbft-kit.ts';
 import {
@@ -198,32 +200,16 @@ t.test('REC-4: in quarantine a prepared certificate counts also below a commit c
   t.match(enter(solo, 1).readmit, { prepared: { height: 5 } });
 });
 
-t.test(
-  'REC-5: a replica that reports waiting for a later view is followed by one view, and requests none itself',
-  async (t) => {
-    const solo = new Solo().connect();
-    const waits = (view: number, active: boolean) =>
-      solo.hear(2, {
-        kind: 'status',
-        epoch: asEpoch(0),
-        view: asView(view),
-        active,
-        height: asHeight(0),
-        hash: solo.block().header.parent,
-        stable: asHeight(0),
-        lowest: asHeight(1),
-        time: asWallTime(solo.now),
-        voting: true,
-        diskLow: false,
-      });
-    waits(2, true);
-    solo.wait(9 * T, { alive: [0, 1] });
-    t.equal(solo.view, '0', 'one that is active there waits for nobody');
-    waits(2, false);
-    solo.wait(8 * T + 200, { alive: [0, 1] });
-    t.equal(solo.view, '1?');
-  },
-);
+t.test('REC-5: a replica that reports waiting for a later view is followed by one view', async (t) => {
+  const solo = replica();
+  const reports = (voting: boolean) => solo.hear(2, solo.status({ view: asView(2), active: false, voting }));
+  reports(true);
+  t.equal(suspectedAfter(solo, 9 * T, { alive: [0, 1] }), null, 'a replica that can vote waits for nobody');
+  reports(false);
+  t.equal(suspectedAfter(solo, 9 * T, { alive: [0, 1] }), 8 * T + 50);
+  solo.all(...suspicions(solo, [0, 1]));
+  t.equal(solo.view, '1?');
+});
 
 t.test(
   'REC-5, PBFT-CU-4: a readmitted replica votes from the base on, and above what is known to be decided',

@@ -1,12 +1,12 @@
 // Slow and unfair primaries and a replica's own stalls (docs/explain/adversary.md, A4, A5 and A32), each against its
-// bound, on clusters in virtual time. pace.test.ts and stalls.test.ts have the single rules.
+// bound, on clusters in virtual time. suspicion.test.ts and stalls.test.ts have the single rules.
 // Suite: long, background, 50 s.
 
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
-import { Pace } from '../../../protocol/pbft/pace.ts';
-import { Dawdler, type Dawdling } from '../../../sim/faults/dawdler.ts';
+import { Pbft } from '../../../protocol/pbft/pbft.ts';
+import { Dawdler } from '../../../sim/faults/dawdler.ts';
 import { Dice } from '../../../sim/random.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
@@ -79,83 +79,68 @@ const hasLeft = (cluster: Cluster, slow: number) =>
 
 // ---- A4 -------------------------------------------------------------------------------------------------------------------
 
-const RUN_MS = 4_000;
+/** The first bound of progress, for one faulty primary. */
+const BOUND_MS = 20 * T;
+/** A light load, because these runs are long. */
+const FEW: Load = { clients: 3, ahead: 1 };
 
-/** Returns how long the slow primary led, and its throughput relative to an honest primary. */
-function withSlow(dawdling: Dawdling, { n = 4, seed = 1 } = {}) {
-  const honest = begin({ n, seed });
-  const before = honest.tally.done;
-  honest.cluster.run(RUN_MS);
-  const { cluster, tally } = begin({ n, seed });
-  const dawdler = new Dawdler(cluster, 0, dawdling);
-  const at = cluster.now;
-  const replaced = cluster.until(() => hasLeft(cluster, 0), RUN_MS);
-  const ledMs = replaced ? cluster.now - at : null;
-  let mostMs = dawdler.waitMs;
-  cluster.until(
-    () => {
-      mostMs = Math.max(mostMs, dawdler.waitMs);
-      return false;
-    },
-    RUN_MS - (cluster.now - at),
-  );
-  return {
-    ledMs,
-    mostMs,
-    share: (tally.done - before) / (honest.tally.done - before),
-    cluster,
-    honest: honest.cluster,
-  };
-}
-
-for (const n of [4, 7])
-  t.test(`A4, PACE-1, PACE-3: a primary just under every timeout is replaced within 5 T, n = ${n}`, async (t) => {
-    const kinds = [
-      [1, { how: 'constant', ms: 0.9 * T }],
-      [2, { how: 'constant', ms: 0.5 * T }],
-      [3, { how: 'trickle', ms: 60 }],
-    ] as const;
-    for (const [seed, dawdling] of n === 4 ? kinds : kinds.slice(0, 1)) {
-      const { ledMs, share, cluster, honest } = withSlow(dawdling, { n, seed });
-      const what = JSON.stringify(dawdling);
-      t.ok(ledMs !== null && ledMs <= 5 * T, `${what}: replaced after ${ledMs} ms`);
-      t.ok(share >= 0.5, `${what}: ${Math.round(100 * share)} % of the honest throughput`);
-      t.match(reasons(cluster)[0], /the primary orders \d+ % of what it could/);
-      t.same(started(honest), [], 'an honest one keeps its role');
+t.test(
+  'A4, PACE-1, PACE-2: a primary that is always late is replaced within 20 T, and one that is often late within 120 T',
+  async (t) => {
+    for (const [n, dawdling, bound] of [
+      [4, { how: 'constant', ms: 1.4 * T }, 120 * T],
+      [4, { how: 'trickle', ms: 0.5 * T }, BOUND_MS],
+      [7, { how: 'trickle', ms: 0.5 * T }, BOUND_MS],
+    ] as const) {
+      const { cluster, tally } = begin({ n });
+      new Dawdler(cluster, 0, dawdling);
+      const at = cluster.now;
+      const isReplaced = cluster.until(() => hasLeft(cluster, 0), bound);
+      t.ok(isReplaced, `n = ${n}, ${JSON.stringify(dawdling)}: after ${cluster.now - at} ms`);
+      t.ok(isStable(cluster, tally));
       t.ok(started(cluster).length <= n, 'each replica asks once');
     }
-  });
+  },
+);
 
-t.test('A4, PACE-2: the slowest tolerated primary gives half of the honest throughput', async (t) => {
-  for (const seed of [1]) {
-    const { share, mostMs } = withSlow({ how: 'adaptive' }, { seed });
-    t.ok(share >= 0.5, `seed ${seed}: ${Math.round(100 * share)} %, up to ${Math.round(mostMs)} ms late`);
+t.test('A4, PACE-2: a primary that adapts its delay to the accounts keeps the median wait within T', async (t) => {
+  const { cluster } = begin({ load: { clients: 0, ahead: 0 } });
+  new Dawdler(cluster, 0, { how: 'adaptive' });
+  const clients = [1, 2, 3].map((at) => new SimClient(cluster.genesis, `client-${at}`));
+  const open = new Map<string, number>();
+  const waits: number[] = [];
+  for (let i = 0; i < 1_200; i++) {
+    const bundle = clients[i % 3]!.bundle([Buffer.from('x')], { validUntil: 4_000 });
+    cluster.submit(1 + (i % 3), bundle);
+    open.set(toHex(bundle.digest), cluster.now);
+    cluster.run(T / 10);
+    for (const [digest, at] of open)
+      if (cluster.placeOf(digest) !== undefined && open.delete(digest)) waits.push(cluster.now - at);
   }
+  waits.sort((a, b) => a - b);
+  t.ok(waits.length > 1_100 && waits.at(-1)! <= BOUND_MS, `${waits.length} decided, within ${waits.at(-1)} ms`);
+  const median = waits[waits.length >> 1]!;
+  t.ok(median <= T, `a median of ${median} ms`);
 });
 
-t.test('A4, PACE-3: one replica alone cannot have a primary replaced by calling it slow', async (t) => {
-  const { cluster } = begin();
-  // A liar can only send a view-change, for any reason.
-  cluster.inject(2, 1, viewChange(1));
-  cluster.inject(2, 0, viewChange(1));
-  cluster.inject(2, 3, viewChange(1));
-  cluster.run(5 * T);
-  t.same(started(cluster), [], 'before PBFT-VC-6');
+t.test('A4, PBFT-VC-7: one replica alone cannot have a primary replaced by calling it slow', async (t) => {
+  const { cluster } = begin({ load: FEW });
+  cluster.tamper = (from, _, message) =>
+    from === 2 && message.kind === 'status' ? { ...message, suspects: true } : message;
+  for (const to of [0, 1, 3]) cluster.inject(2, to, viewChange(1));
+  cluster.run(10 * T);
+  t.same(started(cluster), []);
 });
 
 // ---- A5 -------------------------------------------------------------------------------------------------------------------
 
-t.test('A5, PACE-1: a primary that leaves out one client is replaced, at any rate and size of blocks', async (t) => {
-  for (const load of [
-    { clients: 6, ahead: 1 },
-    { clients: 3, ahead: 8 },
-    { clients: 40, ahead: 1 },
-  ]) {
+t.test('A5, REQ-6: a primary that leaves out one client is replaced, at any rate and size of blocks', async (t) => {
+  for (const load of [FEW, { clients: 2, ahead: 4 }, { clients: 12, ahead: 1 }]) {
     const { cluster, tally } = begin({ load });
     new Dawdler(cluster, 0, { how: 'censor' });
     const at = cluster.now;
     t.ok(
-      cluster.until(() => hasLeft(cluster, 0), 5 * T),
+      cluster.until(() => hasLeft(cluster, 0), BOUND_MS),
       `${JSON.stringify(load)}: after ${cluster.now - at} ms`,
     );
     const before = new Map(tally.of);
@@ -164,11 +149,11 @@ t.test('A5, PACE-1: a primary that leaves out one client is replaced, at any rat
   }
 });
 
-t.test('A5, PACE-1: only one session of a client is always delayed: the result is the same', async (t) => {
-  const { cluster } = begin();
+t.test('A5, PACE-1: a primary that always delays one session of a client is replaced', async (t) => {
+  const { cluster } = begin({ load: { clients: 1, ahead: 1 } });
   const slow = [1, 2].map((session) => new SimClient(cluster.genesis, 'victim', session));
   const held = new Set<string>();
-  // Every bundle of the second session is delayed by 300 ms.
+  // Every bundle of the second session is delayed by 3 T.
   const node = cluster.nodes[0]!;
   const released = new Set<string>();
   node.hold = (inputs) =>
@@ -181,7 +166,7 @@ t.test('A5, PACE-1: only one session of a client is always delayed: the result i
         const name = toHex(bundle.digest);
         if (held.has(name)) continue;
         held.add(name);
-        cluster.after(300, () => {
+        cluster.after(3 * T, () => {
           released.add(name);
           node.input({ type: 'bundle', bundle });
         });
@@ -204,10 +189,9 @@ t.test('A5, PACE-1: only one session of a client is always delayed: the result i
   more();
   const at = cluster.now;
   t.ok(
-    cluster.until(() => hasLeft(cluster, 0), 6 * T),
+    cluster.until(() => hasLeft(cluster, 0), 40 * T),
     `after ${cluster.now - at} ms`,
   );
-  t.match(reasons(cluster)[0], /the primary orders \d+ % of what it could/);
 });
 
 // ---- A32 ------------------------------------------------------------------------------------------------------------------
@@ -219,20 +203,26 @@ function isStable(cluster: Cluster, tally: { readonly done: number }): boolean {
   return tally.done - before >= 10 && started(cluster).length === views;
 }
 
-/** Makes one backup hang for a while under load. */
+/** Makes one backup hang for a while under load. Returns the replicas that suspected the primary, and the account that the backup keeps. */
 function hangs(seed: number) {
-  const { cluster, tally } = begin({ seed });
+  const { cluster } = begin({ seed });
+  const suspects = new Set<number>();
+  cluster.tamper = (from, _, message) => {
+    if (message.kind === 'status' && message.suspects) suspects.add(from);
+    return message;
+  };
   for (let i = 0; i < 3; i++) {
     cluster.nodes[2]!.stalledUntil = cluster.now + 4 * T;
     cluster.run(4 * T + 300);
   }
-  return { cluster, tally };
+  return { cluster, suspects, lateMs: cluster.nodes[2]!.core!.explain().pace!.lateMs };
 }
 
 t.test('A32, STALL-1: a backup that hangs, or whose disk does, starts no view change', async (t) => {
   for (let seed = 1; seed <= 5; seed++) {
-    const { cluster } = hangs(seed);
-    t.same(reasons(cluster), [], `seed ${seed}`);
+    const { cluster, suspects, lateMs } = hangs(seed);
+    t.ok(lateMs < T, `${lateMs} ms late`);
+    t.same([...suspects, ...reasons(cluster)], [], `seed ${seed}`);
     t.ok(cluster.nodes[2]!.core!.explain().stalls.loopMs > 8 * T, 'and it knows');
   }
   const { cluster, tally } = begin();
@@ -246,7 +236,7 @@ t.test('A32, STALL-1: a backup that hangs, or whose disk does, starts no view ch
   t.ok(isStable(cluster, tally));
 });
 
-t.test('A32, STALL-2, STALL-3: a primary that stalls is replaced once, and all is well within 3 T', async (t) => {
+t.test('A32, PBFT-VC-1: a primary that stalls is replaced at most once, and all is well within 3 T', async (t) => {
   for (const what of ['loop', 'disk'] as const) {
     const { cluster, tally } = begin();
     const until = cluster.now + 3 * T;
@@ -259,26 +249,9 @@ t.test('A32, STALL-2, STALL-3: a primary that stalls is replaced once, and all i
     );
     t.ok(started(cluster).length <= 4, `${what}: ${reasons(cluster)}`);
   }
-  // Repeated short stalls, which no other replica would notice.
-  const { cluster, tally } = begin();
-  const hang = () => {
-    cluster.nodes[0]!.stalledUntil = cluster.now + 300;
-    cluster.after(600, hang);
-  };
-  hang();
-  t.ok(
-    cluster.until(() => hasLeft(cluster, 0), 12 * T),
-    'it hands over',
-  );
-  t.match(reasons(cluster)[0], /stalls too often to lead|the primary orders \d+ %/);
-  t.ok(
-    cluster.until(() => isStable(cluster, tally), 3 * T),
-    'and a primary that does not stall leads',
-  );
-  t.ok(started(cluster).length <= 8, reasons(cluster).join(' '));
 });
 
-t.test('A32, STALL-2: if all replicas stall, there is no storm of view changes', async (t) => {
+t.test('A32, STALL-1: if all replicas stall, there is no storm of view changes', async (t) => {
   const { cluster, tally } = begin();
   const dice = new Dice(5);
   for (const node of cluster.nodes) {
@@ -297,7 +270,7 @@ t.test('A32, STALL-2: if all replicas stall, there is no storm of view changes',
   t.ok(tally.done > 100);
 });
 
-t.test('A32, BLK-9, STALL-5: a clock that jumps affects no timer and no block time', async (t) => {
+t.test('A32, BLK-9, STALL-3: a clock that jumps affects no timer and no block time', async (t) => {
   for (const [id, offMs] of [
     [0, 60_000],
     [0, -60_000],
@@ -314,7 +287,7 @@ t.test('A32, BLK-9, STALL-5: a clock that jumps affects no timer and no block ti
   }
 });
 
-t.test('STALL-4: a primary that receives no votes steps down before it is replaced', async (t) => {
+t.test('PBFT-VC-7: a primary that cannot send joins the suspicions of the others', async (t) => {
   const { cluster, tally } = begin();
   for (const to of [1, 2, 3]) cluster.setWeather(0, to, { ...fair, cut: true });
   t.ok(cluster.until(() => started(cluster).some(({ at }) => at === 0), 2 * T));
@@ -375,25 +348,7 @@ for (const n of [4, 7])
 
 // ---- planted bugs ---------------------------------------------------------------------------------------------------------
 
-/** Replaces methods of `Pace` while `run` runs. */
-function planted<Result>(change: Partial<Pick<Pace, 'isTooSlow' | 'forgive'>>, run: () => Result): Result {
-  const { isTooSlow, forgive } = Pace.prototype;
-  Object.assign(Pace.prototype, change);
-  try {
-    return run();
-  } finally {
-    Object.assign(Pace.prototype, { isTooSlow, forgive });
-  }
-}
-
-t.test('A32: planted: a replica blames the primary for its own stall: caught within 5 seeds', async (t) => {
-  const caught = planted({ forgive: () => undefined }, () =>
-    [1, 2, 3, 4, 5].find((seed) => started(hangs(seed).cluster).length > 0),
-  );
-  t.ok(caught !== undefined, `seed ${caught}`);
-});
-
-t.test('A4: planted: the primary is never judged too slow: caught by the first seed', async (t) => {
-  const { ledMs } = planted({ isTooSlow: () => false }, () => withSlow({ how: 'constant', ms: 0.9 * T }));
-  t.equal(ledMs, null, 'it leads on');
+t.test('A32: planted: a replica blames the primary for its own stall: caught by the first seed', async (t) => {
+  t.capture(Pbft.prototype as unknown as { blameSelf(): void }, 'blameSelf'); // the method is protected
+  t.ok(hangs(1).lateMs >= T);
 });

@@ -1,52 +1,38 @@
 // The timers of PBFT, its heartbeats and its retransmissions: when each starts, what moves it, and when it runs out.
-// T is 500 ms. liveness.test.ts measures whole outages.
+// T is 500 ms. suspicion.test.ts has the allowance and the failed views, and liveness.test.ts measures whole outages.
 
 import t from 'tap';
 import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import type { Input } from '../../../protocol/core.ts';
 import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
-import type { PbftState } from '../../../protocol/pbft/state.ts';
-import { timeoutOf } from '../../../protocol/pbft/timeouts.ts';
 import type { Status } from '../../../protocol/wire/replica-messages.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
 import { afterViews, begin, between, everywhere, orders, started, views } from '../../support/core/cluster-world.ts';
+import { offer } from '../../support/core/offers.ts';
 import {
+  answering,
   asking,
-  bundle,
-  catchUp,
   connected,
+  depose,
   disconnected,
   enter,
   fetches,
   give,
-  install,
   lackBase,
   lead,
   leave,
   leftAfter,
+  near,
   proposals,
-  quarantined,
   replica,
   rivals,
+  saysSuspects,
   statusOf,
-  timeout,
-  undecided,
+  suspectedAfter,
+  suspicions,
   votes,
 } from '../../support/core/pbft-kit.ts';
-import {
-  heard,
-  history,
-  type Out,
-  proposal,
-  Solo,
-  type Step,
-  sentKinds,
-  small,
-  T,
-  text,
-  viewChange,
-  vote,
-} from '../../support/core/solo.ts';
+import { heard, history, type Out, proposal, Solo, sentKinds, small, T, text, vote } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -54,61 +40,45 @@ const silentPrimary = { alive: [1, 2] };
 
 const HEARTBEAT = 100;
 
-t.test('PBFT-VC-1, PBFT-HB-1: a silent primary is abandoned after T, unless it sends heartbeats', async (t) => {
-  const solo = new Solo().connect();
-  solo.wait(T * 10);
-  t.equal(solo.view, '0', 'an idle primary lives as long as it says so');
-  solo.wait(T, { alive: [1, 2] });
-  t.equal(solo.view, '0', 'up to T');
-  const out = solo.wait(50, { alive: [1, 2] });
-  t.equal(solo.view, '1?');
-  t.strictSame(
-    out.events.filter(({ type }) => type === 'view-change-started').map((event) => 'view' in event && event.view),
-    [1],
-  );
+t.test('PBFT-VC-1, PBFT-HB-1: a silent primary is suspected after T, unless it sends heartbeats', async (t) => {
+  const solo = replica();
+  t.equal(suspectedAfter(solo, 10 * T), null, 'an idle primary lives as long as it says so');
+  t.equal(suspectedAfter(solo, 2 * T, silentPrimary), T + 50);
+  t.match(solo.all(...suspicions(solo)).events, [{ type: 'view-change-started', view: 1, reason: /no heartbeat/ }]);
   const block = solo.block();
   solo.all(heard(0, proposal(block)), heard(1, vote('prepare', block)), heard(2, vote('prepare', block)));
   t.strictSame([...solo.prepares(), ...solo.commits()], [], 'and nothing is voted for any more');
 });
 
+t.test('PBFT-HB-1: an offer of an active primary counts as its heartbeat', async (t) => {
+  const after = (sender: number, active: boolean) => {
+    const solo = replica();
+    solo.hear(sender, solo.status({ active }));
+    solo.wait(300, { alive: [2] });
+    solo.hear(sender, offer([]));
+    return suspectedAfter(solo, 2 * T, silentPrimary);
+  };
+  t.strictSame([after(0, true), after(0, false), after(1, true)], [T + 50, 250, 250]);
+});
+
 t.test('PBFT-VC-1: statuses of another view, or of one between views, are no heartbeat', async (t) => {
   for (const ahead of [{ view: asView(4) }, { active: false }]) {
     const solo = new Solo().connect();
-    solo.wait(T + 50, { ahead });
-    t.equal(solo.view, '1?');
+    t.equal(suspectedAfter(solo, 2 * T, { ahead }), T + 50);
   }
-});
-
-t.test('PBFT-VC-1: an accepted block that is not decided, a bundle that is not ordered', async (t) => {
-  const block = new Solo().connect();
-  block.hear(0, proposal(block.block()));
-  block.wait(2 * T);
-  t.equal(block.view, '0');
-  block.wait(50);
-  t.equal(block.view, '1?', 'the block');
-
-  const bundle = new Solo().connect();
-  bundle.all({ type: 'bundle', bundle: bundle.client.bundle([text('x')]) });
-  bundle.wait(T / 2 + T); // REQ-6: its timer starts when it has been offered
-  t.equal(bundle.view, '0');
-  bundle.wait(200);
-  t.equal(bundle.view, '1?', 'the bundle');
 });
 
 t.test('PBFT-VC-1, A32: a replica that was cut off, or stalled, blames itself first', async (t) => {
   const cut = new Solo().connect([0]);
   cut.hear(0, proposal(cut.block()));
-  cut.wait(T * 20, { alive: [] });
-  t.equal(cut.view, '0', 'no timer runs while a quorum is out of sight');
+  t.equal(suspectedAfter(cut, 20 * T, { alive: [] }), null, 'no timer runs while a quorum is out of sight');
   cut.connect();
-  cut.wait(T - 50, { alive: [] });
-  t.equal(cut.view, '0', 'and none is due when it comes back');
+  t.equal(suspectedAfter(cut, T - 50, { alive: [] }), null, 'and none is due when it comes back');
 
   const stalled = new Solo().connect();
   stalled.wait(100);
   stalled.now += 60_000;
-  t.equal(stalled.step().pledges.length, 0, "what was not heard during a pause of our own is nobody's fault");
-  t.equal(stalled.view, '0');
+  t.notOk(saysSuspects(stalled.step()), "what was not heard during a pause of our own is nobody's fault");
 });
 
 t.test('PBFT-VC-1: a proposal or a connection of the primary counts as its heartbeat', async (t) => {
@@ -120,44 +90,8 @@ t.test('PBFT-VC-1: a proposal or a connection of the primary counts as its heart
     const solo = replica();
     leftAfter(solo, 300, silentPrimary);
     solo.all(...inputs(solo));
-    t.strictSame([leftAfter(solo, 2 * T, silentPrimary), timeout(solo)], [left, 2 * T]);
+    t.equal(suspectedAfter(solo, 2 * T, silentPrimary), left);
   }
-});
-
-t.test('PBFT-VC-1: the 2 T for a decision run from the first block that waits', async (t) => {
-  for (const [name, begin] of Object.entries(undecided)) {
-    const solo = replica();
-    leftAfter(solo, 300);
-    begin(solo);
-    leftAfter(solo, T);
-    if (begin !== lackBase) solo.all(...proposals([solo.block()]));
-    t.equal(leftAfter(solo, 2 * T), T + 50, name);
-  }
-  for (const count of [1, 2]) {
-    const solo = replica();
-    const blocks = history(solo, count);
-    enter(solo, 4, { prepared: solo.certificate('prepare', blocks.at(-1)!) });
-    leftAfter(solo, 300);
-    for (const block of blocks.reverse()) solo.all(give(block));
-    t.equal(leftAfter(solo, 3 * T), 2 * T + 50, 'they start again when the base is here');
-  }
-});
-
-t.test('PBFT-VC-1: a fetched block or state is progress, and a proposal below it waits no more', async (t) => {
-  for (const take of [catchUp, install]) {
-    const solo = replica();
-    const blocks = history(solo, 6);
-    solo.all(...proposals(blocks.slice(5)));
-    leftAfter(solo, 300);
-    take(solo, blocks.slice(0, 4));
-    t.equal(leftAfter(solo, 3 * T), 2 * T + 50);
-  }
-  const solo = replica();
-  const blocks = history(solo, 2);
-  solo.all(...proposals(blocks.slice(1)));
-  catchUp(solo, blocks);
-  solo.all(...proposals(blocks.slice(1)));
-  t.equal(leftAfter(solo, 3 * T), null);
 });
 
 t.test('PBFT-VC-1: a message that is kept for a later view is heard only once', async (t) => {
@@ -165,19 +99,16 @@ t.test('PBFT-VC-1: a message that is kept for a later view is heard only once', 
   solo.all(...proposals([solo.block()], 4));
   leftAfter(solo, 300, silentPrimary);
   solo.hear(2, solo.newView(1));
-  t.equal(leftAfter(solo, T, silentPrimary), 250);
+  t.equal(suspectedAfter(solo, T, silentPrimary), 250);
 });
 
-t.test('PBFT-VC-1, PBFT-VC-4: a replica wakes in the first millisecond after a timeout that it keeps', async (t) => {
-  const sleep = (solo: Solo, ...inputs: Step[]) => {
-    solo.all(...inputs);
-    leftAfter(solo, T, { alive: [] });
-    return solo.all().wakeAt - solo.now;
-  };
-  t.strictSame([sleep(replica()), sleep(replica(), ...asking(1))], [1, 1]);
-  const alone = replica();
-  leave(alone);
-  t.strictSame([sleep(replica({ self: 0 })), sleep(quarantined()), sleep(alone)], [100, 100, 100]);
+t.test('PBFT-VC-1: a replica wakes in the first millisecond after the timeout of a silent primary', async (t) => {
+  const solo = replica();
+  solo.wait(T, { alive: [] });
+  t.equal(solo.all().wakeAt - solo.now, 1);
+  solo.now += 1;
+  const out = solo.all();
+  t.strictSame([saysSuspects(out), out.wakeAt - solo.now], [true, HEARTBEAT]);
 });
 
 t.test('PBFT-VC-1: a new-view counts as a heartbeat of its primary', async (t) => {
@@ -241,125 +172,6 @@ t.test('PBFT-VC-1, A32: a replica that pauses starts no view change by itself', 
   t.strictSame(started(cluster), []);
 });
 
-t.test('PBFT-VC-4: the timeout doubles with each failing view, and halves with each decided block', async (t) => {
-  const solo = new Solo().connect();
-  const timeout = () => solo.core.explain().timeoutMs;
-  t.equal(timeout(), T);
-  solo.wait(T + 50, { alive: [] });
-  t.strictSame([solo.view, timeout()], ['1?', 2 * T]);
-  solo.wait(20 * T, { alive: [] });
-  t.equal(solo.view, '1?', 'the next view is not asked for while no quorum has asked for this one');
-  solo.all(heard(0, viewChange(1)), heard(2, viewChange(1)));
-  solo.wait(2 * T - 50, { alive: [] });
-  t.equal(solo.view, '1?');
-  solo.wait(100, { alive: [] });
-  t.strictSame([solo.view, timeout()], ['2?', 4 * T], 'its primary did not open it in time');
-  solo.hear(2, solo.newView(2));
-  const decides = () => {
-    solo.decide(solo.block({ proposer: 2 }), 2);
-    return timeout();
-  };
-  t.strictSame([decides(), decides(), decides()], [2 * T, T, T], 'never below T');
-});
-
-t.test(
-  'PBFT-VC-4: a new primary is timed from when a quorum asks for its view, and only with a quorum in sight',
-  async (t) => {
-    const solo = replica();
-    solo.all(...asking(1, [2]));
-    enter(solo, 1);
-    leave(solo);
-    solo.all(...asking(2, [0]));
-    t.equal(leftAfter(solo, 2 * T), null);
-    solo.all(...asking(5, [1]));
-    t.strictSame([leftAfter(solo, 2 * T), timeout(solo), leftAfter(solo, 3 * T)], [T + 50, 2 * T, null]);
-    const cutOff = replica();
-    cutOff.all(...asking(1), disconnected(0), disconnected(1));
-    t.equal(leftAfter(cutOff, 2 * T), null);
-  },
-);
-
-t.test('PBFT-VC-4: every second view is patient, and each primary gets its share of these views', async (t) => {
-  const inT = (n: number, view: number, failed: number) =>
-    // `timeoutOf` reads these fields alone.
-    timeoutOf({
-      view: { number: view },
-      quorums: { n },
-      timing: { failed, needed: 0 },
-      parameters: { viewTimeoutMs: 1 },
-    } as PbftState);
-  for (const n of [4, 5]) {
-    const patient = Array.from({ length: 2 * n }, (_, view) => view).filter((view) => inT(n, view, 4) === 16);
-    t.strictSame(patient.map((view) => view % n).sort(), [0, 1, 2, 3, 4].slice(0, n));
-  }
-  t.strictSame(
-    [0, 1, 2, 3, 4, 5, 6, 10, 18, 34].map((failed) => inT(5, 32, failed)),
-    [1, 2, 4, 8, 16, 16, 32, 64, 128, 256],
-  );
-  t.strictSame(
-    [1, 2, 4, 8].map((view) => inT(5, view, 34)),
-    [8, 16, 32, 64],
-  );
-});
-
-t.test(
-  'PBFT-VC-4: a heartbeat shortens the timeout only if nothing waits and a quorum is active in the view',
-  async (t) => {
-    const after = (begin: (solo: Solo) => unknown, peers: Parameters<Solo['wait']>[1] = { alive: [0, 1] }) => {
-      const solo = replica();
-      leftAfter(solo, 2 * T, { alive: [] });
-      enter(solo, 4);
-      begin(solo);
-      leftAfter(solo, 100, peers);
-      return timeout(solo) / T;
-    };
-    const idle = () => {};
-    t.equal(after(idle), 1);
-    for (const peers of [{ alive: [0] }, { ahead: { active: false } }, { ahead: { view: asView(2) } }])
-      t.equal(after(idle, peers), 2, JSON.stringify(peers));
-    t.equal(after(leave), 2);
-    t.equal(
-      after((solo) => solo.all(disconnected(0), disconnected(1))),
-      2,
-    );
-    t.equal(
-      after((solo) => solo.all(bundle(solo))),
-      2,
-    );
-    t.equal(
-      after((solo) => lackBase(solo, 8)),
-      2,
-    );
-    for (const height of [1, 2])
-      t.equal(
-        after((solo) => solo.all(...proposals(history(solo, height).slice(-1), 4))),
-        2,
-      );
-    const heardBefore = (ms: number) => (solo: Solo) => [
-      solo.hear(0, solo.status()),
-      leftAfter(solo, ms, { alive: [] }),
-    ];
-    t.strictSame(
-      [100, 200].map((ms) => after(heardBefore(ms), { alive: [1] })),
-      [1, 2],
-      'a status counts for two heartbeats',
-    );
-  },
-);
-
-t.test('PBFT-VC-4, PACE-2: the timeout follows the usual round, and blocks that overlap are one round', async (t) => {
-  const solo = replica();
-  const blocks = history(solo, 3);
-  solo.all(...proposals(blocks));
-  leftAfter(solo, 400);
-  solo.decide(blocks[2]!);
-  t.strictSame([timeout(solo), solo.core.explain().pace?.roundMs], [2 * T, 400]);
-  catchUp(solo, history(solo, 2));
-  t.equal(timeout(solo), 2 * T, 'a fetched block is no round');
-  for (const block of history(solo, 2)) solo.decide(block);
-  t.equal(timeout(solo), T);
-});
-
 t.test('PBFT-VC-4: a replica that loses its quorum between views asks for no step in the past', async (t) => {
   const solo = replica();
   solo.all(...asking(1), disconnected(0), disconnected(1));
@@ -409,14 +221,14 @@ t.test('PBFT-HB-2: pledges and proposals are retransmitted on connect, and to al
   const again = primary.all({ type: 'connected', peer: asReplicaId(2) });
   t.strictSame(
     sentKinds(again, 'pre-prepare').map(({ to }) => to),
-    [2],
+    [[2]],
   );
   t.ok(sentKinds(primary.wait(T), 'pre-prepare').some(({ to }) => `${to}` === '1,2,3'));
 
   const asking = new Solo().connect();
-  asking.wait(T + 50, { alive: [1, 2] });
+  depose(asking);
   t.strictSame(votes(asking.all({ type: 'connected', peer: asReplicaId(2) }), 2), ['view-change']);
-  t.strictSame(votes(asking.wait(T + 50, { alive: [1, 2] }), 'all'), ['view-change']);
+  t.strictSame(votes(asking.wait(T / 2, { alive: [1, 2] }), 'all'), ['view-change']);
 });
 
 t.test('PBFT-HB-2: each kind of pledge is retransmitted every T/2 while it waits', async (t) => {
@@ -461,6 +273,30 @@ t.test('PBFT-HB-2: after a partition heals, everything is retransmitted', async 
   );
   cluster.partition = null;
   t.ok(cluster.until(() => everywhere(cluster, bundle), afterViews(3)));
+});
+
+t.test('PBFT-HB-3: a backup whose block waits asks a primary that is ahead for its certificate', async (t) => {
+  const requests = (ahead: number, isWaiting = true) => {
+    const solo = near();
+    const block = solo.block();
+    if (isWaiting) solo.all(...proposals([block]));
+    solo.hear(ahead, solo.status({ height: asHeight(1) }));
+    const receivers = [100, 100].map((ms) =>
+      sentKinds(solo.wait(ms, { alive: [2] }), 'fetch-standing').map(({ to }) => to),
+    );
+    return { solo, block, receivers };
+  };
+  t.strictSame(
+    [requests(1).receivers, requests(0, false).receivers],
+    [
+      [[], []],
+      [[], []],
+    ],
+  );
+  const { solo, block, receivers } = requests(0);
+  t.strictSame(receivers, [[], [0]], 'after half of the allowance');
+  solo.all(...answering([0], { nonce: new Uint8Array(32), commit: solo.certificate('commit', block) }));
+  t.equal(solo.core.explain().height, 1);
 });
 
 t.test('LIVE-1: after T/2 a replica fetches the blocks that f + 1 have voted for and that it lacks', async (t) => {

@@ -1,4 +1,4 @@
-// When a PBFT replica asks for a later view, and what its request carries. timers.test.ts has the timeouts.
+// When a PBFT replica asks for a later view, and what its request carries. suspicion.test.ts has the reasons that depend on time.
 
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
@@ -16,15 +16,15 @@ import {
   candidates,
   catchUp,
   connected,
+  depose,
   enter,
   leave,
-  leftAfter,
   proposals,
   replica,
   restart,
   votes,
 } from '../../support/core/pbft-kit.ts';
-import { altered, epoch, heard, proposal, Solo, T, viewChange, vote } from '../../support/core/solo.ts';
+import { altered, epoch, heard, proposal, Solo, viewChange, vote } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -36,7 +36,7 @@ t.test(
     solo.decide(one);
     const two = solo.block();
     solo.all(heard(0, proposal(two)), heard(1, vote('prepare', two)));
-    const out = solo.wait(T + 50, { alive: [1, 2] });
+    const out = depose(solo);
     const [asked] = solo.pledgesOf('view-change');
     t.strictSame([asked?.view, asked?.commit?.height, asked?.commit?.phase], [1, 1, 'commit']);
     t.strictSame([asked?.prepared?.height, asked?.prepared?.view, asked?.prepared?.phase], [2, 0, 'prepare']);
@@ -44,7 +44,7 @@ t.test(
 
     // A later view that prepares nothing does not hide the certificate. A certificate of a later view wins, even at a lower height.
     solo.hear(1, solo.newView(1));
-    solo.wait(2 * T + 100, { alive: [2] });
+    depose(solo, [0, 2]);
     const second = solo.pledgesOf('view-change')[1];
     t.strictSame([second?.view, second?.prepared?.height, second?.prepared?.view], [2, 2, 0]);
   },
@@ -55,7 +55,7 @@ t.test('PBFT-VC-2: after a restart in the middle, the same view-change again and
   const block = solo.block();
   solo.all(heard(0, proposal(block)), heard(1, vote('prepare', block)));
   const lock = solo.certificate('prepare', block);
-  solo.wait(T + 50, { alive: [1, 2] });
+  depose(solo);
   const before = encodePayload(solo.pledgesOf('view-change')[0]!);
   const guard = { view: asView(1), led: null, lock };
   const again = new Solo({ recovery: { log: solo.disk.recover(), guard } }).connect();
@@ -133,7 +133,7 @@ t.test('PBFT-VC-3: f + 1 view-changes above the own view pull a replica into the
   for (const n of [4, 7]) {
     const { oneHonest } = byzantineQuorums(n);
     const solo = new Solo({ n, self: n - 1 }).connect();
-    // Avoid the primary, whose view-change is followed at once (STALL-3).
+    // Avoid the primary, whose view-change is followed at once (STALL-2).
     for (let id = 1; id <= oneHonest; id++) {
       t.equal(solo.view, '0', `${id} of n = ${n}`);
       solo.hear(id, viewChange(9 - id));
@@ -175,70 +175,12 @@ t.test('PBFT-VC-5: only a refused vote of the active view ends it', async (t) =>
   t.equal(decodeHardState(solo.disk.hardState!)?.newView, null);
 });
 
-t.test('PBFT-VC-6: a replica that asks alone for 8 T is followed, once in 56 T, and by one view', async (t) => {
-  const solo = new Solo().connect();
-  const asks = (view: number) => solo.hear(2, viewChange(view));
-  asks(1_000_000);
-  solo.wait(8 * T);
-  t.equal(solo.view, '0');
-  solo.wait(200);
-  t.equal(solo.view, '1?');
-  solo.hear(1, solo.newView(1));
-  t.equal(solo.view, '1');
-  solo.wait(55 * T);
-  t.equal(solo.view, '1', 'it may be lying');
-  solo.wait(T + 300);
-  t.equal(solo.view, '2?');
-
-  const back = new Solo().connect();
-  back.hear(2, viewChange(1));
-  back.wait(7 * T);
-  back.hear(1, back.newView(1));
-  back.wait(7 * T);
-  t.equal(back.view, '1', 'one that has what it asked for is not alone');
-});
-
-t.test('PBFT-VC-6: the 8 T start again with each view, and when the lone replica has been back', async (t) => {
-  const waiting = (solo: Solo) => solo.hear(2, solo.status({ view: asView(9), active: false }));
-  for (const interrupt of [
-    (solo: Solo) => enter(solo, 4),
-    (solo: Solo) => solo.hear(2, solo.status({ active: false })),
-    (solo: Solo) => solo.hear(2, solo.status({ view: asView(9) })),
-  ]) {
-    const solo = replica({ now: 10 });
-    waiting(solo);
-    leftAfter(solo, T, { alive: [0] });
-    interrupt(solo);
-    waiting(solo);
-    t.equal(leftAfter(solo, 9 * T, { alive: [0] }), 8 * T + 50);
-  }
-});
-
-t.test(
-  'PBFT-VC-6: joining others spends the allowance if a lone replica still waits, and has waited for more than 4 T',
-  async (t) => {
-    for (const [waited, isBack, next] of [
-      [4 * T, false, 8 * T],
-      [4 * T + 50, false, 56 * T],
-      [4 * T + 50, true, 8 * T],
-    ] as const) {
-      const solo = replica();
-      solo.hear(2, solo.status({ view: asView(9), active: false }));
-      leftAfter(solo, waited, { alive: [0] });
-      solo.all(...asking(1), ...(isBack ? [heard(2, solo.status({ active: false }))] : []));
-      enter(solo, 1);
-      solo.all(...asking(9, [2]));
-      t.equal(leftAfter(solo, 57 * T, { alive: [1] }), next + 50);
-    }
-  },
-);
-
 t.test('GRD-18: a log that has lost the request leads to no later view: the same bytes again', async (t) => {
   const solo = new Solo().connect();
   const block = solo.block();
   solo.all(heard(0, proposal(block)), heard(1, vote('prepare', block)));
   const lock = solo.certificate('prepare', block);
-  solo.wait(T + 50, { alive: [1, 2] });
+  depose(solo);
   const request = encodePayload(solo.pledgesOf('view-change')[0]!);
   const guard = { view: asView(1), led: null, lock, request };
   // Twice, because the log does not record the request until a view is entered.

@@ -28,7 +28,7 @@ import { SimClient } from '../../../sim/users/clients.ts';
 import { Operators } from '../../../sim/users/operators.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { sized } from '../../support/core/offers.ts';
-import { epoch, heard, holding, Solo, said, text } from '../../support/core/solo.ts';
+import { epoch, heard, Solo, said, text } from '../../support/core/solo.ts';
 import { newTally, twinned } from '../../support/core/twin.ts';
 import { LIES, lieIn } from '../../support/liars.ts';
 
@@ -91,11 +91,11 @@ t.test('FLR-1: also during a state transfer, and while messages of a future view
     cluster.run(300);
   }
   cluster.tamper = null;
-  // Full blocks, and a primary whose disk stalls until it transfers leadership.
+  // Full blocks, and a primary whose disk stalls, and that transfers leadership.
   for (let i = 0; i < 12; i++) cluster.submit(1, client.bundle([text(`full ${i}`)]));
   cluster.run(500);
-  const ms = 2 * cluster.genesis.initial.parameters.viewTimeoutMs;
-  for (let i = 0; i < 2; i++) cluster.nodes[1]?.input({ type: 'stalled', what: 'disk', ms });
+  cluster.nodes[1]?.input({ type: 'stalled', what: 'disk', ms: 100 });
+  cluster.nodes[1]?.input({ type: 'hand-over' });
   t.ok(cluster.until(() => cluster.nodes[2]?.core?.explain().view === 2, 5_000));
   // One replica sends two different view-changes for the same view.
   const { certificate } = cluster.delivered[1]!.findLast((decided) => decided.certificate !== null)!; // it has decided
@@ -120,6 +120,26 @@ t.test('FLR-1: also across the end of an epoch that is decided but not yet durab
     cluster.submit(0, bundle);
     t.ok(cluster.until(() => cluster.live().every((id) => cluster.has(id, bundle)), 5_000));
   }
+});
+
+t.test('FLR-1: also if the last block of an epoch is decided after its proposer was deposed', async (t) => {
+  const cluster = new Cluster({ operators: true, Replica: twinned(tally, { seed: 1, every: 1 }) });
+  cluster.run(20);
+  cluster.tamper = (_, __, message) => (message.kind === 'commit' && message.view === 0 ? null : message);
+  cluster.submit(1, new Operators(cluster).bundle([{ change: 'set-parameter', parameter: 'window', value: 2 }]));
+  cluster.run(100);
+  cluster.nodes[0]?.input({ type: 'hand-over' });
+  t.ok(cluster.until(() => cluster.nodes.every((node) => node.epoch.epoch === 1), 2_000));
+  t.ok(cluster.until(() => cluster.nodes.every((node) => node.core?.primary === 1), 2_000));
+});
+
+t.test('FLR-1: also while requests for a withheld block stay unanswered', async (t) => {
+  const cluster = new Cluster({ Replica: twinned(tally, { seed: 1, every: 1 }) });
+  cluster.run(20);
+  const withheld = ['pre-prepare', 'outline', 'block-data', 'blocks'];
+  cluster.tamper = (_, to, message) => (to === 3 && withheld.includes(message.kind) ? null : message);
+  cluster.submit(0, sized(cluster));
+  t.ok(cluster.until(() => tally.moved.has('catchUp.unanswered'), 3_000));
 });
 
 t.test('FLR-1, PBFT-CU-6: also while the only peer with old blocks sends one at a time, slowly', async (t) => {
@@ -160,13 +180,12 @@ t.test('FLR-1: also while bodies travel apart, and an outline waits for them', a
   };
   const isOrdered = (bundles: SignedBundle[]) => cluster.until(() => bundles.every((b) => cluster.has(3, b)), 5_000);
   t.ok(isOrdered([submit(0, 13_000), submit(0, 13_000)]), 'more than the window holds');
-  cluster.inject(2, 0, holding(2, { isFull: true }));
   cluster.nodes[2]!.input({ type: 'lag', ms: 5 });
   cluster.run(20);
   const offered = [submit(1, 15_000), submit(1, 15_000), submit(1, 15_000)];
   cluster.run(50);
   t.ok(isOrdered([...offered, submit(3, 1)]));
-  t.ok(isOrdered([submit(2, 120_000), submit(2, 120_000)]), 'copies that leave one after another');
+  t.ok(isOrdered([submit(2, 120_000), submit(2, 120_000)]), 'bodies larger than the window');
 });
 
 t.test('FLR-1: also while a primary is convicted', async (t) => {
@@ -223,10 +242,10 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
 t.test('FLR-1: the coverage of the runs above', async (t) => {
   const still = [...tally.first.keys()].filter((path) => !tally.moved.has(path)).sort();
   // These chains are open: grants.test.ts takes grants through a snapshot.
-  // The other two are settled inside every step: see the test of the pool below, and leaveContradicted.
+  // The other field is settled inside every step: see leaveContradicted.
   t.same(
     still,
-    ['chainState.grants', 'pool.fresh', 'view.contradicted'],
+    ['chainState.grants', 'view.contradicted'],
     'every other field of the state was more than one thing in snapshots',
   );
   const messages = 'status forward offer holding outline blocks block-data checkpoint checkpoint-proof state-chunk';
@@ -252,14 +271,10 @@ t.test('FLR-1: a core that has not taken a step yet, and fresh bundles of a pool
   const host = { now: asMillis(5), chainState, chain: [], parameters: genesis.initial.parameters };
   const bundles = [1, 2, 3].map((i) => client.bundle([text(`${i}`)]));
   for (const bundle of bundles) t.equal(pool.admit(bundle, host), 'pooled');
-  pool.settle(bundles.slice(0, 1), { now: asMillis(6), hadRoom: true });
+  pool.settle(bundles.slice(0, 1), asMillis(6));
   const again = new Pool();
   again.load(pool.dump());
-  t.same(
-    again.takeFresh().map(({ bundle }) => bundle),
-    bundles.slice(1),
-    'and one that has left is not in it',
-  );
+  t.same(again.takeFresh(), bundles.slice(1), 'and one that has left is not in it');
   t.same([again.bundles, again.bytes], [pool.bundles, pool.bytes]);
 });
 
@@ -285,6 +300,7 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
 const NO_STATE = [
   ...[
     'Audit',
+    'BundleBatch',
     'ChainVerifier',
     'Cursor',
     'Fields',
@@ -383,8 +399,35 @@ const forgotten: readonly (readonly [name: string, prototype: object, field: str
   ['who is passed over', CatchUp.prototype, 'passedOver', () => new Map()],
   ['since when others are ahead', CatchUp.prototype, 'behind', () => null],
   ['whose turn it is', CatchUp.prototype, 'turn', () => 0],
-  ['what the primary owes', Pool.prototype, 'owed', () => []],
+  ['pooled bundles', Pool.prototype, 'entries', () => []],
 ];
+
+/** Runs twins through checkpoints, a catch-up from peers that do not answer, and a view change. */
+function troubledRun(): void {
+  const Replica = twinned(newTally(), { seed: 1, every: 3 });
+  const cluster = new Cluster({ parameters: { checkpointInterval: 4, window: 2 }, Replica });
+  const order = (count: number) => {
+    for (let i = 0; i < count; i++) {
+      const bundle = sized(cluster);
+      cluster.submit(1, bundle);
+      cluster.until(() => cluster.has(1, bundle), 3_000);
+    }
+  };
+  cluster.run(20);
+  // Replica 3 first misses one block, and then many.
+  cluster.tamper = (_, to, message) => (to === 3 && message.kind !== 'status' ? null : message);
+  order(1);
+  cluster.run(600);
+  cluster.crash(3);
+  order(10);
+  cluster.tamper = (_, to, message) => (to === 3 && message.kind === 'blocks' ? null : message);
+  cluster.boot(3);
+  cluster.run(4_000);
+  cluster.tamper = null;
+  cluster.run(2_000);
+  cluster.nodes[0]?.input({ type: 'hand-over' });
+  order(4);
+}
 
 t.test('FLR-1: a core restored from an incomplete snapshot diverges, and the twins notice', async (t) => {
   for (const [name, prototype, field, empty] of forgotten) {
@@ -394,18 +437,13 @@ t.test('FLR-1: a core restored from an incomplete snapshot diverges, and the twi
     part.dump = function (this: object) {
       return { ...dump.call(this), [field]: empty() };
     };
-    let caught: string | undefined;
     try {
-      for (let seed = 1; seed <= 12 && caught === undefined; seed++) {
-        const Replica = twinned(newTally(), { seed, every: 10 });
-        const { failure } = simulate({ seed, n: null, ms: 10_000, realSignatures: false, Replica, coreOnly: true });
-        if (failure?.message.includes('restored from its snapshot') === true) caught = `seed ${seed}`;
-      }
+      t.throws(troubledRun, /restored from its snapshot/, name);
     } finally {
       part.dump = dump;
     }
-    t.ok(caught, `${name}: ${caught}`);
   }
+  t.doesNotThrow(troubledRun, 'with complete snapshots');
 });
 
 // ---- untrusted bytes ----------------------------------------------------------------------------------------------------

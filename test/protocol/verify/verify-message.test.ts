@@ -61,11 +61,13 @@ const messages: readonly ReplicaMessage[] = [
     time: asWallTime(5),
     voting: true,
     diskLow: false,
+    suspects: false,
   },
   { kind: 'forward', bundles: b1.bundles },
   { kind: 'offer', epoch: fx.epoch, number: 1, isOverdue: false, references: [], bundles: b1.bundles },
-  { kind: 'holding', epoch: fx.epoch, offeredBy: asReplicaId(1), seen: 1, held: [], lacked: [], isFull: false },
+  { kind: 'holding', epoch: fx.epoch, offeredBy: asReplicaId(1), seen: 1, held: [], lacked: [] },
   fx.outline(b1, 2),
+  fx.outline(b1, 2, b1.bundles),
   { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(9) },
   {
     kind: 'blocks',
@@ -155,9 +157,11 @@ t.test('WIRE-18 WIRE-19: a frame is accepted only from its sender, on its chain,
       `${message.kind} on another chain`,
     );
     // Changing any byte of the payload breaks either the signature or the format.
-    // [BODY-7] An outline's references come last, and only the header's body hash binds them.
-    const unsigned = message.kind === 'outline' ? 34 * message.references.length : 0;
-    for (let i = 0; i < frame.payload.length - unsigned; i += frame.payload.length > 600 ? 11 : 1) {
+    // [BODY-7] Only the header's body hash binds an outline's references.
+    const references = message.kind === 'outline' ? message.references : [];
+    const starts = references.map((reference) => Buffer.from(frame.payload).indexOf(reference, 0, 'hex'));
+    for (let i = 0; i < frame.payload.length; i += frame.payload.length > 600 ? 11 : 1) {
+      if (starts.some((start) => i >= start && i < start + 32)) continue;
       const payload = Uint8Array.from(frame.payload);
       payload[i]! ^= 1;
       if (codeOf(verifyFrame({ ...frame, payload }, context)) === 'ok')
@@ -339,6 +343,7 @@ t.test('WIRE-20: bundles and client messages', async (t) => {
   const dirty = fx.block([forged]);
   t.equal(verdict({ kind: 'pre-prepare', epoch: fx.epoch, view: asView(0), block: dirty }), 'bundle-signature');
   t.equal(verdict({ kind: 'block-data', block: dirty }), 'bundle-signature');
+  t.equal(verdict(fx.outline(dirty, 0, [forged])), 'bundle-signature');
   t.equal(
     verdict({ kind: 'forward', bundles: [forged] }, { bundleVerified: (bundle) => bundle === forged }),
     'ok',

@@ -19,7 +19,7 @@ import { asEpoch, asHeight, asReplicaId, asView, hexOf } from '../../../protocol
 import { encodeHeader } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { FRAME_BYTES_MAX, storedParameters } from '../../../protocol/chain/genesis.ts';
-import { batchOf } from '../../../protocol/engine/bodies.ts';
+import { BundleBatch } from '../../../protocol/engine/bodies.ts';
 import {
   ADMISSIONS_MAX,
   decodePayload,
@@ -32,6 +32,7 @@ import {
   type Message,
   STATE_CHUNK_BYTES_MAX,
 } from '../../../protocol/wire/codec.ts';
+import { OUTLINE_BODIES_MAX, OUTLINE_BODY_BYTES_MAX } from '../../../protocol/wire/limits.ts';
 import type {
   CheckpointCertificate,
   ReplicaMessage,
@@ -149,10 +150,13 @@ t.test('[PBFT-B-1] the longest lists of references can be decoded', async (t) =>
   const offeredBy = asReplicaId(127);
   const headerBytes = encodeHeader({ ...block.header, bundleCount: limits.blockBundlesMax });
   const lacked = references(limits.blockBundlesMax);
+  const overhead = fx.bundle(1, [fx.filled(1, 32)]).payload.length - 32;
+  const body = fx.bundle(1, [fx.filled(1, OUTLINE_BODY_BYTES_MAX / OUTLINE_BODIES_MAX - overhead)]);
+  const carried = new Array(OUTLINE_BODIES_MAX).fill(body);
   const messages: ReplicaMessage[] = [
     { ...offer, bundles: new Array(256).fill(fx.bundle(1, [fx.filled(1)])) },
-    { kind: 'holding', epoch, offeredBy, seen: offer.number, held: references(512), lacked, isFull: true },
-    { ...fx.outline(fx.block([]), view), headerBytes, references: lacked },
+    { kind: 'holding', epoch, offeredBy, seen: offer.number, held: references(512), lacked },
+    { ...fx.outline(fx.block([]), view, carried), headerBytes, references: lacked },
   ];
   for (const message of messages)
     t.notOk(isRefusal(decodePayload(message.kind, encodePayload(message), fx.wire)), message.kind);
@@ -190,7 +194,9 @@ t.test('[PBFT-B-1] messages whose size does not depend on the members also fit a
 t.test('[PBFT-B-1] a forward can be decoded in an epoch whose blocks hold few bundles', async (t) => {
   const parameters = { ...fx.parameters, blockBundlesMax: 3 };
   const waiting = Array.from({ length: 8 }, (_, i) => fx.bundle(i + 1, [fx.filled(i + 1)]));
-  const message = { kind: 'forward', bundles: batchOf(waiting, parameters, FRAME_BYTES_MAX) } as const;
+  const batch = new BundleBatch(parameters, FRAME_BYTES_MAX);
+  for (const bundle of waiting) batch.add(bundle);
+  const message = { kind: 'forward', bundles: batch.bundles } as const;
   t.ok(message.bundles.length > 3);
   const read = decodePayload('forward', encodePayload(message), { ...fx.wire, parameters });
   t.notOk('refused' in read && read.refused);

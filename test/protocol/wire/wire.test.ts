@@ -969,8 +969,8 @@ t.test('WIRE-2: hand-written encodings match the encoder at every length boundar
     for (const count of [0, 1, 15, 16, 31, 32, 255, 256, 65_535, 65_536]) {
       const place = { epoch: asEpoch(a), view: asView(count), height: asHeight(a), hash };
       const rest = { stable: asHeight(count), lowest: asHeight(a), time: asWallTime(a), voting: a > 1, diskLow: a > 2 };
-      const status = { kind: 'status' as const, ...place, active: a > 0, ...rest };
-      const values = [a, count, a > 0, a, hash, count, a, a, a > 1, a > 2];
+      const status = { kind: 'status' as const, ...place, active: a > 0, ...rest, suspects: count > 1 };
+      const values = [a, count, a > 0, a, hash, count, a, a, a > 1, a > 2, count > 1];
       t.strictSame(encodePayload(status), encodeMsgpack(values), `status ${a} ${count}`);
       const one = { replica: asReplicaId(a % 7), signature: new Uint8Array(64) };
       const signatures = Array.from({ length: a === 0 ? count : count % 300 }, () => one);

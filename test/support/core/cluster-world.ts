@@ -36,12 +36,23 @@ export interface Bounds {
   readonly heartbeat: number;
   /** VC(f): the worst wait behind f faulty primaries in a row, once the first of them was given up. */
   VC(f: number): number;
+  /** [REQ-6] [PBFT-VC-1] The time until all suspect a primary that proposes nothing, if one member has a bundle and no round trip is measured yet. */
+  readonly idle: number;
+  /** [PACE-2] The time until all suspect a primary that is always late, such as one whose block stays undecided. */
+  readonly late: number;
 }
 
 export function boundsOf({ genesis, faults }: Pick<Cluster, 'genesis' | 'faults'>): Bounds {
   const { viewTimeoutMs: T, heartbeatMs: heartbeat } = genesis.initial.parameters;
   const delta = faults.delayMs[1] + faults.writeMs[1];
-  return { T, delta, heartbeat, VC: (f) => (2 ** (f + 1) - 1) * T + 6 * delta * (f + 1) };
+  return {
+    T,
+    delta,
+    heartbeat,
+    idle: 4 * T,
+    late: 15 * T + heartbeat,
+    VC: (f) => (2 ** (f + 1) - 1) * T + 6 * delta * (f + 1),
+  };
 }
 
 /** Returns the virtual milliseconds until the condition holds; null if `ms` passes first. */

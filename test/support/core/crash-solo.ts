@@ -53,6 +53,7 @@ export const statusWith = (more: Partial<Status> = {}): Status => ({
   time: asWallTime(start),
   voting: true,
   diskLow: false,
+  suspects: false,
   ...more,
 });
 export const status = (sender: number, more: Partial<Status> = {}) => heard(sender, statusWith(more));

@@ -126,6 +126,8 @@ export class EpochWorld {
   /** Called when a bundle is submitted to a node (sockets/epoch-nodes.ts). */
   onBundle: ((bundle: SignedBundle) => void) | undefined;
   chainState: ChainState;
+  /** The proposer of the next blocks. */
+  proposer = asReplicaId(0);
   #session = 0;
 
   constructor(names: readonly string[] = ['a', 'b', 'c', 'd'], more: Parameters<typeof genesisWith>[1] = {}) {
@@ -166,7 +168,7 @@ export class EpochWorld {
     const extension = this.chainState.build([], {
       bundles,
       time: asWallTime(start + this.height + 1),
-      proposer: asReplicaId(0),
+      proposer: this.proposer,
     });
     if (extension === null) throw new Error('none of these bundles may stand there');
     const again = this.chainState.extend([], extension.block);

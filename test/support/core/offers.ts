@@ -54,7 +54,7 @@ export function traffic({ send }: Out): string[] {
   return send.flatMap(({ to, message }) => {
     if (message.kind === 'forward') return `${message.bundles.length} forwarded to ${to}`;
     if (message.kind === 'pre-prepare')
-      return `${message.references ? 'outline' : 'block'} of ${message.block.bundles.length} to ${to}`;
+      return `${message.outline ? 'outline' : 'block'} of ${message.block.bundles.length} to ${to}`;
     if (message.kind !== 'offer') return [];
     const { bundles, references, isOverdue } = message;
     const what = bundles.length > 0 ? `${bundles.length} bodies` : `${references.length} references`;

@@ -21,7 +21,6 @@ import {
   epoch,
   heard,
   history,
-  holding,
   type Out,
   other,
   proposal,
@@ -70,11 +69,9 @@ export const bundle = (solo: Solo, name = 'bob'): Step => ({
   type: 'bundle',
   bundle: new SimClient(solo.genesis, name).bundle([text('y')]),
 });
-/** The primary says that its uplink is full, or a backup warns it. */
-export const saysFull = (sender: number): Step => heard(sender, holding(sender, { isFull: true }));
-/** [REQ-6] Submits bundles whose timers start at once: the primary has them offered, and all peers hold them. */
+/** [REQ-2] Submits bundles, or one new bundle. They enter this replica's lane, so the primary owes them. */
 export const timed = (solo: Solo, ...bundles: Step[]): Out =>
-  solo.all(saysFull(solo.core.explain().primary!), ...(bundles.length > 0 ? bundles : [bundle(solo)]));
+  solo.all(...(bundles.length > 0 ? bundles : [bundle(solo)]));
 export const give = (block: Block): Step => heard(1, { kind: 'block-data', block });
 export const proposals = (blocks: readonly Block[], view = 0): Step[] =>
   blocks.map((block) => heard(view % 4, proposal(block, view)));
@@ -129,6 +126,38 @@ export function leftAfter(solo: Solo, most: number, peers: Parameters<Solo['wait
     if (eventsOf(solo.all(...beats), 'view-change-started').length > 0) return ms;
   }
   return null;
+}
+
+/** True if the replica says in a status that it suspects its primary. */
+export const saysSuspects = ({ send }: Out): boolean =>
+  send.some(({ message }) => message.kind === 'status' && message.suspects);
+
+/** Lets time pass in steps of 50 ms. Returns when the replica said that it suspects, in ms from now; null if it did not within `most` ms. */
+export function suspectedAfter(solo: Solo, most: number, peers: Parameters<Solo['wait']>[1] = {}): number | null {
+  const status = solo.status(peers.ahead);
+  for (let ms = 50; ms <= most; ms += 50) {
+    solo.now += 50;
+    const beats = (peers.alive ?? solo.others).map((id) => heard(id, { ...status, time: asWallTime(solo.now) }));
+    if (saysSuspects(solo.all(...beats))) return ms;
+  }
+  return null;
+}
+
+/** These peers say that they suspect the primary of the replica's view. */
+export const suspicions = (solo: Solo, by = [1, 2]): Step[] =>
+  by.map((id) => heard(id, solo.status({ suspects: true })));
+
+/** The primary is silent for longer than the timeout, and these peers suspect it too. So the replica asks for the next view. */
+export function depose(solo: Solo, by = [1, 2]): Out {
+  solo.wait(solo.core.explain().timeoutMs + 50, { alive: by });
+  return solo.all(...suspicions(solo, by));
+}
+
+/** Returns a replica that measures round trips of 0 ms as soon as something waits. Its allowance is then 0.6 T. */
+export function near(options: Options = {}): Solo {
+  const solo = replica(options);
+  solo.wait(solo.genesis.initial.parameters.viewTimeoutMs);
+  return solo;
 }
 
 /** The replica asks for decided blocks and gets these, the last one with a certificate of `view`. `more` comes in the same step. */

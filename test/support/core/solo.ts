@@ -6,7 +6,7 @@ import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asMillis, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import { type Block, type BlockHeader, blockHash, encodeHeader } from '../../../protocol/chain/block.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
-import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
+import type { Genesis, GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import type { Audience, Input, Ready } from '../../../protocol/core.ts';
 import { referenceOf } from '../../../protocol/engine/bodies.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
@@ -77,7 +77,10 @@ export class Solo {
     recovery = { log: null, guard: { view: asView(0), led: null, lock: null } },
     now,
     issuers,
+    genesis = settingOf(n, parameters, { issuers }).genesis,
   }: {
+    /** If given, it has `n` members. */
+    genesis?: Genesis;
     issuers?: string[];
     n?: number;
     self?: number;
@@ -85,7 +88,7 @@ export class Solo {
     recovery?: CoreRecovery;
     now?: number;
   } = {}) {
-    this.genesis = settingOf(n, parameters, { issuers }).genesis;
+    this.genesis = genesis;
     this.self = self;
     this.now = now ?? this.now;
     this.quorum = byzantineQuorums(n).quorum;
@@ -168,6 +171,7 @@ export class Solo {
       time: asWallTime(this.now),
       voting: true,
       diskLow: false,
+      suspects: false,
       ...more,
     };
   }
@@ -279,7 +283,6 @@ export const holding = (offeredBy: number, more: Partial<Holding> = {}): Holding
   seen: 0,
   held: [],
   lacked: [],
-  isFull: false,
   ...more,
 });
 export const codes = (out: Out) => out.refusals.map(({ code }) => code);

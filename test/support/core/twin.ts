@@ -61,6 +61,11 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
         return made;
       };
       let twin = restored();
+      const takeOver = core.takeOver.bind(core);
+      core.takeOver = (before) => {
+        takeOver(before);
+        twin = restored(); // the recorder takes its first snapshot after this call, too
+      };
       const step = core.step.bind(core);
       core.step = (inputs, now) => {
         if (dice.chance(1 / every)) twin = restored();
@@ -84,7 +89,7 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
 }
 
 const PARTS: ReadonlySet<string> = new Set(
-  'chainState checkpoints catchUp view viewChanges pool pace stalls own'.split(' '),
+  'chainState checkpoints catchUp view viewChanges pool suspicion stalls own'.split(' '),
 );
 
 /** Records which fields have changed, including nested ones. A field that never changes is untested. */

@@ -22,8 +22,8 @@ import { SESSION_BUCKETS, SessionTable } from '../../../protocol/engine/client-s
 import type { CoreRecovery } from '../../../protocol/engine/start.ts';
 import { Turnout } from '../../../protocol/engine/turnout.ts';
 import { VoteBox } from '../../../protocol/engine/votes.ts';
-import { Pace } from '../../../protocol/pbft/pace.ts';
 import type { PbftState } from '../../../protocol/pbft/state.ts';
+import { startViewChange } from '../../../protocol/pbft/view-change.ts';
 import { firstSpan, openFrame } from '../../../protocol/verify/verify.ts';
 import { decodeFrame, encodePayload, isRefusal } from '../../../protocol/wire/codec.ts';
 import {
@@ -64,10 +64,10 @@ export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, '
 /** Corrupts the state of the current core. Hooks into catch-up, the only collaborator that gets the whole state in each step. */
 let spoilNow: ((s: PbftState) => void) | null = null;
 const { tick } = CatchUp.prototype;
-CatchUp.prototype.tick = function (host) {
+CatchUp.prototype.tick = function (host, ...rest) {
   // The core passes its whole state as the host.
   spoilNow?.(host as PbftState);
-  tick.call(this, host);
+  tick.call(this, host, ...rest);
 };
 
 /** A replica with a bug in its core's input, state or output. */
@@ -97,6 +97,13 @@ export class Wrong extends SimReplica {
 
 /** Overwrites read-only fields of the state. */
 const put = (s: PbftState, fields: Partial<PbftState>): PbftState => Object.assign(s, fields);
+
+class SlowIsNeverJudged extends Wrong {
+  protected override spoil(s: PbftState): void {
+    s.suspicion.lateMs = 0;
+    s.movedAt = s.now;
+  }
+}
 
 class QuorumOffByOne extends Wrong {
   readonly #spoilt = new WeakSet<PbftState>();
@@ -476,10 +483,12 @@ class NoStanding extends Wrong {
   }
 }
 
-/** Times the next primary at once, without waiting for a quorum of requests (PBFT-VC-4). */
+/** Gives up on the next primary after T, without waiting for a quorum of requests (PBFT-VC-4). */
 class AsksTooEarly extends Wrong {
-  protected override spoil({ view, now }: PbftState): void {
-    if (view.mode === 'changing') view.quorumAskedAt ??= now;
+  protected override spoil(s: PbftState): void {
+    const { mode, since, number } = s.view;
+    if (mode === 'changing' && s.now - since > s.parameters.viewTimeoutMs)
+      startViewChange(s, asView(number + 1), 'too early');
   }
 }
 
@@ -711,11 +720,10 @@ export const PLANTED: readonly PlantedBug[] = [
   },
   {
     name: 'a slow primary is never judged',
-    Replica: SimReplica,
-    plant: patched(Pace, { isTooSlow: () => false }),
-    seed: 9,
+    Replica: SlowIsNeverJudged,
+    seed: 2,
     seedsMax: 20,
-    by: ['slow-primary-is-replaced'],
+    by: ['nobody-is-slowed', 'nobody-waits-long'],
   },
   {
     name: 'nobody counts who votes',

@@ -8,7 +8,7 @@ import { bindingOf } from '../../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { SimulationKey } from '../../../keys/simulation-key.ts';
-import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asView } from '../../../protocol/base/types.ts';
 import type { EpochInclusion } from '../../../protocol/chain/block.ts';
 import { signingBytes } from '../../../protocol/verify/verify.ts';
 import type * as api from '../../../protocol/wire/client-messages.ts';
@@ -236,7 +236,7 @@ class Api {
       kind: 'head',
       epoch: world.documents[known]!.epoch,
       view: asView(0),
-      primary: asReplicaId(0),
+      primary: world.documents[known]!.firstPrimary,
       height: asHeight(tip?.block.header.height ?? 0),
       lowest: asHeight(1),
       quarantined: false,

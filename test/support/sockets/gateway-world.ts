@@ -190,7 +190,7 @@ export class FakeReplica implements ReplicaPort {
   writingMs = () => 0;
   load: UplinkLoad = {
     isFull: false,
-    fullPrimary: null,
+    isOffering: false,
     waitingBytes: 0,
     bytesPerSecond: 1 << 30,
     bundleBytes: 1 << 20,

@@ -207,9 +207,22 @@ export function certificate(
   };
 }
 
-export function outline({ header, headerBytes, hash, bundles }: Block, view = 0): Outline {
+export function outline(
+  { header, headerBytes, hash, bundles }: Block,
+  view = 0,
+  carried: readonly SignedBundle[] = [],
+): Outline {
   const references = bundles.map((each) => referenceOf(sha256, each));
-  return { kind: 'outline', epoch: header.epoch, view: asView(view), header, headerBytes, hash, references };
+  return {
+    kind: 'outline',
+    epoch: header.epoch,
+    view: asView(view),
+    header,
+    headerBytes,
+    hash,
+    references,
+    bundles: carried,
+  };
 }
 
 /** Returns the prepares of this replica for these blocks of one height. */
@@ -303,8 +316,8 @@ export function calm(self: ReplicaId, at: Millis = asMillis(1)): Explanation {
     window: parameters.window,
     catchUp: null,
     clock: null,
-    pace: { percent: 100, lateMs: 0, lateMsMax: 1_000, allowedMs: 25, roundMs: 10, owedSince: null },
-    stalls: { ms: 0, msMax: 1_000, loop: null, disk: null, loopMs: 0, diskMs: 0 },
+    pace: { lateMs: 0, lateMsMax: 1_000, allowedMs: 25, owedSince: null },
+    stalls: { loop: null, disk: null, loopMs: 0, diskMs: 0 },
     proven: [],
     disks: { low: [], lowMax: 1 },
     peers: members

@@ -29,6 +29,7 @@ export const samples: readonly Message[] = [
     time: asWallTime(1_700_000_000_000),
     voting: true,
     diskLow: false,
+    suspects: true,
   },
   { kind: 'forward', bundles: [...first.bundles, ...second.bundles] },
   { kind: 'forward', bundles: [] },
@@ -41,7 +42,6 @@ export const samples: readonly Message[] = [
     seen: 2 ** 40,
     held: references,
     lacked: [hexOf(fx.hashOf(3))],
-    isFull: true,
   },
   { kind: 'fetch-blocks', from: asHeight(1), to: asHeight(2 ** 53 - 1) },
   {
@@ -75,6 +75,7 @@ export const samples: readonly Message[] = [
   { kind: 'pre-prepare', epoch: first.header.epoch, view: asView(2 ** 33), block: first },
   { kind: 'pre-prepare', epoch: first.header.epoch, view: asView(0), block: fx.block([]) },
   fx.outline(first, 2 ** 33),
+  fx.outline(first, 1, first.bundles.slice(0, 1)),
   { kind: 'prepare', epoch: asEpoch(1), view: asView(2), height: asHeight(3), hash: fx.hashOf(4) },
   { kind: 'commit', epoch: asEpoch(1), view: asView(2), height: asHeight(3), hash: fx.hashOf(4) },
   three[0]!.message,

@@ -1,0 +1,230 @@
+// When a view changes (docs/explain/progress.md). All reasons that depend on time are in this file.
+//
+// A replica first *suspects* the primary. It says so in its status, and goes on voting. A suspicion binds nobody, and ends when its reason
+// ends. A replica that hears f+1 suspicions joins them, because one is honest. It leaves the view when a quorum suspects. Then f+1 honest
+// replicas suspect, so all others join and leave too. So faulty backups can neither end a view, nor lure a replica out of it alone.
+// This is Bracha's amplification, as in Prime (Amir et al., IEEE TDSC 2011, section 4.2.3).
+//
+// A primary is *late* while something has waited for longer than the allowance: the first bundle of this replica's lane
+// (engine/forward.ts), or an undecided block. One account adds up the late time, and subtracts half of the other time. A full account is a
+// suspicion. So no bundle waits longer than the allowance and the account together, and a primary is on time for two thirds of its reign.
+//
+// The allowance follows from the round trips to the other backups, and from this replica's own processor. The primary can at most make it
+// follow a farther backup. The account belongs to the primary and not to the epoch, so a new epoch does not clear it.
+//
+// Example, with T = 0.5 s and near members: the allowance is 0.3 s, and the account holds 7.2 s. A primary leaves out one member's bundle. That
+// member calls it overdue, and the others adopt it. After 0.3 s they are late, after another 7.2 s they suspect, and the view changes.
+
+import type { Millis, ReplicaId } from '../base/types.ts';
+import { neededTripMs, roundTrips } from '../engine/bodies.ts';
+import { busyMs, owedSince } from '../engine/forward.ts';
+import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
+
+/** The least and the largest allowance, in T, and the round trips that it covers: the way of a bundle, a block before it, and a fetch. */
+const ALLOWED = { timeoutsMin: 0.6, timeoutsMax: 4, roundTrips: 3.5 } as const;
+/** The allowance and a full account are this many T together. */
+const PATIENCE_TIMEOUTS = 15;
+/** The timeout doubles at most this many times. */
+const DOUBLINGS_MAX = 4;
+/** After a late bundle, the primary stays late for up to this many T, until the next bundle. */
+const STANDS_TIMEOUTS = 2;
+/** A late bundle and a deposition are remembered for this many T. */
+const MEMORY_TIMEOUTS = 120;
+/** A member that needs the next view to vote again waits this many T, and such view changes are at least this many T apart. */
+const READMISSION = { waitTimeouts: 8, gapTimeouts: 64 } as const;
+
+export class Suspicion {
+  /** [PACE-2] The account of the current primary, in ms, and the time of its last update. */
+  lateMs = 0;
+  keptTo: Millis;
+  /** [PACE-1] The allowance in ms, and since when something waits. Both are as of the last step. */
+  allowedMs = 0;
+  since: number | null = null;
+  /** [PBFT-VC-4] Views that have failed in a row. */
+  failed = 0;
+  /** When each member was last deposed, the latest last. */
+  deposed = new Map<ReplicaId, Millis>();
+  /** [PBFT-VC-8] True while views change for another reason than a fault, so that deposed members are passed over. */
+  isPassing = false;
+  /** [PBFT-VC-6] Since when a member has waited for a later view, and the earliest time of the next view change for such a member. */
+  waitingSince: Millis | null = null;
+  readmitAt = 0;
+
+  constructor(now: Millis) {
+    this.keptTo = now;
+  }
+}
+
+/** [PACE-2] Returns the full account, in ms. It grows with the timeout, so that a network whose rounds take longer than 15 T still decides. */
+export const lateMsMax = (s: PbftState): number => PATIENCE_TIMEOUTS * timeoutOf(s) - s.suspicion.allowedMs;
+
+/** [PBFT-VC-4] Returns how long a silent primary has, in ms. Up to f failed views in a row may be the faulty members', so those double nothing. */
+export const timeoutOf = ({ suspicion, quorums, parameters }: PbftState): number =>
+  parameters.viewTimeoutMs * 2 ** Math.max(0, Math.min(DOUBLINGS_MAX, suspicion.failed - quorums.f));
+
+/** [PACE-1] Returns how long a bundle or block may wait, in ms. */
+function allowanceOf(s: PbftState): number {
+  const { viewTimeoutMs } = s.parameters;
+  const recent = [...s.suspicion.deposed.values()].filter((at) => s.now - at < MEMORY_TIMEOUTS * viewTimeoutMs);
+  const ms =
+    Math.max(ALLOWED.timeoutsMin * viewTimeoutMs, viewTimeoutMs / 4 + ALLOWED.roundTrips * neededTripMs(s)) + busyMs(s);
+  // Of more than f deposed primaries one was honest, so the allowance is too short for this network.
+  return Math.min(ALLOWED.timeoutsMax * viewTimeoutMs, recent.length > s.quorums.f ? Number.POSITIVE_INFINITY : ms);
+}
+
+/** [PACE-2] Accounts for the time since the last step. Runs before the inputs, while the state is still that of the elapsed time. */
+export function keepAccount(s: PbftState): void {
+  const { suspicion, forwarder, now } = s;
+  const { viewTimeoutMs } = s.parameters;
+  const passed = now - suspicion.keptTo;
+  const idleTimeouts =
+    forwarder.lane.size > 0
+      ? Number.POSITIVE_INFINITY
+      : (now - (forwarder.lateAt ?? Number.NEGATIVE_INFINITY)) / viewTimeoutMs;
+  const overMs = Math.max(0, Math.min(passed, now - (suspicion.since ?? now) - suspicion.allowedMs));
+  // Between two bundles the verdict on the last one stands. Otherwise the primary could delay every bundle of a member with few users.
+  const late = idleTimeouts < STANDS_TIMEOUTS ? passed : overMs;
+  const earned = idleTimeouts < MEMORY_TIMEOUTS ? 0 : (passed - late) / 2;
+  suspicion.lateMs = Math.max(0, Math.min(PATIENCE_TIMEOUTS * timeoutOf(s), suspicion.lateMs + late - earned));
+  suspicion.keptTo = now;
+}
+
+/** [STALL-1] Moves every clock that blames the primary on by this replica's own stall. */
+export function forgive(s: PbftState, ms: number): void {
+  const later = (at: number) => Math.min(s.now, at + ms) as Millis; // a time
+  const { view, suspicion, forwarder } = s;
+  s.primaryHeardAt = later(s.primaryHeardAt);
+  s.movedAt = later(s.movedAt);
+  forwarder.servedUntil = later(Math.max(forwarder.servedUntil, suspicion.since ?? 0));
+  suspicion.lateMs = Math.max(0, suspicion.lateMs - ms);
+  if (view.quorumAskedAt !== null) view.quorumAskedAt = later(view.quorumAskedAt);
+}
+
+/** [PACE-1] Returns since when this replica waits for the primary. Null if nothing waits, or if this replica cannot tell. */
+function waitingSince(s: PbftState): number | null {
+  // [PBFT-CU-9] A replica that is far behind cannot know which of its bundles are decided.
+  const isBehind = s.catchUp.active && s.catchUp.believed(s) > s.chainState.height;
+  if (s.view.mode !== 'active' || isBehind || !seesQuorum(s)) {
+    s.forwarder.servedUntil = s.now;
+    s.movedAt = s.now;
+    return null;
+  }
+  const owed = owedSince(s, s.suspicion.allowedMs);
+  if (isWaiting(s)) return Math.min(s.movedAt, owed ?? s.now);
+  return owed;
+}
+
+/** [PBFT-VC-1] Returns this replica's own reason to suspect the primary, or null. */
+function faultOf(s: PbftState): string | null {
+  const { view, suspicion, now } = s;
+  const timeout = timeoutOf(s);
+  if (view.mode === 'changing') {
+    const isOver = now > (view.quorumAskedAt ?? now) + timeout + roundTrips(s).quorumMs;
+    return isOver ? 'the new primary did not open its view in time' : null;
+  }
+  if (isPrimary(s)) return null;
+  if (now - s.primaryHeardAt > timeout) return 'no heartbeat of the primary';
+  if (suspicion.lateMs >= lateMsMax(s)) return 'the primary is too often late';
+  // A proposed block may wait for bodies, through no fault of the primary. It has no reason to propose nothing.
+  const idleSince = Math.max(s.movedAt, suspicion.since ?? now);
+  const isProposed = s.chain.length > 0 || view.outlined.has(s.chainState.height + 1) || view.base !== null;
+  const isIdle = !isProposed && now - idleSince > timeout + suspicion.allowedMs;
+  return isIdle ? 'something waits and nothing is proposed' : null;
+}
+
+/** [PBFT-VC-6] True if a member has waited long enough for the later view in which it can vote again. */
+function isReadmissionDue(s: PbftState): boolean {
+  const { suspicion, now } = s;
+  const waits = [...s.peers.values()].some(({ status }) => status?.voting === false && status.view > s.view.number);
+  suspicion.waitingSince = waits && s.view.mode === 'active' ? (suspicion.waitingSince ?? now) : null;
+  return (
+    now >= suspicion.readmitAt &&
+    now - (suspicion.waitingSince ?? now) > READMISSION.waitTimeouts * s.parameters.viewTimeoutMs
+  );
+}
+
+/** Returns how many peers suspect the primary of this view, or have left the view. */
+export function suspecting(s: PbftState): number {
+  let count = 0;
+  for (const [id, { status, heardAt }] of s.peers) {
+    const says =
+      status?.suspects === true && status.view === s.view.number && s.now - (heardAt ?? 0) <= 2 * timeoutOf(s);
+    if (says || (s.viewChanges.get(id)?.message.view ?? 0) > s.view.number) count += 1;
+  }
+  return count;
+}
+
+/** [PBFT-VC-1] [PBFT-VC-7] Updates this replica's suspicion. */
+export function judgePrimary(s: PbftState): void {
+  const { view, suspicion, quorums, now } = s;
+  if (now >= s.heartbeatAt || suspicion.allowedMs === 0) suspicion.allowedMs = allowanceOf(s);
+  suspicion.since = waitingSince(s);
+  if (s.quarantine !== null) return; // REC-1
+  if (!seesQuorum(s)) return restTimers(s);
+  const primary = primaryOf(s, view.number);
+  const fault = faultOf(s);
+  const isBarred =
+    view.isBarred || (suspicion.isPassing && [...suspicion.deposed.keys()].slice(-quorums.f).includes(primary));
+  const others = suspecting(s);
+  const reason =
+    fault ??
+    (isBarred ? 'its primary was deposed before' : null) ??
+    (isReadmissionDue(s) ? 'a member needs a later view to vote again' : null) ??
+    (others >= quorums.oneHonest ? `${others} replicas suspect the primary` : null);
+  if (reason === null && view.mode === 'active') {
+    suspicion.isPassing = false;
+    suspicion.deposed.delete(primary);
+  }
+  // A suspicion outlasts its reason by the timeout, so that the suspicions of several replicas overlap.
+  if (reason !== null && view.suspected === null) s.heartbeatAt = now;
+  if (reason !== null) view.suspected = { reason, at: now };
+  else if (view.suspected !== null && now - view.suspected.at > timeoutOf(s)) view.suspected = null;
+}
+
+/** [PBFT-VC-4] [PBFT-VC-6] [PBFT-VC-8] Notes that this replica leaves its view, and whether the primary is to blame as far as it knows. */
+export function noteViewEnds(s: PbftState): void {
+  const { suspicion, now } = s;
+  const primary = primaryOf(s, s.view.number);
+  const isSilent = s.view.mode === 'active' && !isPrimary(s) && now - s.primaryHeardAt > timeoutOf(s) / 2;
+  const isBlamed = isSilent || faultOf(s) !== null || suspicion.lateMs > lateMsMax(s) / 4 || s.accused.has(primary);
+  if (isBlamed) {
+    suspicion.failed = Math.min(suspicion.failed + 1, s.quorums.f + DOUBLINGS_MAX);
+    suspicion.deposed.delete(primary);
+    suspicion.deposed.set(primary, now);
+  } else if (suspecting(s) >= s.quorums.oneHonest) {
+    // A faulty member may have told only a few others that it waits. So any view change without a fault counts as one for it.
+    suspicion.readmitAt = now + READMISSION.gapTimeouts * s.parameters.viewTimeoutMs;
+    suspicion.isPassing = true;
+  }
+  Object.assign(suspicion, { lateMs: 0, since: null, waitingSince: null });
+}
+
+/** [PBFT-VC-4] Halves the failed views. Call it when a block is decided, and at each heartbeat while nothing waits. */
+export function noteProgress({ view, suspicion }: PbftState): void {
+  if (view.mode === 'active' && view.suspected === null) suspicion.failed >>= 1;
+}
+
+/** This replica is cut off from a quorum, so no peer is to blame. */
+function restTimers(s: PbftState): void {
+  forgive(s, s.now);
+  const since = s.cutOff !== null && s.now <= s.cutOff.until ? s.cutOff.since : s.now;
+  s.cutOff = { since, until: (s.now + 2 * timeoutOf(s)) as Millis }; // BLK-10; a time
+}
+
+/** [PBFT-VC-8] Takes over what the core of the previous epoch knew of the primaries. Members keep their names across epochs. */
+export function inheritSuspicion(s: PbftState, before: PbftState): void {
+  const idOf = (id: ReplicaId) => s.members.find(({ name }) => name === before.members[id]?.name)?.id;
+  const { lateMs, failed, readmitAt, deposed } = before.suspicion;
+  const isSame = idOf(primaryOf(before, before.view.number)) === primaryOf(s, s.view.number);
+  Object.assign(s.suspicion, { failed, readmitAt, lateMs: isSame ? lateMs : 0 });
+  for (const [member, at] of deposed) {
+    const id = idOf(member);
+    if (id !== undefined) s.suspicion.deposed.set(id, at);
+  }
+  // The first primary has proposed the last block. If this replica has left that primary's view since, the primary gets no second term.
+  const { proposer } = s.chainState.head.header;
+  const hasLeft =
+    before.view.number >= (before.headCertificate?.view ?? 0) && proposer !== primaryOf(before, before.view.number);
+  s.view.isBarred = hasLeft && !isSame && idOf(proposer) !== undefined;
+  s.suspicion.isPassing = s.view.isBarred;
+}

@@ -1,0 +1,148 @@
+// The three bounds of progress (SECURITY.md) against known attacks, and the search that looks for unknown ones.
+// Replay an attack with `synod sim --attack JSON`.
+// Suite: long, background, 100 s.
+
+import t from 'tap';
+import { Dice } from '../../sim/random.ts';
+import { type Attack, type AttackSetting, attackIn, drawAttack, type Lie, vary } from '../../sim/search/attack.ts';
+import { AttackSearch, BOUNDS } from '../../sim/search/search.ts';
+import { type AttackOutcome, tryAttack } from '../../sim/search/trial.ts';
+import { holdRate } from '../../sim/trials/slowed.ts';
+import { Cluster } from '../../sim/world/cluster.ts';
+import { standInKey } from '../../sim/world/signatures.ts';
+import { WEAKENINGS } from '../support/planted/weakenings.ts';
+import { synod } from '../support/program.ts';
+
+t.setTimeout(0);
+
+/** By default four near members have uplinks of 5 Mbit/s and a light load, and the first primary is faulty. */
+const attackOf = (setting: Partial<AttackSetting>, ...lies: readonly (Partial<Lie> & Pick<Lie, 'how'>)[]): Attack => ({
+  setting: {
+    n: 4,
+    layout: 'near',
+    mbit: 5,
+    faultyMbit: 100,
+    loadPercent: 1,
+    users: 'spread',
+    firstFaulty: 0,
+    ...setting,
+  },
+  lies: lies.map((lie) => ({
+    ...({ subject: 'bodies', by: 'all', role: 'any', victims: 'all' } as const),
+    ...{ firstVictim: 0, rotateMs: 0, spellMs: 0, ms: 200, bytes: 100 },
+    ...lie,
+  })),
+});
+
+const brokenBy = ({ harm }: AttackOutcome) => BOUNDS.filter((bound) => harm[bound] > 1);
+
+const KNOWN: Record<string, Attack> = {
+  'the first member orders only its own bundles, and ends each epoch': attackOf(
+    {},
+    { how: 'ignore' },
+    { how: 'pad', ms: 60 },
+    { how: 'change-address' },
+  ),
+  'a primary starves the backups in turn, and pads its blocks': attackOf(
+    {},
+    { how: 'withhold', subject: 'proposals', victims: 'one', rotateMs: 700 },
+    { how: 'pad', bytes: 64_000 },
+    { how: 'hear-late', ms: 3_000 },
+  ),
+  'a backup says that it lacks every body': attackOf(
+    { firstFaulty: 1, loadPercent: 150 },
+    { how: 'claim-lack' },
+    { how: 'withhold', subject: 'votes' },
+    { how: 'claim-suspicion' },
+  ),
+  'a backup withholds its bodies from one peer, and its votes from all': attackOf(
+    { firstFaulty: 1 },
+    { how: 'smuggle', victims: 'f', firstVictim: 1, bytes: 250_000 },
+    { how: 'withhold', subject: 'votes' },
+  ),
+  'two of seven on far links delay every bundle while they lead': attackOf(
+    { n: 7, layout: 'far' },
+    { how: 'hear-late', ms: 3_000, role: 'primary' },
+  ),
+};
+
+for (const [name, attack] of Object.entries(KNOWN))
+  t.test(`PACE-2, BODY-8, PBFT-VC-8: the bounds hold if ${name}`, async (t) => {
+    const outcome = tryAttack(attack);
+    t.same(brokenBy(outcome), [], JSON.stringify(outcome));
+  });
+
+// The networks of the seeds 7900107 and 7900064 of release 0.2.0, whose primaries were never replaced.
+for (const { n, ms, writeMsMax } of [
+  { n: 4, ms: 345, writeMsMax: 12 },
+  { n: 5, ms: 323, writeMsMax: 2 },
+])
+  t.test(
+    `PACE-2: a primary of ${n} members that holds bundles back for ${ms} ms keeps the second bound, or goes`,
+    async (t) => {
+      const cluster = new Cluster({ n, parameters: { checkpointInterval: 64, window: 16, blockBundlesMax: 1 } });
+      cluster.faults = { delayMs: [1, 20], loss: 0, repeat: 0, writeMs: [1, writeMsMax], inOrder: true };
+      cluster.run(1_000);
+      const users = { members: cluster.live(), key: standInKey('users'), dice: new Dice(n) };
+      t.doesNotThrow(() => holdRate(cluster, { how: 'constant', ms }, users));
+    },
+  );
+
+/** For each weakening, an attack of one lie. The search finds such attacks within minutes, which is too long for a test. */
+const FOUND: Record<keyof typeof WEAKENINGS, Attack> = {
+  'PACE-1: the allowance is always the largest': attackOf({}, { how: 'hear-late', ms: 700 }),
+  'PACE-2: the account never fills': attackOf({}, { how: 'hear-late', ms: 700 }),
+  'REQ-6: nobody adopts an overdue bundle': attackOf({}, { how: 'ignore', victims: 'one' }),
+  'PBFT-VC-6: readmissions follow each other without a gap': attackOf({ firstFaulty: 3 }, { how: 'claim-quarantine' }),
+  'PBFT-VC-7: f suspicions are joined': attackOf({ firstFaulty: 3 }, { how: 'claim-suspicion' }),
+};
+
+for (const [name, Replica] of Object.entries(WEAKENINGS))
+  t.test(`an attack breaks a bound only with this weakening: ${name}`, async (t) => {
+    const attack = FOUND[name as keyof typeof WEAKENINGS]; // a key of the object
+    t.notSame(brokenBy(tryAttack(attack, { Replica })), []);
+    t.same(brokenBy(tryAttack(attack)), []);
+  });
+
+t.test('the search climbs: it varies the attacks that have hurt most', async (t) => {
+  // A made-up harm needs four kinds of lies together, which fewer than one drawn attack in 1,000 has.
+  const needed = ['pad', 'fetch', 'ask-view', 'claim-lack'];
+  const search = new AttackSearch(1);
+  const rest = { waitMs: 0, rateShare: 1, medianMs: 0, medianMsMax: null, depositions: 0, primaries: [0] };
+  while (search.trials < 1_000) {
+    const attack = search.next();
+    const wait = needed.filter((how) => attack.lies.some((lie) => lie.how === how)).length;
+    search.add({ attack, harm: { wait, slowed: wait, deposed: wait }, ...rest });
+  }
+  t.equal(search.worst('wait')?.harm.wait, needed.length);
+});
+
+t.test('every drawn or varied attack is a valid script, and a wrong script names its field', async (t) => {
+  const dice = new Dice(1);
+  let attack = drawAttack(dice);
+  const invalid: unknown[] = [];
+  for (let i = 0; i < 1_000; i++) {
+    attack = vary(dice, attack, drawAttack(dice));
+    if (typeof attackIn(JSON.parse(JSON.stringify(attack))) === 'string' || attack.lies.length === 0)
+      invalid.push(attack);
+  }
+  t.same(invalid, []);
+  t.match(attackIn(null), /^lies: /);
+  t.match(attackIn(attackOf({ n: 3 }, { how: 'pad' })), /^n: a whole number from 4 to 10/);
+  t.match(attackIn({ ...attack, lies: [{ how: 'bribe' }] }), /^how: one of withhold/);
+});
+
+t.test('synod sim --search prints the worst attacks, and --attack replays them', async (t) => {
+  const search = await synod(['sim', '--search', '1', '--seed', '15', '--jobs', '1']);
+  t.equal(search.code, 0, search.stdout);
+  const scripts = [...search.stdout.matchAll(/^held .*\n +synod sim --attack '(.*)'$/gm)].map(([, script]) => script!); // one group
+  t.equal(scripts.length, BOUNDS.length);
+  const replay = await synod(['sim', '--attack', scripts[0]!, '--json']); // as tested
+  t.match({ ...replay, outcome: JSON.parse(replay.stdout) }, { code: 0, outcome: { attack: JSON.parse(scripts[0]!) } }); // as above
+  for (const script of ['{"lies":[]}', '{', 'no-such-file'])
+    t.match(
+      await synod(['sim', '--attack', script]),
+      { code: 2, stdout: '', stderr: /--attack: .*\[usage\]/s },
+      script,
+    );
+});
