@@ -286,7 +286,7 @@ t.test('a network with an application', async (t) => {
       return get(name, 'statements/checkpoint');
     }),
   );
-  const checkpoint = JSON.stringify({ ...statements[0], value: null, proof: null, statements });
+  const checkpoint = JSON.stringify({ ...statements[0], path: '', data: '', value: null, proof: null, statements });
   t.match(verifyState(checkpoint, genesis), { epoch: 1, height: 16 }, 'APP-6: members sign at checkpoints');
 
   // Without an application and with a short retention, an observer skips to a checkpoint.
