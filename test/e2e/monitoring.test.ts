@@ -172,13 +172,14 @@ t.test('[OPS-1] a backup is started beside its original, and then the quorum is 
     scrapeUntil(duplicate, duplicate),
     net.nodes.get('copy')!.ended.then(({ stderr }) => Promise.reject(new Error(stderr))),
   ]);
-  const { stdout } = await net.synod(
-    'why',
-    '--timeout',
-    '60s',
-    ...names.flatMap((name) => ['--replica', net.api(name)]),
-  );
-  t.match(stdout, /two processes use the key of node-4, at 127.0.0.1.*\[duplicate-process\]/);
+  // A node makes its verdict from the reports of its last poll, which may be older than the metrics.
+  const replicas = names.flatMap((name) => ['--replica', net.api(name)]);
+  let verdict = '';
+  await net.eventually('a verdict with the duplicate', async () => {
+    verdict = (await net.synod('why', '--timeout', '60s', ...replicas)).stdout;
+    return verdict.includes('[duplicate-process]');
+  });
+  t.match(verdict, /two processes use the key of node-4, at 127.0.0.1/);
   await kill('copy');
   await kill('node-4');
   await postTransaction(net.api('node-1'), Uint8Array.of(1), 30_000);
