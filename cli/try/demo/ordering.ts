@@ -4,6 +4,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BundleReceipt, Client } from '../../../client/index.ts';
 import type { Bytes } from '../../../crypto/bytes.ts';
+import { deferred } from '../../../daemon/deferred.ts';
 import { hasLeader } from '../../../protocol/base/modes.ts';
 import { within } from '../../shared/clients.ts';
 import { Complaint } from '../../shared/errors.ts';
@@ -62,14 +63,24 @@ export class DemoProgress {
   sent = 0;
   committed = 0;
   readonly receipts: Committed[] = [];
+  /** The last bundle waits for this. A slow network would otherwise get all bundles before the kill, and show nothing after it. */
+  readonly killed = deferred<void>();
 }
 
 export async function submitAll(client: Client, { bundles, paceMs }: DemoPlan, progress: DemoProgress): Promise<void> {
   const startedAt = performance.now();
   const answers: Promise<void>[] = [];
+  const notOrdered = () =>
+    new Complaint({
+      code: 'not-ordered',
+      sentence: `${progress.sent - progress.committed} transactions have no receipt ${receiptMsMax / 1000} s after the last was sent`,
+    });
+  const inTime = (awaited: Promise<unknown>) => within(receiptMsMax, awaited, notOrdered);
   for (const [index, bundle] of bundles.entries()) {
     const wait = startedAt + index * paceMs - performance.now();
     if (wait > 0) await sleep(wait);
+    // The kill needs half of the transactions.
+    if (index === bundles.length - 1 && progress.sent >= bundle.length) await inTime(progress.killed.promise);
     if (!client.writable) await client.drained();
     const sentAt = performance.now();
     progress.sent += bundle.length;
@@ -81,15 +92,7 @@ export async function submitAll(client: Client, { bundles, paceMs }: DemoPlan, p
     answer.catch(() => undefined);
     answers.push(answer);
   }
-  await within(
-    receiptMsMax,
-    Promise.all(answers),
-    () =>
-      new Complaint({
-        code: 'not-ordered',
-        sentence: `${progress.sent - progress.committed} transactions have no receipt ${receiptMsMax / 1000} s after the last was sent`,
-      }),
-  );
+  await inTime(Promise.all(answers));
 }
 
 /** Kills the primary once half of the transactions are committed, and starts it again later. */
@@ -111,6 +114,7 @@ export async function crashPrimary(
   const heightThen = watch.of(replica)?.height ?? 0;
   const killedAt = performance.now();
   await cluster.kill(replica);
+  progress.killed.resolve();
   teller.say(
     `${red(bold(`SIGKILL ${replica}`))} (pid ${pid})${hasLeader(genesis.initial) ? `, the primary of view ${oldView}` : ''}, with ${committedThen} transactions committed`,
   );
@@ -125,7 +129,8 @@ export async function crashPrimary(
   const primary = String(event?.entry.primary ?? '?');
   const viewChange = event === undefined ? null : { view: event.view ?? 0, primary, at: event.at };
 
-  await stage.until(() => progress.committed >= total * restartShare);
+  const hasGoneOn = () => progress.committed === total || progress.receipts.some(({ sentAt }) => sentAt > killedAt);
+  await stage.until(() => progress.committed >= total * restartShare && hasGoneOn());
   const behind = watch.height(replica) - heightThen;
   const restartedAt = performance.now();
   cluster.start(replica);
