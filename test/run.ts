@@ -169,7 +169,9 @@ function checks(): Job[] {
 
 function testJob({ name, background, noBuild }: TestFile, node: string, runsTypeScript: boolean, bundle: string): Job {
   const built = ['--enable-source-maps', projectPath(`dist/test/${name}.test.js`)];
-  const args = noBuild && runsTypeScript ? [projectPath(`test/${name}.test.ts`)] : built;
+  // A file that only computes makes much short-lived garbage, and a large young generation collects it more cheaply.
+  const heap = background ? ['--min-semi-space-size=64', '--max-semi-space-size=64'] : [];
+  const args = [...heap, ...(noBuild && runsTypeScript ? [projectPath(`test/${name}.test.ts`)] : built)];
   const job = { name, file: name, background: background && settings.rest, command: [node, ...args], tap: true };
   return noBuild ? job : { ...job, bundle };
 }

@@ -69,7 +69,7 @@ function attack(name: string, title: string, { lies = {}, faulty = [], config, b
     });
     const random = randomFrom(1);
     const submitters = (['bundles', 'stream', 'bundles'] as const).map(
-      (habit, index) => new Submitter(stage.network, { name: `c${index}`, habit, random, paceMs: 12 }),
+      (habit, index) => new Submitter(stage.network, { name: `c${index}`, habit, random, paceMs: 60 }),
     );
     const play: Play = {
       t,

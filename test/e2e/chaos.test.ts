@@ -17,7 +17,7 @@ import { type Habit, type Pace, Submitter } from '../support/chaos/load.ts';
 import { Schedule } from '../support/chaos/schedule.ts';
 import { type Settling, settle } from '../support/chaos/settle.ts';
 import { ChaosStage, type StageOptions } from '../support/chaos/stage.ts';
-import { program } from '../support/program.ts';
+import { FEW_BLOCKS, program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
 const seeds = process.env.CHAOS_SEED === undefined ? [1] : [Number(process.env.CHAOS_SEED)];
@@ -100,9 +100,9 @@ const patient = 'node-3';
 tap.test('damaged files, a long absence, a full disk', { skip: part !== undefined && part !== 'damage' }, async (t) => {
   // Few clients that wait for their answers, so that there are many small blocks.
   const habits: Habit[] = ['bundles', 'stream'];
-  const pace = { paceMs: 5, outstandingMax: 1 };
+  const pace = { paceMs: 40, outstandingMax: 1 };
   // The minimum, so that a replica soon falls behind the oldest block that the others keep.
-  const options = { habits, pace, config: { retainBlocks: 1024 } };
+  const options = { habits, pace, config: { retainBlocks: FEW_BLOCKS } };
   await play(t, { ...options, random: randomFrom(2) }, async (play) => {
     const { stage } = play;
     const files = filesOf(stage);

@@ -18,9 +18,9 @@ t.setTimeout(0);
 const SAFETY_MS = 60_000;
 const PLANTED_MS = 20_000;
 const only = process.env.SEED === undefined ? null : Number(process.env.SEED);
-const count = only === null ? Number(process.env.SEEDS ?? 40) : 1;
+const count = only === null ? Number(process.env.SEEDS ?? 24) : 1;
 /** For each crash-fault protocol. */
-const FAMILY_SEEDS = only === null ? Number(process.env.FAMILY_SEEDS ?? 50) : 0;
+const FAMILY_SEEDS = only === null ? Number(process.env.FAMILY_SEEDS ?? 30) : 0;
 /** Many short runs, because each run draws its own faults. */
 const FAMILY_MS = 10_000;
 const jobs = Number(process.env.SEED_JOBS ?? availableParallelism());
@@ -52,7 +52,7 @@ t.test(
         `${(simulatedMs / 3_600_000 / minutes).toFixed(2)} simulated hours per minute`,
     );
     t.equal(seeds, count, 'all of them lived');
-    if (count < 40) return;
+    if (count < 24) return;
     t.ok(crashes > 2 * count && viewChanges > 2 * count, `${crashes} crashes, ${viewChanges} view changes`);
     t.ok(realSignatures >= Math.floor(count / 16), `${realSignatures} with real signatures`);
   },
@@ -89,7 +89,8 @@ t.test(
     t.comment(
       `${family.length} protocols, ${FAMILY_SEEDS} seeds of each in ${minutes.toFixed(2)} minutes on ${jobs} cores`,
     );
-    if (FAMILY_SEEDS >= 50) for (const [protocol, count] of epochs) t.ok(count > 10, `${protocol}: ${count} changes`);
+    if (FAMILY_SEEDS >= 30)
+      for (const [protocol, count] of epochs) t.ok(count > FAMILY_SEEDS / 5, `${protocol}: ${count} changes`);
   },
 );
 

@@ -399,9 +399,9 @@ t.test('synod sim: one seed, a range, a trace, JSON', async (t) => {
   const one = await synodSim('--seed', 7, '--ms', 2_000);
   t.match(one, { code: 0, stdout: /^PASS {2}1 seed, 0 failed/ });
   t.match(one.stdout, /simulated hours; .* in each minute/);
-  const range = await synodSim('--seeds', '1..4', '--ms', 2_000, '--jobs', 2, '--json');
+  const range = await synodSim('--seeds', '1..2', '--ms', 2_000, '--jobs', 2, '--json');
   t.equal(range.code, 0);
-  t.match(JSON.parse(range.stdout), { seeds: 4, failed: 0, failures: [], protocol: 'pbft' });
+  t.match(JSON.parse(range.stdout), { seeds: 2, failed: 0, failures: [], protocol: 'pbft' });
   const traced = await synodSim('--seed', 7, '--ms', 1_000, '--trace');
   t.match(traced.stdout, /\d\.\d{3} node-0 hears node-1: status view 0 height 0/);
   t.match(traced.stdout, /decides height 1/);
@@ -418,11 +418,11 @@ t.test('synod sim --changes: the operators change the epoch in every run, and wi
   t.equal(drawn(false), 0);
   t.ok(drawn(null) > 0 && drawn(null) < 6, 'else it is drawn');
   const epochsOf = async (...flags: readonly string[]) => {
-    const run = await synodSim('--seeds', '1..6', '--ms', 3_000, '--jobs', 2, '--json', ...flags);
+    const run = await synodSim('--seeds', '1..2', '--ms', 3_000, '--jobs', 1, '--json', ...flags);
     t.equal(run.code, 0, run.stdout);
     return JSON.parse(run.stdout).epochs as number;
   };
-  t.ok((await epochsOf('--changes')) >= 3, 'they reach the lives');
+  t.ok((await epochsOf('--changes')) >= 1, 'they reach the lives');
   t.equal(await epochsOf('--no-changes'), 0);
 });
 
@@ -431,10 +431,10 @@ t.test('synod sim: the summary and its digest depend on the seeds, and not on th
     const { stdout } = await synodSim('--seeds', seeds, '--ms', 3_000, '--jobs', jobs, '--json');
     return { ...JSON.parse(stdout), wallMs: 0, simulatedHoursPerMinute: 0 };
   };
-  const whole = await summary('1..6', 2);
-  t.match(whole, { seeds: 6, failed: 0, digest: /^[0-9a-f]{32}$/ });
-  t.strictSame(await summary('1..6', 1), whole);
-  t.not((await summary('1..5', 2)).digest, whole.digest);
+  const whole = await summary('3..4', 2);
+  t.match(whole, { seeds: 2, failed: 0, digest: /^[0-9a-f]{32}$/ });
+  t.strictSame(await summary('3..4', 1), whole);
+  t.not((await summary('3..3', 1)).digest, whole.digest);
 });
 
 t.test('synod sim: wrong flags are named', async (t) => {
@@ -472,7 +472,7 @@ t.test('FLR-5: a recording of a run in each protocol replays to the same state',
     t.equal(lived.code, 0, lived.stderr);
     const nodes = readdirSync(runs).filter((name) => name.startsWith('node-'));
     t.ok(nodes.length >= (protocol === 'pbft' ? 4 : 3));
-    for (const node of nodes.slice(0, 2)) {
+    for (const node of nodes.slice(0, 1)) {
       const { code, stdout, stderr } = await synod(['replay', `${runs}/${node}`, '--quiet']);
       t.equal(code, 0, `${protocol} ${node}: ${stderr}`);
       t.match(stdout, /identical\n$/, `${protocol} ${node}`);

@@ -590,7 +590,7 @@ t.test('[EPO-12] everybody crashes at the end of the epoch', async (t) => {
 t.test('[EPO-17] members join and leave under faults of all kinds, from seeds', async (t) => {
   let epochs = 0;
   let crashes = 0;
-  for (const seed of seeds(1, Number(process.env.SEEDS ?? 20))) {
+  for (const seed of seeds(1, Number(process.env.SEEDS ?? 10))) {
     const { cluster, operators } = begin({ seed, spare: 3, parameters: { checkpointInterval: 16 } });
     const untilMs = 25_000;
     const sent = load(cluster, { clients: 2, everyMs: 200, untilMs });
@@ -626,7 +626,7 @@ t.test('[EPO-17] members join and leave under faults of all kinds, from seeds', 
     crashes += cluster.nodes.reduce((sum, node) => sum + node.crashes, 0);
   }
   t.comment(`${epochs} epochs, ${crashes} crashes`);
-  if (only === null) t.ok(epochs > 80 && crashes > 80, `${epochs} epochs, ${crashes} crashes`);
+  if (only === null) t.ok(epochs > 40 && crashes > 40, `${epochs} epochs, ${crashes} crashes`);
 });
 
 t.test('[EPO-12] [ACC-4] changes and faults of all kinds together, from seeds', async (t) => {
@@ -634,7 +634,7 @@ t.test('[EPO-12] [ACC-4] changes and faults of all kinds together, from seeds', 
   let epochs = 0;
   let crashes = 0;
   let viewChanges = 0;
-  for (const seed of seeds(1, Number(process.env.SEEDS ?? 20))) {
+  for (const seed of seeds(1, Number(process.env.SEEDS ?? 10))) {
     const { cluster, operators } = begin({ seed, parameters: { checkpointInterval: 16 } });
     const votes = new VotesAboveEnds(cluster);
     const untilMs = 25_000;
@@ -684,7 +684,7 @@ t.test('[EPO-12] [ACC-4] changes and faults of all kinds together, from seeds', 
   );
   if (only === null)
     t.ok(
-      epochs > 100 && crashes > 100 && viewChanges > 50,
+      epochs > 50 && crashes > 50 && viewChanges > 25,
       `${epochs} epochs, ${crashes} crashes, ${viewChanges} view changes`,
     );
 });

@@ -93,10 +93,12 @@ export class ChaosStage {
       { directory, name: 'chaos', protocol, parameters, issuers: options.issuers },
       replicas,
     );
+    // This process would refuse a `retainBlocks` that only the replicas' program accepts.
+    const network = findNetwork({ network: directory });
     for (const file of configs)
       writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), ...config }));
     const { quorum } = (isByzantine(protocol) ? byzantineQuorums : crashQuorums)(replicas);
-    return new ChaosStage(directory, findNetwork({ network: directory }), quorum, options);
+    return new ChaosStage(directory, network, quorum, options);
   }
 
   #line(name: string, entry: LogEntry | null): void {

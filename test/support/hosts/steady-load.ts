@@ -4,8 +4,8 @@ import type { Client, Receipt } from '../../../client/index.ts';
 
 /** The prefix that separates these transactions from those of other clients. */
 const WORD = 'transaction ';
-const loopsMax = 8;
-const pauseMsMin = 30;
+const loopsMax = 4;
+const pauseMsMin = 60;
 const pauseMsMax = 400;
 
 export class SteadyLoad {
