@@ -173,10 +173,16 @@ t.test(
   'ACC-3, EVD-5: more than f lie and the chain forks: no honest key is ever the culprit, f + 1 liars are',
   async (t) => {
     const only = process.env.SEED === undefined ? null : [Number(process.env.SEED)];
-    const seeds = only ?? Array.from({ length: Number(process.env.SEEDS ?? 24) }, (_, i) => i + 1);
+    // About one life in nine forks, and every change of the protocol changes which. So the test goes on until it has seen enough forks.
+    const livesMin = Number(process.env.SEEDS ?? 24);
+    const forksMin = 3;
+    const seeds = only ?? Array.from({ length: 8 * livesMin }, (_, i) => i + 1);
+    let lives = 0;
     let forked = 0;
     let guilty = 0;
     for (const seed of seeds) {
+      if (lives >= livesMin && forked >= forksMin) break;
+      lives += 1;
       const outcome = forkedLife(seed);
       const { n, liars, forks, named, accused, contradictions, verdict } = outcome;
       const words = `seed ${seed}: ${JSON.stringify(outcome)}`;
@@ -192,8 +198,8 @@ t.test(
       t.ok(named.length > byzantineQuorums(n).f, `${words}: f + 1 are named`);
     }
     if (only !== null) return;
-    t.comment(`${forked} of ${seeds.length} lives forked; in ${guilty} of these f + 1 liars are named`);
-    t.ok(forked >= seeds.length / 16, `${forked} forks`);
+    t.comment(`${forked} of ${lives} lives forked; in ${guilty} of these f + 1 liars are named`);
+    t.ok(forked >= forksMin, `${forked} forks`);
     t.equal(guilty, forked, 'the honest ones together can name f + 1 of them in each');
   },
 );
