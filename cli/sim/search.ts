@@ -26,6 +26,9 @@ function sentenceOn(bound: ProgressBound, outcome: AttackOutcome): string {
   return `${harm[bound] > 1 ? 'BROKEN' : 'held  '}  ${sentence}`;
 }
 
+const lineOn = (bound: ProgressBound, outcome: AttackOutcome): string =>
+  `${sentenceOn(bound, outcome)}\n        ${replayOf(outcome.attack)}`;
+
 /** Searches for `seconds`, and prints the worst attack on each bound. Returns the exit code. */
 export async function runSearch(seconds: number, { seed, jobs, json }: SimOptions): Promise<number> {
   const usedSeed = seed ?? Math.floor(Math.random() * 2 ** 32);
@@ -41,7 +44,11 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
     jobs: jobs ?? availableParallelism(),
     nameOf: replayOf,
     done: (answer) => {
-      search.add(answer as AttackOutcome); // the worker answers an attack with its outcome
+      const outcome = answer as AttackOutcome; // the worker answers an attack with its outcome
+      // A long search may be interrupted, so it does not keep a broken bound to itself.
+      for (const bound of BOUNDS)
+        if (outcome.harm[bound] > Math.max(1, search.worst(bound)?.harm[bound] ?? 0)) note(lineOn(bound, outcome));
+      search.add(outcome);
       if (performance.now() - shownAt < PROGRESS_MS) return;
       shownAt = performance.now();
       const harms = BOUNDS.map((bound) => `${bound} ${search.worst(bound)?.harm[bound].toFixed(2)}`);
@@ -51,7 +58,7 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
     },
   });
   const worst = BOUNDS.map((bound) => ({ bound, ...search.worst(bound)! })); // at least one attack was tried
-  const lines = worst.map((outcome) => `${sentenceOn(outcome.bound, outcome)}\n        ${replayOf(outcome.attack)}`);
+  const lines = worst.map((outcome) => lineOn(outcome.bound, outcome));
   const report = { seed: usedSeed, attacks: search.trials, worst };
   await writeLine(json ? JSON.stringify(report) : [`${search.trials} attacks. The worst:`, ...lines].join('\n'));
   return worst.some(({ bound, harm }) => harm[bound] > 1) ? EXIT.failure : EXIT.ok;
