@@ -76,12 +76,11 @@ function usualIn(setting: AttackSetting): Served {
   return usual;
 }
 
-/** True if a faulty backup can seem far, while the primary can make its vote seem necessary. SECURITY.md has a longer limit for that. */
+/** True if a faulty backup can seem far, while a far or slow primary makes its vote seem necessary. SECURITY.md has a longer limit for that. */
 function imitatesDistance({ setting, lies }: Attack): boolean {
   const has = (...kinds: string[]) => lies.some(({ how, subject }) => kinds.includes(`${how} ${subject}`));
-  return (
-    setting.n >= 7 && has('delay acknowledgements', 'hear-late bodies') && has('delay proposals', 'withhold proposals')
-  );
+  const isSlow = setting.layout === 'one-far' || has('delay proposals', 'withhold proposals');
+  return setting.n >= 7 && has('delay acknowledgements', 'hear-late bodies') && isSlow;
 }
 
 export interface TrialOptions {
@@ -111,8 +110,10 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
     cluster.after(T, look);
   };
 
-  const outcomeOf = ({ rate, medianMs }: Served): AttackOutcome => {
+  /** Runs the cluster for this time, and returns the harm so far. */
+  const measure = (ms: number): AttackOutcome => {
     const timeoutsMin = faulty.includes(primaries.at(-1)!) && imitatesDistance(attack) ? SLOWED.imitatedTimeouts : 1; // never empty
+    const { rate, medianMs } = load.measure(ms);
     const medianMsMax = isSaturated ? null : Math.max(timeoutsMin * T, SLOWED.medianFactorMax * usual.medianMs);
     const rateShare = rate / (isSaturated ? usual.rate : BUNDLES_PER_SECOND);
     const isDeposition = (primary: number, i: number) =>
@@ -132,7 +133,7 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
 
   new Liars(cluster, faulty, lies);
   look();
-  const early = outcomeOf(load.measure(GLANCE_MS));
+  const early = measure(GLANCE_MS);
   const isHarmless =
     early.harm.wait < 0.15 && early.harm.slowed < 0.65 && early.harm.deposed < 0.1 && primaries.length === 1;
   if (isHasty && isHarmless) return early;
@@ -142,5 +143,5 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
     if (!cluster.until(() => primaries.length > count, led === 0 ? waitMsBehind(1) - GLANCE_MS : waitMsBehind(0)))
       break;
   }
-  return outcomeOf(load.measure(SLOWED.timeouts * T));
+  return measure(SLOWED.timeouts * T);
 }
