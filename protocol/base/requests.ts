@@ -62,14 +62,14 @@ export class Requests {
     window.delivered(key, now);
   }
 
-  /** [LINK-21] Returns the peers whose oldest answer had `timeoutMs`, and the time for its bytes. All their requests become overdue. */
-  expire(now: Millis, timeoutMs: number): ReplicaId[] {
+  /** [LINK-21] Returns the peers whose oldest answer had `timeoutMs`, and the time for its bytes, or for `bytesMin`. All their requests become overdue. */
+  expire(now: Millis, timeoutMs: number, bytesMin = 0): ReplicaId[] {
     const overdue: ReplicaId[] = [];
     for (const [peer, { window, movedAt }] of this.#sources) {
       const [oldest] = window.flights.values();
       if (oldest === undefined) continue;
       const waitedMs = now - Math.max(oldest.sentAt, movedAt);
-      if (waitedMs < timeoutMs + SHARED_FACTOR * transferMs(oldest.bytes)) continue;
+      if (waitedMs < timeoutMs + SHARED_FACTOR * transferMs(Math.max(oldest.bytes, bytesMin))) continue;
       this.#sources.set(peer, { window: new SendWindow(), movedAt, late: this.owed(peer) });
       overdue.push(peer);
     }

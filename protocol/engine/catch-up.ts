@@ -134,6 +134,8 @@ export class CatchUp {
   #chunkRequests = new Requests();
   /** The mean size of the blocks in the last answer. Null if this catch-up has had none. */
   #blockBytes: number | null = null;
+  /** [LINK-21] The largest block that this catch-up has fetched. Any request may meet such a block. */
+  #largestBytes = 0;
   /** The head of this replica and of the chain, after a transfer in this catch-up. */
   #installed: { readonly height: Height; readonly believed: Height } | null = null;
   /** [PBFT-CU-6] The requests for pruned blocks that no answers have made up for. */
@@ -198,7 +200,8 @@ export class CatchUp {
   /** [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step. `awaitsBodies`: the next block lacks only bodies. */
   tick(host: CatchUpHost, awaitsBodies = false): void {
     this.#askForWants(host);
-    for (const peer of this.#blockRequests.expire(host.now, host.parameters.viewTimeoutMs)) this.#passOver(host, peer);
+    for (const peer of this.#blockRequests.expire(host.now, host.parameters.viewTimeoutMs, this.#largestBytes))
+      this.#passOver(host, peer);
     if (this.#ranges.size > 0) this.#decideRanges(host);
     if (host.chainState.ended !== null) return;
     if (this.#transfer !== null) return this.#askForChunks(host, this.#transfer);
@@ -245,6 +248,7 @@ export class CatchUp {
     // The sizes of blocks and the state of the links may differ at the next catch-up.
     if (this.#blockBytes !== null && this.#blockRequests.keys().length === 0) {
       this.#blockBytes = null;
+      this.#largestBytes = 0;
       this.#blockRequests = new Requests();
     }
     this.#learnStable(host);
@@ -375,8 +379,9 @@ export class CatchUp {
       this.#passOver(host, peer);
     } else {
       this.#blockBytes = Math.ceil(payload.length / blocks.length);
-      // An overdue answer has no range, and is taken only if it can be used at once.
-      if (this.#ranges.has(from) || from <= host.chainState.height + 1)
+      this.#largestBytes = Math.max(this.#largestBytes, ...blocks.map(({ block }) => block.header.payloadBytes));
+      // An overdue answer has no range. It is kept all the same, because a second request may be just as slow.
+      if (this.#ranges.has(from) || from <= host.chainState.height + 1 || this.#ranges.size < 2 * RANGES_MAX)
         this.#ranges.set(from, {
           to: asHeight(from + certified),
           answer: { peer, blocks: blocks.slice(0, certified + 1) },
@@ -575,6 +580,7 @@ export class CatchUp {
       blockRequests: this.#blockRequests.dump(),
       chunkRequests: this.#chunkRequests.dump(),
       blockBytes: this.#blockBytes,
+      largestBytes: this.#largestBytes,
       installed: this.#installed,
       shortfallAt: this.#shortfallAt,
       shortfall: this.#shortfall,
@@ -597,6 +603,7 @@ export class CatchUp {
     this.#blockRequests.load(fields.blockRequests);
     this.#chunkRequests.load(fields.chunkRequests);
     this.#blockBytes = fields.blockBytes;
+    this.#largestBytes = fields.largestBytes;
     this.#installed = fields.installed;
     this.#shortfallAt = fields.shortfallAt;
     this.#shortfall = fields.shortfall;

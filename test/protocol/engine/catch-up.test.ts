@@ -118,12 +118,14 @@ t.test('PBFT-CU-2: catch-up by blocks past peers that lie or withhold', async (t
   const { cluster, client } = begin({ realSignatures: true, parameters, n: 7 });
   cluster.crash(6);
   for (let i = 0; i < 40; i++) t.ok(orders(cluster, client, { ids: [0, 1, 2, 3, 4, 5] }));
+  const liars: number[] = [];
   cluster.tamper = (from, _, message) => {
     if (message.kind !== 'blocks') return message;
-    // One strips the certificates, one withholds.
-    if (from === 4) return null;
-    if (from === 5) return { ...message, blocks: message.blocks.map(({ block }) => ({ block, certificate: null })) };
-    return message;
+    // The first one that answers strips the certificates, and the second withholds.
+    if (!liars.includes(from) && liars.length < 2) liars.push(from);
+    if (from === liars[1]) return null;
+    if (from !== liars[0]) return message;
+    return { ...message, blocks: message.blocks.map(({ block }) => ({ block, certificate: null })) };
   };
   cluster.boot(6);
   t.ok(cluster.until(() => cluster.height(6) === cluster.height(0), 3 * T));
