@@ -21,6 +21,13 @@ interface InFlight {
   readonly sentAt: Millis;
   /** The bytes in flight after these were sent. */
   readonly load: number;
+  /** The bytes that were acknowledged before these were sent, and when the uplink began on the next ones. */
+  readonly before: Delivered;
+}
+
+interface Delivered {
+  readonly bytes: number;
+  readonly at: number;
 }
 
 /** All bytes are bytes on the uplink: a body that goes to three peers counts three times. */
@@ -37,6 +44,9 @@ export class SendWindow {
   slackMs = 0;
   /** The last round trips less the base and the slack, in ms. */
   delays: readonly number[] = [];
+  /** All acknowledged bytes, and the last delivery rates in bytes per ms, as BBR samples them (Cardwell et al., ACM Queue 2016). */
+  total: Delivered = { bytes: 0, at: 0 };
+  rates: readonly number[] = [];
 
   /** The bytes that may be sent now. Negative after a message that was larger than the window. */
   get room(): number {
@@ -58,10 +68,16 @@ export class SendWindow {
     return this.bytesMax / ((this.baseMs ?? 0) + QUEUE_MS);
   }
 
+  /** The rate that the uplink has shown. A message that is larger than the window looks like a queue, so the window alone would show too little. */
+  get shownBytesPerMs(): number {
+    return Math.max(this.bytesPerMs, ...this.rates);
+  }
+
   /** Notes a message. `key` must differ from the keys in flight. */
   sent(key: number, bytes: number, now: Millis): void {
+    if (this.bytes === 0) this.total = { ...this.total, at: now };
     this.bytes += bytes;
-    this.flights.set(key, { bytes, sentAt: now, load: this.bytes });
+    this.flights.set(key, { bytes, sentAt: now, load: this.bytes, before: this.total });
   }
 
   /**
@@ -72,6 +88,9 @@ export class SendWindow {
     const flight = this.forget(key);
     if (flight === undefined) return;
     const ms = now - flight.sentAt;
+    this.total = { bytes: this.total.bytes + flight.bytes, at: now };
+    const rate = (this.total.bytes - flight.before.bytes) / Math.max(QUEUE_MS, now - flight.before.at);
+    if (flight.bytes > BYTES_MIN) this.rates = [...this.rates, rate].slice(-SAMPLES);
     this.baseMs = Math.min(ms, this.baseMs ?? ms);
     if (this.isPathLonger) this.baseMs += (ms - this.baseMs) / 4;
     if (queuedMs !== undefined) this.baseMs = Math.max(0, ms - queuedMs);

@@ -63,11 +63,13 @@ export interface BodyExchange {
   answered: number;
   /** [BODY-7] How often the peer has not sent the bodies of a block that it has voted for. */
   failures: number;
-  /** [REQ-6] The bundles that the peer calls overdue, and when it has paid for those that this replica took over. */
-  readonly overdue: Set<Hex>;
+  /** [REQ-6] The bundles that the peer calls overdue, each with its time, and when the peer has paid for those that this replica took over. */
+  readonly overdue: Map<Hex, Millis>;
   adoptAt: number;
   /** [BODY-8] Until then, this replica proposes none of the peer's bodies that some member may lack. */
   pausedUntil: number;
+  /** [BODY-9] The factor on the rate of those bodies, and when it last changed. */
+  boost: { readonly factor: number; readonly at: number };
 }
 
 export class Bodies {
@@ -80,10 +82,10 @@ export class Bodies {
   number = 0;
   /** By offer in the send window: the acknowledgements that are still missing. */
   awaited = new Map<number, number>();
-  /** [BODY-9] The factor on the rate of the bodies that some member may lack, and when it last changed. */
-  boost = { factor: 1, at: 0 };
   /** [PACE-1] The usual time from accepting a block to its commit certificate. */
   votingMs = 0;
+  /** [LINK-1] The end of the last pause for a lagging connection, and the earliest start of the next. */
+  pause = { until: 0, nextAt: 0 };
   sweptAt = asMillis(0);
 }
 
@@ -114,9 +116,10 @@ export function exchangeWith({ bodies }: SharedState, peer: ReplicaId): BodyExch
     answerAt: 0,
     answered: 0,
     failures: 0,
-    overdue: new Set(),
+    overdue: new Map(),
     adoptAt: 0,
     pausedUntil: 0,
+    boost: { factor: 1, at: 0 },
   };
   bodies.exchanges.set(peer, exchange);
   return exchange;
@@ -140,6 +143,11 @@ export function resetExchange(s: SharedState, peer: ReplicaId): void {
   exchange.held.clear();
   exchange.asked.clear();
   Object.assign(exchange, { delays: [], baseMs: Number.POSITIVE_INFINITY });
+}
+
+/** [LINK-3] A route can grow longer while its connection stays open. The shortest round trip would then make the new one look like a queue. */
+export function forgetShortestTrips({ bodies }: SharedState): void {
+  for (const exchange of bodies.exchanges.values()) exchange.baseMs = Math.min(...exchange.delays);
 }
 
 /**
@@ -287,9 +295,7 @@ export function onOffer(s: SharedState, offer: Offer, sender: ReplicaId, primary
       for (const peer of s.peers.keys()) to.add(peer);
       body.announcedAt = s.now;
     }
-    // [REQ-6] The other holders get the time to say so.
-    if (exchange.overdue.size === 0) exchange.adoptAt = Math.max(exchange.adoptAt, s.now + neededTripMs(s) + 1);
-    trim(exchange.overdue.add(reference));
+    if (!exchange.overdue.has(reference)) trim(exchange.overdue.set(reference, s.now));
   }
   to.delete(s.self);
   sayHolding(s, [...to], {
@@ -450,7 +456,7 @@ export function offer(
 }
 
 /** Returns this replica's uplink in bytes per ms: what the send window has shown, and at least what the bounds of progress assume. */
-export const uplinkRate = ({ uplink }: SharedState): number => Math.max(THINNEST_BYTES_PER_MS, uplink.bytesPerMs);
+export const uplinkRate = ({ uplink }: SharedState): number => Math.max(THINNEST_BYTES_PER_MS, uplink.shownBytesPerMs);
 
 /** [BODY-4] Returns the price of an answer, in ms. The answers to f peers get a third of the uplink together. */
 const priceOf = (s: SharedState, bytes: number): number => (3 * s.quorums.f * bytes) / uplinkRate(s);
@@ -463,6 +469,24 @@ const awaitsAnswer = ({ unacknowledged, answered }: BodyExchange): boolean =>
 /** [BODY-4] True while the chain may be waiting for an answer that this replica has sent lately. New bundles would only delay it. */
 export const isRepairing = (s: SharedState): boolean =>
   isStalled(s) && [...s.bodies.exchanges.values()].some((each) => each.answerAt > s.now && awaitsAnswer(each));
+
+/**
+ * [LINK-1] True while new bundles wait for a lagging connection. A full uplink gives all connections equal shares, so one that has had to
+ * carry more would never catch up. A peer can pretend to lag, so the uplink idles for a sixth of the time at most.
+ */
+export function pausesForLag(s: SharedState): boolean {
+  const { bodies, now } = s;
+  const { viewTimeoutMs } = s.parameters;
+  if (now >= bodies.pause.until && now < bodies.pause.nextAt) return false;
+  const queuedMs = queueMs(s);
+  const lags = ({ delays, baseMs, unacknowledged }: BodyExchange) =>
+    (delays.at(-1) ?? 0) - baseMs > queuedMs + viewTimeoutMs / 2 &&
+    unacknowledged.some(({ bundles }) => bundles.length > 0);
+  if (!livePeers(s).some((peer) => lags(exchangeWith(s, peer)))) return false;
+  if (now >= bodies.pause.nextAt)
+    bodies.pause = { until: now + queuedMs + viewTimeoutMs, nextAt: now + queuedMs + 6 * viewTimeoutMs };
+  return true;
+}
 
 /** [BODY-4] Sends the bodies that peers have asked for, as soon as each peer has acknowledged the last ones, and paid for them. */
 export function answerRequests(s: SharedState): void {

@@ -348,12 +348,14 @@ export class ChainState {
   /**
    * [REQ-2] Returns a function that tries bundles for a block on top of `chain`, one after another. The function returns the rule that a
    * bundle would break, or takes the bundle and returns null. The caller keeps the block within its limits of size.
+   * If `isOneBlock` is false, the bundles may fill several blocks, and so open any number of sessions.
    */
-  draft(chain: readonly Extension[]): (bundle: SignedBundle) => BlockProblem | null {
+  draft(chain: readonly Extension[], { isOneBlock = true } = {}): (bundle: SignedBundle) => BlockProblem | null {
     const height = asHeight(this.height + chain.length + 1);
     const running = new Execution();
     return (bundle) => {
       if (this.controlProblem(bundle, height) !== null) return 'block-control';
+      if (!isOneBlock) running.openings = 0;
       return this.#execute(chain, bundle, height, running);
     };
   }

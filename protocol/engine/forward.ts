@@ -11,7 +11,8 @@
 // The bundles that have left and are undecided are this member's *lane*. The primary keeps the same lane, and takes from it in order. So
 // one clock is enough: that of the first bundle that could be ordered. Only the member itself knows that it has sent the bundle to
 // everybody, so only the member times it. A member that is left out cannot depose the primary alone. It calls its bundles overdue, and the
-// others *adopt* them: each sends them to the members that lack them, and then times them in its own lane.
+// others *adopt* them: each sends them to the members that lack them, and then times them in its own lane. For a while, such a member
+// then calls its new bundles overdue at once. So being left out costs its users one round trip, and not a second allowance.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { isByzantine } from '../base/modes.ts';
@@ -35,6 +36,7 @@ import {
   livePeers,
   neededTripMs,
   offer,
+  pausesForLag,
   referenceOf,
   releaseDecided,
   sweepBodies,
@@ -45,19 +47,25 @@ import { isSelfAuthorised } from './grants.ts';
 import { costOf } from './pool-limits.ts';
 import type { SharedState } from './state.ts';
 
-/** An offer costs about a kilobyte for each peer in headers and acknowledgements. So a smaller batch waits briefly for more. */
-const WORTHWHILE_BYTES = 8 << 10;
+/** An offer costs about this much for each peer, in headers and acknowledgements. So a small batch waits briefly for more. */
+const OFFER_BYTES = 1 << 10;
+const WORTHWHILE_BYTES = 8 * OFFER_BYTES;
 /** After a forward was late, or the window was full, all bundles are offered for this many T. */
 const OFFERING_TIMEOUTS = 16;
+/** A lane holds what the primary owes it in this many T. An adopted bundle waits behind all of that. */
+const LANE_TIMEOUTS = 10;
 /** The most references that are offered again in one heartbeat. */
 const REPEATED_MAX = 32;
 /** However small a bundle is, it counts as at least this share of a block. Its signature costs more than its bytes. */
 const BLOCK_SHARE_MIN = 1 / 128;
 
+/** The flight of an adopted bundle. No offer has this number, so the bundle's clock waits for no acknowledgement. */
+const ADOPTED = 0;
+
 /** A bundle in this member's lane. */
 interface SentBundle {
   readonly bundle: SignedBundle;
-  /** The key in the send window. */
+  /** The key in the send window, or ADOPTED. */
   readonly flight: number;
   readonly isOffered: boolean;
   readonly sentAt: Millis;
@@ -95,6 +103,8 @@ export class Forwarder {
   /** [PACE-2] When the last bundle was decided, if that was late. */
   lateAt: Millis | null = null;
   offersUntil = 0;
+  /** [REQ-6] Until then, this member calls each bundle overdue as soon as it leaves. */
+  overdueUntil = 0;
   /** When a bundle last had to wait for room, when the last offer left, and when the lane is checked next. */
   blockedAt: Millis | null = null;
   offeredAt = asMillis(0);
@@ -121,8 +131,10 @@ export function handOn(s: SharedState, primary: ReplicaId | null, allowedMs: num
   if (primary === null) return;
   for (const bundle of isNew ? s.pool.waiting() : fresh) enqueue(s, bundle);
   if (s.now >= forwarder.checkAt) checkLane(s, allowedMs);
-  if (mayAdopt) for (const peer of s.peers.keys()) adoptFrom(s, peer);
-  if (forwarder.lane.size === 0 || !isRepairing(s)) sendWaiting(s, primary);
+  const isSaturated = forwarder.waitingBytes * (s.members.length - 1) > uplinkRate(s) * s.parameters.viewTimeoutMs;
+  if (isSaturated && isBlocked(s) && pausesForLag(s)) forwarder.blockedAt = s.now;
+  else if (forwarder.lane.size === 0 || !isRepairing(s)) sendWaiting(s, primary, allowedMs);
+  if (mayAdopt) for (const peer of s.peers.keys()) adoptFrom(s, peer, allowedMs);
 }
 
 const audienceOf = (s: SharedState): ReplicaId[] =>
@@ -141,6 +153,7 @@ function sendAgain(s: SharedState, primary: ReplicaId | null): void {
     waitingBytes: 0,
     urgent: [],
     lateAt: null,
+    overdueUntil: 0,
   });
   for (const part of inParts(offered)) sendOffer(s, part, []);
 }
@@ -152,10 +165,14 @@ function inParts(sent: readonly SentBundle[]): SignedBundle[][] {
   );
 }
 
-/** [PBFT-HB-2] Tells a peer that has just connected which bodies it should have. */
+/**
+ * [PBFT-HB-2] Tells a peer that has just connected which bodies it should have. [LINK-3] Under PBFT the offer leaves even if it is empty. Its
+ * answer shows the bare round trip, which a link that is full from the start would never show.
+ */
 export function offerLaneTo(s: SharedState, peer: ReplicaId): void {
-  const offered = [...s.forwarder.lane.values()].filter(({ isOffered }) => isOffered);
-  if (audienceOf(s).includes(peer)) for (const part of inParts(offered)) offer(s, part, { to: [peer] });
+  const parts = inParts([...s.forwarder.lane.values()].filter(({ isOffered }) => isOffered));
+  if (parts.length === 0 && isByzantine(s.chainState.document.protocol)) parts.push([]);
+  if (audienceOf(s).includes(peer)) for (const part of parts) offer(s, part, { to: [peer] });
 }
 
 // ---- from the pool into the lane ------------------------------------------------------------------------------------
@@ -191,16 +208,27 @@ function take(forwarder: Forwarder, bundle: SignedBundle): void {
   if (rest.length > 0) forwarder.clients.set(client, rest);
 }
 
+/** [REQ-5] True if the lane may grow. The lanes of all members together hold about four windows, and each is owed within LANE_TIMEOUTS. */
+function isLaneShort(s: SharedState, allowedMs: number): boolean {
+  const { viewTimeoutMs, window } = s.parameters;
+  const owedBlocks = (LANE_TIMEOUTS * viewTimeoutMs) / blockMsOf(s, allowedMs);
+  return s.forwarder.blocks < Math.max(2, Math.min(owedBlocks, window * Math.min(1, 4 / s.members.length)));
+}
+
+function hasOwn({ lane }: Forwarder): boolean {
+  for (const { flight, isStuck } of lane.values()) if (flight !== ADOPTED && !isStuck) return true;
+  return false;
+}
+
 /** [LINK-2] Sends waiting bundles, as far as the lane and the send window have room. */
-function sendWaiting(s: SharedState, primary: ReplicaId): void {
+function sendWaiting(s: SharedState, primary: ReplicaId, allowedMs: number): void {
   const { forwarder, uplink, pool, parameters } = s;
   const copies = isByzantine(s.chainState.document.protocol) ? s.members.length - 1 : 1;
-  // [REQ-5] The lanes of all members together hold about four windows, so that the primary can serve a whole lane in bounded time.
-  const blocksMax = Math.max(2, parameters.window * Math.min(1, 4 / s.members.length));
+  // Adopted bundles must not keep out all of this member's own.
   const hasRoom = () =>
     forwarder.urgent.length > 0
       ? isWithinShare(s, forwarder.used, 3 / 4)
-      : forwarder.blocks < blocksMax && isWithinShare(s, forwarder.used, 1 / 2);
+      : (isLaneShort(s, allowedMs) || !hasOwn(forwarder)) && isWithinShare(s, forwarder.used, 1 / 2);
   for (let first = peek(forwarder); first !== undefined && hasRoom(); first = peek(forwarder)) {
     const { length } = first.payload;
     const isForward = s.now >= forwarder.offersUntil && length <= uplink.room && length * copies <= uplink.bytesMax;
@@ -224,7 +252,7 @@ function sendWaiting(s: SharedState, primary: ReplicaId): void {
     }
     if (batch.bundles.length === 0) continue;
     if (isForward) sendForward(s, batch.bundles, primary);
-    else sendOffer(s, batch.bundles, audienceOf(s));
+    else sendOffer(s, batch.bundles, audienceOf(s), s.now < forwarder.overdueUntil && !isBlocked(s));
   }
 }
 
@@ -247,9 +275,14 @@ function sendForward(s: SharedState, bundles: readonly SignedBundle[], primary: 
 }
 
 /** Offers the bundles to all, and puts them at the end of the lane. Only the peers in `withBodies` get the bodies. */
-function sendOffer(s: SharedState, bundles: readonly SignedBundle[], withBodies: readonly ReplicaId[]): void {
+function sendOffer(
+  s: SharedState,
+  bundles: readonly SignedBundle[],
+  withBodies: readonly ReplicaId[],
+  isOverdue = false,
+): void {
   const to = audienceOf(s);
-  const flight = offer(s, bundles, { to, withBodies });
+  const flight = offer(s, bundles, { to, withBodies, isOverdue });
   s.bodies.awaited.set(flight, Math.max(1, Math.min(to.length, s.quorums.quorum - 1)));
   // The acknowledgement of a reference shows nothing about the uplink.
   s.uplink.sent(flight, withBodies.length < to.length ? 0 : bytesOf(bundles) * to.length, s.now);
@@ -316,15 +349,20 @@ function blockShareOf({ parameters }: SharedState, { payload, transactions, sequ
 }
 
 /**
- * [REQ-5] Returns when this bundle's turn has come. An honest primary gives each member a block in n, and decides a window in less than half
- * of the allowance. The lane is owed a quarter of that rate, and never more than half a block in each allowance. A primary also limits the
- * bodies that a backup may lack (BODY-9). Of those the lane is owed two thirds of what its own uplink can offer.
+ * [REQ-5] Returns the time in which a lane is owed one block. An honest primary gives each member a block in n, and decides a window in less
+ * than half of the allowance. The lane is owed a quarter of that rate, and never more than half a block in each allowance.
  */
-function turnOf(s: SharedState, { bundle, at, isQueued, isLacked }: SentBundle, allowedMs: number): number {
-  const blockMs = allowedMs * Math.max(2, (2 * s.members.length) / s.parameters.window);
-  const offerMs = isLacked ? (bundle.payload.length * (s.members.length - 1)) / uplinkRate(s) : 0;
-  const gapMs = Math.max(1.5 * offerMs, isQueued ? Math.min(allowedMs * 2, blockMs * blockShareOf(s, bundle)) : 0);
-  return Math.max(at, s.forwarder.servedUntil + gapMs);
+const blockMsOf = ({ members, parameters }: SharedState, allowedMs: number): number =>
+  allowedMs * Math.max(2, (2 * members.length) / parameters.window);
+
+/** [REQ-5] A primary limits the bodies that a backup may lack (BODY-9). Of those the lane is owed two thirds of what its own uplink can offer. */
+const lackedMsOf = (s: SharedState, { bundle, isLacked }: SentBundle): number =>
+  isLacked ? (1.5 * bundle.payload.length * (s.members.length - 1)) / uplinkRate(s) : 0;
+
+/** [REQ-5] Returns when this bundle's turn has come. */
+function turnOf(s: SharedState, sent: SentBundle, allowedMs: number): number {
+  const shareMs = Math.min(allowedMs * 2, blockMsOf(s, allowedMs) * blockShareOf(s, sent.bundle));
+  return Math.max(sent.at, s.forwarder.servedUntil + Math.max(lackedMsOf(s, sent), sent.isQueued ? shareMs : 0));
 }
 
 /** [REQ-2] Returns the first bundle of the lane that the primary owes: it has arrived, could be ordered, and is not known to be decided. */
@@ -356,7 +394,8 @@ export function noteDecided(s: SharedState, bundles: readonly SignedBundle[], al
     if (sent === firstOwed(s)) {
       const turn = turnOf(s, sent, allowedMs);
       forwarder.servedUntil = Math.min(s.now, turn);
-      forwarder.lateAt = s.now > turn + allowedMs ? s.now : null;
+      // The younger bundles of a late block do not make up for the oldest.
+      if (forwarder.lateAt !== s.now) forwarder.lateAt = s.now > turn + allowedMs ? s.now : null;
     }
     forget(s, reference);
   }
@@ -372,31 +411,36 @@ function checkLane(s: SharedState, allowedMs: number): void {
   for (const { height, at } of [forwarder.others, others])
     if (height <= chainState.height) Object.assign(forwarder, { knownUntil: at, others });
   const now = forwarder.knownUntil;
+  // Faulty members can keep it behind. It then leaves the timing to the adopters, and an old bundle no longer holds up new ones.
+  const isOld = (at: number) => s.now - at > LANE_TIMEOUTS * viewTimeoutMs;
+  const isPbft = isByzantine(chainState.document.protocol);
+  const isBehind = isPbft && isOld(now);
+  if (isBehind) Object.assign(forwarder, { offersUntil: s.now + viewTimeoutMs, overdueUntil: s.now + viewTimeoutMs });
   for (let next = peek(forwarder); next !== undefined && !pool.has(next.digest); next = peek(forwarder))
     take(forwarder, next);
   if (forwarder.lane.size === 0) return;
-  const tryNext = chainState.draft([]);
+  const tryNext = chainState.draft([], { isOneBlock: false });
   const backups = livePeers(s).flatMap((peer) => (peer === forwarder.to ? [] : exchangeWith(s, peer)));
   forwarder.blocks = 0;
   for (const [reference, sent] of forwarder.lane) {
     sent.isLacked = sent.isOffered && backups.some((backup) => !holds(s, backup, reference));
     sent.isStuck = !pool.has(sent.bundle.digest) || pool.holdsBack(sent.bundle) || tryNext(sent.bundle) !== null;
     if (sent.isStuck || s.bodies.awaited.has(sent.flight)) sent.at = Math.max(sent.at, s.now);
-    if (!sent.isStuck) forwarder.blocks += blockShareOf(s, sent.bundle);
+    if (!sent.isStuck && !(isBehind && isOld(sent.sentAt)))
+      forwarder.blocks += Math.max(blockShareOf(s, sent.bundle), lackedMsOf(s, sent) / blockMsOf(s, allowedMs));
     if (sent.height !== null && sent.height <= chainState.height) sent.height = null;
     if (!pool.has(sent.bundle.digest)) forget(s, reference);
   }
-  const isPbft = isByzantine(chainState.document.protocol);
   const proposedMs = isPbft ? viewTimeoutMs / 8 + 2 * neededTripMs(s) + busyMs(s) : viewTimeoutMs / 2;
   const lane = [...forwarder.lane.values()];
   const late = lane.filter(
     ({ isOffered, height, at }) => isPbft && !isOffered && height === null && now - at > proposedMs,
   );
   const unproposed = firstOwed(s, true);
-  const isOverdue =
-    now > (owedSince(s, allowedMs) ?? now) + allowedMs ||
-    (unproposed !== undefined && now > turnOf(s, unproposed, allowedMs) + proposedMs);
+  const isTooLate = now > (owedSince(s, allowedMs) ?? now) + allowedMs;
+  const isOverdue = isTooLate || (unproposed !== undefined && now > turnOf(s, unproposed, allowedMs) + proposedMs);
   if (isPbft && (isOverdue || late.length > 0)) keepOffering(s);
+  if (isPbft && isTooLate) forwarder.overdueUntil = forwarder.offersUntil;
   for (const { bundle } of late) forget(s, referenceOf(s.sha256, bundle));
   forwarder.urgent.push(...late.map(({ bundle }) => bundle));
   // [BODY-2] A reference also repairs a lost offer, and keeps the body in the peers' stores.
@@ -415,19 +459,25 @@ function checkLane(s: SharedState, allowedMs: number): void {
  * primary, which therefore cannot propose them before the others have them. All adoptions together get a third of the uplink,
  * or an eighth while this member's own users need it.
  */
-function adoptFrom(s: SharedState, peer: ReplicaId): void {
+function adoptFrom(s: SharedState, peer: ReplicaId, allowedMs: number): void {
   const exchange = exchangeWith(s, peer);
   if (exchange.overdue.size === 0 || s.now < exchange.adoptAt || !isWithinShare(s, s.forwarder.used, 3 / 4)) return;
   // More adoptions do not help while the earlier ones are undecided.
   const bytesMax = ((QUEUE_MS + neededTripMs(s)) * uplinkRate(s)) / s.quorums.f;
-  if (s.pool.usedBy(peer).cost > 2 * bytesMax) return;
-  const batch = new BundleBatch(s.parameters, bytesMax);
+  const { cost } = s.pool.usedBy(peer);
+  // [REQ-5] A full lane or uplink takes one bundle of each peer. That is enough to depose a primary that leaves the peer out.
+  const isShort = isLaneShort(s, allowedMs) && !isBlocked(s);
+  if (cost > (isShort ? 2 * bytesMax : 0)) return;
+  const batch = new BundleBatch(s.parameters, bytesMax, isShort ? REPEATED_MAX : 1);
   const lacking = new Set<ReplicaId>();
-  for (const reference of exchange.overdue) {
+  for (const [reference, at] of exchange.overdue) {
     const body = s.bodies.kept.get(reference);
     const others = livePeers(s).filter((id) => !holds(s, exchangeWith(s, id), reference));
     const isWaiting = body !== undefined && s.bodies.lanes.get(peer)?.has(reference) === true;
-    if (isWaiting && (livePeers(s).length - others.length < s.quorums.quorum - 1 || !batch.fits(body.bundle))) break;
+    // The other backups get the time to say that they hold the body.
+    const isHeard = others.every((id) => id === s.forwarder.to) || s.now > at + neededTripMs(s);
+    const isHeld = isHeard && livePeers(s).length - others.length >= s.quorums.quorum - 1;
+    if (isWaiting && !(isHeld && batch.fits(body.bundle))) break;
     exchange.overdue.delete(reference);
     if (!isWaiting || s.pool.admit(body.bundle, s, peer, true) !== 'pooled') continue;
     batch.add(body.bundle);
@@ -437,19 +487,12 @@ function adoptFrom(s: SharedState, peer: ReplicaId): void {
   const withBodies = connectedPeers(s).filter((id) => lacking.has(id) || (lacking.size > 0 && id === s.forwarder.to));
   const bytes = bytesOf(batch.bundles) * withBodies.length;
   const sources = 1 + [...s.bodies.exchanges.values()].filter(({ adoptAt }) => adoptAt > s.now).length;
-  exchange.adoptAt =
-    s.now +
-    Math.max(
-      s.parameters.heartbeatMs / 2,
-      ((s.now < s.forwarder.offersUntil ? 8 : 3) * sources * bytes) / uplinkRate(s),
-    );
+  exchange.adoptAt = s.now + ((isBlocked(s) ? 8 : 3) * sources * (bytes + OFFER_BYTES * s.peers.size)) / uplinkRate(s);
+  // The members that get references acknowledge while the bodies still travel. So the clock starts when the bodies must have left.
+  const at = s.now + s.uplink.bytes / uplinkRate(s) + transferMs(bytes);
   sendOffer(s, batch.bundles, withBodies);
-  // The members that got references acknowledge at once, while the bodies still travel.
   for (const bundle of batch.bundles)
-    Object.assign(s.forwarder.lane.get(referenceOf(s.sha256, bundle))!, {
-      at: s.now + transferMs(bytes),
-      repeatedAt: s.now,
-    }); // just sent
+    Object.assign(s.forwarder.lane.get(referenceOf(s.sha256, bundle))!, { at, flight: ADOPTED, repeatedAt: s.now }); // just sent
 }
 
 /** Returns when `handOn` next has something to do without an input. Infinity if the next heartbeat is early enough. */

@@ -96,7 +96,7 @@ function choose(s: PbftState): Choice {
     const isSmall = bytes <= OUTLINE_BODY_BYTES_MAX && choice.carried.length < OUTLINE_BODIES_MAX;
     return isSmall || (!isOffered && choice.carried.length === batch.bundles.length);
   };
-  let mayRisk: ((risk: Risk) => boolean) | undefined;
+  let mayRisk: ReturnType<typeof riskLimit> | undefined;
   /** Adds the bundle if it is ready and valid. Returns false if the rest of its lane must wait for another block. */
   function take(sender: ReplicaId, reference: Hex, isOffered: boolean): boolean {
     const { bundle } = bodies.kept.get(reference)!; // a reference leaves the lanes with its body
@@ -106,10 +106,12 @@ function choose(s: PbftState): Choice {
     if (!isCarried && !isHeld) return true;
     const isRisk = !isCarried && held < holders.length;
     const isWhole = carriedBytes > OUTLINE_BODY_BYTES_MAX || choice.carried.length > OUTLINE_BODIES_MAX;
-    const { sender: risked, bytes } = choice.risk ?? { sender, bytes: 0 };
+    const { length } = bundle.payload;
+    const none = { sender, bytes: 0, largest: 0 };
+    const risk = choice.risk ?? none;
     if (isRisk) mayRisk ??= riskLimit(s);
-    choice.hasRival ||= isRisk && risked !== sender && mayRisk?.({ sender, bytes: 0 }) === true;
-    if (isRisk && (risked !== sender || !mayRisk?.({ sender, bytes }))) return false;
+    choice.hasRival ||= isRisk && risk.sender !== sender && mayRisk?.(none, length) === true;
+    if (isRisk && (risk.sender !== sender || !mayRisk?.(risk, length))) return false;
     if (!batch.fits(bundle) || (!isCarried && isWhole)) return false;
     const problem = s.pool.holdsBack(bundle) ? 'disk-low' : tryNext(bundle);
     if (problem === 'block-control') leaveLanes(s, reference); // its check is expensive, and an honest sender offers it again
@@ -118,9 +120,9 @@ function choose(s: PbftState): Choice {
     if (problem !== null) return true;
     batch.add(bundle);
     choice.first ??= sender;
-    if (isCarried) carriedBytes += bundle.payload.length;
+    if (isCarried) carriedBytes += length;
     if (isCarried) choice.carried.push(bundle);
-    if (isRisk) choice.risk = { sender, bytes: bytes + bundle.payload.length };
+    if (isRisk) choice.risk = { sender, bytes: risk.bytes + length, largest: Math.max(risk.largest, length) };
     const successor = early.size === 0 ? undefined : early.get(`${sessionKey(bundle)}:${bundle.sequence + 1}`);
     if (successor !== undefined) take(...successor);
     return true;

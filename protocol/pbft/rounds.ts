@@ -15,46 +15,58 @@ const FULL_TIMEOUTS = 20;
 /** [PACE-3] A small block is proposed only while fewer blocks are undecided. Near members save votes by waiting; far ones would lose a round. */
 export const eagerDepth = ({ view }: PbftState): number => (view.nearRounds >= NEAR.rounds ? 1 : 2);
 
-/** The bundles of a block that some live member may lack: the member that sent them, and their bytes. */
+/** The bundles of a block that some live member may lack: the member that sent them, their bytes, and the bytes of the largest. */
 export interface Risk {
   readonly sender: ReplicaId;
   readonly bytes: number;
+  readonly largest: number;
 }
 
-/** [BODY-9] Returns the rate of all such bundles together, in bytes per ms. Each member gets its part, as if it had this replica's uplink. */
-const riskRate = (s: PbftState): number => (wasFull(s) ? uplinkRate(s) : THINNEST_BYTES_PER_MS * s.bodies.boost.factor);
+/** [BODY-9] Returns the rate for all copies of this sender's bundles at risk, in bytes per ms: what it has earned, up to this replica's uplink. */
+const riskRate = (s: PbftState, sender: ReplicaId): number =>
+  Math.min(
+    THINNEST_BYTES_PER_MS * exchangeWith(s, sender).boost.factor,
+    wasFull(s) ? uplinkRate(s) : Number.POSITIVE_INFINITY,
+  );
 const wasFull = ({ now, forwarder, parameters }: PbftState): boolean =>
   now - (forwarder.blockedAt ?? Number.NEGATIVE_INFINITY) < FULL_TIMEOUTS * parameters.viewTimeoutMs;
-const riskMs = (s: PbftState, bytes: number): number => (bytes * (s.members.length - 1)) / riskRate(s);
+const riskMs = (s: PbftState, { sender, bytes }: Risk): number =>
+  (bytes * (s.members.length - 1)) / riskRate(s, sender);
 
 /**
- * [BODY-9] Returns a function that tells whether a block with this risk so far may take one more such bundle.
+ * [BODY-9] Returns a function that tells whether a block with this risk so far may take one more such bundle, of `size` bytes.
  * The sender may have withheld them, and the others must then send them. So the rate of each sender is limited, and so is one stall.
  */
-export function riskLimit(s: PbftState): (risk: Risk) => boolean {
-  const atRisk = [...s.view.risks.values()].reduce((sum, { bytes }) => sum + bytes, 0);
+export function riskLimit(s: PbftState): (risk: Risk, size: number) => boolean {
+  const risks = [...s.view.risks.values()];
+  const atRisk = risks.reduce((sum, { bytes }) => sum + bytes, 0);
   const roundMs = s.parameters.viewTimeoutMs / 4 + 2 * neededTripMs(s);
   const [oldest] = s.view.risks.keys();
   const isSlow = oldest !== undefined && s.now - (s.view.phases.get(oldest)?.acceptedAt ?? s.now) > roundMs;
-  const room = isSlow ? 0 : riskRate(s) * roundMs - atRisk;
-  return ({ sender, bytes }) => bytes < room && (sender === s.self || paidUntil(s, sender) + riskMs(s, bytes) <= s.now);
+  // Only the first of several slow blocks shows whose fault it is (BODY-8), so large bundles go one at a time.
+  const isLarge = (sender: ReplicaId, size: number) =>
+    s.quorums.f * size > riskRate(s, sender) * s.parameters.viewTimeoutMs;
+  const hasLarge = risks.some(({ sender, largest }) => isLarge(sender, largest));
+  return (risk, size) =>
+    !isSlow &&
+    !(isLarge(risk.sender, size) && (hasLarge || isLarge(risk.sender, risk.largest))) &&
+    atRisk + risk.bytes < riskRate(s, risk.sender) * roundMs &&
+    (risk.sender === s.self || paidUntil(s, risk.sender) + riskMs(s, risk) <= s.now);
 }
 
 /** A sender can save up for one allowance, so that a burst of its users does not wait. */
 const paidUntil = (s: PbftState, sender: ReplicaId): number =>
   Math.max(s.now - s.suspicion.allowedMs, exchangeWith(s, sender).pausedUntil);
 
-/** [BODY-9] Notes a proposal. An idle uplink may be much faster than it has shown, so a rate that is used doubles every 2 T until the uplink is full. */
+/** [BODY-9] Notes a proposal. A rate that its sender uses up doubles every 2 T. */
 export function noteRisk(s: PbftState, height: Height, risk: Risk): void {
-  const { bodies, now } = s;
-  const { viewTimeoutMs } = s.parameters;
+  const { now } = s;
+  const exchange = exchangeWith(s, risk.sender);
+  const isUsedUp = exchange.pausedUntil > now - s.suspicion.allowedMs;
   s.view.risks.set(height, { ...risk, isAsked: false });
-  if (risk.sender === s.self) return;
-  const until = paidUntil(s, risk.sender) + riskMs(s, risk.bytes);
-  exchangeWith(s, risk.sender).pausedUntil = until;
-  if (wasFull(s)) bodies.boost = { factor: 1, at: now };
-  else if (now - bodies.boost.at > 2 * viewTimeoutMs && until > now)
-    bodies.boost = { factor: 2 * bodies.boost.factor, at: now };
+  exchange.pausedUntil = paidUntil(s, risk.sender) + riskMs(s, risk);
+  if (isUsedUp && exchange.pausedUntil > now && now - exchange.boost.at > 2 * s.parameters.viewTimeoutMs)
+    exchange.boost = { factor: (2 * riskRate(s, risk.sender)) / THINNEST_BYTES_PER_MS, at: now };
 }
 
 /** [BODY-8] Notes that a backup lacks these bodies. Only a block with such a body can be slow because of its sender. */
@@ -88,6 +100,7 @@ export function noteRound(s: PbftState, height: Height): void {
   const lostMs = now - Math.max(acceptedAt + usualMs + busyMs(s), s.decidedAt);
   const fetchMs = s.parameters.viewTimeoutMs / 4 + farthestMs + 2 * s.quorums.f * transferMs(risk.bytes);
   const exchange = exchangeWith(s, risk.sender);
-  exchange.pausedUntil =
-    Math.max(lostMs > 0 ? now : 0, exchange.pausedUntil) + 6 * s.quorums.f * Math.max(0, Math.min(lostMs, fetchMs));
+  if (lostMs <= 0) return;
+  exchange.pausedUntil = Math.max(now, exchange.pausedUntil) + 6 * s.quorums.f * Math.min(lostMs, fetchMs);
+  if (lostMs > s.suspicion.allowedMs) exchange.boost = { factor: 1, at: exchange.pausedUntil };
 }

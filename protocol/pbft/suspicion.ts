@@ -16,7 +16,7 @@
 // member calls it overdue, and the others adopt it. After 0.3 s they are late, after another 7.2 s they suspect, and the view changes.
 
 import type { Millis, ReplicaId } from '../base/types.ts';
-import { neededTripMs, roundTrips } from '../engine/bodies.ts';
+import { forgetShortestTrips, neededTripMs, roundTrips } from '../engine/bodies.ts';
 import { busyMs, owedSince } from '../engine/forward.ts';
 import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
 
@@ -26,7 +26,7 @@ const ALLOWED = { timeoutsMin: 0.6, timeoutsMax: 4, roundTrips: 3.5 } as const;
 const PATIENCE_TIMEOUTS = 15;
 /** The timeout doubles at most this many times. */
 const DOUBLINGS_MAX = 4;
-/** After a late bundle, the primary stays late for up to this many T, until the next bundle. */
+/** After a late bundle, the primary stays late for up to this many T, until a bundle is decided in time. */
 const STANDS_TIMEOUTS = 2;
 /** A late bundle and a deposition are remembered for this many T. */
 const MEMORY_TIMEOUTS = 120;
@@ -62,14 +62,19 @@ export const lateMsMax = (s: PbftState): number => PATIENCE_TIMEOUTS * timeoutOf
 export const timeoutOf = ({ suspicion, quorums, parameters }: PbftState): number =>
   parameters.viewTimeoutMs * 2 ** Math.max(0, Math.min(DOUBLINGS_MAX, suspicion.failed - quorums.f));
 
-/** [PACE-1] Returns how long a bundle or block may wait, in ms. */
+/** [PACE-1] True if more than f primaries were deposed lately. One of them was honest, so the allowance is too short for this network. */
+function hasDeposedHonest({ suspicion, quorums, parameters, now }: PbftState): boolean {
+  const recent = [...suspicion.deposed.values()].filter((at) => now - at < MEMORY_TIMEOUTS * parameters.viewTimeoutMs);
+  return recent.length > quorums.f;
+}
+
+/** [PACE-1] Returns how long a bundle or block may wait, in whole ms. */
 function allowanceOf(s: PbftState): number {
   const { viewTimeoutMs } = s.parameters;
-  const recent = [...s.suspicion.deposed.values()].filter((at) => s.now - at < MEMORY_TIMEOUTS * viewTimeoutMs);
   const ms =
     Math.max(ALLOWED.timeoutsMin * viewTimeoutMs, viewTimeoutMs / 4 + ALLOWED.roundTrips * neededTripMs(s)) + busyMs(s);
-  // Of more than f deposed primaries one was honest, so the allowance is too short for this network.
-  return Math.min(ALLOWED.timeoutsMax * viewTimeoutMs, recent.length > s.quorums.f ? Number.POSITIVE_INFINITY : ms);
+  const msMax = ALLOWED.timeoutsMax * viewTimeoutMs;
+  return hasDeposedHonest(s) ? msMax : Math.min(msMax, Math.ceil(ms));
 }
 
 /** [PACE-2] Accounts for the time since the last step. Runs before the inputs, while the state is still that of the elapsed time. */
@@ -77,14 +82,11 @@ export function keepAccount(s: PbftState): void {
   const { suspicion, forwarder, now } = s;
   const { viewTimeoutMs } = s.parameters;
   const passed = now - suspicion.keptTo;
-  const idleTimeouts =
-    forwarder.lane.size > 0
-      ? Number.POSITIVE_INFINITY
-      : (now - (forwarder.lateAt ?? Number.NEGATIVE_INFINITY)) / viewTimeoutMs;
+  const lateTimeouts = (now - (forwarder.lateAt ?? Number.NEGATIVE_INFINITY)) / viewTimeoutMs;
   const overMs = Math.max(0, Math.min(passed, now - (suspicion.since ?? now) - suspicion.allowedMs));
-  // Between two bundles the verdict on the last one stands. Otherwise the primary could delay every bundle of a member with few users.
-  const late = idleTimeouts < STANDS_TIMEOUTS ? passed : overMs;
-  const earned = idleTimeouts < MEMORY_TIMEOUTS ? 0 : (passed - late) / 2;
+  // The verdict on a bundle stands until the next decision. Otherwise the primary could be a little late with every bundle.
+  const late = lateTimeouts < STANDS_TIMEOUTS ? passed : overMs;
+  const earned = lateTimeouts < MEMORY_TIMEOUTS && forwarder.lane.size === 0 ? 0 : (passed - late) / 2;
   suspicion.lateMs = Math.max(0, Math.min(PATIENCE_TIMEOUTS * timeoutOf(s), suspicion.lateMs + late - earned));
   suspicion.keptTo = now;
 }
@@ -103,7 +105,7 @@ export function forgive(s: PbftState, ms: number): void {
 /** [PACE-1] Returns since when this replica waits for the primary. Null if nothing waits, or if this replica cannot tell. */
 function waitingSince(s: PbftState): number | null {
   // [PBFT-CU-9] A replica that is far behind cannot know which of its bundles are decided.
-  const isBehind = s.catchUp.active && s.catchUp.believed(s) > s.chainState.height;
+  const isBehind = s.catchUp.believed(s) > s.chainState.height + (s.catchUp.active ? 0 : s.parameters.window);
   if (s.view.mode !== 'active' || isBehind || !seesQuorum(s)) {
     s.forwarder.servedUntil = s.now;
     s.movedAt = s.now;
@@ -191,6 +193,7 @@ export function noteViewEnds(s: PbftState): void {
     suspicion.failed = Math.min(suspicion.failed + 1, s.quorums.f + DOUBLINGS_MAX);
     suspicion.deposed.delete(primary);
     suspicion.deposed.set(primary, now);
+    if (hasDeposedHonest(s)) forgetShortestTrips(s);
   } else if (suspecting(s) >= s.quorums.oneHonest) {
     // A faulty member may have told only a few others that it waits. So any view change without a fault counts as one for it.
     suspicion.readmitAt = now + READMISSION.gapTimeouts * s.parameters.viewTimeoutMs;

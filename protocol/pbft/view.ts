@@ -6,6 +6,7 @@ import type { Epoch, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { VoteBox } from '../engine/votes.ts';
 import type { NewView, Outline, PrePrepare, Verified, ViewChange, Vote } from '../wire/replica-messages.ts';
+import type { Risk } from './rounds.ts';
 
 /** The certified block from which a view starts. */
 export interface ViewBase {
@@ -45,7 +46,7 @@ interface AnyView {
   /** The undecided heights whose blocks came as outlines. */
   readonly outlined: Set<number>;
   /** [BODY-8] At the primary, by height: the member whose bodies some backup may lack, their bytes, and whether a backup has asked for one. */
-  readonly risks: Map<Height, { readonly sender: ReplicaId; readonly bytes: number; isAsked: boolean }>;
+  readonly risks: Map<Height, Risk & { isAsked: boolean }>;
   /** [PACE-3] At the primary: the short rounds, less the others. */
   nearRounds: number;
   /** [PBFT-VC-7] Why this replica suspects the primary, and when that was last true. Null if it does not. */

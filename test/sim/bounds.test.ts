@@ -3,11 +3,16 @@
 // Suite: long, background, 100 s.
 
 import t from 'tap';
+import { toHex } from '../../crypto/bytes.ts';
+import type { Input } from '../../protocol/core.ts';
+import { waitMsMax } from '../../sim/checks/bounds-of-progress.ts';
 import { Dice } from '../../sim/random.ts';
 import { type Attack, type AttackSetting, attackIn, drawAttack, type Lie, vary } from '../../sim/search/attack.ts';
 import { AttackSearch, BOUNDS } from '../../sim/search/search.ts';
 import { type AttackOutcome, tryAttack } from '../../sim/search/trial.ts';
 import { holdRate } from '../../sim/trials/slowed.ts';
+import { SimClient } from '../../sim/users/clients.ts';
+import { OpenLoad } from '../../sim/users/open-load.ts';
 import { Cluster } from '../../sim/world/cluster.ts';
 import { standInKey } from '../../sim/world/signatures.ts';
 import { WEAKENINGS } from '../support/planted/weakenings.ts';
@@ -36,6 +41,26 @@ const attackOf = (setting: Partial<AttackSetting>, ...lies: readonly (Partial<Li
 
 const brokenBy = ({ harm }: AttackOutcome) => BOUNDS.filter((bound) => harm[bound] > 1);
 
+/** Makes node-0 hear only these members' bundles, and only a little faster than it owes them at round trips of 350 ms. */
+function serveAsOwed(cluster: Cluster, served: readonly number[]): void {
+  const GAP_MS = 40;
+  const nextAt = new Map<number, number>();
+  const released = new WeakSet<Input>();
+  const node = cluster.nodes[0]!; // there are four
+  node.hold = (inputs) =>
+    inputs.filter((input) => {
+      if (input.type !== 'message' || released.has(input)) return true;
+      const { message, sender } = input.signed;
+      if (message.kind !== 'offer' && message.kind !== 'forward') return true;
+      if (!served.includes(sender)) return false;
+      const at = Math.max(cluster.now, nextAt.get(sender) ?? 0);
+      nextAt.set(sender, at + GAP_MS * message.bundles.length);
+      released.add(input);
+      cluster.after(at - cluster.now, () => node.input(input));
+      return false;
+    });
+}
+
 const KNOWN: Record<string, Attack> = {
   'the first member orders only its own bundles, and ends each epoch': attackOf(
     {},
@@ -59,6 +84,39 @@ const KNOWN: Record<string, Attack> = {
     { firstFaulty: 1 },
     { how: 'smuggle', victims: 'f', firstVictim: 1, bytes: 250_000 },
     { how: 'withhold', subject: 'votes' },
+  ),
+  'a primary leaves out one member, and serves its adopters as late as it can': attackOf(
+    { layout: 'continent', mbit: 20, users: 'together' },
+    { how: 'ignore', victims: 'one', firstVictim: 2 },
+    { how: 'hear-late', ms: 260 },
+  ),
+  'three of ten withhold the largest bodies from three peers, and their votes from all': attackOf(
+    { n: 10, firstFaulty: 1, loadPercent: 40 },
+    { how: 'smuggle', victims: 'f', firstVictim: 1, bytes: 250_000 },
+    { how: 'withhold', subject: 'votes' },
+    { how: 'claim-suspicion' },
+  ),
+  'a backup with a fat uplink starves one peer, and says that the primary is at fault': attackOf(
+    { firstFaulty: 1, loadPercent: 40 },
+    { how: 'pad', bytes: 250_000 },
+    { how: 'withhold', victims: 'f', firstVictim: 1 },
+    { how: 'claim-suspicion' },
+  ),
+  'a primary pads its blocks while one member is overloaded': attackOf(
+    { faultyMbit: 5, loadPercent: 150, users: 'together' },
+    { how: 'pad', ms: 450, bytes: 2_000 },
+    { how: 'ask-view' },
+  ),
+  'two of seven starve three peers of their large bodies': attackOf(
+    { n: 7, faultyMbit: 5, loadPercent: 40 },
+    { how: 'pad', victims: 'f+1', firstVictim: 1, bytes: 250_000 },
+    { how: 'smuggle', by: 'others', victims: 'one', firstVictim: 4, spellMs: 400, ms: 20, bytes: 2_000 },
+    { how: 'withhold', victims: 'one', firstVictim: 1 },
+  ),
+  'a primary withholds its proposals from one member, and ignores all votes': attackOf(
+    { layout: 'continent', mbit: 20, faultyMbit: 5 },
+    { how: 'withhold', subject: 'proposals', role: 'primary', victims: 'one', firstVictim: 6 },
+    { how: 'ignore', subject: 'votes' },
   ),
   'two of seven on far links delay every bundle while they lead': attackOf(
     { n: 7, layout: 'far' },
@@ -87,6 +145,32 @@ for (const { n, ms, writeMsMax } of [
       t.doesNotThrow(() => holdRate(cluster, { how: 'constant', ms }, users));
     },
   );
+
+t.test(
+  'REQ-5, REQ-6: a member that is left out keeps the first bound, although its adopters have full lanes',
+  async (t) => {
+    const cluster = new Cluster({ history: false });
+    const { viewTimeoutMs: timeoutMs } = cluster.genesis.initial.parameters;
+    cluster.faults = { delayMs: [0, 1], loss: 0, repeat: 0, writeMs: [1, 3] };
+    cluster.network.distanceMs = () => 174;
+    cluster.byzantine.add(0);
+    cluster.run(2_000);
+    const users = { key: standInKey('users'), dice: new Dice(1), bytes: 64 };
+    const others = new OpenLoad(cluster, { ...users, members: [1, 2], bundlesPerSecond: 150 });
+    serveAsOwed(cluster, [1, 2]);
+    cluster.run(14_000);
+    others.stop();
+    t.same(others.primaries, [0], 'so far the primary gives what it owes');
+    const bundle = new SimClient(cluster.genesis, 'victim', 1, standInKey('victim')).bundle([new Uint8Array(1)], {
+      validUntil: cluster.chain.size + 3_000,
+    });
+    cluster.submit(3, bundle);
+    const isDecided = () => cluster.placeOf(toHex(bundle.digest)) !== undefined;
+    const at = cluster.now;
+    t.ok(cluster.until(isDecided, waitMsMax({ timeoutMs, faultyPrimaries: 1, n: 4, bytes: 0 })));
+    t.comment(`decided after ${(cluster.now - at) / timeoutMs} T`);
+  },
+);
 
 /** For each weakening, an attack of one lie. The search finds such attacks within minutes, which is too long for a test. */
 const FOUND: Record<keyof typeof WEAKENINGS, Attack> = {

@@ -25,7 +25,7 @@ t.setTimeout(0);
 /** Asks for the body as replica 2. An offer of its reference would keep the body longer. */
 function holds(solo: Solo, bundle: SignedBundle): boolean {
   const lacked = referencesOf([bundle]);
-  const [answer] = offersIn(solo.all(connected(2), heard(2, holding(solo.self, { lacked }))));
+  const answer = offersIn(solo.all(connected(2), heard(2, holding(solo.self, { lacked })))).at(-1);
   solo.wait(10);
   return answer?.bundles.length === 1;
 }
@@ -153,7 +153,7 @@ t.test('[BODY-4] a peer that keeps asking gets a third of the uplink, and cannot
   const bundle = sized(solo, 60_000);
   solo.hear(2, offer([bundle]));
   const { bytesPerSecond } = solo.core.uplink(); // for each of the three peers
-  const ask = () => [heard(1, holding(3, { seen: answers, lacked: referencesOf([bundle]) }))];
+  const ask = () => [heard(1, holding(3, { seen: solo.others.length + answers, lacked: referencesOf([bundle]) }))];
   let answers = 0;
   for (let ms = 0; ms < 3_000; ms += 50) answers += timeline(solo, 50, ask).length;
   const repeated = (answers - 1) * bundle.payload.length; // the last copy is not yet paid for
@@ -189,7 +189,7 @@ t.test('[SHARE-1] the holdings that offers explain are needed', async (t) => {
   t.notOk(needs(holding(2, { lacked: referencesOf([fresh]) })), 'a request is not');
   let free = 0;
   for (; needs(holding(2)) && free < 10_000; free++) solo.hear(1, holding(2));
-  t.equal(free, 1);
+  t.equal(free, 4, 'this offer, and one on each new connection');
   t.ok(needs(holding(2), 3), 'another peer');
   solo.hear(2, offer([fresh]));
   t.ok(needs(holding(2)));

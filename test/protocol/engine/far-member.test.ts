@@ -2,9 +2,13 @@
 // Suite: long, background, 10 s.
 
 import t from 'tap';
+import { toHex } from '../../../crypto/bytes.ts';
+import { reportSchema } from '../../../inspect/why/schema.ts';
 import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
 import type { FetchBlocks } from '../../../protocol/wire/replica-messages.ts';
+import { Dice } from '../../../sim/random.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
+import { OpenLoad } from '../../../sim/users/open-load.ts';
 import { Cluster, calm } from '../../../sim/world/cluster.ts';
 import { standInKey } from '../../../sim/world/signatures.ts';
 import { overload } from '../../support/core/overload.ts';
@@ -52,6 +56,26 @@ t.test(
     t.equal(cluster.nodes[FAR]!.disk.gaps.length, 0);
   },
 );
+
+t.test('[PACE-1] at any distance, the explanation has the shape that the reader of a report accepts', async (t) => {
+  for (const oneWayMs of [43, 60, 87, 174]) {
+    const cluster = new Cluster({ history: false });
+    cluster.network.distanceMs = () => oneWayMs;
+    new OpenLoad(cluster, { members: [1, 2], bundlesPerSecond: 4, bytes: 9, key: standInKey('a'), dice: new Dice(1) });
+    const problems = new Set<string>();
+    const look = () => {
+      for (const { core } of cluster.nodes) {
+        const explanation = core!.explain(); // none crashes
+        const { error } = reportSchema.shape.explanation.safeParse({ ...explanation, hash: toHex(explanation.hash) });
+        for (const { path } of error?.issues ?? []) problems.add(path.join('.'));
+      }
+      cluster.after(100, look);
+    };
+    look();
+    cluster.run(5_000);
+    t.same([...problems], [], `${oneWayMs} ms`);
+  }
+});
 
 t.test('[LINK-20] [LINK-21] at 5 Mbit/s little is fetched twice, and ordering goes on', async (t) => {
   const [bytes, missed] = [20_000, 60];

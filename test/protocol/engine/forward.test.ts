@@ -110,7 +110,7 @@ t.test('[REQ-1] a new primary gets the whole lane, and a new connection gets its
 
 t.test('[REQ-1] a message holds no more than a block does', async (t) => {
   const limits = { blockBytesMax: 2048, bundleBytesMax: 1024, transactionBytesMax: 700, bundleTransactionsMax: 30 };
-  const solo = replica({ parameters: limits });
+  const solo = near({ parameters: limits });
   t.strictSame(traffic(solo.all(...submitted(...several(solo, 3, 700)))), ['2 forwarded to 0', '1 forwarded to 0']);
   const dense = Array.from({ length: 3 }, () => newSession(solo).bundle(new Array(30).fill(text('x'))));
   t.strictSame(traffic(solo.all(...submitted(...dense))), ['2 forwarded to 0', '1 forwarded to 0'], '64 transactions');
@@ -153,11 +153,13 @@ t.test('[REQ-5] a lane holds a window of blocks, and less among more members', a
     [7, 5],
     [31, 2],
   ] as const) {
-    const solo = replica({ n, parameters: { window: 8, blockBundlesMax: 1 } });
+    const solo = near({ n, parameters: { window: 8, blockBundlesMax: 1 } });
     const sent = sentIn(solo.all(...submitted(...several(solo, 10))));
     t.equal(sent.length, blocks, `${n} members`);
     t.equal(sentIn(decide(solo, sent[0]!)).length, 1, 'a decision makes room');
   }
+  const far = replica({ parameters: { window: 8, blockBundlesMax: 1 } });
+  t.equal(sentIn(far.all(...submitted(...several(far, 10)))).length, 2, 'what is owed in 10 T, if 350 ms are assumed');
 });
 
 t.test('[REQ-5] only the first bundle of the lane pays for the primary', async (t) => {
@@ -187,14 +189,34 @@ t.test('[REQ-6] an overdue bundle is adopted if a quorum holds it, and then sent
   const adoption = (holders: number[], isOverdue = true) => {
     const solo = near();
     const bundle = sized(solo);
-    solo.all(heard(1, offer([bundle], { isOverdue })), ...heldBy(holders, [bundle], 1));
-    return [timeline(solo, 50), solo.core.pooled(bundle.digest) !== undefined, pace(solo).owedSince !== null];
+    const atOnce = traffic(solo.all(heard(1, offer([bundle], { isOverdue })), ...heldBy(holders, [bundle], 1)));
+    const lines = [...atOnce.filter((line) => / (bodies|references) /.test(line)), ...timeline(solo, 50)];
+    return [lines, solo.core.pooled(bundle.digest) !== undefined, pace(solo).owedSince !== null];
   };
-  t.strictSame(adoption([0, 2]), [['50: 1 references to 0,1,2'], true, true]);
-  t.strictSame(adoption([2]), [['50: 1 bodies to 0', '50: 1 references to 1,2'], true, true]);
-  t.strictSame(adoption([0]), [['50: 1 bodies to 0,2', '50: 1 references to 1'], true, true], 'and to the primary');
+  t.strictSame(adoption([0, 2]), [['1 references to 0,1,2'], true, true]);
+  t.strictSame(adoption([2]), [['1 bodies to 0', '1 references to 1,2'], true, true], 'all backups hold it');
+  t.strictSame(adoption([0]), [['50: 1 bodies to 0,2', '50: 1 references to 1'], true, true], 'after a round trip');
   t.strictSame(adoption([]), [[], false, false], 'only its sender holds it');
   t.strictSame(adoption([0, 2], false), [[], false, false], 'not overdue');
+});
+
+t.test('[REQ-6] for 16 T after a bundle was late, new bundles are overdue at once', async (t) => {
+  const solo = near();
+  const offered = (waitMs: number) => {
+    const bundle = sized(solo, LARGE);
+    const lines = traffic(solo.all(...submitted(bundle)));
+    solo.wait(waitMs);
+    decide(solo, bundle);
+    return lines;
+  };
+  t.strictSame([offered(200), offered(400)], [['1 bodies to 0,1,2'], ['1 bodies to 0,1,2']]);
+  t.strictSame(offered(0), ['1 bodies to 0,1,2, overdue']);
+  solo.wait(16 * T);
+  t.strictSame(offered(0), ['1 forwarded to 0']);
+});
+
+t.test('[LINK-3] a connection begins with an empty offer, which measures the bare round trip', async (t) => {
+  t.strictSame(traffic(replica().all(disconnected(2), connected(2))), ['0 references to 2']);
 });
 
 t.test('[REQ-6] one peer cannot make a replica adopt without limit', async (t) => {

@@ -6,7 +6,17 @@ import { asHeight, asView } from '../../../protocol/base/types.ts';
 import { shirk } from '../../../sim/faults/dawdler.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
 import type { Faults } from '../../../sim/world/network.ts';
-import { begin, boundsOf, everywhere, orders, others, started, text, views } from '../../support/core/cluster-world.ts';
+import {
+  begin,
+  boundsOf,
+  clientOf,
+  everywhere,
+  orders,
+  others,
+  started,
+  text,
+  views,
+} from '../../support/core/cluster-world.ts';
 import { epoch, other, T } from '../../support/core/solo.ts';
 
 // These tests take seconds on an idle machine, but much longer beside a whole suite.
@@ -93,27 +103,33 @@ t.test('PBFT-VC-4: on a quiet chain ten heartbeats of a quorum bring the timeout
   t.strictSame(timeouts(cluster, cluster.live()), [T, T, T, T]);
 });
 
-t.test('PACE-1: if every round takes several T, the allowance grows, and the view changes stop', async (t) => {
-  const { cluster, client } = begin();
-  const slow: Faults = { ...cluster.faults, delayMs: [T, 1.2 * T] };
-  cluster.faults = slow;
-  const order = () => {
-    const bundle = client.bundle([text('x')], { validUntil: 4_000 });
-    const primary = Math.max(...views(cluster)) % 4;
-    cluster.submit(primary, bundle);
-    const done = cluster.until(() => everywhere(cluster, bundle), 100 * T);
-    cluster.run(15 * 100);
-    return done;
-  };
-  for (let i = 0; i < 6; i++) t.ok(order());
-  const before = started(cluster).length;
-  for (let i = 0; i < 6; i++) t.ok(order());
-  t.equal(started(cluster).length, before, 'no more view changes');
-  t.strictSame(
-    cluster.live().flatMap((id) => explain(cluster, id).pace?.allowedMs ?? []),
-    [4 * T, 4 * T, 4 * T],
-  );
-});
+t.test(
+  'PACE-1, LINK-3: if the routes grow to several T, the allowance grows for good, and the view changes stop',
+  async (t) => {
+    const { cluster } = begin();
+    const slow: Faults = { ...cluster.faults, delayMs: [T, 1.1 * T], inOrder: true };
+    cluster.faults = slow;
+    let users = 0;
+    const load = (timeouts: number) => {
+      for (let i = 0; i < timeouts; i++) {
+        const client = clientOf(cluster, `user-${++users}`);
+        cluster.submit(users % 4, client.bundle([text('x')], { validUntil: 4_000 }));
+        cluster.run(T);
+      }
+    };
+    load(80);
+    const before = { changes: started(cluster).length, height: cluster.height(0) };
+    t.ok(before.changes > 0, 'the short allowance has cost honest primaries');
+    // A replica remembers a deposition for 120 T.
+    load(160);
+    t.equal(started(cluster).length, before.changes, 'no more view changes');
+    t.ok(cluster.height(0) > before.height + 40);
+    t.strictSame(
+      cluster.live().flatMap((id) => explain(cluster, id).pace?.allowedMs ?? []),
+      [4 * T, 4 * T, 4 * T],
+    );
+  },
+);
 
 t.test('PBFT-VC-6: an honest lone replica is followed after at most 64 T, whatever a liar asks for', async (t) => {
   const { cluster } = begin({ n: 7 });

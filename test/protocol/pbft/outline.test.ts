@@ -133,6 +133,6 @@ t.test('[PBFT-HB-2] a proposal is retransmitted as an outline', async (t) => {
   const solo = unanswered(0);
   const [block] = proposed(solo.all(...submitted(sized(solo))));
   solo.all(...votes('prepare', block!, 0, [1]));
-  t.strictSame(traffic(solo.all(connected(2))), ['outline of 1 to 2']);
+  t.strictSame(traffic(solo.all(connected(2))), ['0 references to 2', 'outline of 1 to 2']);
   t.strictSame(traffic(solo.wait(T / 2)), ['outline of 1 to 2,3']);
 });

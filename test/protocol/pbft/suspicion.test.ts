@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import { asHeight, asView } from '../../../protocol/base/types.ts';
-import { offersIn, sized, submitted } from '../../support/core/offers.ts';
+import { offersIn, sized, submitted, unanswered } from '../../support/core/offers.ts';
 import {
   asking,
   bundle,
@@ -45,8 +45,8 @@ function round(solo: Solo, ms: number): void {
 
 /** Returns a backup with an undecided block, whose peers 0, 1 and 2 have answered its first probe after these times. */
 function measured(trips: readonly number[]): Solo {
-  const solo = near();
-  solo.holders = [];
+  const solo = unanswered();
+  solo.wait(T);
   solo.all(...proposals([solo.block()]));
   const [probe] = offersIn(solo.wait(100));
   const sentAt = solo.now;
