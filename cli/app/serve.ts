@@ -7,6 +7,7 @@ import { resolve } from 'node:path';
 import { Command } from 'commander';
 import { ChildHost } from '../../daemon/app/host.ts';
 import { Supervisor } from '../../daemon/app/supervisor.ts';
+import { exitNow } from '../../daemon/exit.ts';
 import { appModule } from '../../daemon/own-files.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { makeDirectory } from '../../storage/files.ts';
@@ -57,7 +58,7 @@ async function serve(
   await stopped;
   await supervisor.close();
   // A client may keep its connection open.
-  process.exit(0);
+  exitNow(0);
 }
 
 async function removeIfStale(path: string): Promise<void> {

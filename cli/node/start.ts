@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { Command, Option } from 'commander';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadGenesis } from '../../daemon/config.ts';
+import { exitNow } from '../../daemon/exit.ts';
 import type { Life } from '../../daemon/node/life.ts';
 import { appModule } from '../../daemon/own-files.ts';
 import { asksToEnd, inWords, onSignals } from '../../daemon/signals.ts';
@@ -99,7 +100,7 @@ async function start(
   const end = (code: number): never => {
     flush();
     // Not exitCode: nothing that is still open may keep a stopped replica alive.
-    process.exit(code);
+    exitNow(code);
   };
   const onBug = (error: unknown) => {
     logger.fatal({ err: error }, 'uncaught error');

@@ -10,4 +10,5 @@ takeSignals({ hold: false });
 process.on('message', async (task: SimulationOptions | Attack) => {
   process.send?.('lies' in task ? tryAttack(task, { isHasty: true }) : await simulateWithLog(task));
 });
-process.on('disconnect', () => process.exit(0));
+// A worker has nothing to save, and `process.exit` can hang in a busy process (see daemon/exit.ts).
+process.on('disconnect', () => process.kill(process.pid, 'SIGKILL'));

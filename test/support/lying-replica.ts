@@ -5,6 +5,7 @@
 
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis, passphraseSource } from '../../daemon/config.ts';
+import { exitNow } from '../../daemon/exit.ts';
 import { MemberNode } from '../../daemon/node/member.ts';
 import { loadKeys } from '../../daemon/node/node-keys.ts';
 import type { Lane, PeerTransport } from '../../daemon/ports.ts';
@@ -114,7 +115,7 @@ const liar = new LyingReplica(LIES[lie as LieName], {
 
 const end = (code: number): never => {
   flush();
-  process.exit(code);
+  exitNow(code);
 };
 const course = { mayObserve: false, last: 'none' } as const;
 const node = await MemberNode.start(config, await loadKeys(config, logger), logger, course, {

@@ -3,6 +3,7 @@
 import { orComplain } from '../../../cli/shared/errors.ts';
 import { native } from '../../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../../../daemon/config.ts';
+import { exitNow } from '../../../daemon/exit.ts';
 import { Life } from '../../../daemon/node/life.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { createLogs } from '../../../daemon/telemetry/logging.ts';
@@ -13,5 +14,5 @@ const config = {
   retainBlocks: 4,
 };
 const life = new Life(config, createLogs({ ...config.log, member: config.member }).logger);
-process.on('SIGTERM', () => life.stop().then(() => process.exit(0)));
+process.on('SIGTERM', () => life.stop().then(() => exitNow(0)));
 await life.run(orComplain(loadGenesis(native, config.genesis)).genesis, process.argv[3] === '--observe');
