@@ -3,7 +3,7 @@
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { assert } from './base/assert.ts';
-import { asHeight, asView, type Hash, type Height, type Millis, type ReplicaId } from './base/types.ts';
+import { asHeight, asMillis, asView, type Hash, type Height, type Millis, type ReplicaId } from './base/types.ts';
 import type { SignedBundle } from './chain/bundle.ts';
 import type { Core, Evidence, Input, Ready, Stall } from './core.ts';
 import { hasShare, onHolding, onOffer, resetExchange, takeFrom } from './engine/bodies.ts';
@@ -11,6 +11,7 @@ import type { ChainState } from './engine/chain-state.ts';
 import { offerLaneTo, uplinkLoad } from './engine/forward.ts';
 import type { Grants } from './engine/grants.ts';
 import { CoreOutbox } from './engine/outbox.ts';
+import { resumeProposing } from './engine/pacing.ts';
 import { stalledMs, withStall } from './engine/stalls.ts';
 import type { SharedPeer, SharedState } from './engine/state.ts';
 import type { PoolExplanation, UplinkLoad } from './explanation.ts';
@@ -112,10 +113,11 @@ export abstract class Shell {
     this.#noteStall('loop', late > s.parameters.heartbeatMs ? Math.max(late, loopMs) : loopMs);
     this.#noteStall('disk', stalledMs(inputs, 'disk'));
     for (const input of inputs) if (!this.isOver) this.#take(input);
+    resumeProposing(s);
     this.runRules();
     const { out } = s;
     s.out = new CoreOutbox();
-    this.#wakeAt = this.endStep();
+    this.#wakeAt = asMillis(Math.min(this.endStep(), s.bodies.proposeAt));
     return out.ready(this.#wakeAt);
   }
 

@@ -6,6 +6,7 @@ import { QUEUE_MS, SendWindow, transferMs } from '../base/send-window.ts';
 import { asHeight, asMillis, type Height, type Hex, type Millis, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
+import { noteVotingTime } from '../engine/pacing.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import type { UplinkLoad } from '../explanation.ts';
 import type { CrashState } from './state.ts';
@@ -59,13 +60,15 @@ export function noteSent({ feed, now }: CrashState, { header, bundles }: Block, 
 }
 
 /** [LINK-10] Adapts the window to the time for which the chosen value has waited behind earlier ones. */
-export function noteChosen({ feed, now, parameters, self, uplink }: CrashState, { header, bundles }: Block): void {
+export function noteChosen(s: CrashState, { header, bundles }: Block): void {
+  const { feed, now, parameters, self, uplink } = s;
   const { window, busy, deliveredAt } = feed;
   const flight = window.flights.get(header.height);
   if (flight === undefined || header.proposer !== self) return;
   const ms = now - Math.max(deliveredAt, flight.sentAt);
   feed.busy = { bytes: MEMORY * busy.bytes + flight.bytes, ms: MEMORY * busy.ms + ms };
   feed.deliveredAt = now;
+  noteVotingTime(s, now - flight.sentAt);
   // A value's own transfer is no queue. It counts only if it is long, and a smaller block would shorten it.
   const ownFrom = bundles.length > 1 ? now - parameters.viewTimeoutMs / 2 : 0;
   const firstByteAt = Math.max(flight.sentAt + (window.baseMs ?? ms), deliveredAt, ownFrom);

@@ -4,11 +4,12 @@ import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asHeight, type Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
+import { isSmallBlockDue } from '../engine/pacing.ts';
 import { blockBytes, payloadBytes } from './feed.ts';
 import type { CrashState } from './state.ts';
 import { chained } from './value.ts';
 
-/** With this many blocks undecided, only a large block is worth its votes. */
+/** With this many blocks undecided, a small block waits for its turn (engine/pacing.ts). */
 const EAGER_DEPTH = 2;
 const WORTHWHILE_BYTES = 48 << 10;
 
@@ -26,7 +27,11 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
     return null;
   }
   const isSmall = payloadBytes(bundles) < Math.min(WORTHWHILE_BYTES, blockBytes(s) / 2);
-  return s.chain.length >= EAGER_DEPTH && isSmall ? null : bundles;
+  const { window: sent } = s.feed;
+  const bareRoundMs = 2 * sent.bytes < sent.bytesMax ? (sent.baseMs ?? 0) : 0; // PACE-4
+  if (isSmall && !isSmallBlockDue(s, { eagerDepth: EAGER_DEPTH, bareRoundMs })) return null;
+  s.bodies.proposedAt = s.now;
+  return bundles;
 }
 
 /** [LINK-10] Returns the bundles for a block on top of `s.chain`, as many as suit the uplink. */

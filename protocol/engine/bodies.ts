@@ -84,6 +84,9 @@ export class Bodies {
   awaited = new Map<number, number>();
   /** [PACE-1] The usual time from accepting a block to its commit certificate. */
   votingMs = 0;
+  /** [PACE-4] When this replica last proposed a block, and when a small block that waits is due (pacing.ts). */
+  proposedAt = 0;
+  proposeAt = Number.POSITIVE_INFINITY;
   /** [LINK-1] The end of the last pause for a lagging connection, and the earliest start of the next. */
   pause = { until: 0, nextAt: 0 };
   sweptAt = asMillis(0);
@@ -166,6 +169,12 @@ export function roundTrips(s: SharedState, counts = (_: ReplicaId) => true): { q
   // The (f+1)th longest round trip is no longer than that to some honest peer.
   const honestMs = sorted.at(-1 - s.quorums.f) ?? 0;
   return { quorumMs, farthestMs: Math.min(Math.max(0, ...others), Math.max(ROUND_TRIP_MS_MAX, honestMs)) };
+}
+
+/** [LINK-3] Returns the round trip to the nearest quorum without any queue, in ms. 0 until a quorum is measured. */
+export function bareTripMs(s: SharedState): number {
+  const trips = livePeers(s).map((peer) => exchangeWith(s, peer).baseMs);
+  return trips.filter(Number.isFinite).sort((a, b) => a - b)[s.quorums.quorum - 2] ?? 0;
 }
 
 /**

@@ -10,6 +10,7 @@ import type { Block } from '../chain/block.ts';
 import { roundTrips } from '../engine/bodies.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
 import { noteProposed } from '../engine/forward.ts';
+import { noteVotingTime } from '../engine/pacing.ts';
 import { timeProblem } from '../engine/wall-clock.ts';
 import type { Outline, PbftMessage, PrePrepare, Verified, Vote } from '../wire/replica-messages.ts';
 import { accuse, compareWithProposal, countedVote, voteOfProposal } from './accuse.ts';
@@ -195,7 +196,7 @@ export function noticeCommitQuorums(s: PbftState): void {
     const certificate = s.view.votes.certificate('commit', s.view.number, height, hash);
     assert(certificate !== undefined, 'a quorum makes a certificate');
     const acceptedAt = height > (s.headCertificate?.height ?? 0) ? s.view.phases.get(height)?.acceptedAt : undefined;
-    if (acceptedAt !== undefined) s.bodies.votingMs += (s.now - acceptedAt - s.bodies.votingMs) / 4; // PACE-1
+    if (acceptedAt !== undefined) noteVotingTime(s, s.now - acceptedAt);
     noteCommitCertificate(s, certificate);
     return;
   }

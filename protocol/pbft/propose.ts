@@ -17,12 +17,22 @@ import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { type Hex, plus, type ReplicaId } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
-import { BundleBatch, bytesOf, exchangeWith, holds, leaveLanes, livePeers, referenceOf } from '../engine/bodies.ts';
+import {
+  BundleBatch,
+  bareTripMs,
+  bytesOf,
+  exchangeWith,
+  holds,
+  leaveLanes,
+  livePeers,
+  referenceOf,
+} from '../engine/bodies.ts';
 import { sessionKey } from '../engine/client-sessions.ts';
+import { isSmallBlockDue, type Pace } from '../engine/pacing.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import { OUTLINE_BODIES_MAX, OUTLINE_BODY_BYTES_MAX } from '../wire/limits.ts';
 import { accept } from './chain.ts';
-import { eagerDepth, noteRisk, type Risk, riskLimit } from './rounds.ts';
+import { eagerDepth, noteRisk, type Risk, riskLimit, wasFull } from './rounds.ts';
 import { type PbftState, tip } from './state.ts';
 
 /** A block with this many bytes of bodies is worth its votes at any depth. */
@@ -50,12 +60,13 @@ export function propose(s: PbftState): void {
     if (height > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return;
     const choice = choose(s);
     const { batch, carried, risk, first } = choice;
-    s.mayPropose = first !== null && (s.chain.length < eagerDepth(s) || isWorthwhile(s, choice));
+    s.mayPropose = first !== null && (isWorthwhile(s, choice) || isSmallBlockDue(s, paceOf(s, choice)));
     if (!s.mayPropose || first === null) return;
     const extension = s.chainState.build(s.chain, { bundles: batch.bundles, time: blockClock(s), proposer: s.self })!; // all are valid
     const lane = lanes.get(first)!; // it was served
     lanes.delete(first);
     lanes.set(first, lane);
+    s.bodies.proposedAt = s.now;
     accept(s, extension, { broadcast: false });
     // [EPO-8] A control transaction has pushed the other bundles out.
     const bodies =
@@ -66,7 +77,7 @@ export function propose(s: PbftState): void {
   }
 }
 
-/** [PACE-3] A small block waits while others are undecided, which saves votes. A block of references can wait until it is half full. */
+/** [PACE-3] True if the block is worth its votes however many are undecided. A block of references can wait until it is half full. */
 function isWorthwhile(s: PbftState, { batch: { bundles }, carried, hasRival }: Choice): boolean {
   const { parameters, bodies } = s;
   const waiting = [...bodies.lanes.values()].reduce((sum, { size }) => sum + size, 0);
@@ -76,6 +87,12 @@ function isWorthwhile(s: PbftState, { batch: { bundles }, carried, hasRival }: C
     2 * bytesOf(bundles) >= parameters.blockBytesMax ||
     (waiting > bundles.length && 2 * bundles.length >= parameters.blockBundlesMax)
   );
+}
+
+/** [PACE-4] A round is three delays. Bundles travel by reference if some uplink is full, and more votes would then only take their room. */
+function paceOf(s: PbftState, { batch, carried }: Choice): Pace {
+  const hasRoom = !wasFull(s) && 2 * bytesOf(carried) >= bytesOf(batch.bundles);
+  return { eagerDepth: eagerDepth(s), bareRoundMs: hasRoom ? 1.5 * bareTripMs(s) : 0 };
 }
 
 /** [BODY-6] Fills a block from the lanes. */

@@ -12,7 +12,7 @@ const NEAR = { rounds: 64, roundMs: 20 } as const;
 /** An uplink that was full counts as full for this many T. */
 const FULL_TIMEOUTS = 20;
 
-/** [PACE-3] A small block is proposed only while fewer blocks are undecided. Near members save votes by waiting; far ones would lose a round. */
+/** [PACE-3] With fewer undecided blocks, a small block need not wait. Near members save votes by waiting; far ones would lose a round. */
 export const eagerDepth = ({ view }: PbftState): number => (view.nearRounds >= NEAR.rounds ? 1 : 2);
 
 /** The bundles of a block that some live member may lack: the member that sent them, their bytes, and the bytes of the largest. */
@@ -28,7 +28,9 @@ const riskRate = (s: PbftState, sender: ReplicaId): number =>
     THINNEST_BYTES_PER_MS * exchangeWith(s, sender).boost.factor,
     wasFull(s) ? uplinkRate(s) : Number.POSITIVE_INFINITY,
   );
-const wasFull = ({ now, forwarder, parameters }: PbftState): boolean =>
+
+/** True if this replica's uplink was full lately. */
+export const wasFull = ({ now, forwarder, parameters }: PbftState): boolean =>
   now - (forwarder.blockedAt ?? Number.NEGATIVE_INFINITY) < FULL_TIMEOUTS * parameters.viewTimeoutMs;
 const riskMs = (s: PbftState, { sender, bytes }: Risk): number =>
   (bytes * (s.members.length - 1)) / riskRate(s, sender);

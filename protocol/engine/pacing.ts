@@ -1,0 +1,55 @@
+// When a proposer makes a small block (PACE-3, PACE-4). Every protocol uses this file.
+//
+// A block costs the same votes, writes and signatures however little it holds. So a small block waits while others are undecided, and
+// grows meanwhile. Between near members that costs a user almost nothing. Across an ocean it would cost him up to half a round.
+//
+// So on long paths small blocks are *paced*: they leave evenly, one in each gap, and one place of the window stays free. Only distance
+// earns more blocks. Their number follows the round without queues, but the gap follows the real round. So if processors or links
+// fall behind, the rounds grow, and the blocks become fewer and larger.
+//
+// Example: four members, a window of 8, and a round of 210 ms. Seven blocks are undecided, and one leaves every 30 ms. A bundle waits
+// for 15 ms on average. If the proposer's event loop is 10 ms late, the gap is 80 ms.
+
+import { busyMs } from './forward.ts';
+import type { SharedState } from './state.ts';
+
+/** The least gap for each member, in ms. A block's messages then take less than half of the thinnest uplink. */
+const GAP_MS_PER_MEMBER = 2.5;
+
+export interface Pace {
+  /** With fewer undecided blocks than this, a small block waits only for a busy processor. */
+  readonly eagerDepth: number;
+  /** The time from a proposal to its decision if nothing queues, in ms. 0 turns pacing off, as a full uplink requires. */
+  readonly bareRoundMs: number;
+}
+
+/** [PACE-3] [PACE-4] Returns when a small block may be proposed. Infinity if it must wait for a decision. */
+function smallBlockAt(s: SharedState, { eagerDepth, bareRoundMs }: Pace): number {
+  const { chain, bodies, parameters, members } = s;
+  if (chain.length === 0) return s.now;
+  const busyGapMs = 2 * busyMs(s);
+  if (chain.length < eagerDepth) return bodies.proposedAt + busyGapMs;
+  const gapMsMin = Math.max(GAP_MS_PER_MEMBER * members.length, busyGapMs);
+  const depth = Math.min(parameters.window - 1, bareRoundMs / gapMsMin);
+  if (chain.length > depth || depth <= eagerDepth) return Number.POSITIVE_INFINITY;
+  return bodies.proposedAt + Math.ceil(Math.max(gapMsMin, bodies.votingMs / depth));
+}
+
+/** Returns true if a small block may be proposed now. Otherwise notes when to look again. */
+export function isSmallBlockDue(s: SharedState, pace: Pace): boolean {
+  const at = smallBlockAt(s, pace);
+  s.bodies.proposeAt = at > s.now ? at : Number.POSITIVE_INFINITY;
+  return at <= s.now;
+}
+
+/** Lets the proposer look at its bundles again, if a small block has waited until now. */
+export function resumeProposing(s: SharedState): void {
+  if (s.now < s.bodies.proposeAt) return;
+  s.bodies.proposeAt = Number.POSITIVE_INFINITY;
+  s.mayPropose = true;
+}
+
+/** [PACE-1] [PACE-4] Notes how long a block took from its acceptance here to its decision. */
+export function noteVotingTime({ bodies }: SharedState, ms: number): void {
+  bodies.votingMs += (ms - bodies.votingMs) / 4;
+}
