@@ -64,7 +64,10 @@ export const seriesTable = {
   synod_waits: { type: 'gauge', help: 'Things this replica waits for, by what they are.', labels: ['what'] },
   synod_quarantined: { type: 'gauge', help: '1 while this replica does not vote, because it lost its state.' },
   synod_queue_dropped_total: { type: 'counter', help: 'Frames of peers dropped at a full queue.', labels: ['queue'] },
-  synod_view_changes_total: { type: 'counter', help: 'View changes begun.' },
+  synod_view_changes_total: {
+    type: 'counter',
+    help: 'View changes begun, except those that move the lead nearer to the users.',
+  },
   synod_primary_late_seconds: {
     type: 'gauge',
     help: 'The time for which the primary was late, less half of the other time. Near 15 view timeouts the replica suspects it.',

@@ -102,8 +102,11 @@ export type Input =
    * The pledge was not sent, and this replica votes no more in that view.
    */
   | { readonly type: 'refused'; readonly pledge: ReplicaPledge }
-  /** An authenticated connection to a peer has opened. The core retransmits what the peer may have missed. */
-  | { readonly type: 'connected'; readonly peer: ReplicaId }
+  /**
+   * An authenticated connection to a peer has opened. The core retransmits what the peer may have missed.
+   * `secret` is 32 bytes that no peer can guess. Without it, a PBFT core measures no distances, and never moves the lead (PLACE-1).
+   */
+  | { readonly type: 'connected'; readonly peer: ReplicaId; readonly secret?: Bytes }
   /** The connection has closed. This is only a hint, never a reason to distrust the peer. */
   | { readonly type: 'disconnected'; readonly peer: ReplicaId }
   /** The height from which the log serves every decided block. The core reports it in status messages. */
@@ -112,7 +115,7 @@ export type Input =
   | { readonly type: 'disk'; readonly isLow: boolean }
   /** `Ready.lead` is durable. This replica may propose in `view` until it restarts. */
   | { readonly type: 'leading'; readonly view: View }
-  /** The operator will soon stop this replica. If the replica leads, it transfers leadership (CFT-H-1, STALL-2). */
+  /** The operator asks for it, or will soon stop this replica. If the replica leads, it transfers leadership (CFT-H-1, STALL-2). */
   | { readonly type: 'hand-over' }
   /** `Ready.readmit` is durable, so the quarantine is over. */
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height }
@@ -234,7 +237,7 @@ export interface Evidence {
 export type CoreEvent =
   | { readonly type: 'view-change-started'; readonly view: View; readonly reason: string }
   | { readonly type: 'view-entered'; readonly view: View; readonly primary: ReplicaId }
-  /** This replica is transferring leadership. */
+  /** This replica is transferring leadership. The lead may pass other members on its way (PLACE-4). */
   | { readonly type: 'handing-over'; readonly to: ReplicaId }
   | { readonly type: 'prepared'; readonly view: View; readonly height: Height }
   | { readonly type: 'checkpoint-stable'; readonly height: Height }

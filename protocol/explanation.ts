@@ -21,7 +21,7 @@ export interface Explanation {
   /** Blocks accepted and not yet decided. */
   readonly inFlight: number;
   readonly waits: readonly Wait[];
-  /** View changes begun since the start. */
+  /** View changes begun since the start, except those of a move (PLACE-4). */
   readonly viewChanges: number;
   /** The view timeout with its back-off, and without. */
   readonly timeoutMs: number;
@@ -35,6 +35,8 @@ export interface Explanation {
   readonly clock: ClockView | null;
   /** The primary's speed. Null at the primary itself, and between views. */
   readonly pace: PaceView | null;
+  /** Absent in crash-fault mode, and at an observer. */
+  readonly distance?: DistanceView | undefined;
   readonly stalls: StallsView;
   /** [WHY-9] Members against which this replica holds evidence, by ascending id. */
   readonly proven: readonly ReplicaId[];
@@ -65,6 +67,16 @@ export interface PaceView {
   readonly allowedMs: number;
   /** Since when a bundle or block waits, as of the last step. Null if none does. */
   readonly owedSince: Millis | null;
+}
+
+/** [PLACE-2] How far the members are, and what follows from that. */
+export interface DistanceView {
+  /** The shortest round trip to each member, by id. Null for a peer that is silent or not measured yet. */
+  readonly tripsMs: readonly (number | null)[];
+  /** The time that the network alone needs for a receipt at this member. Null without a measured quorum. */
+  readonly receiptMs: number | null;
+  /** The member to which the lead will move, if the figures stay as they are. */
+  readonly betterPrimary: ReplicaId | null;
 }
 
 /** This replica's own stalls. */

@@ -146,13 +146,13 @@ export abstract class Shell {
         assert(input.signed.sender === s.self, 'an own pledge is signed by this replica');
         if (input.signed.kind === 'checkpoint') return s.checkpoints.onVote(s, input.signed);
         return this.onPledge(input.signed);
-      case 'bundle':
-        s.out.admissions.push({
-          digest: input.bundle.digest,
-          code: this.keepsLog ? s.pool.admit(input.bundle, s) : 'pool-full',
-        });
+      case 'bundle': {
+        const code = this.keepsLog ? s.pool.admit(input.bundle, s) : 'pool-full';
+        s.out.admissions.push({ digest: input.bundle.digest, code });
+        if (code === 'pooled') s.forwarder.submitted += input.bundle.transactions.length;
         s.mayPropose = true;
         return;
+      }
       case 'connected':
         // The peer has proved its key, which counts as a message.
         Object.assign(this.peer(input.peer), { connected: true, heardAt: s.now, heard: 'handshake' });

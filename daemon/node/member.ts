@@ -40,6 +40,7 @@ import {
   recorderOf,
 } from './epoch-run.ts';
 import { EpochScout, knownAddresses } from './epoch-scout.ts';
+import { watchHandOver } from './hand-over.ts';
 import { forkedHistory, unknownRules } from './history-error.ts';
 import { guardOf, listingIn, type OwnKey, openLatestGuard, openSpare, placeIn, readingKey } from './node-keys.ts';
 import { startBackfill } from './observer.ts';
@@ -218,6 +219,7 @@ export class MemberNode {
       );
     this.#run.replica.start(this.#peers);
     resources.use(startBackfill(this.#parts));
+    resources.use(watchHandOver(config, logger, () => this.#run.replica.handOver()));
     const position = { chain: toHex(genesis.chainId), epoch: this.#run.own.epoch, height: this.#replica.head().height };
     logger.info({ ...this.#services.addresses, member: config.member, ...position }, 'started');
   }

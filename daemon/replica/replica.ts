@@ -1,6 +1,7 @@
 // Drives the loop (loop/loop.ts) with real sockets, timers and files. In production, only this class calls a core. It takes a turn when
 // input arrives or the core's timer is due, and passes decided blocks to the APIs. docs/explain/architecture.md follows one transaction through it.
 
+import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -153,7 +154,7 @@ export class Replica implements PeerEvents {
 
   connected(peer: ReplicaId): void {
     this.#shares?.charge(peer, 'vote', SHARE_PRICES.connection);
-    this.#input({ type: 'connected', peer });
+    this.#input({ type: 'connected', peer, secret: randomBytes(32) });
   }
 
   disconnected(peer: ReplicaId): void {
@@ -402,11 +403,26 @@ export class Replica implements PeerEvents {
     };
   }
 
+  /** [PLACE-6] Gives up the lead. Returns the primary's names before and after, when another member leads, or else after 4 T. */
+  async handOver(): Promise<{ before: string | null; after: string | null }> {
+    const leader = () => {
+      const { phase, primary } = this.view.core.explain();
+      return phase === 'view-change' ? null : this.#nameOf(primary);
+    };
+    const before = leader();
+    const until = performance.now() + 4 * this.document.parameters.viewTimeoutMs;
+    this.#input({ type: 'hand-over' });
+    const isLed = () => ![null, this.#nameOf(this.view.self)].includes(leader());
+    while (!this.#stopped && !isLed() && performance.now() < until) await pause(10);
+    return { before, after: leader() };
+  }
+
   // ---- the end ----------------------------------------------------------------------------------------------------
 
   /** [CFT-H-1] [STALL-2] A leader transfers leadership first, so that the peers need not wait for a timeout. */
   async drain(): Promise<void> {
     this.#draining = true;
+    this.#handsOver = false;
     this.#input({ type: 'hand-over' });
     const { viewTimeoutMs } = this.document.parameters;
     const since = performance.now();

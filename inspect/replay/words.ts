@@ -47,7 +47,7 @@ export function inputTold(input: Input, nameOf: NameOf): Told {
     case 'leading':
       return { what, view: input.view, words: `durable: it leads view ${input.view}` };
     case 'hand-over':
-      return { what, words: 'it shuts down soon: if it leads, it must transfer leadership' };
+      return { what, words: 'a command or a shutdown: if it leads, it must transfer leadership' };
     case 'lag':
       return { what, ms: input.ms, words: `its event loop is usually ${input.ms} ms late` };
     case 'stalled':

@@ -62,6 +62,14 @@ const seat = z
       .nullable()
       .describe("From the member's own report."),
     hears: texts.nullable().describe('The members from which it receives messages, by its own report.'),
+    distance: z
+      .object({
+        tripsMs: z.array(int.nullable()).describe('The round trip to each member, in the order of `members`.'),
+        receiptMs: int.nullable().describe('The time that the network alone needs for a receipt at this member.'),
+        betterPrimary: text.nullable().describe('The member to which the lead will move, if the figures stay.'),
+      })
+      .optional()
+      .describe("From the member's own report, under PBFT."),
     view: int.nullable(),
     height: int.nullable(),
     hash: text.nullable(),

@@ -146,20 +146,27 @@ function seatOf({ id, name, publicKey }: Member, known: Known): Seat {
   };
 }
 
-function ownOf(report: SelfReport, names: readonly string[]): Pick<Seat, 'words' | 'own' | 'hears'> {
+function ownOf(report: SelfReport, names: readonly string[]): Pick<Seat, 'words' | 'own' | 'hears' | 'distance'> {
   const { explanation, gaps = [], state, app: trouble } = report;
   const isWorking = !trouble && state?.differsAt === undefined;
   const app =
     state?.settled === undefined
       ? {}
       : { app: { code: state.code, settled: state.settled, isWorking, hold: trouble?.hold } };
-  const { primary, phase, stable, pool, peers } = explanation;
+  const { primary, phase, stable, pool, peers, distance } = explanation;
   const diagnosis = diagnose(report);
   const speech = speechOf(explanation, names);
   return {
     words: headline(diagnosis, explanation, speech),
     own: { ready: diagnosis.ready, primary: speech.nameOf(primary), phase, stable, pool: pool.bundles, gaps, ...app },
     hears: peers.filter((peer) => answers(explanation, peer)).map(({ replica }) => speech.nameOf(replica)),
+    ...(distance && {
+      distance: {
+        ...distance,
+        tripsMs: [...distance.tripsMs],
+        betterPrimary: names[distance.betterPrimary ?? -1] ?? null,
+      },
+    }),
   };
 }
 

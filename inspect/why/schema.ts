@@ -85,6 +85,13 @@ const explanationSchema = z.object({
       owedSince: time.nullable(),
     })
     .nullable(),
+  distance: z
+    .object({
+      tripsMs: z.array(count.nullable()).max(128).describe('The round trip to each member, by id.'),
+      receiptMs: count.nullable().describe('The time that the network alone needs for a receipt at this member.'),
+      betterPrimary: id.nullable().describe('The member to which the lead will move, if the figures stay.'),
+    })
+    .optional(),
   proven: ids,
   disks: z.object({ low: ids, lowMax: count }),
   stalls: z.object({ loop: stall, disk: stall, loopMs: count, diskMs: count }),

@@ -9,6 +9,7 @@ import { Headline } from '../views/headline.tsx';
 import { Seats } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
 import { Card, Epoch, Figures, Findings, TokenForm } from './cards.tsx';
+import { Distances } from './distances.tsx';
 import { PastTroubles } from './episodes.tsx';
 import { Hearing } from './hearing.tsx';
 import { HISTORY_MS, type History, timelineOf } from './history.ts';
@@ -118,6 +119,7 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
       <Figures {...history} />
       <Hearing {...picture} />
       <Members {...picture} noQuorum={noQuorum} />
+      <Distances {...picture} />
       <Findings title="Other causes" tone="warn" findings={causes} />
       <Findings title="Trouble ahead" tone="warn" findings={warnings} />
       <Epoch {...picture} />

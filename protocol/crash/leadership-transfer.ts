@@ -4,6 +4,7 @@
 // message is lost, an election follows without the usual timeout.
 
 import { asReplicaId, type Millis, type ReplicaId } from '../base/types.ts';
+import { trailingBlocksMax } from '../engine/pacing.ts';
 import type { CrashState } from './state.ts';
 
 /** The protocol-specific part of a transfer. */
@@ -47,8 +48,9 @@ export function handOver(s: CrashState, lead: Lead | null): void {
 }
 
 /** True if the peer is connected, recently active and not far behind, so that it will accept without delay. */
-export function isWell({ now, peers, parameters, chainState, epoch }: CrashState, replica: ReplicaId): boolean {
+export function isWell(s: CrashState, replica: ReplicaId): boolean {
+  const { now, peers, parameters, chainState, epoch } = s;
   const { connected, heardAt, status } = peers.get(replica) ?? {};
   if (connected !== true || heardAt == null || status == null || status.epoch !== epoch) return false;
-  return now - heardAt <= parameters.viewTimeoutMs && status.height + parameters.window >= chainState.height;
+  return now - heardAt <= parameters.viewTimeoutMs && status.height + trailingBlocksMax(s) >= chainState.height;
 }

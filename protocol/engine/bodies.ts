@@ -29,7 +29,7 @@ const KEPT_TIMEOUTS = 20;
 /** A peer gets no more bodies while it has not acknowledged this many bytes, and twice its part of the window. */
 const UNACKNOWLEDGED_BYTES_MIN = 1 << 20;
 /** The longest round trip between honest members that the bounds of progress assume. */
-const ROUND_TRIP_MS_MAX = 350;
+export const ROUND_TRIP_MS_MAX = 350;
 
 export interface KeptBody {
   readonly bundle: SignedBundle;

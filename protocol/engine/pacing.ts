@@ -8,13 +8,15 @@
 // fall behind, the rounds grow, and the blocks become fewer and larger.
 //
 // Example: four members, a window of 8, and a round of 210 ms. Seven blocks are undecided, and one leaves every 30 ms. A bundle waits
-// for 15 ms on average. If the proposer's event loop is 10 ms late, the gap is 80 ms.
+// for 15 ms on average. If the proposer's event loop is 20 ms late, the gap is 80 ms.
 
-import { busyMs } from './forward.ts';
+import { ROUND_TRIP_MS_MAX } from './bodies.ts';
 import type { SharedState } from './state.ts';
 
 /** The least gap for each member, in ms. A block's messages then take less than half of the thinnest uplink. */
 const GAP_MS_PER_MEMBER = 2.5;
+/** An event loop is often this late although its processor has time. Beyond that, each ms of delay makes the gap this many ms. */
+const LAG = { usualMs: 10, factor: 8 } as const;
 
 export interface Pace {
   /** With fewer undecided blocks than this, a small block waits only for a busy processor. */
@@ -27,7 +29,7 @@ export interface Pace {
 function smallBlockAt(s: SharedState, { eagerDepth, bareRoundMs }: Pace): number {
   const { chain, bodies, parameters, members } = s;
   if (chain.length === 0) return s.now;
-  const busyGapMs = 2 * busyMs(s);
+  const busyGapMs = LAG.factor * Math.max(0, s.forwarder.lagMs - LAG.usualMs);
   if (chain.length < eagerDepth) return bodies.proposedAt + busyGapMs;
   const gapMsMin = Math.max(GAP_MS_PER_MEMBER * members.length, busyGapMs);
   const depth = Math.min(parameters.window - 1, bareRoundMs / gapMsMin);
@@ -52,4 +54,15 @@ export function resumeProposing(s: SharedState): void {
 /** [PACE-1] [PACE-4] Notes how long a block took from its acceptance here to its decision. */
 export function noteVotingTime({ bodies }: SharedState, ms: number): void {
   bodies.votingMs += (ms - bodies.votingMs) / 4;
+}
+
+/**
+ * [PACE-5] Returns by how many blocks a peer's status may trail this replica, although the peer keeps up. A far peer's status is a round trip
+ * and a heartbeat old, and near members may have paced many blocks in that time.
+ */
+export function trailingBlocksMax({ bodies, members, parameters, now, decidedAt }: SharedState): number {
+  const gapMsMin = GAP_MS_PER_MEMBER * members.length;
+  const ageMs = ROUND_TRIP_MS_MAX + parameters.heartbeatMs;
+  const isPaced = bodies.votingMs > gapMsMin && now - decidedAt < ageMs;
+  return parameters.window + (isPaced ? Math.floor(ageMs / gapMsMin) : 0);
 }

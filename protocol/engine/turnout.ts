@@ -37,6 +37,7 @@ interface Member {
 interface Position {
   readonly now: Millis;
   readonly height: Height;
+  /** By how many blocks a member that keeps up may trail. */
   readonly window: number;
 }
 

@@ -7,6 +7,7 @@ import { explainDisks } from '../engine/disk-low.ts';
 import { explainClock } from '../engine/wall-clock.ts';
 import type { CatchUpView, ClockView, Explanation, PaceView, Wait } from '../explanation.ts';
 import { timeProblemOf } from './normal-case.ts';
+import { explainDistance } from './placement.ts';
 import { boundOf, type Quarantine } from './quarantine.ts';
 import { isPrimary, type PbftState, parentOf, primaryOf, tip } from './state.ts';
 import { lateMsMax, timeoutOf } from './suspicion.ts';
@@ -38,6 +39,7 @@ export function explain(s: PbftState): Explanation {
     catchUp: catchUpOf(s),
     clock: clockOf(s),
     pace: paceOf(s),
+    distance: explainDistance(s),
     stalls: s.stalls,
     disks: explainDisks(s),
     proven: [...s.accused].sort((a, b) => a - b),

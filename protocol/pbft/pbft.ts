@@ -17,6 +17,7 @@ import { adoptState, type CheckpointState } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
 import { Forwarder } from '../engine/forward.ts';
 import { CoreOutbox } from '../engine/outbox.ts';
+import { trailingBlocksMax } from '../engine/pacing.ts';
 import { Pool } from '../engine/pool.ts';
 import { noStalls } from '../engine/stalls.ts';
 import { type CoreOptions, type CoreRecovery, startOf } from '../engine/start.ts';
@@ -42,6 +43,7 @@ import {
   prepareAccepted,
 } from './normal-case.ts';
 import { awaitsBodies, rebuildOutlines } from './outline.ts';
+import { inheritPlacement, onDistance, Placement, remeasure, wantsDistance } from './placement.ts';
 import { propose } from './propose.ts';
 import { onFetchStanding, onReadmitted, onStanding } from './quarantine.ts';
 import { recover } from './recover.ts';
@@ -78,6 +80,7 @@ export class Pbft extends Shell implements Core {
     if (!(before instanceof Pbft)) return;
     const { s } = this;
     inheritSuspicion(s, before.s);
+    inheritPlacement(s, before.s);
     if (s.chainState.document.ownChanges === undefined) return;
     Object.assign(s, { carrying: before.s.carrying, probed: before.s.probed, turnout: before.s.turnout });
     s.turnout.beginEpoch(s.chainState.height);
@@ -143,6 +146,7 @@ export class Pbft extends Shell implements Core {
         s.out.reads.push({ id: input.id, refused: 'reads-unsupported' });
         return;
       case 'connected':
+        remeasure(s, input.peer, input.secret);
         return this.#onConnected(input.peer);
       case 'disconnected':
         s.turnout.members.delete(input.peer);
@@ -191,7 +195,7 @@ export class Pbft extends Shell implements Core {
         s.turnout.status(sender, message, s.view.number, {
           now: s.now,
           height: s.chainState.height,
-          window: s.parameters.window,
+          window: trailingBlocksMax(s),
         });
         if (sender === primaryOf(s, s.view.number) && message.view === s.view.number && message.active)
           s.primaryHeardAt = s.now;
@@ -202,6 +206,9 @@ export class Pbft extends Shell implements Core {
         return onStanding(s, signed);
       case 'shown-votes':
         return onShownVotes(s, message);
+      case 'distances':
+      case 'echo':
+        return onDistance(s, message, sender);
       default:
         throw new InvariantViolation('a message of another protocol passed verification (CFT-W-1)');
     }
@@ -267,6 +274,9 @@ export class Pbft extends Shell implements Core {
         return sender === this.primary && (message.commit?.height ?? 0) > (s.headCertificate?.height ?? 0);
       case 'shown-votes':
         return proofIn(s, message) !== null;
+      case 'distances':
+      case 'echo':
+        return wantsDistance(s, message, sender);
       default:
         return true;
     }
@@ -378,6 +388,7 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     uplink: new SendWindow(),
     carrying: new SendWindow(),
     suspicion: new Suspicion(now),
+    placement: new Placement(),
     stalls: noStalls,
     peers: new Map(),
     turnout: new Turnout(),

@@ -13,6 +13,7 @@ import type { Tally } from '../engine/votes.ts';
 import { primaryIn } from '../epoch/document.ts';
 import type { PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
 import type { OwnWords } from './own-signatures.ts';
+import type { Placement } from './placement.ts';
 import type { Quarantine } from './quarantine.ts';
 import type { Suspicion } from './suspicion.ts';
 import type { ViewState } from './view.ts';
@@ -59,6 +60,7 @@ export interface PbftState extends SharedState {
 
   // ---- pool and timers
   readonly suspicion: Suspicion;
+  readonly placement: Placement;
   /** [BODY-6] The send window of the bodies in this replica's proposals, by height. */
   readonly carrying: SendWindow;
   readonly peers: Map<ReplicaId, PbftPeer>;

@@ -18,6 +18,7 @@
 import type { Millis, ReplicaId } from '../base/types.ts';
 import { forgetShortestTrips, neededTripMs, roundTrips } from '../engine/bodies.ts';
 import { busyMs, owedSince } from '../engine/forward.ts';
+import { barPrimary, isMoving } from './placement.ts';
 import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
 
 /** The least and the largest allowance, in T, and the round trips that it covers: the way of a bundle, a block before it, and a fetch. */
@@ -194,11 +195,12 @@ export function noteViewEnds(s: PbftState): void {
     suspicion.deposed.delete(primary);
     suspicion.deposed.set(primary, now);
     if (hasDeposedHonest(s)) forgetShortestTrips(s);
-  } else if (suspecting(s) >= s.quorums.oneHonest) {
+  } else if (suspecting(s) >= s.quorums.oneHonest && !isMoving(s)) {
     // A faulty member may have told only a few others that it waits. So any view change without a fault counts as one for it.
     suspicion.readmitAt = now + READMISSION.gapTimeouts * s.parameters.viewTimeoutMs;
     suspicion.isPassing = true;
   }
+  barPrimary(s, isBlamed);
   Object.assign(suspicion, { lateMs: 0, since: null, waitingSince: null });
 }
 

@@ -7,6 +7,7 @@ import { handOn, handOnAt } from '../engine/forward.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import { baseOf } from './new-view.ts';
 import { fetchWithheld } from './normal-case.ts';
+import { declineLead, tendPlacement } from './placement.ts';
 import { sayProposalAgain } from './propose.ts';
 import { onQuarantineTime } from './quarantine.ts';
 import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
@@ -52,6 +53,8 @@ function heartbeat(s: PbftState): void {
   s.mayPropose = true;
   fetchWithheld(s);
   s.checkpoints.sayResumed(s);
+  const better = tendPlacement(s);
+  if (better !== null) handOver(s, better, 'another member is nearer to the users');
 }
 
 /** [PBFT-VC-4] True if the primary was heard lately. The primary enters even a view that fails, so it needs a quorum in its view. */
@@ -82,12 +85,17 @@ export function statusOf(s: PbftState) {
   } as const;
 }
 
-/** [STALL-2] Transfers leadership before a planned stop. The others follow at once. */
+/** [STALL-2] Transfers leadership on the operator's command, or before a planned stop. */
 export function onHandOver(s: PbftState): void {
+  declineLead(s);
+  handOver(s, primaryOf(s, next.view(s.view.number)), 'this primary hands over');
+}
+
+/** [STALL-2] [PLACE-4] Gives up the view, so that the lead moves towards `to`. The others follow at once. */
+function handOver(s: PbftState, to: ReplicaId, reason: string): void {
   if (s.view.mode !== 'active' || s.quarantine !== null || !isPrimary(s) || !seesQuorum(s)) return;
-  const view = next.view(s.view.number);
-  s.out.events.push({ type: 'handing-over', to: primaryOf(s, view) });
-  startViewChange(s, view, 'this primary hands over');
+  s.out.events.push({ type: 'handing-over', to });
+  startViewChange(s, next.view(s.view.number), reason);
 }
 
 /** [PBFT-HB-2] Without progress, retransmits pledges and proposals, which a connection may have lost. */

@@ -7,6 +7,7 @@ import type { NewView, ReplicaPledge, Status, Verified, ViewChange } from '../wi
 import { compareViewChange, keepProposals } from './accuse.ts';
 import { giveUpChain } from './chain.ts';
 import { persistHardState } from './hard-state.ts';
+import { isMoving } from './placement.ts';
 import { isPrimary, type PbftState, peerOf, primaryOf } from './state.ts';
 import { judgePrimary, noteViewEnds, suspecting } from './suspicion.ts';
 import { changingView, type ViewState } from './view.ts';
@@ -15,8 +16,8 @@ import { changingView, type ViewState } from './view.ts';
 export function startViewChange(s: PbftState, view: View, reason: string): void {
   assert(view > s.view.number, 'views never go back');
   if (s.quarantine !== null) return; // REC-1: a replica in quarantine only follows
+  if (!isMoving(s)) s.viewChangeCount += 1; // a move is no reason for an alert
   replaceView(s, changingView(s, view));
-  s.viewChangeCount += 1;
   persistHardState(s);
   s.out.pledge(viewChangeOf(s));
   s.out.events.push({ type: 'view-change-started', view, reason });

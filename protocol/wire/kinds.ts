@@ -27,6 +27,8 @@ export const kindNumbers = {
   standing: 22,
   outline: 23,
   'shown-votes': 24,
+  distances: 25,
+  echo: 26,
   'paxos-prepare': 32,
   promise: 33,
   accept: 34,

@@ -179,6 +179,14 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   commit: vote,
   'view-change': { epoch: epoch(), view: view(1), commit: nullable(certificate), prepared: nullable(certificate) },
   'fetch-standing': { epoch: epoch(), nonce },
+  distances: {
+    epoch: epoch(),
+    challenge: nonce,
+    tripsMs: list(uint(limit.TRIP_MS_UNKNOWN), { max: MEMBERS_MAX }),
+    load: uint(),
+    mayLead: flag,
+  },
+  echo: { epoch: epoch(), challenge: nonce },
   'shown-votes': {
     epoch: epoch(),
     signer: replica,
@@ -295,11 +303,14 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'prepare':
     case 'commit':
     case 'fetch-standing':
+    case 'echo':
     case 'read-query':
     case 'read-reply':
       return { bytesMax: 256, depthMax: 1, valuesMax: 12 };
     case 'shown-votes':
       return { bytesMax: 256, depthMax: 3, valuesMax: 13 };
+    case 'distances':
+      return { bytesMax: 64 + 3 * MEMBERS_MAX, depthMax: 2, valuesMax: 6 + MEMBERS_MAX };
     case 'holding':
       return { bytesMax: 64 + 2 * 34 * limit.REFERENCES_MAX, depthMax: 2, valuesMax: 7 + 2 * limit.REFERENCES_MAX };
     case 'checkpoint-proof':

@@ -48,3 +48,6 @@ export const RANGE_PROOF_HASHES_MAX = 106;
 /** [BODY-6] The bodies that may travel in an outline, and their payload bytes. An outline shares a connection with the votes. */
 export const OUTLINE_BODIES_MAX = 32;
 export const OUTLINE_BODY_BYTES_MAX = 4096;
+
+/** [PLACE-1] The round trip that a member reports if it has measured none, or a longer one. */
+export const TRIP_MS_UNKNOWN = 10_000;

@@ -265,6 +265,26 @@ export interface ShownVotes {
   readonly votes: readonly { readonly hash: Hash; readonly signature: Bytes }[];
 }
 
+/** [PLACE-1] The sender's figures for the choice of a primary. Not binding. Answered by `echo`. */
+export interface Distances {
+  readonly kind: 'distances';
+  readonly epoch: Epoch;
+  /** 32 bytes that nobody else can predict. */
+  readonly challenge: Bytes;
+  /** The round trip to each member, by id. TRIP_MS_UNKNOWN if there is none. */
+  readonly tripsMs: readonly number[];
+  /** The transactions of the sender's users in about the last half minute. */
+  readonly load: number;
+  /** False if the sender's uplink or disk is full, or if its operator has lately made it give up the lead. */
+  readonly mayLead: boolean;
+}
+
+export interface Echo {
+  readonly kind: 'echo';
+  readonly epoch: Epoch;
+  readonly challenge: Bytes;
+}
+
 export type PbftMessage =
   | SharedMessage
   | PrePrepare
@@ -274,7 +294,9 @@ export type PbftMessage =
   | NewView
   | FetchStanding
   | StandingMessage
-  | ShownVotes;
+  | ShownVotes
+  | Distances
+  | Echo;
 
 /** The messages that bind a PBFT replica. Each is sent only after its records are durable. */
 export type PbftPledge = Vote | CheckpointVote | ViewChange | NewView;

@@ -12,6 +12,7 @@ export const SUBJECTS = {
   votes: ['prepare', 'commit', 'checkpoint'],
   views: ['view-change', 'new-view'],
   statuses: ['status'],
+  distances: ['distances', 'echo'],
   answers: ['blocks', 'block-data', 'checkpoint-proof', 'state-chunk'],
 } as const;
 
@@ -33,6 +34,7 @@ const LIE_VALUES = {
       'change-address',
     ],
     ...['claim-lack', 'claim-receipt', 'claim-overdue', 'claim-suspicion', 'claim-quarantine', 'ask-view', 'fetch'],
+    ...['claim-distance', 'claim-users'],
   ],
   /** Most of the protocol's time goes to bodies, proposals and votes, so these are drawn more often. */
   subject: [

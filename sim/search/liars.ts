@@ -11,6 +11,8 @@
 //   claim-overdue       it shows the victims bundles of its own, and says that the primary has left them out
 //   claim-suspicion     it says that the primary is at fault
 //   claim-quarantine    it says that it needs the next view to vote again
+//   claim-distance      it reports that the victims are far, and that all others are no distance away
+//   claim-users         it reports that nearly all users are its own
 //   ask-view            it asks for the next view
 //   fetch               it asks the victims for the latest blocks, again and again
 
@@ -80,6 +82,8 @@ export class Liars {
   #say(liar: number, to: number, message: ReplicaMessage): ReplicaMessage | null {
     let said = message;
     let delayMs = 0;
+    for (const lie of this.#lies.filter((each) => message.kind === 'distances' && this.#tells(liar, each)))
+      said = this.#falseDistances(lie, said);
     for (const lie of this.#aimedAt(liar, to)) {
       if (lie.how === 'withhold' && concerns(lie, message)) return null;
       if (lie.how === 'delay' && concerns(lie, message)) delayMs += lie.ms;
@@ -90,6 +94,15 @@ export class Liars {
     if (delayMs === 0) return said;
     this.#cluster.after(delayMs, () => this.#cluster.inject(liar, to, outlineOf(said) ?? said));
     return null;
+  }
+
+  /** Everybody gets the same false report, because a move needs the belief of the primary and of its successors. */
+  #falseDistances(lie: Lie, message: ReplicaMessage): ReplicaMessage {
+    if (message.kind !== 'distances') return message;
+    if (lie.how === 'claim-users') return { ...message, load: 2 ** 40, mayLead: true };
+    if (lie.how !== 'claim-distance') return message;
+    const victims = this.#victimsOf(lie);
+    return { ...message, tripsMs: message.tripsMs.map((_, member) => (victims.includes(member) ? lie.ms : 0)) };
   }
 
   /** False if the faulty member's core does not get this input now. */

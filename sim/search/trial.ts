@@ -23,7 +23,7 @@ export interface AttackOutcome {
   readonly rateShare: number;
   readonly medianMs: number;
   readonly medianMsMax: number | null;
-  /** How often an honest primary lost the lead, or a faulty one got it back. */
+  /** How often an honest primary lost the lead, or a faulty one got it back, except by a move that shortens the users' way. */
   readonly depositions: number;
   readonly primaries: readonly number[];
 }
@@ -58,7 +58,30 @@ function stageOf(
   const shape = { members, bundlesPerSecond: BUNDLES_PER_SECOND, bytes, key: standInKey('users'), dice: new Dice(n) };
   const load = new OpenLoad(cluster, shape);
   cluster.run(WARM_MS);
-  return { cluster, faulty, load, bytes };
+  return { cluster, faulty, load, bytes, members };
+}
+
+/**
+ * [PLACE-3] Returns a list that fills with the members that rightly hand over: by the true distances, the move's target is more central than
+ * the honest primary that began the move, or nearer to the users.
+ */
+function watchMoves(cluster: Cluster, { layout }: AttackSetting, users: readonly number[]): number[] {
+  const { watch } = cluster;
+  const wayTo = (primary: number) =>
+    users.reduce((sum, member) => sum + (member === primary ? 0 : cluster.network.distanceMs!(member, primary)), 0); // stageOf has set it
+  const isBetter = (to: number, from: number) => LAYOUTS[layout](to) < LAYOUTS[layout](from) || wayTo(to) < wayTo(from);
+  const movers: number[] = [];
+  let target: number | null = null;
+  cluster.watch = (id, ready) => {
+    watch?.(id, ready);
+    for (const event of ready.events) {
+      if (event.type === 'view-entered' && event.primary === target) target = null;
+      if (event.type !== 'handing-over') continue;
+      if (!cluster.byzantine.has(id) && isBetter(event.to, id)) target = event.to;
+      if (event.to === target) movers.push(id);
+    }
+  };
+  return movers;
 }
 
 const usualBySetting = new Map<string, Served>();
@@ -96,7 +119,8 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
   const { n, loadPercent, mbit } = setting;
   const usual = usualIn(setting);
   const isSaturated = loadPercent * 5 > 70 * mbit;
-  const { cluster, faulty, load, bytes } = stageOf(setting, Replica);
+  const { cluster, faulty, load, bytes, members } = stageOf(setting, Replica);
+  const movers = watchMoves(cluster, setting, members);
   const { primaries } = load;
   const began = cluster.now;
   const waitMsBehind = (faultyPrimaries: number) => waitMsMax({ timeoutMs: T, faultyPrimaries, n, bytes });
@@ -118,11 +142,13 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
     const rateShare = rate / (isSaturated ? usual.rate : BUNDLES_PER_SECOND);
     const isDeposition = (primary: number, i: number) =>
       i > 0 && (!faulty.includes(primaries[i - 1]!) || (faulty.includes(primary) && primaries.indexOf(primary) < i));
-    const depositions = primaries.filter(isDeposition).length;
+    const losers = primaries.flatMap((primary, i) => (isDeposition(primary, i) ? primaries[i - 1]! : [])); // i is above 0
+    for (const mover of movers) if (losers.includes(mover)) losers.splice(losers.indexOf(mover), 1);
+    const depositions = losers.length;
     const mayReadmit = lies.some(({ how }) => how === 'claim-quarantine');
     const readmissions = mayReadmit ? Math.ceil((cluster.now - began) / (READMISSION_TIMEOUTS * T)) : 0;
     // The faulty members have consecutive numbers, so they lead in a row or not at all.
-    const faultyPrimaries = faulty.includes(primaries[0]!) || depositions > 0 ? faulty.length : 0;
+    const faultyPrimaries = faulty.includes(primaries[0]!) || primaries.length > 1 ? faulty.length : 0;
     const harm = {
       wait: load.longestMs / waitMsBehind(faultyPrimaries),
       slowed: Math.max(SLOWED.rateShareMin / Math.max(rateShare, 1e-3), medianMs / (medianMsMax ?? Infinity)),

@@ -385,7 +385,10 @@ export class Cluster {
   #tell(type: 'connected' | 'disconnected', to: SimReplica, about: SimReplica): void {
     if (type === 'disconnected') this.network.close(to.id, about.id);
     const peer = memberIn(to.epoch, about.id);
-    if (to.core !== null && peer !== null) to.input({ type, peer });
+    if (to.core === null || peer === null) return;
+    // No simulated liar reads the secret, so it need only differ from earlier ones.
+    const secret = native.sha256(Buffer.from(`${to.id} ${this.now}`));
+    to.input(type === 'connected' ? { type, peer, secret } : { type, peer });
   }
 
   crash(id: number, interrupted?: InterruptedWrites): void {

@@ -96,6 +96,8 @@ export const PLAIN_KINDS: ReadonlySet<string> = new Set([
   'fetch-checkpoint',
   'fetch-state',
   'fetch-standing',
+  'distances',
+  'echo',
   'paxos-prepare',
   'promise',
   'accepted',

@@ -12,7 +12,7 @@ import { type Source, sourceOf, sources, tests, topOf } from '../support/sources
  */
 const folders: Readonly<Record<string, readonly [budget: number, imports: string]>> = {
   crypto: [1_500, ''],
-  protocol: [23_000, 'crypto'],
+  protocol: [23_600, 'crypto'],
   storage: [3_800, 'crypto protocol'],
   keys: [3_000, 'crypto protocol'],
   inspect: [5_300, 'crypto protocol'],

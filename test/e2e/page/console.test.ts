@@ -138,6 +138,7 @@ t.test('the console of a network', async (t) => {
       height: 7,
       hash: id === 0 ? 'aa' : 'bb',
       hears: id < 2 ? names.slice(0, 2) : names.slice(2),
+      distance: { tripsMs: [12, 161, null, 18], receiptMs: 190 + id, betterPrimary: 'node-2' },
     })),
     causes: [{ code: 'split', who: names, words: 'a split', since: null, by: [], isClaim: false, action: null }],
     accusations: [{ code: 'proven-faulty', who: ['node-1'], words }],
@@ -152,6 +153,7 @@ t.test('the console of a network', async (t) => {
   await shows('node-0', /Head\s*aa/);
   await shows('Who hears whom', 'node-0 and node-1 report no messages from node-2 and node-3.');
   t.equal(await card('Who hears whom').locator('line').count(), 4);
+  await shows('Distances', /node-0\s*190 ms\s*161 ms\s*\?\s*18 ms/);
   await inspect('split');
   t.same(faults, [], 'no error, and no violation of the content security policy');
 });

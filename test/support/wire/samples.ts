@@ -83,6 +83,8 @@ export const samples: readonly Message[] = [
   { kind: 'new-view', epoch: fx.epoch, view: asView(5), viewChanges: three },
   { kind: 'fetch-standing', epoch: asEpoch(1), nonce: fx.filled(9) },
   fx.shownVotes([first, fx.block([])], 2),
+  { kind: 'distances', epoch: asEpoch(1), challenge: fx.filled(9), tripsMs: [0, 18, 161], load: 40, mayLead: true },
+  { kind: 'echo', epoch: asEpoch(1), challenge: fx.filled(9) },
   {
     kind: 'standing',
     epoch: fx.epoch,

@@ -1,0 +1,44 @@
+// The round trips between the members, and how long a receipt should take at each. Each row is the report of its member.
+
+import type { Picture } from '../../inspect/reports/feed.ts';
+import { duration } from '../format.ts';
+import { Card } from './cards.tsx';
+
+/** If no receipt needs this long, the members are in one place, and the table says nothing. */
+const FAR_MS = 10;
+const cell = (ms: number | null | undefined) => (ms == null ? '?' : duration(ms));
+
+export function Distances({ members, primary }: Picture) {
+  if (!members.some(({ distance }) => (distance?.receiptMs ?? 0) >= FAR_MS)) return null;
+  const better = members.find(({ name }) => name === primary)?.distance?.betterPrimary;
+  return (
+    <Card title="Distances">
+      <div class="distances" role="region" aria-label="Round trips" tabIndex={0}>
+        <table class="small">
+          <tr>
+            <th>From</th>
+            <th>A receipt needs</th>
+            {members.map(({ name }) => (
+              <th key={name}>To {name} and back</th>
+            ))}
+          </tr>
+          {members.map(({ name, distance }, from) => (
+            <tr key={name}>
+              <td>{name}</td>
+              <td>
+                <b>{cell(distance?.receiptMs)}</b>
+              </td>
+              {members.map((to, id) => (
+                <td key={to.name}>{id === from ? '' : cell(distance?.tripsMs[id])}</td>
+              ))}
+            </tr>
+          ))}
+        </table>
+      </div>
+      <p class="soft small">
+        These times are the network's alone; disks, processors and queues add to them.
+        {better && ` ${primary} finds ${better} nearer to the users, and will hand over if that lasts.`}
+      </p>
+    </Card>
+  );
+}

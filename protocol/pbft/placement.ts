@@ -1,0 +1,213 @@
+// Moves the lead to a member that is near the users (PLACE-1 to PLACE-5). geography.ts has the arithmetic.
+//
+// Every four seconds each member sends its `distances`: its round trips, its load, and a challenge. The peers send the challenge back in an
+// `echo`. Nobody can guess a challenge, so a liar cannot answer early. The longer of two reports counts, so a liar can only seem farther.
+//
+// Every replica computes whether another member would be a better primary. If so, a *move* is due after 20 seconds. Only the primary acts
+// on that: it gives up its view. Views rise by one, so the lead passes the members in between. Each of those leads for one allowance, and
+// hands on only if its own figures ask for the move too.
+//
+// A member that has lost or given up the lead is *barred*: no move goes to it or past it. The bar doubles each time, so neither a faulty
+// member nor a changing load can make the lead swing for long.
+//
+// Example: the members are in Frankfurt, Singapore, London and Paris. Frankfurt restarts, so Singapore leads, and Frankfurt is barred for
+// 30 s. All replicas find London better. After 20 s Singapore gives up its view, and London leads.
+
+import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import { asReplicaId, asView, type Millis, next, type ReplicaId, type View } from '../base/types.ts';
+import { livePeers } from '../engine/bodies.ts';
+import { busyMs } from '../engine/forward.ts';
+import type { DistanceView } from '../explanation.ts';
+import { TRIP_MS_UNKNOWN } from '../wire/limits.ts';
+import type { Distances, Echo } from '../wire/replica-messages.ts';
+import { betterPrimary, type Geography, receiptTimes } from './geography.ts';
+import { wasFull } from './rounds.ts';
+import { isPrimary, type PbftState, primaryOf } from './state.ts';
+
+/** The time between two reports, and the least such time, which applies after a new connection. */
+const REPORT = { everyMs: 4_000, soonestMs: 1_000 } as const;
+/** A move is due when another member has been better for this long. */
+const STEADY_MS = 20_000;
+/** The first bar, and the longest. A member that stays without a new bar for the longest time begins again. */
+const BAR = { firstMs: 30_000, longestMs: 3_600_000 } as const;
+/** After its operator's command, a member asks not to be moved to for this long. */
+const DECLINES_MS = 600_000;
+/** Round trips that differ by less than this count as equal. */
+const NOISE_MS = 4;
+/** The share of the load that a report takes over from the previous one, and the load that even an idle member is given. */
+const LOAD = { memory: 7 / 8, least: 4 } as const;
+
+export class Placement {
+  /** Random bytes that no peer knows. Null until a connection has brought some. */
+  secret: Bytes | null = null;
+  /** The last challenge, when it left, and the peers that have answered it. */
+  probe: { readonly challenge: Bytes; readonly at: Millis; readonly answered: Set<ReplicaId> } | null = null;
+  reportAt = 0;
+  /** By peer: the shortest round trip on the current connection. A queue, which any member can cause, must not look like distance. */
+  shortestMs = new Map<ReplicaId, number>();
+  /** The latest report of each member, this one included, with its time. */
+  reports = new Map<ReplicaId, Omit<Distances, 'kind' | 'epoch' | 'challenge'> & { readonly at: Millis }>();
+  /** The decided height at the previous report. A member below it is catching up. */
+  heightBefore = 0;
+  declinesUntil = 0;
+  bars = new Map<ReplicaId, { readonly until: number; readonly ms: number }>();
+  /** The view in which the move begins, the view of the better primary, and since when some member is better. */
+  move: { readonly from: View; readonly to: View; readonly since: Millis } | null = null;
+  /** The predicted time of a receipt at this member, as of the last report. Null without a measured quorum. */
+  receiptMs: number | null = null;
+}
+
+// ---- measuring ------------------------------------------------------------------------------------------------------
+
+/** [PLACE-1] Call it when a connection opens, because the path may be another one. */
+export function remeasure({ placement }: PbftState, peer: ReplicaId, secret: Bytes | undefined): void {
+  placement.shortestMs.delete(peer);
+  placement.secret = secret ?? placement.secret;
+  placement.reportAt = Math.min(placement.reportAt, (placement.probe?.at ?? 0) + REPORT.soonestMs);
+}
+
+/** [PLACE-1] True if the message is worth a signature check. So a peer gets two echoes a second at most. */
+export function wantsDistance({ placement, now }: PbftState, message: Distances | Echo, sender: ReplicaId): boolean {
+  const { probe, reports } = placement;
+  if (message.kind === 'distances') return now - (reports.get(sender)?.at ?? -Infinity) >= REPORT.soonestMs / 2;
+  return probe !== null && !probe.answered.has(sender) && equalBytes(message.challenge, probe.challenge);
+}
+
+export function onDistance(s: PbftState, message: Distances | Echo, sender: ReplicaId): void {
+  const { placement, now } = s;
+  if (!wantsDistance(s, message, sender)) return;
+  if (message.kind === 'distances') {
+    const { tripsMs, load, mayLead, challenge } = message;
+    placement.reports.set(sender, { tripsMs, load, mayLead, at: now });
+    return s.out.say(sender, { kind: 'echo', epoch: s.epoch, challenge });
+  }
+  const { at, answered } = placement.probe!; // the echo is wanted
+  answered.add(sender);
+  placement.shortestMs.set(sender, Math.min(now - at, placement.shortestMs.get(sender) ?? TRIP_MS_UNKNOWN));
+}
+
+/** Returns the round trip to each member, by id. Null for a peer that is silent or not measured yet. */
+function ownTrips(s: PbftState): (number | null)[] {
+  const live = livePeers(s);
+  const tripTo = (peer: ReplicaId) => (live.includes(peer) ? (s.placement.shortestMs.get(peer) ?? null) : null);
+  return s.members.map(({ id }) => (id === s.self ? 0 : tripTo(id)));
+}
+
+/** [PLACE-1] Sends this member's figures with a new challenge. */
+function report(s: PbftState, secret: Bytes): void {
+  const { placement, forwarder, now } = s;
+  const figures = {
+    tripsMs: ownTrips(s).map((ms) => ms ?? TRIP_MS_UNKNOWN),
+    load: Math.floor(LOAD.memory * (placement.reports.get(s.self)?.load ?? 0)) + forwarder.submitted,
+    mayLead: now >= placement.declinesUntil && !wasFull(s) && !s.diskLow,
+  };
+  forwarder.submitted = 0;
+  const challenge = s.sha256(concat(secret, placement.probe?.challenge ?? secret));
+  placement.probe = { challenge, at: now, answered: new Set() };
+  placement.reports.set(s.self, { ...figures, at: now });
+  placement.reportAt = now + REPORT.everyMs;
+  s.out.say('all', { kind: 'distances', epoch: s.epoch, challenge, ...figures });
+}
+
+function freshReportOf({ placement, now }: PbftState, member: ReplicaId) {
+  const known = placement.reports.get(member);
+  return known !== undefined && now - known.at <= 3 * REPORT.everyMs ? known : undefined;
+}
+
+function geographyOf(s: PbftState): Geography {
+  const reports = s.members.map(({ id }) => freshReportOf(s, id));
+  const reported = (from: number, to: number) => reports[from]?.tripsMs[to] ?? TRIP_MS_UNKNOWN;
+  return {
+    trips: reports.map((_, a) => reports.map((_, b) => (a === b ? 0 : Math.max(reported(a, b), reported(b, a))))),
+    weights: reports.map((each) => (each === undefined ? 0 : each.load + LOAD.least)),
+    quorum: s.quorums.quorum,
+    f: s.quorums.f,
+  };
+}
+
+// ---- moving ---------------------------------------------------------------------------------------------------------
+
+/** [PLACE-4] True if the member could lead at the time `at`, as far as this replica knows now. */
+function isFit(s: PbftState, member: ReplicaId, at: number): boolean {
+  const { placement } = s;
+  if ((placement.bars.get(member)?.until ?? 0) > at || s.accused.has(member)) return false;
+  if (member === s.self) return s.quarantine === null;
+  const status = livePeers(s).includes(member) ? s.peers.get(member)?.status : null;
+  const votes = s.turnout.of(member, s.now, s.parameters.viewTimeoutMs);
+  return status?.voting === true && status.height >= placement.heightBefore && votes.silentSince === null;
+}
+
+/** [PLACE-3] [PLACE-4] Looks for a better primary among the members that a move can reach. */
+function review(s: PbftState): void {
+  const { placement, view, now } = s;
+  const geography = geographyOf(s);
+  const primary = primaryOf(s, view.number);
+  const receiptMs = receiptTimes(geography, primary)[s.self]!; // a member
+  placement.receiptMs = receiptMs < TRIP_MS_UNKNOWN / 2 ? Math.round(receiptMs) : null;
+  // A move that is under way keeps its target.
+  if (view.mode !== 'active' || (isMoving(s) && now - view.since < REPORT.everyMs)) return;
+  const since = placement.move?.since ?? now;
+  const successors = s.members.slice(1).map((_, i) => primaryOf(s, asView(view.number + 1 + i)));
+  const unfit = successors.findIndex((member) => !isFit(s, member, Math.max(now, since + STEADY_MS)));
+  const reachable = unfit < 0 ? successors : successors.slice(0, unfit);
+  const candidates = reachable.filter((member) => freshReportOf(s, member)?.mayLead);
+  const better = betterPrimary(geography, primary, candidates, NOISE_MS + busyMs(s));
+  const steps = better === null ? 0 : 1 + successors.indexOf(asReplicaId(better));
+  placement.move = steps === 0 ? null : { from: view.number, to: asView(view.number + steps), since };
+  placement.heightBefore = s.chainState.height;
+}
+
+/** True if this replica expects the primary to give up its view. Replicas find a move at different times, so half the time is enough. */
+export const isMoving = ({ placement: { move }, view, now }: PbftState): boolean =>
+  move !== null && view.number < move.to && now - move.since >= STEADY_MS / 2;
+
+/** [PLACE-1] [PLACE-4] Call it at each heartbeat. Returns the better primary if this replica must now give up its view, or else null. */
+export function tendPlacement(s: PbftState): ReplicaId | null {
+  const { placement, view, now } = s;
+  const isReviewed = placement.secret !== null && now >= placement.reportAt;
+  if (isReviewed) {
+    report(s, placement.secret!); // just checked
+    review(s);
+  }
+  const { move } = placement;
+  if (move === null || !isPrimary(s) || !isMoving(s) || !isFit(s, primaryOf(s, next.view(view.number)), now))
+    return null;
+  const isDue =
+    view.number === move.from ? isReviewed && now - move.since >= STEADY_MS : now - view.since >= s.suspicion.allowedMs;
+  return isDue ? primaryOf(s, move.to) : null;
+}
+
+/** [STALL-2] Notes the operator's wish that this member does not lead. */
+export function declineLead({ placement, now }: PbftState): void {
+  placement.declinesUntil = now + DECLINES_MS;
+}
+
+/** [PLACE-5] Notes that this replica leaves its view. The primary is barred, unless the lead has only passed it. */
+export function barPrimary(s: PbftState, isBlamed: boolean): void {
+  const { placement, view, now } = s;
+  const { move, bars } = placement;
+  const isStep = move !== null && !isBlamed && isMoving(s);
+  if (!isStep || next.view(view.number) === move.to) placement.move = null;
+  if (isStep && view.number > move.from) return;
+  const primary = primaryOf(s, view.number);
+  const before = bars.get(primary);
+  const doubledMs = before !== undefined && now - before.until < BAR.longestMs ? 2 * before.ms : 0;
+  // With a long view timeout, the time for which the primary was late can exceed the first bar.
+  const ms = Math.min(BAR.longestMs, Math.max(BAR.firstMs, doubledMs, 2 * Math.round(s.suspicion.lateMs)));
+  bars.set(primary, { until: now + ms, ms });
+}
+
+/** [PLACE-5] Takes over the bars from the core of the previous epoch. Members keep their names across epochs, and may get other ids. */
+export function inheritPlacement({ placement, members }: PbftState, before: PbftState): void {
+  const { secret, probe, declinesUntil, bars } = before.placement;
+  Object.assign(placement, { secret, probe, declinesUntil, reportAt: (probe?.at ?? 0) + REPORT.soonestMs });
+  for (const [old, bar] of bars) {
+    const member = members.find(({ name }) => name === before.members[old]?.name);
+    if (member !== undefined) placement.bars.set(member.id, bar);
+  }
+}
+
+export function explainDistance(s: PbftState): DistanceView {
+  const { receiptMs, move } = s.placement;
+  return { tripsMs: ownTrips(s), receiptMs, betterPrimary: move === null ? null : primaryOf(s, move.to) };
+}

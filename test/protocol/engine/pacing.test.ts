@@ -1,0 +1,68 @@
+// Small blocks on long paths, in virtual time.
+// Suite: long, background, 10 s.
+
+import t from 'tap';
+import type { Protocol } from '../../../protocol/base/modes.ts';
+import { type Region, spread } from '../../support/core/regions.ts';
+
+t.setTimeout(0);
+
+const WORLD: readonly Region[] = ['Frankfurt', 'Virginia', 'Tokyo', 'Singapore'];
+const OUTLIER: readonly Region[] = ['Frankfurt', 'London', 'Paris', 'Tokyo'];
+
+/** Returns the median wait of the users at member 1, and the blocks in a second. */
+function served(regions: readonly Region[], perSecond: number, { protocol = 'pbft' as Protocol, lagMs = 0 } = {}) {
+  const { cluster, load } = spread(regions, { perSecond, at: [1], protocol });
+  for (const node of cluster.nodes) node.input({ type: 'lag', ms: lagMs });
+  cluster.run(2_000);
+  const before = cluster.chain.size;
+  const seconds = perSecond < 10 ? 6 : 2;
+  const { medianMs } = load.measure(1_000 * seconds);
+  return { medianMs, blocksPerSecond: (cluster.chain.size - before) / seconds };
+}
+
+for (const protocol of ['pbft', 'raft', 'multi-paxos'] as const)
+  t.test(`[PACE-4] ${protocol}: across continents, a light load waits hardly longer than a lone user`, async (t) => {
+    const lone = served(WORLD, 1, { protocol });
+    const busy = served(WORLD, 80, { protocol });
+    t.ok(busy.medianMs <= 1.12 * lone.medianMs, `${busy.medianMs} ms against ${lone.medianMs}`);
+  });
+
+t.test('[PACE-4] the gap has a floor that follows n, and a late event loop makes fewer blocks', async (t) => {
+  const rested = served(OUTLIER, 200).blocksPerSecond;
+  t.ok(rested > 70 && rested <= 100, `${rested} blocks a second`);
+  const late = served(WORLD, 80, { lagMs: 30 }).blocksPerSecond;
+  t.ok(late <= 1_000 / (8 * 20) + 1, `${late} blocks a second`);
+});
+
+t.test(
+  '[PACE-5] a far backup of a fast chain is not silent, makes no uplink full, and finds no primary late',
+  async (t) => {
+    const { cluster } = spread(OUTLIER, { perSecond: 200 });
+    cluster.run(2_000);
+    const problems = new Set<string>();
+    for (let look = 0; look < 30; look++) {
+      cluster.run(70);
+      for (const { id, core } of cluster.nodes) {
+        const { peers, pace, phase } = core!.explain(); // none crashes
+        const { isFull, isOffering } = core!.uplink();
+        if (peers.some(({ votes }) => votes?.silentSince !== null)) problems.add(`${id} finds a peer silent`);
+        if (isFull || isOffering) problems.add(`${id} leaves the short way`);
+        if (pace?.lateMs) problems.add(`${id} finds the primary late`);
+        if (phase === 'catching-up') problems.add(`${id} catches up`);
+      }
+    }
+    t.same([...problems], []);
+  },
+);
+
+t.test('[PACE-5] a Raft leader under a paced load finds a far successor', async (t) => {
+  const { cluster } = spread(WORLD, { perSecond: 80, protocol: 'raft' });
+  cluster.run(3_000);
+  for (let transfers = 0; transfers < 3; transfers++) {
+    const leader = cluster.primary;
+    cluster.nodes[leader]!.input({ type: 'hand-over' }); // a member
+    cluster.run(2_030);
+    t.not(cluster.primary, leader);
+  }
+});

@@ -1,0 +1,117 @@
+// The lead moves to a member near the users, and liars cannot move it. In virtual time.
+// Suite: long, background, 25 s.
+
+import t from 'tap';
+import { asEpoch } from '../../../protocol/base/types.ts';
+import { betterPrimary, type Geography, receiptTimes } from '../../../protocol/pbft/geography.ts';
+import { Dice } from '../../../sim/random.ts';
+import type { Cluster } from '../../../sim/world/cluster.ts';
+import { type Region, spread, tripsBetween } from '../../support/core/regions.ts';
+
+t.setTimeout(0);
+
+const OUTLIER: readonly Region[] = ['Frankfurt', 'Singapore', 'London', 'Paris'];
+const NOISE_MS = 4;
+
+const even = (n: number, tripMs: number): number[][] =>
+  Array.from({ length: n }, (_, a) => Array.from({ length: n }, (_, b) => (a === b ? 0 : tripMs)));
+const ofFour = (trips: number[][], weights = [1, 1, 1, 1]): Geography => ({ trips, weights, quorum: 3, f: 1 });
+const distanceAt = (cluster: Cluster, id: number) => cluster.nodes[id]!.core!.explain().distance!; // a running PBFT member
+
+function restart(cluster: Cluster, id: number): void {
+  cluster.crash(id);
+  cluster.run(3_000);
+  cluster.boot(id);
+}
+
+t.test('[PLACE-2] a receipt takes three delays at the primary, and four at a backup', async (t) => {
+  t.same(receiptTimes(ofFour(even(4, 40)), 1), [80, 60, 80, 80]);
+});
+
+t.test('[PLACE-3] a better primary follows distance and load, but not the load of one member', async (t) => {
+  t.equal(betterPrimary(ofFour(tripsBetween(OUTLIER)), 1, [2, 3, 0], NOISE_MS), 2);
+  t.equal(betterPrimary(ofFour(tripsBetween(OUTLIER)), 0, [1, 2, 3], NOISE_MS), null);
+  const world = tripsBetween(['Frankfurt', 'Virginia', 'Tokyo', 'Singapore']);
+  t.equal(betterPrimary(ofFour(world), 0, [1, 2, 3], NOISE_MS), null);
+  t.equal(betterPrimary(ofFour(world, [1, 1, 99, 99]), 0, [1, 2, 3], NOISE_MS), 2);
+  t.equal(betterPrimary(ofFour(even(4, 100), [1, 1, 9_999, 1]), 0, [1, 2, 3], NOISE_MS), null);
+});
+
+t.test('[PLACE-3] whatever f liars report, no move leaves a primary that is as good as any other', async (t) => {
+  const dice = new Dice(1);
+  const moves = [];
+  for (let trial = 0; trial < 4_000; trial++) {
+    const f = dice.between(1, 2);
+    const ids = [...Array(3 * f + 1).keys()];
+    const liars = dice.shuffled(ids.slice(1)).slice(0, f);
+    const trips = even(ids.length, 100);
+    for (const liar of liars)
+      for (const other of ids.filter((id) => id !== liar && dice.chance(0.5))) {
+        const ms = dice.between(100, 10_000);
+        trips[liar]![other] = ms;
+        trips[other]![liar] = ms;
+      }
+    const weights = ids.map((id) => (liars.includes(id) ? dice.pick([4, 100, 2 ** 40]) : 100));
+    moves.push(betterPrimary({ trips, weights, quorum: 2 * f + 1, f }, 0, ids.slice(1), NOISE_MS) ?? []);
+  }
+  t.same(moves.flat(), []);
+});
+
+t.test('[PLACE-1] [PLACE-4] a minute after a restart, the users wait as long as before', async (t) => {
+  const { cluster, load } = spread(OUTLIER, { perSecond: 3, at: [2, 3] });
+  const before = load.measure(10_000).medianMs;
+  t.same(distanceAt(cluster, 0).tripsMs, [0, 162, 18, 12]);
+  t.equal(distanceAt(cluster, 2).receiptMs, 36);
+  restart(cluster, 0);
+  t.ok(load.measure(18_000).medianMs > 4 * before, 'Singapore leads');
+  t.equal(distanceAt(cluster, 1).betterPrimary, 2);
+  cluster.run(30_000);
+  t.ok(load.measure(9_000).medianMs <= 1.25 * before);
+  t.same(load.primaries, [0, 1, 2]);
+  t.equal(cluster.nodes[2]!.core!.explain().viewChanges, 1, 'the move is not counted'); // it runs
+});
+
+t.test('[PLACE-4] the lead passes the members in between, but none that is down', async (t) => {
+  const regions: Region[] = ['Singapore', 'Tokyo', 'Oregon', 'Frankfurt', 'London', 'Paris', 'Virginia'];
+  const { cluster, load } = spread(regions, { perSecond: 2, at: [3, 4, 5] });
+  cluster.crash(1);
+  cluster.run(32_000);
+  t.same(load.primaries, [0]);
+  cluster.boot(1);
+  t.ok(cluster.until(() => cluster.primary === 1, 40_000));
+  cluster.run(6_000);
+  t.ok([3, 4, 5].includes(cluster.primary), 'the members in between have not waited 20 s each');
+});
+
+t.test('[PLACE-5] a deposed member gets the lead back after 30 s, and the next time after 60 s', async (t) => {
+  // Frankfurt and London decline the lead, so it must pass them on its way from Tokyo back to Paris.
+  const { cluster } = spread(['Paris', 'Tokyo', 'Frankfurt', 'London'], { perSecond: 1, at: [2, 3] });
+  for (const id of [2, 3]) cluster.nodes[id]!.input({ type: 'hand-over' }); // a member
+  const secondsAway = () => {
+    cluster.run(2_000);
+    const left = cluster.now;
+    restart(cluster, 0);
+    t.ok(cluster.until(() => cluster.primary === 1, 1_000) && cluster.until(() => cluster.primary === 0, 200_000));
+    return (cluster.now - left) / 1_000;
+  };
+  const first = secondsAway();
+  t.ok(first >= 30 && first < 50, `${first} s`);
+  const second = secondsAway();
+  t.ok(second >= 60 && second < 80, `${second} s`);
+});
+
+t.test('[PLACE-1] an echo counts only with the challenge, and a peer gets at most two echoes a second', async (t) => {
+  const { cluster } = spread(OUTLIER, { perSecond: 1 });
+  const [epoch, challenge] = [asEpoch(0), new Uint8Array(32)];
+  let echoes = 0;
+  cluster.network.watch = (from, to, { message }) => {
+    if (from === 0 && to === 1 && message.kind === 'echo') echoes += 1;
+  };
+  for (let ms = 0; ms < 5_000; ms += 10) {
+    cluster.inject(1, 0, { kind: 'echo', epoch, challenge });
+    cluster.inject(1, 0, { kind: 'distances', epoch, challenge, tripsMs: [], load: 0, mayLead: true });
+    cluster.run(10);
+  }
+  t.equal(distanceAt(cluster, 0).tripsMs[1], 162);
+  t.ok(echoes >= 5 && echoes <= 10, `${echoes} echoes`);
+});
