@@ -240,4 +240,6 @@ export interface UplinkLoad {
   readonly bytesPerSecond: number;
   /** The size of a bundle that keeps the queue short. Larger bundles work, but delay votes. */
   readonly bundleBytes: number;
+  /** [LINK-4] How late this replica's event loop usually is. */
+  readonly lagMs: number;
 }

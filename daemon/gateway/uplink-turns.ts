@@ -6,6 +6,8 @@ import type { ReplicaPort } from '../ports.ts';
 const BACKLOG_SECONDS = 0.1;
 /** How often a full uplink is checked for room. */
 const CHECK_MS = 5;
+/** [LINK-31] The least gap between paced bundles, for each member. Every replica then checks at most 400 of them in a second, for each key. */
+const GAP_MS_PER_MEMBER = 2.5;
 /** The bytes that each round of a rotation pays for. */
 const ROUND_BYTES = 4_096;
 
@@ -64,6 +66,13 @@ export class UplinkTurns {
     if (load === undefined) return Number.POSITIVE_INFINITY;
     if (!this.isFree || load.isOffering) return load.bundleBytes;
     return Math.max(load.bundleBytes, BACKLOG_SECONDS * load.bytesPerSecond);
+  }
+
+  /** [LINK-31] Returns the least time between two paced bundles, in ms. Infinity if links are short of room, since small bundles waste it. */
+  gapMs(members: number): number {
+    const load = this.#replica.uplink?.();
+    if (load === undefined || load.isOffering || !this.isFree) return Number.POSITIVE_INFINITY;
+    return Math.max(GAP_MS_PER_MEMBER * members, 2 * load.lagMs);
   }
 
   /** Gives the sender turns until it has nothing to send. */

@@ -4,6 +4,12 @@
 // Each session has at most one bundle in flight. So a refused bundle leaves no gap: the next bundle reuses its sequence, and
 // nothing is submitted twice. A refused client will retry. So a request is refused only if its transactions certainly were not ordered and
 // never will be.
+//
+// Eight bundles may be in flight. That suits short paths and full uplinks, which need few and large bundles. On a long path a light load
+// would wait for one of the eight to land, so further bundles are *paced*: one leaves in each gap (LINK-31). Only distance earns them,
+// because their number follows the shortest flight, which has met no queue.
+//
+// Example: four members, and a shortest flight of 200 ms. A bundle may leave every 10 ms, and 40 may be in flight.
 
 import { randomSession } from '../../client/runtime.ts';
 import { isSoonForgotten, lacksRoom, type NoRoom, validBlocksOf } from '../../client/submit/session-rules.ts';
@@ -26,6 +32,10 @@ import type { Submission } from './submission.ts';
 
 /** Bundles in flight that need not be full. Later requests wait, and so share a signature. */
 const flightsUsual = 8;
+/** [LINK-31] Paced bundles in flight. Each one has a session, which takes a place in every replica's table. */
+const flightsPacedMax = 64;
+/** [LINK-31] Pacing goes on while flights take up to this many times as long as the shortest. */
+const pacedSlack = 2;
 /** [LINK-30] Small bundles on a long path need this many to keep the uplink busy. */
 const flightsMax = 256;
 /** Keeps large bundles within this replica's part of the pools. */
@@ -94,6 +104,8 @@ interface Flight {
   /** The decided height at signing. The bundle can only be in a higher block. */
   readonly above: Height;
   readonly sentAt: number;
+  /** True if no other bundle was in flight when this one left. */
+  readonly isLone: boolean;
   /** True once the bundle was pooled. From then on, other replicas may have it. */
   isOut: boolean;
 }
@@ -123,6 +135,10 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   readonly #byDigest = new Map<string, Session>();
   readonly #queue: RequestQueue<OpenJob>;
   readonly #urgent: RequestQueue<OpenJob>;
+  /** [LINK-31] The shortest flight since the last lone one, and when the last bundle left. */
+  #shortestMs = 0;
+  #sentAt = 0;
+  #gapTimer: NodeJS.Timeout | undefined;
   #scheduled = false;
   #draining = false;
 
@@ -195,6 +211,9 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       const landed = this.#land(delivered.bundle.digest);
       if (landed === null) continue;
       landed.session.sequence += 1;
+      // A lone bundle shows the present path, even if that has become longer.
+      const ms = this.#parts.now() - landed.sentAt;
+      if (landed.isLone || ms < this.#shortestMs) this.#shortestMs = ms;
       for (const job of landed.jobs) {
         const placed = placeOf(job);
         job.accept(placed);
@@ -275,8 +294,22 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     // [EPO-8] [LINK-34] A control or grant transaction waits for no turn. It gets its own bundle, so that no other request is refused with it.
     while (this.#urgent.bytes > 0 && this.#byDigest.size < flightsMax + flightsUsual)
       this.#send(this.#urgent.take(0, 0));
-    while (this.#queue.bytes > 0 && uplink.isFree) if (this.sendBundle() === 0) return;
+    while (this.#queue.bytes > 0 && uplink.isFree) if (this.sendBundle() === 0) return this.#awaitGap();
     if (this.#queue.bytes > 0) uplink.join(this);
+  }
+
+  #awaitGap(): void {
+    const waitMs = this.#pacedAt() - this.#parts.now();
+    clearTimeout(this.#gapTimer);
+    if (Number.isFinite(waitMs))
+      this.#gapTimer = setTimeout(() => this.#fill(), Math.max(1, Math.ceil(waitMs))).unref();
+  }
+
+  /** [LINK-31] Returns when a paced bundle may leave. Infinity if it must wait until another one has landed. */
+  #pacedAt(): number {
+    const spanMs = pacedSlack * this.#shortestMs;
+    const gapMs = Math.max(this.#parts.uplink.gapMs(this.#replica.document.members.length), spanMs / flightsPacedMax);
+    return this.#byDigest.size + 1 <= spanMs / gapMs ? this.#sentAt + gapMs : Number.POSITIVE_INFINITY;
   }
 
   sendBundle(): number {
@@ -290,7 +323,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
 
   /** [LINK-30] True if one more bundle of this size may be in flight. */
   #mayFly(bundleBytes: number): boolean {
-    if (this.#byDigest.size < flightsUsual) return true;
+    if (this.#byDigest.size < flightsUsual || this.#parts.now() >= this.#pacedAt()) return true;
     const [oldest] = this.#byDigest.values();
     const waitedMs = this.#parts.now() - (oldest?.flight?.sentAt ?? 0);
     const most = Math.min(flightsMax, flightBytesMax / bundleBytes);
@@ -325,7 +358,9 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       firstInBundle += job.transactions.length;
     }
     session.validUntil = validUntil;
-    session.flight = { digest, jobs, above: height, sentAt: this.#parts.now(), isOut: false };
+    this.#sentAt = this.#parts.now();
+    const isLone = this.#byDigest.size === 0;
+    session.flight = { digest, jobs, above: height, sentAt: this.#sentAt, isLone, isOut: false };
     this.#byDigest.set(toHex(digest), session);
     if (this.#tracker.wait(digest, this) && this.#replica.submit(bundle)) return;
     this.#tracker.forget(digest, this);

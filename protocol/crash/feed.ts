@@ -111,5 +111,6 @@ export function loadOf(s: CrashState): UplinkLoad {
     waitingBytes,
     bytesPerSecond: Math.ceil((1000 * bytesPerMs) / followers.length),
     bundleBytes: Math.min(s.parameters.bundleBytesMax, blockBytes(s)),
+    lagMs: s.forwarder.lagMs,
   };
 }

@@ -520,6 +520,7 @@ export function uplinkLoad(s: SharedState): UplinkLoad {
     waitingBytes,
     bytesPerSecond: Math.ceil((1_000 * s.uplink.bytesPerMs) / copies),
     bundleBytes: Math.min(s.parameters.bundleBytesMax, bundleBytesFor(s, copies)),
+    lagMs: s.forwarder.lagMs,
   };
 }
 

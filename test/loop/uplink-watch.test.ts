@@ -18,6 +18,7 @@ function watching() {
     waitingBytes: 0,
     bytesPerSecond: 160_000,
     bundleBytes: 1,
+    lagMs: 0,
   };
   let [load, now] = [idle, 0];
   const watch = new UplinkWatch({ uplink: () => load });

@@ -14,7 +14,14 @@ import * as fixture from '../../support/wire/fixtures.ts';
 t.setTimeout(0);
 
 /** The backlog is 10,000 bytes, and a bundle holds three requests of `post`. */
-const thin = { isFull: true, isOffering: false, waitingBytes: 0, bytesPerSecond: 100_000, bundleBytes: 3_500 };
+const thin = {
+  isFull: true,
+  isOffering: false,
+  waitingBytes: 0,
+  bytesPerSecond: 100_000,
+  bundleBytes: 3_500,
+  lagMs: 0,
+};
 
 /** Makes the uplink full, and counts each submitted bundle as waiting. The returned function sends all that waits. */
 function fill(replica: FakeReplica): () => void {

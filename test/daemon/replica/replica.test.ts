@@ -258,7 +258,14 @@ class TestCore implements Core {
   }
 
   uplink(): ReturnType<Core['uplink']> {
-    return { isFull: false, isOffering: false, waitingBytes: 0, bytesPerSecond: 1 << 30, bundleBytes: 1 << 18 };
+    return {
+      isFull: false,
+      isOffering: false,
+      waitingBytes: 0,
+      bytesPerSecond: 1 << 30,
+      bundleBytes: 1 << 18,
+      lagMs: 0,
+    };
   }
   explainPool = () => ({ oldestMs: null, oldest: null, controls: [] });
 

@@ -194,6 +194,7 @@ export class FakeReplica implements ReplicaPort {
     waitingBytes: 0,
     bytesPerSecond: 1 << 30,
     bundleBytes: 1 << 20,
+    lagMs: 0,
   };
   uplink = () => this.load;
 
