@@ -27,6 +27,8 @@ export interface ClientOptions {
    * (PACE-1). Longer while receipts usually take longer. Default: an eighth of viewTimeoutMs, at least 50.
    */
   readonly escalateMs?: number;
+  /** Bundles go to the nearest member if the round trip to the primary is this much longer than two to that member. Default 20. */
+  readonly nearMs?: number;
   /** How long a transaction may wait for others while bundles are in flight. 0: never. Default 2. */
   readonly bundleDelayMs?: number;
   /** Transactions of one bundle. Default and maximum: the chain's bundleTransactionsMax. */
@@ -90,6 +92,7 @@ export function settingsOf(options: ClientOptions, parameters: Parameters): Sett
     silenceMsMax: integer('silenceMsMax', 10_000, 1, 3_600_000),
     retryMs,
     escalateMs: integer('escalateMs', Math.max(50, Math.floor(viewTimeoutMs / 8)), 1, 3_600_000),
+    nearMs: integer('nearMs', 20, 0, 3_600_000),
     bundleDelayMs: integer('bundleDelayMs', 2, 0, 60_000),
     bundleTransactionsMax: integer('bundleTransactionsMax', transactionsMax, 1, transactionsMax),
     bundlesInFlightMax: integer('bundlesInFlightMax', 128, 1, 8_192),

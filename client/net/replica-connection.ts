@@ -80,6 +80,9 @@ const rekeyMsMax = 2_000;
 /** Key changes allowed on one connection within one epoch. */
 const rekeysMax = 8;
 
+/** [LINK-47] A busy moment can make one round trip long, so a replica counts as far only after this many. */
+const farTrips = 3;
+
 const noKey = new Uint8Array(0);
 
 let connections = 0;
@@ -109,6 +112,8 @@ export class ReplicaConnection {
   #askedAt: number | null = null;
   #lastAskedAt = Number.NEGATIVE_INFINITY;
   #roundTripMs: number | null = null;
+  /** The round trips on the current connection. */
+  #trips = { count: 0, shortestMs: Number.POSITIVE_INFINITY };
   #lastCode: string | null = null;
 
   constructor(options: ConnectionOptions) {
@@ -169,6 +174,11 @@ export class ReplicaConnection {
   }
   get roundTripMs(): number | null {
     return this.#roundTripMs;
+  }
+  /** [LINK-47] The shortest round trip on the current connection. Null while more must be measured. */
+  get distanceMs(): number | null {
+    const { count, shortestMs } = this.#trips;
+    return count >= farTrips || shortestMs <= this.#options.settings.nearMs ? shortestMs : null;
   }
   /** Why the last connection ended or was refused. */
   get lastCode(): string | null {
@@ -251,7 +261,7 @@ export class ReplicaConnection {
       this.end('silent');
       return;
     }
-    if (now >= this.#lastAskedAt + headIntervalMs) this.queryHead(now);
+    if (now >= this.#lastAskedAt + headIntervalMs || this.distanceMs === null) this.queryHead(now);
   }
 
   #dial(): void {
@@ -331,12 +341,17 @@ export class ReplicaConnection {
       return;
     }
     if (message.kind === 'head') {
-      if (this.#askedAt !== null) this.#roundTripMs = performance.now() - this.#askedAt;
+      if (this.#askedAt !== null) this.#noteTrip(performance.now() - this.#askedAt);
       this.#askedAt = null;
       this.#claim = message;
       if (message.epoch > epoch().epoch) this.#options.events.outdated(this);
     }
     this.#options.events.message(this, message);
+  }
+
+  #noteTrip(ms: number): void {
+    this.#roundTripMs = ms;
+    this.#trips = { count: this.#trips.count + 1, shortestMs: Math.min(this.#trips.shortestMs, ms) };
   }
 
   #signed({ kind, payload, signature, sender }: Frame): boolean {
@@ -402,6 +417,7 @@ export class ReplicaConnection {
     this.#unprovedSince = null;
     this.#rekeys = 0;
     this.#claim = null;
+    this.#trips = { count: 0, shortestMs: Number.POSITIVE_INFINITY };
     this.#askedAt = null;
     this.#lastAskedAt = Number.NEGATIVE_INFINITY;
     socket?.close();

@@ -23,6 +23,7 @@ import { Doubts } from './doubts.ts';
 import type { Prepared } from './find.ts';
 import { ByteWindow, Carriers } from './flow.ts';
 import { type Doubt, type DoubtCode, type InFlight, keyOf, signBundle, signedTransactions } from './in-flight.ts';
+import { Nearest } from './nearest.ts';
 import { SubmitQueue } from './queue.ts';
 import { isForbidden, isSoonForgotten, lacksRoom, validBlocksOf } from './session-rules.ts';
 
@@ -63,6 +64,7 @@ export class Pipeline {
   readonly #flight = new Map<string, InFlight>();
   readonly #doubts: Doubts;
   readonly #latency = new Latency();
+  readonly #nearest: Nearest<ReplicaConnection>;
   /** `used` is true once this client has signed a bundle in the session, and `begun` once it has a receipt. `validUntil` is that of the last bundle. */
   #session: { readonly id: number; next: number; validUntil: Height; used: boolean; begun?: true };
   readonly #bytes = new ByteWindow();
@@ -98,6 +100,7 @@ export class Pipeline {
       answerMsMax: settings.silenceMsMax,
       reject: (bundle, code) => this.#reject(bundle, code),
     });
+    this.#nearest = new Nearest(settings);
     const { id, firstSequence } = settings.session ?? { id: randomSession(), firstSequence: 1 };
     this.#session = { id, next: firstSequence, validUntil: chain.height, used: false };
     this.#window = settings.bundlesInFlightMax;
@@ -222,12 +225,31 @@ export class Pipeline {
     this.#world.newSession(this.#session.id);
   }
 
-  /** Returns the primary. If that is unreachable or suspected, returns f+1 others, the next leaders first. */
+  /** Returns the near member, or else the primary. If the primary is unreachable or suspected, returns f+1 others, the next leaders first. */
   #targets(): ReplicaConnection[] {
+    const [primary, near] = [this.#primary(), this.#nearest.member];
+    if (primary?.trusted === true) return [near?.trusted ? near : primary];
+    return this.#others().slice(0, this.#world.chain.quorums.oneHonest);
+  }
+
+  #primary(): ReplicaConnection | undefined {
     const { chain, connections } = this.#world;
-    const primary = connections.find(({ id }) => id === chain.primary);
-    if (primary?.trusted === true) return [primary];
-    return this.#others().slice(0, chain.quorums.oneHonest);
+    return connections.find(({ id }) => id === chain.primary);
+  }
+
+  /** [LINK-47] Looks for a near member after a receipt from the primary. Raft's followers hear of decisions from the leader, so they save nothing. */
+  #chooseNearest(from: ReplicaConnection, ms: number, now: number): void {
+    const { chain, connections } = this.#world;
+    if (this.#nearest.member !== null || from !== this.#primary() || chain.document.protocol === 'raft') return;
+    this.#nearest.choose(from, connections, Math.max(ms, this.#latency.meanMs), now);
+    if (this.#nearest.member !== null) soon(() => this.retarget());
+  }
+
+  /** [LINK-48] If the near member has failed, the primary gets all bundles at once. */
+  #judgeNearest(now: number): void {
+    if (this.#nearest.member === null) return;
+    this.#nearest.judge(this.#latency.meanMs, now - (this.#oldest()?.sentAt ?? now), now);
+    if (this.#nearest.member === null) this.retarget();
   }
 
   #areLinksFull(now: number): boolean {
@@ -289,6 +311,7 @@ export class Pipeline {
   /** Called when the view changes. The members that carried bundles then were not to blame for the wait. */
   enterView(): void {
     this.#carriers = new Carriers();
+    this.#nearest.member = null;
     this.retarget();
   }
 
@@ -301,6 +324,7 @@ export class Pipeline {
 
   /** Called by the client every few milliseconds. */
   tick(now: number): void {
+    this.#judgeNearest(now);
     if (this.#flight.size === 0) return;
     for (const bundle of this.#flight.values()) {
       if (bundle.lastHeight > this.#world.chain.height) break;
@@ -489,6 +513,7 @@ export class Pipeline {
       this.#bytes.committed(batch.bytes, bundle.bytesAhead, now - bundle.sentAt);
       this.receiptAt = now;
       if (this.#latency.add(now - bundle.sentAt) >= this.#world.chain.parameters.viewTimeoutMs / 2) this.#slowAt = now;
+      this.#chooseNearest(connection, now - bundle.sentAt, now);
       this.#progress(now);
       this.#window = Math.min(this.#window + 1, this.#world.settings.bundlesInFlightMax);
       this.#pauseMs = pauseMsMin;
@@ -579,6 +604,11 @@ class Latency {
     this.#deviationMs += (Math.abs(ms - this.#meanMs) - this.#deviationMs) / 4;
     this.#meanMs += (ms - this.#meanMs) / 8;
     return this.#meanMs;
+  }
+
+  /** 0 before the first receipt. */
+  get meanMs(): number {
+    return this.#meanMs ?? 0;
   }
 
   /** Returns the time in ms after which a receipt is late; null before the first receipt. */

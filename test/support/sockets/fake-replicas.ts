@@ -370,6 +370,7 @@ export const quick: ClientOptions = {
   // Long, so that a slow machine is not taken for a silent replica; the tests of silence set their own.
   retryMs: 60_000,
   escalateMs: 60_000,
+  nearMs: 60_000,
   withholdMs: 60_000,
   connectTimeoutMs: 20_000,
 };
