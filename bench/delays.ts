@@ -29,7 +29,7 @@ export async function measureDelays(options: {
   const { protocol, requests, recorderMiB } = options;
   const n = isByzantine(protocol) ? 7 : 5;
   const cluster = await BenchCluster.start({
-    replicas: await behindRelay(new Array(n).fill(Number.POSITIVE_INFINITY), delayMs),
+    replicas: await behindRelay(new Array(n).fill(Number.POSITIVE_INFINITY), () => delayMs),
     protocol,
     standIns: { sign: false, sync: false },
     profileDirectory: null,

@@ -1,8 +1,10 @@
-// Draws the saved results of sweeps.ts as SVG: the rate against the number of users, with one line for each system.
+// Draws saved results as SVG: a line for each system of sweeps.ts, and a bar for each wait of distance.ts.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { type DistanceResult, distanceCaption, distanceTable } from './distance.ts';
 import { median } from './harness/histogram.ts';
+import { mean } from './harness/regions.ts';
 import { whole } from './report.ts';
 import { bestRate, captionOf, SWEEPS, type SweepResult, sweepTable } from './sweeps.ts';
 
@@ -17,13 +19,15 @@ const STYLE = `text{font:13px system-ui,sans-serif;fill:#1f2328}rect{fill:#fff}.
 
 /** Writes a figure and a table beside each saved result in the directory. Returns the paths of the figures. */
 export function drawResults(directory: string): string[] {
-  const saved = SWEEPS.map((part) => join(directory, part)).filter((base) => existsSync(`${base}.json`));
-  return saved.map((base) => {
-    const result: SweepResult = JSON.parse(readFileSync(`${base}.json`, 'utf8')); // written by main.ts
-    writeFileSync(`${base}.txt`, sweepTable(result));
-    writeFileSync(`${base}.svg`, figureOf(result));
-    return `${base}.svg`;
-  });
+  const draw = <Result>(part: string, tableOf: (result: Result) => string, drawingOf: (result: Result) => string) => {
+    const base = join(directory, part);
+    if (!existsSync(`${base}.json`)) return [];
+    const result: Result = JSON.parse(readFileSync(`${base}.json`, 'utf8')); // written by main.ts
+    writeFileSync(`${base}.txt`, tableOf(result));
+    writeFileSync(`${base}.svg`, drawingOf(result));
+    return [`${base}.svg`];
+  };
+  return [...SWEEPS.flatMap((part) => draw(part, sweepTable, figureOf)), ...draw('distance', distanceTable, barsOf)];
 }
 
 const text = (x: number, y: number, words: string, kind = '') =>
@@ -79,6 +83,41 @@ function figureOf(result: SweepResult): string {
       text(RIGHT + 44, labelY + 4, name),
     );
   }
+  return svgOf(title, parts);
+}
+
+function barsOf(result: DistanceResult): string {
+  const [left, right, barHeight] = [190, 620, 18];
+  const { placements } = result;
+  const most = Math.ceil(
+    Math.max(...placements.flatMap(({ limitMs, waits }) => waits.map(({ meansMs }) => mean(meansMs) / limitMs))),
+  );
+  const xOf = (limits: number) => Math.round(left + ((right - left) * limits) / most);
+  const upright = (limits: number, kind: string) => `<path d="M${xOf(limits)} ${TOP - 18}V${BOTTOM}" class="${kind}"/>`;
+  const ticks = Array.from({ length: most + 1 }, (_, i) => i).filter((tick) => tick % Math.ceil(most / 12) === 0);
+  const [title = '', ...notes] = distanceCaption(result);
+  const parts = [
+    text(16, 28, title, 'title'),
+    ...ticks.map((tick) => upright(tick, 'grid') + text(xOf(tick), BOTTOM + 20, `${tick}`, 'middle')),
+    text((left + right) / 2, BOTTOM + 40, "round trips from the user's member to its nearest quorum", 'middle'),
+    ...notes.map((note, i) => text(16, BOTTOM + 64 + 15 * i, note, 'note')),
+  ];
+  for (const [row, { regions, limitMs, waits }] of placements.entries()) {
+    const top = TOP - 18 + Math.round((row * (BOTTOM - TOP + 18)) / placements.length);
+    parts.push(text(16, top + 13, `${regions.join(', ')}: the limit is ${whole(limitMs)} ms`));
+    for (const [i, { name, meansMs }] of waits.entries()) {
+      const [y, limits] = [top + 30 + i * (barHeight + 2), mean(meansMs) / limitMs];
+      parts.push(
+        text(left - 10, y + 4, name, 'end'),
+        `<path d="M${left} ${y}H${xOf(limits)}" stroke="${COLOURS[i]}" stroke-width="${barHeight}"/>`,
+        text(xOf(limits) + 8, y + 4, `${limits.toFixed(1)} (${whole(mean(meansMs))} ms)`),
+      );
+    }
+  }
+  return svgOf(title, parts);
+}
+
+function svgOf(title: string, parts: readonly string[]): string {
   return `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${HEIGHT}" viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img">
 <title>${title}</title><style>${STYLE}</style><rect width="${WIDTH}" height="${HEIGHT}" rx="8"/>
 ${parts.join('\n')}\n</svg>\n`;

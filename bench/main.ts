@@ -10,6 +10,7 @@ import { measureApplication } from './application.ts';
 import { measureCapacity } from './capacity.ts';
 import { type CatchUpResult, measureCatchUp } from './catch-up.ts';
 import { type DelaysResult, measureDelays } from './delays.ts';
+import { distanceTable, measureDistance, type Placement, placements } from './distance.ts';
 import { type EpochsResult, measureEpochs } from './epochs.ts';
 import { measureEvm } from './evm.ts';
 import { type FailoverResult, measureFailover } from './failover.ts';
@@ -19,6 +20,7 @@ import { measureFloors } from './floors.ts';
 import { makeDirectory, removeDirectory } from './harness/cluster.ts';
 import { isIsolated, isolate } from './harness/hosts.ts';
 import { hotSpots } from './harness/hot-spots.ts';
+import { measureManyMembers } from './many-members.ts';
 import { asJson, asTables, describeMachine, loadNow, type RunResult, revisionNow } from './report.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
 import { measureCrowd, measureFaultyMember, measureSiege } from './siege.ts';
@@ -41,6 +43,8 @@ const parts = [
   'application',
   'capacity',
   'evm',
+  'distance',
+  'many-members',
   ...SWEEPS,
 ] as const;
 const skippedInHaste: readonly string[] = [
@@ -52,6 +56,8 @@ const skippedInHaste: readonly string[] = [
   'crowd',
   'application',
   'capacity',
+  'distance',
+  'many-members',
   ...SWEEPS,
 ];
 type Part = (typeof parts)[number];
@@ -63,6 +69,7 @@ interface Options {
   readonly json?: string;
   readonly protocol?: readonly Protocol[];
   readonly attack?: readonly MemberAttack[];
+  readonly placement?: readonly Placement[];
   readonly n?: number;
   readonly size?: number;
   readonly bundle?: number;
@@ -90,11 +97,12 @@ const program = new Command('bench')
   .description('measure a whole cluster on this machine, beside the floors that the machine sets')
   .option('--quick', 'a few short runs in place of all of them')
   .addOption(new Option('--only <part...>', 'one or more parts').choices(parts))
-  .option('--seconds <n>', 'length of each measured phase (default: 10; quick: 3)', wholeNumber(1, 3600))
+  .option('--seconds <n>', 'length of each measured phase (default: 10; quick: 3; distance: 15)', wholeNumber(1, 3600))
   .addOption(
     new Option('--protocol <word...>', 'protocols (default: all; links, users: pbft and raft)').choices(protocols),
   )
   .addOption(new Option('--attack <word...>', 'attacks for the part `member` (default: all)').choices(MEMBER_ATTACKS))
+  .addOption(new Option('--placement <word...>', 'distance: where the members are (default: all)').choices(placements))
   .option('--n <n>', 'replicas (default: 4 and 7; links: 4; users: the fewest)', wholeNumber(3, 31))
   .option(
     '--size <bytes>',
@@ -114,9 +122,14 @@ const program = new Command('bench')
   .option('--mbit <n...>', "links: each member's uplink; the last repeats (default: 20)", wholeNumbers(1, 100_000))
   .option('--delay <ms>', 'links: delay between members, in each direction; uses the relay', wholeNumber(0, 1_000), 0)
   .option('--relay', 'links: use the relay in user space, even as root')
-  .option('--warmup <n>', 'links, users: seconds of load before synod is first measured', wholeNumber(0, 600), 15)
+  .option(
+    '--warmup <n>',
+    'links, users, distance: seconds of load before synod is first measured',
+    wholeNumber(0, 600),
+    15,
+  )
   .option('--rounds <n>', 'links, users: how often each system gets its turn', wholeNumber(1, 99), 1)
-  .option('--results <dir>', 'links, users: where their results are saved', 'bench-results')
+  .option('--results <dir>', 'links, users, distance: where their results are saved', 'bench-results')
   .option('--draw', 'measure nothing, and draw the saved results as SVG')
   .option('--json <file>', 'also write the results of the other parts to this file')
   .option('--profile <dir>', 'leave CPU profiles there, and print where the time went; slows the run')
@@ -130,7 +143,7 @@ await program.parseAsync();
 
 function draw({ results }: Options): void {
   const figures = drawResults(results);
-  if (figures.length === 0) program.error(`${results} holds no results; run --only links or --only users first`);
+  if (figures.length === 0) program.error(`${results} holds no results; run --only links, users or distance first`);
   process.stdout.write(`${figures.join('\n')}\n`);
 }
 
@@ -158,9 +171,15 @@ async function bench(options: Options): Promise<void> {
   for (const [part, plan] of plans) {
     const result = await sweep(plan, (what) => say(`${part}, ${what}`));
     process.stdout.write(`${sweepTable(result)}\n`);
-    mkdirSync(options.results, { recursive: true });
-    writeFileSync(join(options.results, `${part}.json`), `${JSON.stringify(result, null, 2)}\n`);
+    save(options.results, part, result);
   }
+  if (wants('distance')) {
+    const times = { seconds: options.seconds ?? 15, warmupSeconds: options.warmup };
+    const result = await measureDistance({ placements: options.placement ?? placements, ...times }, say);
+    process.stdout.write(`${distanceTable(result)}\n`);
+    save(options.results, 'distance', result);
+  }
+  if (wants('many-members')) process.stdout.write(`${measureManyMembers(options.n)}\n\n`);
   if (wants('capacity')) {
     say('capacity');
     process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
@@ -172,7 +191,10 @@ async function bench(options: Options): Promise<void> {
       `${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, { seconds, viewTimeoutMs }, say)}\n\n`,
     );
   // Those tables need no floors.
-  if (only?.every((part) => ['capacity', 'member', 'evm', ...SWEEPS].includes(part)) && options.json === undefined)
+  if (
+    only?.every((part) => ['capacity', 'member', 'evm', 'distance', 'many-members', ...SWEEPS].includes(part)) &&
+    options.json === undefined
+  )
     return;
   say('floors');
   const floors = await inDirectory((directory) =>
@@ -230,6 +252,13 @@ async function bench(options: Options): Promise<void> {
     writeFileSync(options.json, asJson(result, targets));
   }
   if (options.check && targets.some(({ met }) => !met)) process.exitCode = 1;
+}
+
+/** Saves a result, and draws it. */
+function save(directory: string, part: Part, result: object): void {
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, `${part}.json`), `${JSON.stringify(result, null, 2)}\n`);
+  drawResults(directory);
 }
 
 function plan(options: Options, seconds: number, wants: (part: Part) => boolean): Scenario[] {

@@ -85,7 +85,7 @@ export async function sweep(plan: SweepPlan, say: (what: string) => void): Promi
 }
 
 function hostsOf({ links, n }: SweepPlan, name: Protocol | Rival): Promise<Host[]> {
-  if (links !== null) return behindRelay(links.mbit, links.delayMs);
+  if (links !== null) return behindRelay(links.mbit, () => links.delayMs);
   return onLoopback(n ?? membersMin(name === 'cometbft' ? 'pbft' : name === 'etcd' ? 'raft' : name));
 }
 

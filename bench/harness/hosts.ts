@@ -26,12 +26,15 @@ export async function onLoopback(count: number): Promise<Host[]> {
   return peers.map((listen) => ({ launcher: [], listen, api: { host, port: listen.port + count }, peers }));
 }
 
-/** Returns a host for each uplink in `mbit`. `delayMs` is added in each direction. */
-export async function behindRelay(mbit: readonly number[], delayMs: number): Promise<Host[]> {
+/** Returns a host for each uplink in `mbit`. `delayMs` gives the delay between two hosts, which is added in each direction. */
+export async function behindRelay(
+  mbit: readonly number[],
+  delayMs: (from: number, to: number) => number,
+): Promise<Host[]> {
   const uplinks = mbit.map((each) => new Uplink(each));
   const hosts: Host[] = [];
   for (const [i, host] of (await onLoopback(mbit.length)).entries()) {
-    const peers = host.peers.map((target, j) => relayTo(target, uplinks[i]!, uplinks[j]!, delayMs));
+    const peers = host.peers.map((target, j) => relayTo(target, uplinks[i]!, uplinks[j]!, delayMs(i, j)));
     hosts.push({ ...host, peers: await Promise.all(peers) });
   }
   return hosts;

@@ -1,9 +1,10 @@
-// Runs the benchmarks `links` and `users` at tiny sizes, and draws their results. A slow machine cannot break the bounds that are asserted.
-// Suite: long, 20 s.
+// Runs the benchmarks `links`, `users`, `distance` and `many-members` at tiny sizes, and draws their results. A slow machine cannot break the bounds that are asserted.
+// Suite: long, 30 s.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import type { DistanceResult } from '../../bench/distance.ts';
 import { SHAPE } from '../../bench/harness/relay.ts';
 import type { SweepResult } from '../../bench/sweeps.ts';
 import { modulePath } from '../../daemon/own-files.ts';
@@ -53,4 +54,18 @@ t.test('users: every load gets its commits', async (t) => {
       [20, true],
     ],
   );
+});
+
+t.test('distance: each pair of members has its own delay, and one command draws the figure', async (t) => {
+  const cwd = testdir(t);
+  const args = '--only distance many-members --n 4 --placement outlier --seconds 1 --warmup 1'.split(' ');
+  const run = await synod(args, { main: modulePath('bench/main.ts'), cwd });
+  t.equal(run.code, 0, 'the run ends well', { stderr: run.stderr });
+  const read = (ending: string) => readFileSync(join(cwd, 'bench-results', `distance.${ending}`), 'utf8');
+  const { placements }: DistanceResult = JSON.parse(read('json'));
+  for (const { name, meansMs } of placements[0]!.waits) {
+    t.ok(meansMs[3]! >= 150, `${name}: Singapore needs a round trip to Europe`, { meansMs });
+    t.match(read('svg'), name);
+  }
+  t.match(run.stdout, /^4 +\d+ +\d+ ms /m, 'the simulated members');
 });

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import t from 'tap';
 import { drawResults } from '../../bench/figures.ts';
+import { limitMs, REGIONS, roundTripMs } from '../../bench/harness/regions.ts';
 import { relayTo, SHAPE, Uplink } from '../../bench/harness/relay.ts';
 import { SWEEPS } from '../../bench/sweeps.ts';
 import { projectPath } from '../../daemon/own-files.ts';
@@ -15,7 +16,7 @@ import { testdir } from '../support/testdir.ts';
 
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 
-for (const part of SWEEPS)
+for (const part of [...SWEEPS, 'distance'])
   t.test(`the figure of the part ${part} shows the saved results`, async (t) => {
     const saved = read(`docs/bench/${part}.json`);
     const directory = testdir(t, { [`${part}.json`]: saved });
@@ -27,8 +28,19 @@ for (const part of SWEEPS)
         `to redraw ${file}: npm run bench -- --draw --results docs/bench`,
       );
     t.match(read('README.md'), `(docs/bench/${part}.svg)`);
-    t.match(read('docs/explain/benchmarks.md'), `revision ${JSON.parse(saved).revision}`);
+    // The page describes the machine of the sweeps, and quotes nothing of the other part.
+    const quoted = part === 'distance' ? '(../bench/distance.txt)' : `revision ${JSON.parse(saved).revision}`;
+    t.match(read('docs/explain/benchmarks.md'), quoted);
   });
+
+t.test('the physical limit is the mean round trip to the nearest quorum', async (t) => {
+  t.equal(limitMs(['Frankfurt', 'London', 'Paris', 'Singapore']), (18 + 18 + 12 + 167) / 4);
+  for (const from of REGIONS)
+    t.ok(
+      REGIONS.every((to) => roundTripMs(from, to) === roundTripMs(to, from)),
+      from,
+    );
+});
 
 t.test('an uplink sends one burst at once, and queues the rest', async (t) => {
   const uplink = new Uplink(8);
