@@ -93,9 +93,20 @@ async function measureSynod(hosts: readonly Host[], { seconds, warmupSeconds }: 
   const outcome: Ask = async (member) => {
     const transaction = transfer();
     const text = await post(member, '/v1/transactions?wait=outcome', transaction);
-    return () => void provenOutcome(JSON.stringify(JSON.parse(text).proofs[0]), genesis, transaction);
+    return () => {
+      const proof = JSON.parse(text).proofs?.[0];
+      expect(proof !== undefined, text);
+      provenOutcome(JSON.stringify(proof), genesis, transaction);
+    };
   };
   try {
+    // A replica is ready before its application is.
+    const deadline = performance.now() + ANSWER_MS_MAX;
+    for (const member of hosts)
+      while (!(await post(member, '/v1/transactions?wait=outcome', transfer())).includes('"statements"')) {
+        expect(performance.now() < deadline, 'the applications did not start');
+        await pause(100);
+      }
     return await offer(hosts, { 'synod, receipt': receipt, 'synod, proved outcome': outcome }, warmupSeconds, seconds);
   } finally {
     await cluster.stop();

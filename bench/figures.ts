@@ -87,7 +87,7 @@ function figureOf(result: SweepResult): string {
 }
 
 function barsOf(result: DistanceResult): string {
-  const [left, right, barHeight] = [190, 620, 18];
+  const [left, right, barHeight] = [210, 620, 18];
   const { placements } = result;
   const most = Math.ceil(
     Math.max(...placements.flatMap(({ limitMs, waits }) => waits.map(({ meansMs }) => mean(meansMs) / limitMs))),

@@ -20,7 +20,6 @@ import { measureFloors } from './floors.ts';
 import { makeDirectory, removeDirectory } from './harness/cluster.ts';
 import { isIsolated, isolate } from './harness/hosts.ts';
 import { hotSpots } from './harness/hot-spots.ts';
-import { measureManyMembers } from './many-members.ts';
 import { asJson, asTables, describeMachine, loadNow, type RunResult, revisionNow } from './report.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
 import { measureCrowd, measureFaultyMember, measureSiege } from './siege.ts';
@@ -44,7 +43,6 @@ const parts = [
   'capacity',
   'evm',
   'distance',
-  'many-members',
   ...SWEEPS,
 ] as const;
 const skippedInHaste: readonly string[] = [
@@ -57,7 +55,6 @@ const skippedInHaste: readonly string[] = [
   'application',
   'capacity',
   'distance',
-  'many-members',
   ...SWEEPS,
 ];
 type Part = (typeof parts)[number];
@@ -179,7 +176,6 @@ async function bench(options: Options): Promise<void> {
     process.stdout.write(`${distanceTable(result)}\n`);
     save(options.results, 'distance', result);
   }
-  if (wants('many-members')) process.stdout.write(`${measureManyMembers(options.n)}\n\n`);
   if (wants('capacity')) {
     say('capacity');
     process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
@@ -192,7 +188,7 @@ async function bench(options: Options): Promise<void> {
     );
   // Those tables need no floors.
   if (
-    only?.every((part) => ['capacity', 'member', 'evm', 'distance', 'many-members', ...SWEEPS].includes(part)) &&
+    only?.every((part) => ['capacity', 'member', 'evm', 'distance', ...SWEEPS].includes(part)) &&
     options.json === undefined
   )
     return;

@@ -1,4 +1,4 @@
-// Runs the benchmarks `links`, `users`, `distance` and `many-members` at tiny sizes, and draws their results. A slow machine cannot break the bounds that are asserted.
+// Runs the benchmarks `links`, `users` and `distance` at tiny sizes, and draws their results. A slow machine cannot break the bounds that are asserted.
 // Suite: long, 30 s.
 
 import { readFileSync } from 'node:fs';
@@ -58,7 +58,7 @@ t.test('users: every load gets its commits', async (t) => {
 
 t.test('distance: each pair of members has its own delay, and one command draws the figure', async (t) => {
   const cwd = testdir(t);
-  const args = '--only distance many-members --n 4 --placement outlier --seconds 1 --warmup 1'.split(' ');
+  const args = '--only distance --placement outlier --seconds 1 --warmup 1'.split(' ');
   const run = await synod(args, { main: modulePath('bench/main.ts'), cwd });
   t.equal(run.code, 0, 'the run ends well', { stderr: run.stderr });
   const read = (ending: string) => readFileSync(join(cwd, 'bench-results', `distance.${ending}`), 'utf8');
@@ -67,5 +67,4 @@ t.test('distance: each pair of members has its own delay, and one command draws 
     t.ok(meansMs[3]! >= 150, `${name}: Singapore needs a round trip to Europe`, { meansMs });
     t.match(read('svg'), name);
   }
-  t.match(run.stdout, /^4 +\d+ +\d+ ms /m, 'the simulated members');
 });

@@ -24,7 +24,7 @@ const folders: Readonly<Record<string, readonly [budget: number, imports: string
   page: [5_300, 'crypto protocol inspect client sim'],
   cli: [13_900, 'crypto protocol keys storage client inspect daemon drivers sim'],
   examples: [300, 'crypto protocol keys client daemon cli'],
-  bench: [4_800, 'crypto protocol keys storage loop client inspect daemon drivers sim cli examples'],
+  bench: [5_100, 'crypto protocol keys storage loop client inspect daemon drivers cli examples'],
 };
 
 /** The parts of a folder. Each imports only the parts before it. A loose file that is not named here is in no part. */

@@ -1,23 +1,24 @@
 // Measures what grows with the number of members, in the simulator. It runs the real cores, but charges nothing for processor time.
+// `node dist/test/sim/many-members.js [n ...]` prints the table of docs/explain/benchmarks.md. It is here, because bench/ may not import sim/.
 
-import { Dice } from '../sim/random.ts';
-import { OpenLoad } from '../sim/users/open-load.ts';
-import { Cluster } from '../sim/world/cluster.ts';
-import { standInKey } from '../sim/world/signatures.ts';
-import { wireBytes } from '../sim/world/uplink.ts';
-import { median } from './harness/histogram.ts';
-import { REGIONS, roundTripMs } from './harness/regions.ts';
-import { ms, table, whole } from './report.ts';
+import { median } from '../../bench/harness/histogram.ts';
+import { REGIONS, roundTripMs } from '../../bench/harness/regions.ts';
+import { ms, table, whole } from '../../bench/report.ts';
+import { Dice } from '../../sim/random.ts';
+import { OpenLoad } from '../../sim/users/open-load.ts';
+import { Cluster } from '../../sim/world/cluster.ts';
+import { standInKey } from '../../sim/world/signatures.ts';
+import { wireBytes } from '../../sim/world/uplink.ts';
 
 const SIZES = [4, 7, 10, 16, 22, 31, 64];
 const LOAD = { bundlesPerSecond: 100, bytes: 200 };
 const [WARMUP_MS, MEASURED_MS] = [2_000, 4_000];
 
-export function measureManyMembers(n: number | undefined): string {
+function tableOf(sizes: readonly number[]): string {
   const head =
     'members,tx/s,median until decided,blocks/s,messages in/s,statuses in/s,primary Mbit/s,backup Mbit/s,new primaries';
   const title = `Simulated PBFT in up to ${REGIONS.length} regions; ${LOAD.bundlesPerSecond} bundles/s of ${LOAD.bytes} bytes`;
-  return table(title, [head.split(','), ...(n === undefined ? SIZES : [n]).map(rowOf)]);
+  return table(title, [head.split(','), ...sizes.map(rowOf)]);
 }
 
 function rowOf(n: number): string[] {
@@ -46,3 +47,6 @@ function rowOf(n: number): string[] {
     whole(load.primaries.length - 1),
   ];
 }
+
+const asked = process.argv.slice(2).map(Number);
+process.stdout.write(`${tableOf(asked.length > 0 ? asked : SIZES)}\n`);
