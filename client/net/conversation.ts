@@ -1,4 +1,4 @@
-// A short exchange with the node at one address, for data that carries its own proof.
+// An exchange with the node at one address, for data that carries its own proof.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -23,6 +23,8 @@ export interface ConversationRequest {
   readonly openSocket: OpenSocket;
   /** For each step: the connection with its handshake, and each answer. */
   readonly timeoutMs: number;
+  /** True if the node's pings restart the timeout too. The connection then lasts while the node lives, and the caller times the answers. */
+  readonly staysOpen?: boolean;
 }
 
 export interface ConversationEvents {
@@ -36,6 +38,8 @@ export interface ConversationEvents {
 /** [CON-18] The bytes that a node may send after each query: an answer, and news of an epoch or a view. Small frames count as larger. */
 const ALLOWANCE_BYTES = 2 * FRAME_BYTES_MAX;
 const FRAME_BYTES_MIN = 16 << 10;
+/** A node pings every two seconds. A ping that follows another one sooner than this counts as a frame. */
+const PING_MS_MIN = 1_000;
 
 export class Conversation {
   /** The build that the node named in the handshake, even if the builds refused each other. */
@@ -47,6 +51,7 @@ export class Conversation {
   #timer: ReturnType<typeof setTimeout> | undefined;
   #over = false;
   #allowance = ALLOWANCE_BYTES;
+  #pingedAt = Number.NEGATIVE_INFINITY;
 
   constructor(request: ConversationRequest, events: ConversationEvents) {
     this.#request = request;
@@ -55,6 +60,7 @@ export class Conversation {
     this.#socket = request.openSocket(request.url, {
       open: (binding) => this.#greet(binding ?? null),
       message: (bytes) => this.#received(bytes),
+      pinged: () => this.#pinged(),
       closed: (reason) => this.end(reason === '' ? 'closed' : reason),
     });
   }
@@ -78,6 +84,14 @@ export class Conversation {
     const { crypto, epochs, signer, expected = null } = this.#request;
     const send = (frame: Bytes) => this.#socket.send(frame);
     this.#caller = new Caller({ crypto, document: epochs.last, signer, expected, binding, send });
+  }
+
+  #pinged(): void {
+    const now = performance.now();
+    if (now - this.#pingedAt < PING_MS_MIN) this.#allowance -= FRAME_BYTES_MIN;
+    this.#pingedAt = now;
+    if (this.#allowance < 0) this.end('frames-unasked');
+    if (this.#request.staysOpen && !this.#over) this.#restartTimer();
   }
 
   #received(bytes: Bytes): void {

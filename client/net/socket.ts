@@ -11,6 +11,8 @@ export interface SocketEvents {
   open(binding?: Bytes | null): void;
   /** One whole message; the memory belongs to the receiver. */
   message(bytes: Bytes): void;
+  /** A ping or a pong has arrived. A browser's socket does not report them. */
+  pinged?(): void;
   /** Called once, as the last event, even if the connection never opened. */
   closed(reason: string): void;
 }
@@ -74,6 +76,7 @@ export const openWebSocket: OpenSocket = (url, events, knock) => {
     if (isBinary && data instanceof Uint8Array) events.message(data);
     else socket.terminate();
   });
+  for (const kind of ['ping', 'pong']) socket.on(kind, () => ended || events.pinged?.());
   socket.on('error', ({ message, code = '' }: NodeJS.ErrnoException) => {
     reason = message || code;
   });

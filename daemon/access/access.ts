@@ -20,6 +20,7 @@ export const needsReader: Readonly<Record<ClientMessage['kind'], boolean>> = {
   'query-checkpoint': true,
   'query-state': true,
   'query-app': true,
+  'follow-app': true,
   'query-explain': true,
   'query-detail': true,
   'query-proof': true,

@@ -13,6 +13,7 @@ import {
 } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
+import { BoundedCache } from '../../crypto/cache.ts';
 import type { AppHold, AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
 import { holdWords } from '../../inspect/why/holds.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
@@ -40,9 +41,11 @@ const BACKUP_HOLD_MS = 15_000;
 /** Members may lag, restart or change their epoch, so a proof is tried again for this long. */
 const PROVE_MS_MAX = 3_000;
 const PROVE_PAUSE_MS = 100;
-const MEASURE_MS = 1_000;
+const TICK_MS = 1_000;
 /** Calls that may wait in the application's process. */
 const BACKLOG_MAX = 512;
+/** After this many submissions without a proof, the node assumes that its users want only receipts. */
+const UNPROVED_MAX = 64;
 
 type Parts = Omit<ExecutorParts, 'peers' | 'holds' | 'signal' | 'opened' | 'reached' | 'turns'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
@@ -55,6 +58,7 @@ type Parts = Omit<ExecutorParts, 'peers' | 'holds' | 'signal' | 'opened' | 'reac
 export class AppService implements AppGate {
   readonly executor: Executor;
   readonly statements: Statements;
+  readonly watchers = new Set<() => void>();
   readonly #parts: Parts;
   readonly #agreement: Agreement;
   readonly #anchors: Anchors;
@@ -62,8 +66,10 @@ export class AppService implements AppGate {
   readonly #peers: Peers;
   readonly #certifier: Certifier;
   readonly #closing = new AbortController();
-  readonly #measuring = setInterval(() => this.#measure(), MEASURE_MS).unref();
+  readonly #ticking = setInterval(() => this.#tick(), TICK_MS).unref();
   #offers: Offers | null = null;
+  /** Submissions since a user last wanted a proof. */
+  #unproved = 0;
   readonly #turns = new Turns();
   #loggedHold: AppHold | undefined;
 
@@ -112,8 +118,12 @@ export class AppService implements AppGate {
   async close(): Promise<void> {
     this.#closing.abort();
     this.#parts.host.hurry?.();
-    clearInterval(this.#measuring);
+    clearInterval(this.#ticking);
     await Promise.all([this.executor.ended, this.#agreement.ended]);
+  }
+
+  get height(): number {
+    return this.executor.height;
   }
 
   get progress(): AppProgress {
@@ -155,6 +165,8 @@ export class AppService implements AppGate {
     const app = this.#available;
     const isDown = app === null || this.executor.trouble !== null || this.trouble?.hold !== undefined;
     if (isDown || this.#isBehind) return this.#busy();
+    // [APP-45] The SDK asks for an outcome only after the receipt. A subscription would then come too late.
+    if (this.#unproved++ < UNPROVED_MAX) this.#peers.subscribe(this.height + 1);
     const own = transactions.filter(isForApp);
     return this.#turns.submit(
       account,
@@ -177,8 +189,15 @@ export class AppService implements AppGate {
     return { ...state, value: found.value && hex(found.value), proof: found.proof ? hex(found.proof) : null };
   }
 
+  /** [APP-45] Has the other members push their statements about the next blocks. */
+  expectProof(): void {
+    this.#unproved = 0;
+    this.#peers.subscribe(this.height + 1);
+  }
+
   /** [APP-43] Like `read`, with the statements of a quorum. */
   async prove(question: Question, account: Account): Promise<CertifiedAnswer | Refusal | null> {
+    this.expectProof();
     for (let tries = 1, until = performance.now() + PROVE_MS_MAX; ; tries++) {
       const found = await this.read(question, account);
       if (found === null || 'refused' in found) return found;
@@ -220,22 +239,28 @@ export class AppService implements AppGate {
     return account.run(() => this.#turns.query(account, ask));
   }
 
-  /** [APP-2] A failure to sign must not end the node. */
   #reached(state: StateAtHeight): void {
     this.#agreement.reached(state.height);
+    this.#trySigning(state, () => this.statements.reached(state));
+    for (const wake of this.watchers) wake();
+  }
+
+  /** [APP-2] A failure to sign must not end the node. */
+  #trySigning<Result>({ height }: StateAtHeight, sign: () => Result): Result | null {
     try {
-      this.statements.reached(state);
+      return sign();
     } catch (error) {
-      this.#parts.logger.warn({ height: state.height, error: reasonOf(error) }, 'no statement at this checkpoint');
+      this.#parts.logger.warn({ height, error: reasonOf(error) }, 'no statement at this height');
+      return null;
     }
   }
 
   /** Returns the statement for a checkpoint or a recent height of the current epoch. Null for other heights, and on an observer. */
   async statement(height: number, account: Account): Promise<StateStatement | null> {
-    const kept = this.statements.kept(height);
     const state = this.executor.states.get(height);
-    if (kept === null && state !== undefined) account.surcharge(account.prices.frame);
-    const statement = kept ?? (state && this.statements.sign(state)) ?? null;
+    const statement =
+      this.statements.kept(height) ??
+      (state ? this.#trySigning(state, () => this.statements.sign(state, account)) : null);
     // [APP-33] A hash that can get no quorum binds nobody.
     if (statement === null || this.#agreement.difference !== null) return statement;
     return this.#anchors.noteSigned(statement).then(
@@ -292,7 +317,8 @@ export class AppService implements AppGate {
     return { ...offer, ...state, epoch: document.epoch, statements };
   }
 
-  #measure(): void {
+  #tick(): void {
+    this.#peers.keepLines();
     const { meter, logger } = this.#parts;
     const { hold, code } = this.#holds;
     if (hold !== undefined && hold !== this.#loggedHold)
@@ -310,6 +336,7 @@ export class AppService implements AppGate {
 }
 
 const CHECKPOINTS_MAX = 4_096;
+const SIGNATURES_MAX = 512;
 
 type StatementParts = Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
   readonly replica: Pick<ReplicaPort, 'document' | 'self'>;
@@ -322,6 +349,8 @@ export class Statements {
   lastCheckpoint = 0;
   readonly #parts: StatementParts;
   readonly #kept = new Recent<StateStatement>(CHECKPOINTS_MAX);
+  /** All subscribers and askers of a state share one signature. */
+  readonly #signed = new BoundedCache<StateStatement>(SIGNATURES_MAX);
 
   constructor(parts: StatementParts) {
     this.#parts = parts;
@@ -342,12 +371,18 @@ export class Statements {
     return found?.epoch === replica.document.epoch && found.key === toHex(publicKey()) && maySign(found) ? found : null;
   }
 
-  /** Returns null below the current epoch, on an observer, and for a state that must not be signed. */
-  sign(state: StateAtHeight): StateStatement | null {
+  /** Returns null below the current epoch, on an observer, and for a state that must not be signed. The account pays for a new signature. */
+  sign(state: StateAtHeight, account?: Account): StateStatement | null {
     const { replica, publicKey, signStatement, maySign } = this.#parts;
     const { epoch, start, members } = replica.document;
     if (state.height < start.height || members[replica.self] === undefined || !maySign(state)) return null;
-    const signature = signStatement('app-statement', statementPayload(epoch, state));
-    return { ...state, epoch, key: toHex(publicKey()), signature: toHex(signature) };
+    const name = `${epoch} ${state.blockHash} ${state.hash}`;
+    const [known, key] = [this.#signed.get(name), toHex(publicKey())];
+    if (known?.key === key) return known;
+    account?.surcharge(account.prices.frame);
+    const signature = toHex(signStatement('app-statement', statementPayload(epoch, state)));
+    const statement = { ...state, epoch, key, signature };
+    this.#signed.set(name, statement);
+    return statement;
   }
 }

@@ -1,5 +1,16 @@
-// Asks other nodes about their applications, as a client of theirs. No answer is trusted.
+// Gets statements and snapshots from the applications of other nodes, as a client of theirs. No answer is trusted.
+//
+// A proved outcome needs the statements of a quorum about one state. A question takes two delays, and a new connection eight more.
+// So a node keeps one connection, a line, to each other node (APP-46), and subscribes to statements before it needs them (APP-45).
+//
+// Example: a user submits at height 100. The node subscribes to the heights 101 to 180, which takes one delay. The decision takes longer.
+// Each member executes block 101, signs the state, stores that it has signed, and pushes the statement. One delay later the node has a quorum.
+// If no user follows, the pushes end at height 180.
+//
+// A push is only a shortcut. If it is missing, late or wrong, the node asks that member.
+// A line holds only the first statement for each height that it has subscribed to. A signature is checked only when a proof needs it.
 
+import { randomBytes } from 'node:crypto';
 import type { z } from 'zod';
 import type { ReplicaAddress } from '../../client/connect.ts';
 import {
@@ -9,8 +20,10 @@ import {
   type StateStatement,
   statementSchema,
 } from '../../client/ledger/state-statement.ts';
-import { Conversation } from '../../client/net/conversation.ts';
-import { openWebSocket } from '../../client/net/socket.ts';
+import type { Query } from '../../client/net/caller.ts';
+import { Conversation, type ConversationRequest } from '../../client/net/conversation.ts';
+import { knockFor } from '../../client/net/knock.ts';
+import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
@@ -20,28 +33,103 @@ import { asHeight } from '../../protocol/base/types.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { QueryApp } from '../../protocol/wire/client-messages.ts';
+import type { GatewayMessage, QueryApp } from '../../protocol/wire/client-messages.ts';
+import type { Frame } from '../../protocol/wire/codec.ts';
 import { expectedKey, type NodeConfig } from '../config.ts';
-import { deferred } from '../deferred.ts';
+import { type Deferred, deferred } from '../deferred.ts';
 
 const STATEMENT_MS_MAX = 3_000;
+/** A node pings its clients every two seconds. A line that gets no ping for this long is dead. */
+const SILENCE_MS_MAX = 10_000;
+/** The time between two dials of one address. It doubles while lines end early, but a question waits only for the minimum. */
+const REDIAL_MS = { min: 250, max: 8_000 };
+/** A subscription reaches at least `ahead` blocks beyond this node's state, and grows by at least `step`. */
+const SUBSCRIPTION = { ahead: 64, step: 16 };
+/** The heights for which one line holds or awaits a statement. */
+const PUSHES_MAX = 256;
 
-/** Returns null if the node has no answer. Ask one question at a time. */
+/** Returns null if the node has no answer. */
 export type Ask = (what: QueryApp['what'], height: number, part?: number) => Promise<Bytes | null>;
 
 export const decodeAs = <Value>(schema: z.ZodType<Value>, bytes: Bytes | null): Value | null =>
   bytes && parseAs(schema, Buffer.from(bytes).toString());
 
-interface Line {
-  readonly ask: Ask;
-  readonly expected?: Bytes | undefined;
-  end(): void;
-  isOpen(): boolean;
+/** One connection. The node answers its questions in order, and pushes statements in between. */
+class Line {
+  readonly request: ConversationRequest;
+  isOpen = true;
+  /** The unanswered questions, oldest first. */
+  readonly questions: Deferred<Bytes | null>[] = [];
+  /** By height, in rising order. The statements are not verified. */
+  readonly pushes = new Map<number, Deferred<StateStatement | null>>();
+  readonly #talk: Conversation;
+  readonly #ready = deferred<void>();
+  /** The first height above the subscription. */
+  #subscribedTo = 0;
+
+  /** The line ends if the handshake or an answer takes longer than `request.timeoutMs`. */
+  constructor(request: ConversationRequest, signal: AbortSignal) {
+    this.request = request;
+    this.#talk = new Conversation(
+      { ...request, timeoutMs: Math.max(request.timeoutMs, SILENCE_MS_MAX), staysOpen: true },
+      {
+        ready: this.#ready.resolve,
+        message: (message, frame) => this.#take(message, frame),
+        ended: () => {
+          this.isOpen = false;
+          signal.removeEventListener('abort', this.end);
+          this.#ready.resolve();
+          for (const { resolve } of [...this.questions.splice(0), ...this.pushes.values()]) resolve(null);
+        },
+      },
+    );
+    signal.addEventListener('abort', this.end);
+    void this.#inTime(this.#ready.promise);
+  }
+
+  readonly end = (): void => this.#talk.end(null);
+
+  readonly ask: Ask = async (what, height, part = 0) => {
+    if (!this.isOpen) return null;
+    const answer = deferred<Bytes | null>();
+    this.questions.push(answer);
+    await this.#send({ kind: 'query-app', what, height: asHeight(height), part });
+    return await this.#inTime(answer.promise);
+  };
+
+  /** Sends nothing if the subscription reaches far enough. */
+  subscribe(height: number): void {
+    const { ahead, step } = SUBSCRIPTION;
+    if (!this.isOpen || height + ahead <= this.#subscribedTo) return;
+    const from = Math.max(height, this.#subscribedTo);
+    this.#subscribedTo = height + ahead + step;
+    for (let each = from; each < this.#subscribedTo; each++) this.pushes.set(each, deferred());
+    while (this.pushes.size > PUSHES_MAX) this.pushes.delete(this.pushes.keys().next().value!);
+    void this.#send({ kind: 'follow-app', from: asHeight(from), count: this.#subscribedTo - from });
+  }
+
+  async #send(query: Query): Promise<void> {
+    await this.#ready.promise;
+    if (this.isOpen) this.#talk.ask(query);
+  }
+
+  #take(message: GatewayMessage, { sender, signature }: Frame): void {
+    if (message.kind === 'app-here') this.questions.shift()?.resolve(message.found);
+    if (message.kind !== 'app-statement') return;
+    const { epoch, height } = message;
+    const state = { height, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
+    this.pushes.get(height)?.resolve({ ...state, epoch, key: toHex(sender), signature: toHex(signature) });
+  }
+
+  #inTime<Result>(promise: Promise<Result>): Promise<Result> {
+    const timer = setTimeout(this.end, this.request.timeoutMs);
+    return promise.finally(() => clearTimeout(timer));
+  }
 }
 
 export class Peers {
-  /** By address: the open connections without an unanswered question, and the number of the others. */
-  readonly #lines = new Map<string, { readonly idle: Line[]; busy: number }>();
+  /** By address: the last line, the epoch and the time of its dial, and the time until the next dial. */
+  readonly #lines = new Map<string, { line: Line; epoch: number; at: number; restMs: number }>();
   readonly #config: NodeConfig;
   readonly #epochs: EpochChain;
   readonly #signal: AbortSignal;
@@ -83,94 +171,98 @@ export class Peers {
     return statements.find((state) => state.height === height && isConfirmed(state)) ?? null;
   }
 
-  /**
-   * Returns the verified statement of the member at this address. The connection stays open for a while, for the next question.
-   * Returns null at once if `linesMax` questions to that member are open.
-   */
-  async statement(url: string, height: number, document: EpochDocument, linesMax = Number.POSITIVE_INFINITY) {
-    const lines = this.#lines.get(url) ?? { idle: [], busy: 0 };
-    this.#lines.set(url, lines);
-    if (lines.busy >= linesMax) return null;
-    let line = lines.idle.pop();
-    while (line?.isOpen() === false) line = lines.idle.pop();
-    lines.busy += 1;
-    line ??= await this.#open(url, STATEMENT_MS_MAX);
+  /** [APP-46] Dials the nodes that have no line, and ends the lines to former addresses. Call this every second. */
+  keepLines(): void {
+    const { urls } = this;
+    for (const url of urls) this.#line(url, this.#lines.get(url)?.restMs);
+    for (const [url, { line }] of this.#lines) {
+      if (urls.includes(url)) continue;
+      line.end();
+      this.#lines.delete(url);
+    }
+  }
+
+  /** [APP-45] Subscribes to the statements of all nodes, from this height on. */
+  subscribe(height: number): void {
+    for (const { line } of this.#lines.values()) line.subscribe(height);
+  }
+
+  /** Returns the statement that this node pushes, unverified. Null if the height is not subscribed, or the line ends. May never resolve. */
+  async pushed(url: string, height: number): Promise<StateStatement | null> {
+    return (await this.#lines.get(url)?.line.pushes.get(height)?.promise) ?? null;
+  }
+
+  /** Asks for a statement, and returns it unverified. Returns null at once if `openMax` questions to that node are open. */
+  async asked(url: string, height: number, openMax = Number.POSITIVE_INFINITY): Promise<StateStatement | null> {
+    const line = this.#line(url);
+    if (line === undefined || line.questions.length >= openMax) return null;
     const found = decodeAs(statementSchema, await line.ask('statement', height));
-    lines.busy -= 1;
-    if (line.isOpen()) lines.idle.push(line);
     // A liar could pass on a statement that another member signed before its repair.
-    const key = line.expected === undefined ? found?.key : toHex(line.expected);
-    const member = document.members.find(({ publicKey }) => toHex(publicKey) === key);
-    if (member === undefined || found?.height !== height || found.key !== key) return null;
+    const { expected } = line.request;
+    return found?.height === height && (expected === undefined || found.key === toHex(expected)) ? found : null;
+  }
+
+  /** Returns the verified statement of the member at this address. */
+  async statement(url: string, height: number, document: EpochDocument) {
+    const found = await this.asked(url, height);
+    const member = document.members.find(({ publicKey }) => toHex(publicKey) === found?.key);
+    if (found === null || member === undefined) return null;
     return confirming(native, document, found, [found]).length > 0 ? { ...found, replica: member.id } : null;
   }
 
-  /** Holds a connection while `use` runs. */
+  /** Holds a connection of its own while `use` runs. */
   async talk<Result>(url: string, timeoutMs: number, use: (ask: Ask) => Promise<Result>): Promise<Result> {
-    const { ask, end } = await this.#open(url, timeoutMs);
-    return await use(ask).finally(end);
+    const line = this.#dial(url, timeoutMs, false);
+    return await use(line?.ask ?? (async () => null)).finally(line?.end);
   }
 
-  /** The connection ends by itself `timeoutMs` after the last question. */
-  async #open(url: string, timeoutMs: number): Promise<Line> {
+  /** Returns the line to this address. Dials if that has ended, and the last dial was at least `restMs` ago. */
+  #line(url: string, restMs = REDIAL_MS.min): Line | undefined {
+    const [last, { epoch }, now] = [this.#lines.get(url), this.#epochs.last, performance.now()];
+    if (last?.epoch === epoch && (last.line.isOpen || now < last.at + restMs)) return last.line;
+    // A new epoch may change the key of either end.
+    last?.line.end();
+    const line = this.#dial(url, STATEMENT_MS_MAX, last !== undefined);
+    const isFailing = last?.epoch === epoch && now < last.at + 2 * REDIAL_MS.max;
+    const next = isFailing ? Math.min(2 * last.restMs, REDIAL_MS.max) : REDIAL_MS.min;
+    if (line !== undefined) this.#lines.set(url, { line, epoch, at: now, restMs: next });
+    return line;
+  }
+
+  /** [NET-3] Like the SDK, knocks only when it dials again. */
+  #dial(url: string, timeoutMs: number, knocks: boolean): Line | undefined {
     const node = this.#nodes.find((each) => each.url === url);
     // A member may have been removed since the caller got its address.
-    if (node === undefined || this.#signal.aborted)
-      return { ask: async () => null, end: () => {}, isOpen: () => false };
-    let answer = deferred<Bytes | null>();
-    let isOver = false;
+    if (node === undefined || this.#signal.aborted) return undefined;
     const epochs = this.#epochs;
     const expected = expectedKey(node, this.#config, epochs.last);
-    const end = () => talk.end(null);
-    const talk = new Conversation(
-      {
-        url,
-        expected,
-        timeoutMs,
-        epochs,
-        crypto: native,
-        signer: clientSigner(this.#key(), epochs.last.chainId),
-        openSocket: openWebSocket,
-      },
-      {
-        ready: () => answer.resolve(null),
-        message: (message) => {
-          if (message.kind === 'app-here') answer.resolve(message.found);
-        },
-        ended: () => {
-          isOver = true;
-          this.#signal.removeEventListener('abort', end);
-          answer.resolve(null);
-        },
-      },
-    );
-    this.#signal.addEventListener('abort', end);
-    await answer.promise;
-    const ask: Ask = async (what, height, part = 0) => {
-      if (isOver) return null;
-      answer = deferred();
-      talk.ask({ kind: 'query-app', what, height: asHeight(height), part });
-      return await answer.promise;
-    };
-    return { ask, end, expected, isOpen: () => !isOver };
+    const signer = clientSigner(this.#key(), epochs.last.chainId);
+    const knocker = { key: signer.publicKey, nonce: () => randomBytes(32), signStatement: signer.signStatement };
+    const knock = knocks && expected !== undefined ? knockFor(expected, knocker) : undefined;
+    const openSocket: OpenSocket = (url, events) => openWebSocket(url, events, knock);
+    return new Line({ url, expected, timeoutMs, epochs, crypto: native, signer, openSocket }, this.#signal);
   }
 }
 
 const KEPT_MAX = 64;
-/** Open questions to one member. A silent member must not use up this node's sockets. */
+/** Open questions to one member. A silent member must not fill this node's memory. */
 const QUESTIONS_MAX = 8;
 /** A failed collection is not repeated for this long. */
 const REST_MS = 200;
+/** A member is asked if its push is missing for this long. That is more than one delay between any two continents. */
+const PUSH_MS_MAX = 500;
 
 type Collection = Promise<StateStatement[] | null>;
 
 /** [APP-43] Collects a quorum's statements of one state, for clients that can reach only this node. All askers of a height share the work. */
 export class Certifier {
-  readonly #peers: Pick<Peers, 'urls' | 'statement'>;
+  readonly #peers: Pick<Peers, 'urls' | 'pushed' | 'asked'>;
+  readonly #pushMsMax: number;
   readonly #kept = new Map<string, Collection>();
 
-  constructor(peers: Pick<Peers, 'urls' | 'statement'>) {
+  constructor(peers: Pick<Peers, 'urls' | 'pushed' | 'asked'>, pushMsMax = PUSH_MS_MAX) {
     this.#peers = peers;
+    this.#pushMsMax = pushMsMax;
   }
 
   /** Returns null if too few members confirm the state now. */
@@ -185,21 +277,30 @@ export class Certifier {
     return collection;
   }
 
-  /** Returns as soon as a quorum agrees, so slow members delay nothing. */
+  /** Returns as soon as a quorum agrees, so slow members delay nothing. Checks no signature after that. */
   #collect(state: StateAtHeight, document: EpochDocument, own: Promise<StateStatement | null>): Collection {
     const { promise, resolve } = deferred<StateStatement[] | null>();
+    const { quorum } = quorumsOf(document);
     const found = new Map<string, StateStatement>();
-    const take = (statement: StateStatement | null) => {
-      if (statement?.hash !== state.hash || statement.blockHash !== state.blockHash) return;
+    /** Returns true if the sender need not be asked. */
+    const take = (statement: StateStatement | null, isOwn = false): boolean => {
+      if (found.size === quorum) return true;
+      if (statement?.hash !== state.hash || statement.blockHash !== state.blockHash) return false;
       const { epoch, key, signature } = statement;
-      if (epoch === document.epoch) found.set(key, { ...state, epoch, key, signature });
-      if (found.size === quorumsOf(document).quorum) resolve([...found.values()]);
+      if (epoch !== document.epoch) return false;
+      if (found.has(key)) return true;
+      if (!isOwn && confirming(native, document, state, [statement]).length === 0) return false;
+      found.set(key, { ...state, epoch, key, signature });
+      if (found.size === quorum) resolve([...found.values()]);
+      return true;
     };
-    const answers = [
-      own,
-      ...this.#peers.urls.map((url) => this.#peers.statement(url, state.height, document, QUESTIONS_MAX)),
-    ];
-    void Promise.allSettled(answers.map((answer) => answer.then(take))).then(() => resolve(null));
-    return promise;
+    const late = deferred<boolean>();
+    const timer = setTimeout(() => late.resolve(found.size === quorum), this.#pushMsMax).unref();
+    const answers = this.#peers.urls.map(async (url) => {
+      const isTaken = await Promise.race([this.#peers.pushed(url, state.height).then(take), late.promise]);
+      if (!isTaken) take(await this.#peers.asked(url, state.height, QUESTIONS_MAX));
+    });
+    void Promise.allSettled([own.then((statement) => take(statement, true)), ...answers]).then(() => resolve(null));
+    return promise.finally(() => clearTimeout(timer));
   }
 }

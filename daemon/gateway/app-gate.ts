@@ -1,6 +1,7 @@
 // The application, as far as submissions and the client API need it.
 
 import type { Refusal } from '../../client/ledger/application.ts';
+import type { StateStatement } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { QueryApp, QueryProof } from '../../protocol/wire/client-messages.ts';
 import type { Account } from '../access/budget.ts';
@@ -12,4 +13,10 @@ export interface AppGate {
   /** The promises resolve in the order of the calls, so the bundles of a session stay in order. */
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict>;
   answer(question: QueryApp | QueryProof, account: Account, reader: Bytes): Promise<Bytes | null>;
+  /** The height of the last executed block. */
+  readonly height: number;
+  /** Each of these is called whenever the application has executed a block. */
+  readonly watchers: Set<() => void>;
+  /** Resolves when the statement may leave this node (APP-33). Null if the node signs none for this height. */
+  statement(height: number, account: Account): Promise<StateStatement | null>;
 }

@@ -41,6 +41,7 @@ import { AnswerQueue } from './outbox.ts';
 import { type PoolShares, roomOf } from './pool-shares.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
 import type { FrameSealer } from './seal-frames.ts';
+import { StatementStream } from './statement-stream.ts';
 import type { BundleSender, UplinkTurns } from './uplink-turns.ts';
 import { writeProblem } from './write-access.ts';
 
@@ -95,6 +96,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   readonly #socket: ClientSocket;
   readonly #gateway: GatewayParts;
   readonly #outbox: AnswerQueue;
+  readonly #statements: StatementStream | undefined;
   #frames: Bytes[] = [];
   #framesBytes = 0;
   #paused = false;
@@ -118,6 +120,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.account = gateway.budget.ofClient(socket.host, socket.clientKey);
     this.#holder = gateway.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
     this.#outbox = new AnswerQueue({ sealer: gateway.sealer, send: (frame) => this.send(frame) });
+    this.#statements = gateway.app && new StatementStream(gateway.app, this.account, (frame) => this.#push(frame));
   }
 
   // ---- from the transport ----
@@ -146,6 +149,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#frames = [];
     this.#framesBytes = 0;
     this.#stopStream();
+    this.#statements?.stop();
     this.#outbox.clear();
     let held = 0;
     for (const { bundle } of this.#waiting.values()) {
@@ -210,6 +214,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       case 'credit':
         this.#stream?.grant(message.blocks);
         return;
+      case 'follow-app':
+        return this.#statements?.follow(message);
       case 'query-head':
         this.send(this.#gateway.headFrame());
         return;
@@ -423,7 +429,13 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.send(frame);
   }
 
-  // ---- the stream ----
+  // ---- the streams ----
+
+  /** [AUTH-5] Sends a statement. A subscription can last until after a revocation. */
+  #push(frame: Bytes): void {
+    if (this.#mayRead()) this.send(frame);
+    else this.#end('read-refused');
+  }
 
   #follow(request: Follow): void {
     this.#stopStream();

@@ -100,6 +100,7 @@ export class Transactions {
     micros += submission.transactions.length * prices.transaction;
     const forbidden = submitter.forbids(submission);
     if (forbidden !== null) return inVain(refusal({ refused: forbidden }));
+    if (query.get('wait') === 'outcome') this.#options.app?.expectProof();
     let verdict = this.#options.app?.admit(submission.transactions, account) ?? 'sound';
     if (verdict instanceof Promise) {
       // Charge before the wait, or the account would let its next request through for free.

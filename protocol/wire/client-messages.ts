@@ -78,6 +78,7 @@ export type ClientMessage =
   | QueryExplain
   | QueryDetail
   | QueryApp
+  | FollowApp
   | QueryProof;
 
 /** The admission results of one turn of the replica's loop: 1 to 1024, under one signature. */
@@ -193,6 +194,16 @@ export interface QueryApp {
   readonly part: number;
 }
 
+/** [APP-45] Subscribes to the statements of `count` heights. The node sends each as an `app-statement`, when it has executed that block. */
+export interface FollowApp {
+  readonly kind: 'follow-app';
+  readonly from: Height;
+  readonly count: number;
+}
+
+/** The most statements that a node owes to one connection. A subscriber reads only 128 frames after each request (CON-18). */
+export const STATEMENTS_DUE_MAX = 96;
+
 /** Asks the application, for this height or a later one. `app-here` has the answer with the statements of a quorum. */
 export interface QueryProof {
   readonly kind: 'query-proof';
@@ -234,7 +245,7 @@ export interface AppHere {
   readonly found: Bytes | null;
 }
 
-/** The signed content of a statement about the application's state. */
+/** A statement about the application's state. The frame's sender and signature are those of the statement. */
 export interface AppStatement {
   readonly kind: 'app-statement';
   readonly epoch: Epoch;

@@ -62,6 +62,7 @@ export const kindNumbers = {
   'query-explain': 73,
   'query-detail': 74,
   'query-proof': 75,
+  'follow-app': 76,
   admissions: 96,
   receipts: 97,
   'follow-blocks': 98,

@@ -13,6 +13,7 @@ import {
   type GatewayMessage,
   type QueryAnswer,
   REPORT_BYTES_MAX,
+  STATEMENTS_DUE_MAX,
   type WireReceipt,
 } from './client-messages.ts';
 import { type ListBounds, MEMBERS_MAX } from './fields.ts';
@@ -250,6 +251,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   'query-detail': { nonce, topic: bytes(1, 64) },
   'query-proof': { path: bytes(0, 256), data: bytes(0, 1024), height: height() },
   'query-app': { what: word(['statement', 'snapshot', 'part']), height: height(), part: uint() },
+  'follow-app': { from: height(), count: uint(STATEMENTS_DUE_MAX, 1) },
 
   admissions: {
     admissions: list(new Tuple<BundleAdmission>({ digest: hash, code: word(admissionCodes), height: height() }), {
@@ -329,6 +331,7 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'query-explain':
     case 'query-detail':
     case 'query-app':
+    case 'follow-app':
     case 'app-statement':
     case 'follow-end':
       return { bytesMax: 128, depthMax: 1, valuesMax: 5 };

@@ -10,11 +10,17 @@ import { join } from 'node:path';
 import axe from 'axe-core';
 import { buildSync } from 'esbuild';
 import t from 'tap';
+import { orComplain } from '../../../cli/shared/errors.ts';
+import { findNetwork } from '../../../cli/shared/network.ts';
 import { dropEpochs, LedgerClient, provenOutcome, verifyReceipt } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
+import { Anchors } from '../../../daemon/app/certified.ts';
+import { Peers } from '../../../daemon/app/peers.ts';
+import { loadConfig } from '../../../daemon/config.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { demoUsers } from '../../../examples/auction/ledger.ts';
+import { SecretKey } from '../../../keys/keypair.ts';
 import { fillerTransaction } from '../../../protocol/engine/filler.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
@@ -106,6 +112,42 @@ t.test('outcomes', async (t) => {
     ]);
     t.match(provenOutcome(JSON.stringify(proofs[2]), genesis, paid), { status: 'applied' });
     await t.rejects(ledger.submit(bid(7, 9)), { code: 'no-outcome', details: { because: 'uncertified: nonce-wrong' } });
+  });
+
+  await t.test('[APP-45] [APP-33] a submission subscribes, and a member pushes what it has stored', async (t) => {
+    const subscriptions = async () => {
+      const text = await (await fetch(`${net.api('node-0')}/metrics`)).text();
+      return Number(/^synod_client_frames_total{.*"follow-app".*} (\d+)/m.exec(text)?.[1] ?? 0);
+    };
+    // No user has been at node-2, so it has no subscription yet.
+    const before = await subscriptions();
+    const submit = async (nonce: number) => {
+      const headers = { 'content-type': 'application/octet-stream' };
+      const request = { method: 'POST', headers, body: bid(7, 1_000 + nonce) };
+      const answer = await (await fetch(`${net.api('node-2')}/v1/transactions?timeout=60000`, request)).text();
+      return JSON.parse(answer).height ?? Promise.reject(new Error(answer));
+    };
+    let [nonce, height] = [0, 0];
+    await net.eventually('node-2 subscribes', async () => {
+      height = await submit(nonce++);
+      return (await subscriptions()) > before;
+    });
+
+    const ending = new AbortController();
+    t.teardown(() => ending.abort());
+    const [config, { epochs }] = [
+      orComplain(loadConfig(at('net/node-2/config.json'))),
+      findNetwork({ network: at('net') }),
+    ];
+    const peers = new Peers(config, epochs, SecretKey.generate, ending.signal);
+    const member = config.peers.get('node-0')!;
+    await net.eventually('a line', async () => (await peers.asked(member, height)) !== null);
+    peers.subscribe(height);
+    await peers.pushed(member, height);
+    height = await submit(nonce);
+    t.match(await peers.pushed(member, height), { height });
+    const stored = new Anchors(orComplain(loadConfig(at('net/node-0/config.json'))).dataDir, epochs).all;
+    t.ok(stored.some((anchor) => anchor.height >= height));
   });
 
   await t.test('[OUT-4] [OUT-5] a timer runs on a quiet chain, and a stream resumes without a gap', async (t) => {

@@ -443,6 +443,7 @@ t.test('WIRE-7: every kind has one number, for ever', async (t) => {
     'query-explain': 73,
     'query-detail': 74,
     'query-proof': 75,
+    'follow-app': 76,
     admissions: 96,
     receipts: 97,
     'follow-blocks': 98,

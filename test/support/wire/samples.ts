@@ -165,6 +165,7 @@ export const samples: readonly Message[] = [
   { kind: 'query-epochs', from: asEpoch(1) },
   { kind: 'query-checkpoint' },
   { kind: 'query-app', what: 'part', height: asHeight(64), part: 3 },
+  { kind: 'follow-app', from: asHeight(64), count: 96 },
   { kind: 'query-explain', nonce: fx.hashOf(1) },
   { kind: 'query-detail', nonce: fx.hashOf(1), topic: fx.filled(0x61, 64) },
   { kind: 'explain-here', nonce: fx.hashOf(1), report: fx.filled(1, 90) },

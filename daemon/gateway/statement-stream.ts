@@ -1,0 +1,55 @@
+// [APP-45] Pushes this member's statements to one subscriber. daemon/app/peers.ts is the other end, and explains the design.
+// A subscription is a range of heights, not a time. So it needs no timer, and costs nothing while the chain is quiet.
+
+import { bytesOf, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
+import type { Bytes } from '../../crypto/bytes.ts';
+import { type FollowApp, STATEMENTS_DUE_MAX } from '../../protocol/wire/client-messages.ts';
+import { encodeFrame } from '../../protocol/wire/codec.ts';
+import type { Account } from '../access/budget.ts';
+import type { AppGate } from './app-gate.ts';
+
+type Source = Pick<AppGate, 'height' | 'watchers' | 'statement'>;
+
+export class StatementStream {
+  readonly #app: Source;
+  readonly #account: Account;
+  readonly #send: (frame: Bytes) => void;
+  /** The statements from `#next` on and below `#end` are due. */
+  #next = 0;
+  #end = 0;
+
+  constructor(app: Source, account: Account, send: (frame: Bytes) => void) {
+    this.#app = app;
+    this.#account = account;
+    this.#send = send;
+  }
+
+  /** A range that begins where the last one ends extends it. Any other range replaces it. */
+  follow({ from, count }: FollowApp): void {
+    if (from !== this.#end) this.#next = from;
+    this.#end = from + count;
+    this.#next = Math.max(this.#next, this.#end - STATEMENTS_DUE_MAX);
+    this.#app.watchers.add(this.#wake);
+    this.#wake();
+  }
+
+  stop(): void {
+    this.#end = this.#next;
+    this.#app.watchers.delete(this.#wake);
+  }
+
+  /** Does not wait for one statement before it signs the next, so that they share a write. */
+  readonly #wake = (): void => {
+    const account = this.#account;
+    while (this.#next < this.#end && this.#next <= this.#app.height && !account.defers(this.#wake)) {
+      account.charge(account.prices.frame);
+      void this.#app.statement(this.#next++, account).then((found) => found && this.#send(frameOf(found)));
+    }
+  };
+}
+
+function frameOf(statement: StateStatement): Bytes {
+  const { epoch, key, signature } = statement;
+  const payload = statementPayload(epoch, statement);
+  return encodeFrame({ kind: 'app-statement', payload, sender: bytesOf(key), signature: bytesOf(signature) });
+}
