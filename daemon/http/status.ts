@@ -1,6 +1,5 @@
 // This replica's status, for people and probes: explain() with the members' names, and whether the replica is ready, or why not.
 
-import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { toHex } from '../../crypto/bytes.ts';
 import { diagnose, notReadyOf, type Report } from '../../inspect/why/diagnosis.ts';
 import { marginForm } from '../../inspect/why/margin.ts';
@@ -8,6 +7,7 @@ import { causeWords, speechOf, waitWords } from '../../inspect/why/words.ts';
 import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { ReplicaPort } from '../ports.ts';
+import { LoopDelays } from '../telemetry/loop-delay.ts';
 import { formats } from '../version.ts';
 import type { rules } from './schemas.ts';
 
@@ -84,21 +84,19 @@ function nameOf(document: EpochDocument, id: ReplicaId): string {
 }
 
 const windowMs = 5_000;
-const resolutionMs = 20;
 /** If a window's median delay is above this, the process counts as unresponsive. */
 const medianDelayMsMax = 1_000;
 
 /** Measures the event loop's delay. A replica whose loop stalls looks dead to its peers, so a supervisor should know. */
 export class LoopHealth {
-  readonly #histogram: IntervalHistogram = monitorEventLoopDelay({ resolution: resolutionMs });
+  readonly #delays = new LoopDelays();
   readonly #timer: NodeJS.Timeout;
   #last = { medianMs: 0, maxMs: 0 };
 
   constructor() {
-    this.#histogram.enable();
     this.#timer = setInterval(() => {
-      this.#last = this.#read();
-      this.#histogram.reset();
+      this.#last = { medianMs: Math.round(this.#delays.percentileMs(50)), maxMs: Math.round(this.#delays.maxMs) };
+      this.#delays.reset();
     }, windowMs);
     this.#timer.unref();
   }
@@ -110,12 +108,6 @@ export class LoopHealth {
 
   close(): void {
     clearInterval(this.#timer);
-    this.#histogram.disable();
-  }
-
-  #read(): { medianMs: number; maxMs: number } {
-    // The histogram counts its own resolution as part of every delay.
-    const ms = (nanos: number) => Math.max(0, Math.round(nanos / 1e6 - resolutionMs));
-    return { medianMs: ms(this.#histogram.percentile(50)), maxMs: ms(this.#histogram.max) };
+    this.#delays.close();
   }
 }

@@ -1,18 +1,13 @@
 // Measures this process's own stalls, for the core's `stalled` inputs (STALL-1). It counts the waiting time of frames, and event loop
 // delays, which include garbage collection and pauses of the machine.
 
-import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
+import { LoopDelays, RESOLUTION_MS } from '../telemetry/loop-delay.ts';
 
-const resolutionMs = 10;
+/** One histogram per process. It is never closed. */
+let ofThisLoop: LoopDelays | null = null;
 
-/** One histogram per process. It is never disabled, and does not keep the process alive. */
-let ofThisLoop: IntervalHistogram | null = null;
-
-function loopDelays(): IntervalHistogram {
-  if (ofThisLoop === null) {
-    ofThisLoop = monitorEventLoopDelay({ resolution: resolutionMs });
-    ofThisLoop.enable();
-  }
+function loopDelays(): LoopDelays {
+  ofThisLoop ??= new LoopDelays();
   ofThisLoop.reset();
   return ofThisLoop;
 }
@@ -21,7 +16,7 @@ export class LoopLag {
   /** Delays up to this are normal. */
   readonly #quietMs: number;
   readonly #now: () => number;
-  readonly #histogram: IntervalHistogram | null;
+  readonly #histogram: LoopDelays | null;
   #readAt: number;
   #toldAt: number;
   /** Until this time, the histogram shows a stall that the core already knows. */
@@ -57,7 +52,7 @@ export class LoopLag {
 
   /** [LINK-4] Returns the longest delay of a usual heartbeat, if that has changed much since it was last returned. Otherwise null. */
   takeUsualMs(): number | null {
-    if (Math.abs(this.#usualMs - this.#reportedMs) < resolutionMs / 2 + this.#reportedMs / 4) return null;
+    if (Math.abs(this.#usualMs - this.#reportedMs) < RESOLUTION_MS / 2 + this.#reportedMs / 4) return null;
     this.#reportedMs = Math.round(this.#usualMs);
     return this.#reportedMs;
   }
@@ -65,11 +60,11 @@ export class LoopLag {
   /** Returns the longest delay since the last check if it was a stall, else 0. Checks once per heartbeat. */
   #delayMs(now: number): number {
     if (this.#histogram === null || now - this.#readAt < this.#quietMs) return 0;
-    const ms = this.#histogram.max / 1e6 - resolutionMs;
+    const ms = this.#histogram.maxMs;
     this.#readAt = now;
     this.#histogram.reset();
     // Load arrives at once, and a single quiet heartbeat does not end it.
-    this.#usualMs += (Math.max(0, ms) - this.#usualMs) / (ms > this.#usualMs ? 2 : 8);
+    this.#usualMs += (ms - this.#usualMs) / (ms > this.#usualMs ? 2 : 8);
     return ms > this.#quietMs && now > this.#ownedUntil ? ms : 0;
   }
 }

@@ -1,7 +1,6 @@
 // The daemon's Prometheus metrics. daemon/series.ts lists every series with its help text; any other name is a bug and throws. Callers
 // report times in milliseconds, under names that end in _ms. They are exported as _seconds, the base unit of Prometheus.
 
-import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
 import { answers, diagnose } from '../../inspect/why/diagnosis.ts';
 import { assert } from '../../protocol/base/assert.ts';
@@ -9,8 +8,9 @@ import { type Explanation, phases, waitKinds } from '../../protocol/explanation.
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { type SeriesShape, seriesTable, slowSeconds } from '../series.ts';
 import { Cells, Distribution, type Labels } from './fast-histogram.ts';
+import { LoopDelays } from './loop-delay.ts';
 
-const eventLoopResolutionMs = 10;
+const DAY_MS = 86_400_000;
 
 interface Counted {
   readonly type: 'counter';
@@ -56,7 +56,7 @@ export class Metrics implements Meter {
   /** Called at each scrape. */
   backupAgeMs = (): number => 0;
   readonly #series = new Map<string, Series>();
-  readonly #loopDelay: IntervalHistogram;
+  readonly #loopDelay = new LoopDelays();
   #watched: Watched | null = null;
   #viewChanges = 0;
 
@@ -65,9 +65,10 @@ export class Metrics implements Meter {
       const scale = reportedAs(name, shape) === name ? 1 : 0.001;
       this.#series.set(reportedAs(name, shape), { ...this.#create(name, shape), scale });
     }
-    collectDefaultMetrics({ register: this.registry });
-    this.#loopDelay = monitorEventLoopDelay({ resolution: eventLoopResolutionMs });
-    this.#loopDelay.enable();
+    // The library's own timer for the event loop cannot be switched off. Make it rare, and drop its series.
+    collectDefaultMetrics({ register: this.registry, eventLoopMonitoringPrecision: DAY_MS });
+    for (const { name } of this.registry.getMetricsAsArray())
+      if (name.startsWith('nodejs_eventloop_')) this.registry.removeSingleMetric(name);
   }
 
   count(name: string, labels: Labels = none, by = 1): void {
@@ -112,12 +113,10 @@ export class Metrics implements Meter {
         this.gauge('synod_queue_bytes', depths.frameBytes, { queue: 'frames' });
       }
     }
-    // The monitor counts its own resolution as part of every delay.
-    const ms = (nanos: number) => Math.max(0, nanos / 1e6 - eventLoopResolutionMs);
     if (this.#loopDelay.count > 0) {
-      this.gauge('synod_event_loop_delay_ms', ms(this.#loopDelay.percentile(50)), { quantile: '0.5' });
-      this.gauge('synod_event_loop_delay_ms', ms(this.#loopDelay.percentile(99)), { quantile: '0.99' });
-      this.gauge('synod_event_loop_delay_ms', ms(this.#loopDelay.max), { quantile: '1' });
+      this.gauge('synod_event_loop_delay_ms', this.#loopDelay.percentileMs(50), { quantile: '0.5' });
+      this.gauge('synod_event_loop_delay_ms', this.#loopDelay.percentileMs(99), { quantile: '0.99' });
+      this.gauge('synod_event_loop_delay_ms', this.#loopDelay.maxMs, { quantile: '1' });
       this.#loopDelay.reset();
     }
     this.#handOver();
@@ -125,7 +124,7 @@ export class Metrics implements Meter {
   }
 
   close(): void {
-    this.#loopDelay.disable();
+    this.#loopDelay.close();
     this.registry.clear();
   }
 
