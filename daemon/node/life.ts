@@ -4,6 +4,7 @@ import type { KeyError } from '../../keys/errors.ts';
 import { type Course, type Goal, goalWithoutFiles } from '../../loop/role.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { NodeConfig } from '../config.ts';
+import { letHeapGrow } from '../heap.ts';
 import type { Logger } from '../ports.ts';
 import { askBeforeStart } from './epoch-scout.ts';
 import { MemberNode, type NodeEnd } from './member.ts';
@@ -28,6 +29,7 @@ export class Life {
   /** @throws KeyError, GuardError, StorageError, HistoryError or a system error, if the files or ports are unusable */
   async run(genesis: Genesis, mayObserve: boolean): Promise<LifeEnd> {
     const [config, logger] = [this.#config, this.#logger];
+    letHeapGrow();
     const keys = await loadKeys(config, logger);
     if (await bindFounder(config, keys, genesis))
       logger.info({ chain: genesis.name }, 'the key is now bound to this chain');
