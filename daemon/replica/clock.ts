@@ -8,6 +8,7 @@ export class Clock {
   readonly #monotonic: () => number;
   readonly #began: number;
   readonly #monotonicBegan: number;
+  #aheadMs = 0;
 
   constructor({
     wall = () => Date.now(),
@@ -24,9 +25,14 @@ export class Clock {
     return asMillis(Math.floor(this.#now));
   }
 
-  /** How far the wall clock is ahead of `now`, in whole milliseconds; negative: behind. */
+  /**
+   * How far the wall clock is ahead of `now`, in whole milliseconds; negative: behind. A change of one millisecond is ignored, because
+   * the wall clock has no finer steps. Otherwise every other step of the core would get, and record, a new value.
+   */
   wallAheadMs(): number {
-    return Math.round(this.#readWall() - this.#now);
+    const aheadMs = Math.round(this.#readWall() - this.#now);
+    if (Math.abs(aheadMs - this.#aheadMs) > 1) this.#aheadMs = aheadMs;
+    return this.#aheadMs;
   }
 
   get #now(): number {

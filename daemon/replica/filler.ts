@@ -30,7 +30,9 @@ export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSi
     stopping.removeEventListener('abort', stop);
     unsubscribe();
   };
-  const timer = setInterval(look, replica.document.parameters.heartbeatMs);
+  // Outside a quarantine each decision causes a look, so the timer only covers the start and a refused filler.
+  const { heartbeatMs, viewTimeoutMs } = replica.document.parameters;
+  const timer = setInterval(look, inQuarantine ? heartbeatMs : viewTimeoutMs);
   const unsubscribe = replica.subscribe({ decided: expireSessions, ended: stop, fatal: stop });
   stopping.addEventListener('abort', stop);
   if (stopping.aborted) stop();

@@ -32,6 +32,7 @@ import { type FrameInbox, frameInbox } from './frames.ts';
 import { LoopLag } from './loop-lag.ts';
 import { Speaker } from './persist-then-send.ts';
 import type { StepRecorder } from './recorder.ts';
+import { stopwatch } from './stopwatch.ts';
 
 export interface ReplicaParts {
   readonly core: Core;
@@ -469,21 +470,6 @@ export class Replica implements PeerEvents {
   #nameOf(replica: ReplicaId): string {
     return this.document.members[replica]?.name ?? String(replica);
   }
-}
-
-/** Some systems count processor time in coarse ticks, so shorter times are taken from the clock. */
-const TICK_MS = 2;
-
-/** [SHARE-1] Returns a function that tells the processor time since this call, in milliseconds. A peer must not pay for the load of the host. */
-function stopwatch(): () => number {
-  const [began, before] = [performance.now(), process.cpuUsage()];
-  return () => {
-    const ms = performance.now() - began;
-    if (ms <= TICK_MS) return ms;
-    const { user, system } = process.cpuUsage(before);
-    // The processor time includes other threads.
-    return Math.min(ms, Math.max(TICK_MS, (user + system) / 1_000));
-  };
 }
 
 /** The callers that wait for a read point. The core answers in bounded time (CFT-RP-4), unless it stops. */

@@ -1,0 +1,21 @@
+// [SHARE-1] Times the work that a peer has caused. A peer must not pay for the load of the host, so long work counts by processor time.
+
+/** Some systems count processor time in coarse ticks, so shorter times are taken from the clock. */
+const TICK_MS = 2;
+
+/** The last reading of the processor time. A reading is a system call, so all work that begins within a tick shares one. */
+let reading = { at: Number.NEGATIVE_INFINITY, usage: process.cpuUsage() };
+
+/** Returns a function that tells the processor time since this call, in milliseconds. It may tell about a tick too much, never too little. */
+export function stopwatch(): () => number {
+  const began = performance.now();
+  if (began - reading.at > TICK_MS) reading = { at: began, usage: process.cpuUsage() };
+  const before = reading.usage;
+  return () => {
+    const ms = performance.now() - began;
+    if (ms <= TICK_MS) return ms;
+    const { user, system } = process.cpuUsage(before);
+    // The processor time includes other threads.
+    return Math.min(ms, Math.max(TICK_MS, (user + system) / 1_000));
+  };
+}
