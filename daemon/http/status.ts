@@ -6,8 +6,8 @@ import { marginForm } from '../../inspect/why/margin.ts';
 import { causeWords, speechOf, waitWords } from '../../inspect/why/words.ts';
 import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { LoopDelays } from '../loop-delay.ts';
 import type { ReplicaPort } from '../ports.ts';
-import { LoopDelays } from '../telemetry/loop-delay.ts';
 import { formats } from '../version.ts';
 import type { rules } from './schemas.ts';
 

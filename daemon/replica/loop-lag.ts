@@ -1,7 +1,7 @@
 // Measures this process's own stalls, for the core's `stalled` inputs (STALL-1). It counts the waiting time of frames, and event loop
 // delays, which include garbage collection and pauses of the machine.
 
-import { LoopDelays, RESOLUTION_MS } from '../telemetry/loop-delay.ts';
+import { LoopDelays, RESOLUTION_MS } from '../loop-delay.ts';
 
 /** One histogram per process. It is never closed. */
 let ofThisLoop: LoopDelays | null = null;

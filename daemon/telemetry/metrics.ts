@@ -5,10 +5,10 @@ import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
 import { answers, diagnose } from '../../inspect/why/diagnosis.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { type Explanation, phases, waitKinds } from '../../protocol/explanation.ts';
+import { LoopDelays } from '../loop-delay.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { type SeriesShape, seriesTable, slowSeconds } from '../series.ts';
 import { Cells, Distribution, type Labels } from './fast-histogram.ts';
-import { LoopDelays } from './loop-delay.ts';
 
 const DAY_MS = 86_400_000;
 

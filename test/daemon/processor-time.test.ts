@@ -2,9 +2,9 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import t from 'tap';
+import { LoopDelays } from '../../daemon/loop-delay.ts';
 import { Clock } from '../../daemon/replica/clock.ts';
 import { stopwatch } from '../../daemon/replica/stopwatch.ts';
-import { LoopDelays } from '../../daemon/telemetry/loop-delay.ts';
 
 function block(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
