@@ -48,7 +48,7 @@ export function riskLimit(s: PbftState): (risk: Risk, size: number) => boolean {
   // Only the first of several slow blocks shows whose fault it is (BODY-8), so large bundles go one at a time.
   const isLarge = (sender: ReplicaId, size: number) =>
     s.quorums.f * size > riskRate(s, sender) * s.parameters.viewTimeoutMs;
-  const hasLarge = risks.some(({ sender, largest }) => isLarge(sender, largest));
+  const hasLarge = s.now < s.view.largeAt || risks.some(({ sender, largest }) => isLarge(sender, largest));
   return (risk, size) =>
     !isSlow &&
     !(isLarge(risk.sender, size) && (hasLarge || isLarge(risk.sender, risk.largest))) &&
@@ -104,5 +104,8 @@ export function noteRound(s: PbftState, height: Height): void {
   const exchange = exchangeWith(s, risk.sender);
   if (lostMs <= 0) return;
   exchange.pausedUntil = Math.max(now, exchange.pausedUntil) + 6 * s.quorums.f * Math.min(lostMs, fetchMs);
-  if (lostMs > s.suspicion.allowedMs) exchange.boost = { factor: 1, at: exchange.pausedUntil };
+  if (lostMs <= s.suspicion.allowedMs) return;
+  exchange.boost = { factor: 1, at: exchange.pausedUntil };
+  // Each of f senders can cause one such stall before it pauses. Stalls without a gap would fill the backups' accounts.
+  view.largeAt = now + Math.min(lostMs, fetchMs);
 }

@@ -47,6 +47,8 @@ interface AnyView {
   readonly outlined: Set<number>;
   /** [BODY-8] At the primary, by height: the member whose bodies some backup may lack, their bytes, and whether a backup has asked for one. */
   readonly risks: Map<Height, Risk & { isAsked: boolean }>;
+  /** [BODY-9] At the primary: until then, no large bundle at risk is proposed, because the chain has just stalled. */
+  largeAt: number;
   /** [PACE-3] At the primary: the short rounds, less the others. */
   nearRounds: number;
   /** [PBFT-VC-7] Why this replica suspects the primary, and when that was last true. Null if it does not. */
@@ -111,6 +113,7 @@ function emptyView({ epoch, quorums, now }: Host, number: View): Omit<ActiveView
     outlines: new Map(),
     outlined: new Set(),
     risks: new Map(),
+    largeAt: 0,
     nearRounds: 0,
     suspected: null,
     isBarred: false,
