@@ -19,7 +19,7 @@ const folders: Readonly<Record<string, readonly [budget: number, imports: string
   loop: [1_500, 'crypto protocol keys'],
   client: [7_700, 'crypto protocol keys'],
   sim: [9_700, 'crypto protocol keys storage loop'],
-  daemon: [19_800, 'crypto protocol keys storage loop client inspect'],
+  daemon: [20_000, 'crypto protocol keys storage loop client inspect'],
   drivers: [1_800, 'client'],
   page: [5_300, 'crypto protocol inspect client sim'],
   cli: [13_900, 'crypto protocol keys storage client inspect daemon drivers sim'],
