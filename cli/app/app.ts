@@ -16,7 +16,7 @@ import { offerOwnPackage } from '../../daemon/app/own-package.ts';
 import { appModule, driverOf } from '../../daemon/own-files.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { codeOf, readSettings } from '../found/app-option.ts';
+import { codeOf, readSettings } from '../genesis/app-option.ts';
 import { checkHistory } from '../node/backup-check.ts';
 import { openHistory } from '../node/backup-folder.ts';
 import { readChainFile } from '../shared/chain-file.ts';

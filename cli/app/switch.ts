@@ -4,10 +4,10 @@ import type { CommandUnknownOpts } from 'commander';
 import { asHeight } from '../../protocol/base/types.ts';
 import { isSameApp, UNNAMED } from '../../protocol/chain/app.ts';
 import type { Change } from '../../protocol/verify/verify.ts';
-import { repairHeight } from '../change/app-plan.ts';
-import { type EpochAtHand, epochAtHand } from '../change/control.ts';
-import { changing, nameOf, write } from '../change/member.ts';
-import { readSettings } from '../found/app-option.ts';
+import { readSettings } from '../genesis/app-option.ts';
+import { repairHeight } from '../reconfigure/app-plan.ts';
+import { type EpochAtHand, epochAtHand } from '../reconfigure/control.ts';
+import { changing, nameOf, write } from '../reconfigure/member.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 

@@ -16,8 +16,8 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';
+import { bitcoinMerkleRoot, displayed, parseBitcoinBlock } from '../../cli/dev/demo/bitcoin.ts';
 import { ChainFileWriter, readChainFile } from '../../cli/shared/chain-file.ts';
-import { bitcoinMerkleRoot, displayed, parseBitcoinBlock } from '../../cli/try/demo/bitcoin.ts';
 import { concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { checkAgainstGenesis, loadConfig, loadGenesis } from '../../daemon/config.ts';

@@ -7,7 +7,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { planInWords, planOf } from '../../cli/change/epoch-plan.ts';
+import { planInWords, planOf } from '../../cli/reconfigure/epoch-plan.ts';
 import { ChainFileWriter } from '../../cli/shared/chain-file.ts';
 import { combineControls, inOrder, writeControlFile } from '../../cli/shared/control-file.ts';
 import { concat, toHex } from '../../crypto/bytes.ts';

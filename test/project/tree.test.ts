@@ -37,7 +37,7 @@ const parts: Readonly<Record<string, string>> = {
   daemon: 'access replica telemetry transport gateway app http node',
   drivers: 'shared evm abci',
   page: 'views console explorer playground incident',
-  cli: 'shared audit node change found log watch app sim try',
+  cli: 'shared audit node reconfigure genesis log diagnose app sim dev',
 };
 
 /** The packages that a folder may import. A folder that is not named here may import any. */

@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
 import t from 'tap';
-import { agreedProgress, askMembers, progressSchema } from '../../../cli/watch/details.ts';
+import { agreedProgress, askMembers, progressSchema } from '../../../cli/diagnose/details.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
 import { native } from '../../../crypto/native.ts';
 import { EVENT_LIMITS, Events } from '../../../daemon/http/events.ts';

@@ -3,8 +3,8 @@
 
 import { join } from 'node:path';
 import t from 'tap';
-import { certifiedIn } from '../../../cli/change/memory-file.ts';
-import { planLatest, planRecovery } from '../../../cli/change/recovery-plan.ts';
+import { certifiedIn } from '../../../cli/reconfigure/memory-file.ts';
+import { planLatest, planRecovery } from '../../../cli/reconfigure/recovery-plan.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { ReceiptMaker } from '../../../daemon/gateway/block-source.ts';

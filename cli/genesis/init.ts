@@ -4,7 +4,7 @@ import { relative } from 'node:path';
 import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { isByzantine, membersMin, quorumsOf } from '../../protocol/base/modes.ts';
-import { keyOf } from '../change/member.ts';
+import { keyOf } from '../reconfigure/member.ts';
 import { usageError } from '../shared/errors.ts';
 import { createNetwork, localReplicas, remoteReplicas } from '../shared/network-files.ts';
 import {

@@ -8,7 +8,7 @@ import { factsOf } from '../../daemon/app/host.ts';
 import { deferred } from '../../daemon/deferred.ts';
 import { appModule, modulePath } from '../../daemon/own-files.ts';
 import { mainMembers } from '../../protocol/base/modes.ts';
-import { appSettingsOption, codeOf, foundedApp, parametersFor } from '../found/app-option.ts';
+import { appSettingsOption, codeOf, foundedApp, parametersFor } from '../genesis/app-option.ts';
 import { describeExit, END_SIGNALS, LocalCluster, readableEntry } from '../shared/cluster.ts';
 import { checkDriver, setupOf } from '../shared/drivers.ts';
 import { Complaint, usageError } from '../shared/errors.ts';

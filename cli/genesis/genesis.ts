@@ -14,7 +14,7 @@ import type { Party } from '../../keys/party.ts';
 import { membersMin } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { keyOf } from '../change/member.ts';
+import { keyOf } from '../reconfigure/member.ts';
 import { isDriver } from '../shared/drivers.ts';
 import { Complaint, orComplain, usageError } from '../shared/errors.ts';
 import { bytesOf } from '../shared/input-files.ts';
