@@ -4,7 +4,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { provenOutcome, UserKey } from '../client/index.ts';
+import { verifyOutcomeProof, UserKey } from '../client/index.ts';
 import { modulePath } from '../daemon/own-files.ts';
 import { BenchCluster } from './harness/cluster.ts';
 import { behindRelay, type Host, hostAndPort } from './harness/hosts.ts';
@@ -96,7 +96,7 @@ async function measureSynod(hosts: readonly Host[], { seconds, warmupSeconds }: 
     return () => {
       const proof = JSON.parse(text).proofs?.[0];
       expect(proof !== undefined, text);
-      provenOutcome(JSON.stringify(proof), genesis, transaction);
+      verifyOutcomeProof(JSON.stringify(proof), genesis, transaction);
     };
   };
   try {

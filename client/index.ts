@@ -24,13 +24,13 @@ export { LedgerClient, type LedgerRequest, type WithProof } from './ledger/ledge
 export { MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';
 export type { LedgerOutcome } from './ledger/outcome-log.ts';
 export {
+  fetchOutcomeProof,
   type OutcomeRequest,
   type ProvenOutcome,
-  provenOutcome,
-  provenOutcomes,
-  proveOutcome,
+  verifyOutcomeProof,
+  verifyOutcomesProof,
 } from './ledger/proven-outcome.ts';
-export { type ProvenValue, provenValue, proveValue, type ValueRequest } from './ledger/proven-value.ts';
+export { fetchValueProof, type ProvenValue, type ValueRequest, verifyValueProof } from './ledger/proven-value.ts';
 export { readSigned, type Signed } from './ledger/user-transaction.ts';
 export type { ReplicaStatus } from './net/replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './net/socket.ts';

@@ -3,8 +3,8 @@
 import { ClientError } from '../../client/errors.ts';
 import type { KnownHistory } from '../../client/ledger/certified-state.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
-import { type ProvenOutcome, provenOutcomes } from '../../client/ledger/proven-outcome.ts';
-import { provenValue } from '../../client/ledger/proven-value.ts';
+import { type ProvenOutcome, verifyOutcomesProof } from '../../client/ledger/proven-outcome.ts';
+import { verifyValueProof } from '../../client/ledger/proven-value.ts';
 import type { CertifiedAnswer } from '../../client/ledger/state-statement.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Trust } from '../../protocol/base/modes.ts';
@@ -33,7 +33,7 @@ export async function verifyAnswer({ path, data }: CertifiedAnswer, genesis: Gen
 }
 
 function outcomeFacts({ text, document, known }: Answer): AnswerFacts {
-  const outcomes = provenOutcomes(text, document, known);
+  const outcomes = verifyOutcomesProof(text, document, known);
   if (outcomes[0] === undefined) throw new ClientError('outcome-unproven', { because: 'it holds no outcome' });
   const subjectOf = ({ transaction, timer }: ProvenOutcome) =>
     transaction ? `the transaction with SHA-256 ${transaction}` : timer ? `the timer ${safeJson(timer)}` : 'the hook';
@@ -42,7 +42,7 @@ function outcomeFacts({ text, document, known }: Answer): AnswerFacts {
 }
 
 function valueFacts(key: string, { text, document, known }: Answer): AnswerFacts {
-  const { value, height, epoch, trust } = provenValue(text, document, key, known);
+  const { value, height, epoch, trust } = verifyValueProof(text, document, key, known);
   const holds = value === undefined ? 'is absent' : `holds ${safeJson(value)}`;
   return {
     lines: [`the key ${safeJson(key)} ${holds} after block ${height},`],
@@ -52,8 +52,8 @@ function valueFacts(key: string, { text, document, known }: Answer): AnswerFacts
 
 /** [DRV-8] */
 async function accountFacts({ text, document, known }: Answer): Promise<AnswerFacts> {
-  const { provenAccount } = await import('../../client/ledger/evm.ts');
-  const proven = await provenAccount(text, document, null, known);
+  const { verifyAccountProof } = await import('../../client/ledger/evm.ts');
+  const proven = await verifyAccountProof(text, document, null, known);
   const { address, balance, nonce, blockNumber, timestamp, height, epoch, trust } = proven;
   const word = (value: bigint) => `0x${value.toString(16)}`;
   const slots = [...proven.storage].map(([slot, value]) => [word(slot), word(value)]);

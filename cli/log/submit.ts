@@ -10,10 +10,10 @@ import {
   type Client,
   ClientError,
   dropEpochs,
+  fetchOutcomeProof,
   type ProvenOutcome,
-  provenOutcome,
-  proveOutcome,
   type Receipt,
+  verifyOutcomeProof,
 } from '../../client/index.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -94,8 +94,8 @@ function proverOf({ epochs }: Client, network: Network, key: SecretKey, { timeou
         .flatMap((member) => urlOf(member, replicas, epochs) ?? [])
         .map((url) => ({ url, key }));
       try {
-        const proof = await proveOutcome({ genesis, urls, transaction, height, ...known });
-        return { proof, outcome: provenOutcome(proof, genesis, transaction, known) };
+        const proof = await fetchOutcomeProof({ genesis, urls, transaction, height, ...known });
+        return { proof, outcome: verifyOutcomeProof(proof, genesis, transaction, known) };
       } catch (error) {
         const claims = error instanceof ClientError ? [error.details.because].flat() : [];
         const refusals = claims.filter((claim) => String(claim).includes('app-refused'));

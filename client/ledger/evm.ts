@@ -42,8 +42,8 @@ const NOTHING = new Uint8Array(0);
 const EMPTY_TRIE = keccak_256(RLP.encode(NOTHING));
 const numberOf = (bytes: Bytes = NOTHING): bigint => BigInt(`0x0${toHex(bytes)}`);
 
-/** Fetches a proof for `provenAccount`, as JSON text. Skips nodes whose answers are not proved. @throws ClientError */
-export async function proveAccount({ address, slots = [], ...request }: AccountRequest): Promise<string> {
+/** Fetches a proof for `verifyAccountProof`, as JSON text. Skips nodes whose answers are not proved. @throws ClientError */
+export async function fetchAccountProof({ address, slots = [], ...request }: AccountRequest): Promise<string> {
   const words = slots.map((slot) => slot.toString(16).padStart(64, '0'));
   const data = fromHex((address.replace(/^0x/, '') + words.join('')).toLowerCase());
   if (data?.length !== 20 + 32 * slots.length) throw new ClientError('value-unproven', { key: address });
@@ -57,7 +57,12 @@ export async function proveAccount({ address, slots = [], ...request }: AccountR
  * @param address the account that the proof must be about. With null, any account is returned: then look at its `address`.
  * @throws ClientError value-unproven, state-uncertified
  */
-export async function provenAccount(text: string, genesis: Bytes, address: string | null, known: KnownHistory = {}) {
+export async function verifyAccountProof(
+  text: string,
+  genesis: Bytes,
+  address: string | null,
+  known: KnownHistory = {},
+) {
   const account = await accountIn(verifyState(text, genesis, known));
   if (account && (address === null || address.slice(-40).toLowerCase() === account.address.slice(2))) return account;
   throw new ClientError('value-unproven', { key: address ?? '' });

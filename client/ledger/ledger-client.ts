@@ -19,7 +19,7 @@ export interface LedgerRequest extends NodeAddress, KnownHistory {
   readonly timeoutMs?: number;
 }
 
-/** `proof` is a file for `synod verify`, `provenOutcome` or `provenValue`. */
+/** `proof` is a file for `synod verify`, `verifyOutcomeProof` or `verifyValueProof`. */
 export type WithProof<Facts> = Facts & { readonly proof: string };
 
 const RETRY_MS = 500;

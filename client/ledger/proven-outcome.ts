@@ -51,8 +51,8 @@ export function outcomeOf(outcomes: readonly ProvenOutcome[], hash: Bytes): Prov
   return found;
 }
 
-/** Fetches a proof for `provenOutcome`, as JSON text. Skips nodes whose answers are not proved. @throws ClientError no-outcome */
-export async function proveOutcome({ transaction, ...request }: OutcomeRequest): Promise<string> {
+/** Fetches a proof for `verifyOutcomeProof`, as JSON text. Skips nodes whose answers are not proved. @throws ClientError no-outcome */
+export async function fetchOutcomeProof({ transaction, ...request }: OutcomeRequest): Promise<string> {
   const data = hashOfTransaction(transaction);
   let outcomes: readonly LedgerOutcome[] = [];
   const check = (state: CertifiedState) => {
@@ -67,7 +67,7 @@ export async function proveOutcome({ transaction, ...request }: OutcomeRequest):
 }
 
 /** Returns all outcomes that a file proves. Needs no network. @throws ClientError outcome-unproven, state-uncertified */
-export function provenOutcomes(text: string, genesis: Bytes, known: KnownHistory = {}): ProvenOutcome[] {
+export function verifyOutcomesProof(text: string, genesis: Bytes, known: KnownHistory = {}): ProvenOutcome[] {
   const { outcomes, proven } = outcomesIn(verifyState(text, genesis, known));
   // A person reads this field, so a file that shows something else there must not pass.
   const { outcomes: shown = outcomes } = JSON.parse(text);
@@ -75,6 +75,6 @@ export function provenOutcomes(text: string, genesis: Bytes, known: KnownHistory
   return proven;
 }
 
-/** Returns the outcome of this transaction: its bytes, or their SHA-256 in hex. Throws like `provenOutcomes`. */
-export const provenOutcome = (text: string, genesis: Bytes, transaction: Bytes | string, known?: KnownHistory) =>
-  outcomeOf(provenOutcomes(text, genesis, known), hashOfTransaction(transaction));
+/** Returns the outcome of this transaction: its bytes, or their SHA-256 in hex. Throws like `verifyOutcomesProof`. */
+export const verifyOutcomeProof = (text: string, genesis: Bytes, transaction: Bytes | string, known?: KnownHistory) =>
+  outcomeOf(verifyOutcomesProof(text, genesis, known), hashOfTransaction(transaction));

@@ -19,8 +19,8 @@ export interface ProvenValue<Value> extends Omit<CertifiedState, 'unverified'> {
   readonly value: Value | undefined;
 }
 
-/** Fetches a proof for `provenValue`, as JSON text. Skips replicas whose answers are not proved. */
-export function proveValue({ key, ...request }: ValueRequest): Promise<string> {
+/** Fetches a proof for `verifyValueProof`, as JSON text. Skips replicas whose answers are not proved. */
+export function fetchValueProof({ key, ...request }: ValueRequest): Promise<string> {
   return certifiedQuery({
     ...request,
     path: 'state',
@@ -30,7 +30,7 @@ export function proveValue({ key, ...request }: ValueRequest): Promise<string> {
 }
 
 /** [MAP-1] Returns the key's value and its height, or throws ClientError. Needs no network. */
-export function provenValue<Value = unknown>(
+export function verifyValueProof<Value = unknown>(
   text: string,
   genesisBytes: Uint8Array,
   key: string,

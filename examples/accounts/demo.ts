@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buildSync } from 'esbuild';
-import { LedgerClient, provenValue } from 'synod';
+import { LedgerClient, verifyValueProof } from 'synod';
 import { findNetwork } from '../../cli/shared/network.ts';
 import { freePortRange } from '../../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../../daemon/own-files.ts';
@@ -39,7 +39,7 @@ const ledger = new LedgerClient({ genesis, url, timeoutMs: 120_000 });
 
 const paid = await ledger.submit(users.bank.sign(ledger.chainId, { to: users.alice.id, amount: 5, nonce: 0 }));
 const { proof } = await ledger.value(users.alice.id);
-const { value, height } = provenValue(proof, genesis, users.alice.id);
+const { value, height } = verifyValueProof(proof, genesis, users.alice.id);
 console.log(`Alice has ${value} at height ${height}: the payment is ${paid.status}, and both facts are proved.`);
 
 const accounts = { Alice: users.alice.id, Bob: users.bob.id, Bank: users.bank.id };

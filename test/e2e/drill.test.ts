@@ -39,7 +39,7 @@ async function evening(t: Test, net: Consortium, after: string): Promise<void> {
   await net.isHealthy();
   await shop.isServed();
   const acknowledged = shop.heights.length;
-  const { payments = 0, ...account } = (await net.provenAccount()) ?? {};
+  const { payments = 0, ...account } = (await net.verifyAccountProof()) ?? {};
   t.ok(payments >= acknowledged, `after ${after}: all ${acknowledged} acknowledged payments count`);
   const expected = { balance: balanceAfter(payments), version: net.software.ledger };
   t.strictSame(account, expected, `after ${after}: the balance is proved`);

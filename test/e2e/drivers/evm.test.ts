@@ -9,7 +9,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { RLP } from '@ethereumjs/rlp';
 import t, { type Test } from 'tap';
 import { CHAIN_ID, EthAccount, funding, transactionHash } from '../../../bench/harness/ethereum.ts';
-import { proveAccount, provenAccount } from '../../../client/ledger/evm.ts';
+import { fetchAccountProof, verifyAccountProof } from '../../../client/ledger/evm.ts';
 import { checkHeaders } from '../../../drivers/evm/encoding.ts';
 import { bytesOf, hex, quantity } from '../../../drivers/evm/geth.ts';
 import { callRpc } from '../../../drivers/shared/setup.ts';
@@ -129,11 +129,15 @@ async function proofs(t: Test, net: EvmNet, balance: bigint): Promise<void> {
   const { genesis } = net;
   const { height } = (await net.status('node-1'))!;
   const prove = (address: string, slots: bigint[]) =>
-    proveAccount({ genesis, urls: MEMBERS.map(net.api), address, slots, height });
+    fetchAccountProof({ genesis, urls: MEMBERS.map(net.api), address, slots, height });
   const text = await prove(PAYEE, [3n]);
-  t.match(await provenAccount(text, genesis, PAYEE), { balance, nonce: 0n }, 'DRV-8: no payment is lost or doubled');
+  t.match(
+    await verifyAccountProof(text, genesis, PAYEE),
+    { balance, nonce: 0n },
+    'DRV-8: no payment is lost or doubled',
+  );
   const nobody = `0x${'cc'.repeat(20)}`;
-  const absent = await provenAccount(await prove(nobody, [0n]), genesis, nobody);
+  const absent = await verifyAccountProof(await prove(nobody, [0n]), genesis, nobody);
   t.same([absent.balance, absent.storage.get(0n)], [0n, 0n], 'an absent account');
   const file = JSON.parse(text);
   const [header, nodes, ...rest] = RLP.decode(`0x${file.proof}`) as Uint8Array[][];
@@ -146,13 +150,13 @@ async function proofs(t: Test, net: EvmNet, balance: bigint): Promise<void> {
     'no proof': { proof: null },
   }))
     await t.rejects(
-      provenAccount(JSON.stringify({ ...file, ...fields }), genesis, null),
+      verifyAccountProof(JSON.stringify({ ...file, ...fields }), genesis, null),
       { code: 'value-unproven' },
       lie,
     );
-  await t.rejects(provenAccount(text, genesis, alice.address), { code: 'value-unproven' }, 'another account');
+  await t.rejects(verifyAccountProof(text, genesis, alice.address), { code: 'value-unproven' }, 'another account');
   const fewer = JSON.stringify({ ...file, statements: file.statements.slice(0, 2) });
-  await t.rejects(provenAccount(fewer, genesis, PAYEE), { code: 'state-uncertified' });
+  await t.rejects(verifyAccountProof(fewer, genesis, PAYEE), { code: 'state-uncertified' });
 }
 
 t.test('an EVM network in production', needs('geth'), async (t) => {

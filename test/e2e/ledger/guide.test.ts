@@ -11,7 +11,14 @@ import { promisify } from 'node:util';
 import t from 'tap';
 import { findNetwork } from '../../../cli/shared/network.ts';
 import { freePortRange } from '../../../cli/shared/ports.ts';
-import { certifiedQuery, chainIdOf, connect, provenValue, proveValue, UserKey } from '../../../client/index.ts';
+import {
+  certifiedQuery,
+  chainIdOf,
+  connect,
+  fetchValueProof,
+  UserKey,
+  verifyValueProof,
+} from '../../../client/index.ts';
 import { projectPath } from '../../../daemon/own-files.ts';
 import { Program, synod } from '../../support/program.ts';
 
@@ -88,8 +95,8 @@ try {
   t.equal(new Set(upTo.map(([, at, hash]) => `${at} ${hash}`)).size, height + 1, 'one hash at every height');
 
   const key = 'score/alice';
-  const proof = await proveValue({ genesis, urls, key, height });
-  t.equal(provenValue(proof, genesis, key).value, 17, 'nothing is lost or doubled, and the liar is skipped');
+  const proof = await fetchValueProof({ genesis, urls, key, height });
+  t.equal(verifyValueProof(proof, genesis, key).value, 17, 'nothing is lost or doubled, and the liar is skipped');
   const lie = await certifiedQuery({
     genesis,
     urls,
@@ -98,8 +105,12 @@ try {
     height,
     check: ({ unverified }) => unverified.value?.length === 3,
   });
-  t.throws(() => provenValue(lie, genesis, key), { code: 'value-unproven' }, '[MAP-1] a lie under a certified hash');
-  t.throws(() => provenValue(proof, genesis, 'score/bob'), { code: 'value-unproven' }, "another key's value");
+  t.throws(
+    () => verifyValueProof(lie, genesis, key),
+    { code: 'value-unproven' },
+    '[MAP-1] a lie under a certified hash',
+  );
+  t.throws(() => verifyValueProof(proof, genesis, 'score/bob'), { code: 'value-unproven' }, "another key's value");
 
   t.match(await synod(['export', '--out', 'net.chain', '--network', 'net', '--to', String(height)], { cwd }), {
     code: 0,

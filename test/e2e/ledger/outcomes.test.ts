@@ -12,7 +12,7 @@ import { buildSync } from 'esbuild';
 import t from 'tap';
 import { orComplain } from '../../../cli/shared/errors.ts';
 import { findNetwork } from '../../../cli/shared/network.ts';
-import { dropEpochs, LedgerClient, provenOutcome, verifyReceipt } from '../../../client/index.ts';
+import { dropEpochs, LedgerClient, verifyOutcomeProof, verifyReceipt } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { Anchors } from '../../../daemon/app/certified.ts';
@@ -110,7 +110,7 @@ t.test('outcomes', async (t) => {
       { outcomes: [{ refused: 'no-funds' }] },
       { outcomes: [{ height: height - 1 }] },
     ]);
-    t.match(provenOutcome(JSON.stringify(proofs[2]), genesis, paid), { status: 'applied' });
+    t.match(verifyOutcomeProof(JSON.stringify(proofs[2]), genesis, paid), { status: 'applied' });
     await t.rejects(ledger.submit(bid(7, 9)), { code: 'no-outcome', details: { because: 'uncertified: nonce-wrong' } });
   });
 

@@ -167,7 +167,7 @@ export class Consortium {
     await this.hearsWhy(this.anyone(), 'healthy');
   }
 
-  provenAccount(): Promise<Account | undefined> {
+  verifyAccountProof(): Promise<Account | undefined> {
     return this.shop.proven(
       this.members.map(({ api }) => api),
       this.shop.height,

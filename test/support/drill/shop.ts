@@ -7,9 +7,9 @@ import {
   type ConnectRequest,
   chainIdOf,
   connect,
-  provenValue,
-  proveValue,
+  fetchValueProof,
   UserKey,
+  verifyValueProof,
 } from '../../../client/index.ts';
 import { until } from './machines.ts';
 
@@ -105,7 +105,7 @@ export class Shop {
   async proven(urls: readonly { url: string; token: string }[], height: number): Promise<Account | undefined> {
     const { genesis, recoveries = [] } = this.#request;
     const known = { epochs: this.#client!.epochs.proofs, recoveries: recoveries.map((hex) => Buffer.from(hex, 'hex')) };
-    const proof = await proveValue({ genesis, urls, key: this.#user.id, height, ...known });
-    return provenValue<Account>(proof, genesis, this.#user.id, known).value;
+    const proof = await fetchValueProof({ genesis, urls, key: this.#user.id, height, ...known });
+    return verifyValueProof<Account>(proof, genesis, this.#user.id, known).value;
   }
 }
