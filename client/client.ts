@@ -32,7 +32,7 @@ import {
 } from './net/replica-connection.ts';
 import { checkSubmitOptions, refuseUnknown, type Settings } from './options.ts';
 import { BlockTrust } from './submit/committed.ts';
-import { type Outcome, type Prepared, Sender, search, type Validity } from './submit/find.ts';
+import { type OrderStatus, type Prepared, Sender, search, type Validity } from './submit/find.ts';
 import { Pipeline } from './submit/pipeline.ts';
 import type { BundleReceipt, Receipt } from './submit/receipt.ts';
 import { bundleReceiptOf, CommittedWaiter, receiptOf, type Shape, type Waiter } from './submit/waiter.ts';
@@ -244,12 +244,12 @@ export class Client {
   }
 
   /** Sends the bundle until its outcome is no longer `pending`, or f+1 replicas refuse it. Any process may repeat the call. */
-  send(prepared: Prepared): Promise<Outcome> {
+  send(prepared: Prepared): Promise<OrderStatus> {
     return this.#sender.send(this, prepared, this.#connections, this.#settings.retryMs);
   }
 
   /** Returns a bundle's outcome at the known head. Without `validity`, searches the whole log and cannot answer `never`. */
-  find(digest: string, validity: Validity = { signedAt: 0, validUntil: Infinity }): Promise<Outcome> {
+  find(digest: string, validity: Validity = { signedAt: 0, validUntil: Infinity }): Promise<OrderStatus> {
     return search(this, digest, validity, this.#chain.height);
   }
 

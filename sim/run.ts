@@ -46,7 +46,7 @@ export interface Failure {
   readonly stack: string;
 }
 
-export interface RunOutcome {
+export interface RunResult {
   readonly seed: number;
   readonly n: number;
   readonly realSignatures: boolean;
@@ -84,7 +84,7 @@ const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 
 const BUSY = { spread: 0, clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 } as const;
 const NEWCOMER: Partial<Habits> = { ...STEADY, everyMs: 20, ahead: 2, sessionBundles: 1_000_000 };
 
-export function simulate(options: SimulationOptions): RunOutcome {
+export function simulate(options: SimulationOptions): RunResult {
   return new Simulation(options).run();
 }
 
@@ -130,7 +130,7 @@ class Simulation {
     this.#changes = new Changes(this.#cluster, { broken: this.#broken, realSignatures });
   }
 
-  run(): RunOutcome {
+  run(): RunResult {
     let failure: Failure | null = null;
     const restoreTables = this.#hasSmallTable ? shrinkTables() : null;
     try {

@@ -2,7 +2,7 @@
 // pieces. If the same check still fails, the removed faults were not needed.
 
 import { drawPlan } from './plan.ts';
-import type { Failure, RunOutcome, SimulationOptions } from './run.ts';
+import type { Failure, RunResult, SimulationOptions } from './run.ts';
 import { simulateWithLog } from './trials/real-log.ts';
 
 export interface Shrunk {
@@ -15,7 +15,7 @@ export interface Shrunk {
 
 export interface ShrinkOptions {
   readonly runsMax: number;
-  readonly run?: (options: SimulationOptions) => RunOutcome | Promise<RunOutcome>;
+  readonly run?: (options: SimulationOptions) => RunResult | Promise<RunResult>;
   readonly onRun?: (runs: number, faults: number) => void;
 }
 

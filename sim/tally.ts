@@ -1,6 +1,6 @@
 // Totals over many runs.
 
-import type { RunOutcome } from './run.ts';
+import type { RunResult } from './run.ts';
 
 /** The fields of an outcome that are added up. */
 const SUMS = {
@@ -29,7 +29,7 @@ export class RunTotals {
     return { ...this.#totals };
   }
 
-  add(outcome: RunOutcome): void {
+  add(outcome: RunResult): void {
     const totals = this.#totals;
     totals.seeds += 1;
     if (outcome.failure !== null) totals.failed += 1;

@@ -11,7 +11,7 @@ import { describeFault, type Fault } from '../../sim/faults/faults.ts';
 import { drawPlan } from '../../sim/plan.ts';
 import { outcomeWords, play } from '../../sim/play/play.ts';
 import { momentIn, parseScript, SCRIPT_LIMITS, type Script, ScriptError } from '../../sim/play/script.ts';
-import type { Failure, RunOutcome, SimulationOptions } from '../../sim/run.ts';
+import type { Failure, RunResult, SimulationOptions } from '../../sim/run.ts';
 import { type Shrunk, shrink } from '../../sim/shrink.ts';
 import { RunTotals, type Totals } from '../../sim/tally.ts';
 import { simulateWithLog } from '../../sim/trials/real-log.ts';
@@ -44,7 +44,7 @@ export async function runSim(options: SimOptions): Promise<number> {
   const { from, to } = options.seeds ?? DEFAULT_SEEDS;
   const began = performance.now();
   const tally = new RunTotals();
-  const failures: RunOutcome[] = [];
+  const failures: RunResult[] = [];
   const digests = new Map<number, string>();
   const progress = new Progress(to - from + 1, began);
   const runs = Array.from(
@@ -119,7 +119,7 @@ interface Finding {
   readonly faults: readonly (Fault & { readonly number: number })[];
 }
 
-async function findingOf(life: SimulationOptions, outcome: RunOutcome, mayShrink: boolean): Promise<Finding> {
+async function findingOf(life: SimulationOptions, outcome: RunResult, mayShrink: boolean): Promise<Finding> {
   const failure = outcome.failure!; // asked for failures only
   let shrunk: Shrunk | null = null;
   if (mayShrink) {

@@ -5,7 +5,7 @@ import { availableParallelism } from 'node:os';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { type Attack, attackIn } from '../../sim/search/attack.ts';
 import { AttackSearch, BOUNDS, type ProgressBound } from '../../sim/search/search.ts';
-import { type AttackOutcome, tryAttack } from '../../sim/search/trial.ts';
+import { type AttackResult, tryAttack } from '../../sim/search/trial.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { note, writeLine } from '../shared/output.ts';
 import type { SimOptions } from './sim.ts';
@@ -15,7 +15,7 @@ const PROGRESS_MS = 60_000;
 
 const replayOf = (attack: Attack): string => `synod sim --attack '${JSON.stringify(attack)}'`;
 
-function sentenceOn(bound: ProgressBound, outcome: AttackOutcome): string {
+function sentenceOn(bound: ProgressBound, outcome: AttackResult): string {
   const { harm, waitMs, rateShare, medianMs, medianMsMax, depositions, primaries } = outcome;
   const median = medianMsMax === null ? '' : `, and wait ${medianMs} ms in the median, of ${medianMsMax} allowed`;
   const sentence = {
@@ -26,7 +26,7 @@ function sentenceOn(bound: ProgressBound, outcome: AttackOutcome): string {
   return `${harm[bound] > 1 ? 'BROKEN' : 'held  '}  ${sentence}`;
 }
 
-const lineOn = (bound: ProgressBound, outcome: AttackOutcome): string =>
+const lineOn = (bound: ProgressBound, outcome: AttackResult): string =>
   `${sentenceOn(bound, outcome)}\n        ${replayOf(outcome.attack)}`;
 
 /** Searches for `seconds`, and prints the worst attack on each bound. Returns the exit code. */
@@ -44,7 +44,7 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
     jobs: jobs ?? availableParallelism(),
     nameOf: replayOf,
     done: (answer) => {
-      const outcome = answer as AttackOutcome; // the worker answers an attack with its outcome
+      const outcome = answer as AttackResult; // the worker answers an attack with its outcome
       // A long search may be interrupted, so it does not keep a broken bound to itself.
       for (const bound of BOUNDS)
         if (outcome.harm[bound] > Math.max(1, search.worst(bound)?.harm[bound] ?? 0)) note(lineOn(bound, outcome));

@@ -3,7 +3,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { NO_DEBUGGER } from '../../daemon/signals.ts';
-import type { RunOutcome, SimulationOptions } from '../../sim/run.ts';
+import type { RunResult, SimulationOptions } from '../../sim/run.ts';
 import { simulateWithLog } from '../../sim/trials/real-log.ts';
 import { Complaint } from '../shared/errors.ts';
 
@@ -16,7 +16,7 @@ const YOUNG_MEGABYTES = 64;
 /** Simulates the runs in any order, and calls `done` once for each. Rejects if a process exits before it answers. */
 export async function simulateAll(
   lives: Iterator<SimulationOptions>,
-  { jobs, done }: { readonly jobs: number; readonly done: (outcome: RunOutcome, life: SimulationOptions) => void },
+  { jobs, done }: { readonly jobs: number; readonly done: (outcome: RunResult, life: SimulationOptions) => void },
 ): Promise<void> {
   if (jobs === 1) {
     for (let next = lives.next(); next.done !== true; next = lives.next()) {
@@ -30,7 +30,7 @@ export async function simulateAll(
     jobs,
     nameOf: ({ seed }) => `seed ${seed}`,
     // The worker answers with an Outcome.
-    done: (answer, life) => done(answer as RunOutcome, life),
+    done: (answer, life) => done(answer as RunResult, life),
   });
 }
 

@@ -28,7 +28,7 @@ export interface Ordered {
   readonly index: number;
 }
 
-export type Outcome = Ordered | { readonly status: 'never' | 'pending' | 'outcome-unknown' };
+export type OrderStatus = Ordered | { readonly status: 'never' | 'pending' | 'outcome-unknown' };
 
 /** Sends prepared bundles, and counts the replicas that refuse them. */
 export class Sender {
@@ -44,7 +44,7 @@ export class Sender {
     prepared: Prepared,
     connections: readonly ReplicaConnection[],
     retryMs: number,
-  ): Promise<Outcome> {
+  ): Promise<OrderStatus> {
     const { digest, validUntil } = prepared;
     check(digest, prepared);
     const frame = fromHex(String(prepared.frame));
@@ -103,7 +103,7 @@ export async function search(
   { signedAt, validUntil }: Validity,
   height: number,
   signal?: AbortSignal,
-): Promise<Outcome> {
+): Promise<OrderStatus> {
   check(digest, { signedAt, validUntil });
   const to = Math.min(height, validUntil);
   let from = signedAt + 1;

@@ -2,12 +2,12 @@
 
 import { useEffect, useState } from 'preact/hooks';
 import { Card } from './cards.tsx';
-import type { VerifierOutcome } from './verifier.ts';
+import type { VerifierResult } from './verifier.ts';
 
 export function Receipt() {
   const [receipt, setReceipt] = useState<File>();
   const [genesis, setGenesis] = useState<File>();
-  const [outcome, setOutcome] = useState<VerifierOutcome>();
+  const [outcome, setOutcome] = useState<VerifierResult>();
   useEffect(() => {
     if (receipt === undefined) return;
     let wanted = true;
@@ -15,7 +15,7 @@ export function Receipt() {
     void import('./verifier.ts')
       .then(({ check }) => check(receipt, genesis))
       .catch(
-        (error): VerifierOutcome => ({
+        (error): VerifierResult => ({
           tone: 'warn',
           title: 'Not checked.',
           lines: [String(error), 'Reload the page, or use "synod verify".'],

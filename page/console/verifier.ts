@@ -10,7 +10,7 @@ import { count } from '../format.ts';
 import type { Tone } from '../model.ts';
 import { ask } from './source.ts';
 
-export interface VerifierOutcome {
+export interface VerifierResult {
   readonly tone: Tone;
   readonly title: string;
   readonly lines: readonly string[];
@@ -27,9 +27,9 @@ const served = (path: string) =>
   ask(path)
     .then(bytesOf)
     .catch(() => null);
-const unchecked = (...lines: string[]): VerifierOutcome => ({ tone: 'warn', title: 'Not checked.', lines });
+const unchecked = (...lines: string[]): VerifierResult => ({ tone: 'warn', title: 'Not checked.', lines });
 
-export async function check(receipt: File, ownGenesis: File | undefined): Promise<VerifierOutcome> {
+export async function check(receipt: File, ownGenesis: File | undefined): Promise<VerifierResult> {
   if (Math.max(receipt.size, ownGenesis?.size ?? 0) > RECEIPT_CHARS_MAX)
     return unchecked('The file is larger than any receipt or genesis document. Choose another file.');
   const [bytes, proofs] = await Promise.all([

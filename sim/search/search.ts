@@ -6,7 +6,7 @@
 
 import { Dice } from '../random.ts';
 import { type Attack, drawAttack, vary } from './attack.ts';
-import type { AttackOutcome } from './trial.ts';
+import type { AttackResult } from './trial.ts';
 
 export const BOUNDS = ['wait', 'slowed', 'deposed'] as const;
 export type ProgressBound = (typeof BOUNDS)[number];
@@ -20,7 +20,7 @@ export class AttackSearch {
   trials = 0;
   readonly #dice: Dice;
   /** The most harmful first. */
-  readonly #kept: Record<ProgressBound, AttackOutcome[]> = { wait: [], slowed: [], deposed: [] };
+  readonly #kept: Record<ProgressBound, AttackResult[]> = { wait: [], slowed: [], deposed: [] };
 
   constructor(seed: number) {
     this.#dice = new Dice(seed);
@@ -38,7 +38,7 @@ export class AttackSearch {
     return attack;
   }
 
-  add(outcome: AttackOutcome): void {
+  add(outcome: AttackResult): void {
     this.trials += 1;
     for (const bound of BOUNDS) {
       // Of two equally harmful attacks the shorter one wins, because it is easier to understand.
@@ -51,7 +51,7 @@ export class AttackSearch {
   }
 
   /** Returns the most harmful attack on this bound. Undefined before the first trial. */
-  worst(bound: ProgressBound): AttackOutcome | undefined {
+  worst(bound: ProgressBound): AttackResult | undefined {
     return this.#kept[bound][0];
   }
 }

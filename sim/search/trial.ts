@@ -14,7 +14,7 @@ import { type Attack, type AttackSetting, LAYOUTS } from './attack.ts';
 import { Liars } from './liars.ts';
 
 /** What an attack has done. A harm above 1 breaks its bound. */
-export interface AttackOutcome {
+export interface AttackResult {
   readonly attack: Attack;
   readonly harm: { readonly wait: number; readonly slowed: number; readonly deposed: number };
   /** The longest time for which one bundle was its member's oldest. */
@@ -114,7 +114,7 @@ export interface TrialOptions {
 }
 
 /** Plays the attack. Throws CheckFailure if a check of every run fails, such as that of agreement. */
-export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOptions = {}): AttackOutcome {
+export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOptions = {}): AttackResult {
   const { setting, lies } = attack;
   const { n, loadPercent, mbit } = setting;
   const usual = usualIn(setting);
@@ -135,7 +135,7 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
   };
 
   /** Runs the cluster for this time, and returns the harm so far. */
-  const measure = (ms: number): AttackOutcome => {
+  const measure = (ms: number): AttackResult => {
     const timeoutsMin = faulty.includes(primaries.at(-1)!) && imitatesDistance(attack) ? SLOWED.imitatedTimeouts : 1; // never empty
     const { rate, medianMs } = load.measure(ms);
     const medianMsMax = isSaturated ? null : Math.max(timeoutsMin * T, SLOWED.medianFactorMax * usual.medianMs);

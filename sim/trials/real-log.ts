@@ -13,7 +13,7 @@ import { isPlaced } from '../../protocol/verify/place.ts';
 import type { HoldOwner } from '../../storage/holds.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { MemoryStore } from '../../storage/memory.ts';
-import { type RunOutcome, type SimulationOptions, simulate } from '../run.ts';
+import { type RunResult, type SimulationOptions, simulate } from '../run.ts';
 import { SimDisk } from '../world/disk.ts';
 import type { Surroundings } from '../world/replica.ts';
 
@@ -31,7 +31,7 @@ interface Step {
 type Note = (what: string, run: Step['run']) => void;
 
 /** Runs a seed as `simulate` does. If the seed is a multiple of ten, the real log then replays the history of every disk. */
-export async function simulateWithLog(options: SimulationOptions, open = openLogStore): Promise<RunOutcome> {
+export async function simulateWithLog(options: SimulationOptions, open = openLogStore): Promise<RunResult> {
   if (options.seed % REAL_LOG_ONE_IN !== 0) return simulate(options);
   const steps: Step[] = [];
   const diskOf: Surroundings['diskOf'] = (id, { genesis, timeline }) =>

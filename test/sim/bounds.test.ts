@@ -9,7 +9,7 @@ import { waitMsMax } from '../../sim/checks/bounds-of-progress.ts';
 import { Dice } from '../../sim/random.ts';
 import { type Attack, type AttackSetting, attackIn, drawAttack, type Lie, vary } from '../../sim/search/attack.ts';
 import { AttackSearch, BOUNDS } from '../../sim/search/search.ts';
-import { type AttackOutcome, tryAttack } from '../../sim/search/trial.ts';
+import { type AttackResult, tryAttack } from '../../sim/search/trial.ts';
 import { holdRate } from '../../sim/trials/slowed.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { OpenLoad } from '../../sim/users/open-load.ts';
@@ -39,7 +39,7 @@ const attackOf = (setting: Partial<AttackSetting>, ...lies: readonly (Partial<Li
   })),
 });
 
-const brokenBy = ({ harm }: AttackOutcome) => BOUNDS.filter((bound) => harm[bound] > 1);
+const brokenBy = ({ harm }: AttackResult) => BOUNDS.filter((bound) => harm[bound] > 1);
 
 /** Makes node-0 hear only these members' bundles, and only a little faster than it owes them at round trips of 350 ms. */
 function serveAsOwed(cluster: Cluster, served: readonly number[]): void {

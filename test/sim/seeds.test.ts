@@ -7,7 +7,7 @@ import t from 'tap';
 import { askAll, simulateAll } from '../../cli/sim/workers.ts';
 import { moduleUrl } from '../../daemon/own-files.ts';
 import { protocols } from '../../protocol/base/modes.ts';
-import type { RunOutcome, SimulationOptions } from '../../sim/run.ts';
+import type { RunResult, SimulationOptions } from '../../sim/run.ts';
 import { RunTotals } from '../../sim/tally.ts';
 import { ALL_PLANTED } from '../support/planted/all.ts';
 import type { Caught } from '../support/planted/worker.ts';
@@ -34,7 +34,7 @@ t.test(
       { length: count },
       (_, i): SimulationOptions => ({ seed: only ?? i + 1, n: null, ms: SAFETY_MS, realSignatures: null }),
     );
-    const failed: RunOutcome[] = [];
+    const failed: RunResult[] = [];
     await simulateAll(lives.values(), {
       jobs: Math.min(jobs, count),
       done: (outcome) => {

@@ -33,7 +33,7 @@ import {
   type Verified,
 } from '../../../protocol/wire/replica-messages.ts';
 import type { CheckName } from '../../../sim/checks/checks.ts';
-import { type RunOutcome, type SimulationOptions, simulate } from '../../../sim/run.ts';
+import { type RunResult, type SimulationOptions, simulate } from '../../../sim/run.ts';
 import { SimReplica } from '../../../sim/world/replica.ts';
 
 export interface PlantedBug {
@@ -52,7 +52,7 @@ export interface PlantedBug {
 }
 
 /** Simulates a run with the bug in every replica. The bugs that need faults around the core are in test/sim/promises.test.ts. */
-export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, 'Replica'>): RunOutcome {
+export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, 'Replica'>): RunResult {
   const takeOut = bug.plant?.();
   try {
     return simulate({ coreOnly: true, changes: bug.changes ?? false, ...options, Replica: bug.Replica });
@@ -751,7 +751,7 @@ export function caughtAt(
   bug: PlantedBug,
   ms: number,
   protocol: Protocol = 'pbft',
-): { readonly seed: number; readonly outcome: RunOutcome } | null {
+): { readonly seed: number; readonly outcome: RunResult } | null {
   const all = Array.from({ length: bug.seedsMax }, (_, i) => i + 1);
   for (const seed of bug.seed === undefined ? all : [bug.seed, ...all]) {
     const outcome = simulateWith(bug, { seed, n: null, ms, realSignatures: false, protocol });
