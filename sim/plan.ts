@@ -15,7 +15,7 @@ import {
   drawLongTrouble,
   drawWrongClocks,
 } from './faults/faults.ts';
-import { Dice, seedOf } from './random.ts';
+import { Random, seedOf } from './random.ts';
 import type { Habits } from './users/clients.ts';
 import { ISSUER_NAMES } from './users/issuers.ts';
 import type { Faults } from './world/network.ts';
@@ -99,11 +99,11 @@ export function drawPlan(options: PlanOptions): Plan {
   const plan = drawCorePlan(options);
   if (options.coreOnly === true) return plan;
   const { seed, ms, changes, protocol = 'pbft' } = options;
-  const dice = new Dice(seedOf(seed, 111));
-  const isClosed = dice.chance(0.25);
+  const random = new Random(seedOf(seed, 111));
+  const isClosed = random.chance(0.25);
   const [hasOperators, granted] = [changes !== false, isClosed ? plan.habits.clients : 0];
   const swarm = { n: plan.n, f: plan.f, ms, liars: isByzantine(protocol), granted, hasOperators };
-  const faults = drawAroundCore(dice, swarm, plan.faults);
+  const faults = drawAroundCore(random, swarm, plan.faults);
   const isSmall = faults.some(({ kind }) => kind === 'small-table');
   return {
     ...plan,
@@ -125,15 +125,15 @@ function drawCorePlan({
   changes = null,
   protocol = 'pbft',
 }: PlanOptions): Plan {
-  const dice = new Dice(seedOf(seed, 100));
+  const random = new Random(seedOf(seed, 100));
   const lies = isByzantine(protocol);
-  const drawnN = dice.pick(lies ? [4, 4, 4, 5, 6, 7] : [3, 3, 3, 4, 5, 7]);
+  const drawnN = random.pick(lies ? [4, 4, 4, 5, 6, 7] : [3, 3, 3, 4, 5, 7]);
   const size = n ?? drawnN;
   const f = Math.min(quorumsAmong(protocol, size).f, most ?? size);
-  const retain = dice.pick([8, 32, Number.POSITIVE_INFINITY]);
-  const changesDrawn = drawChanges(new Dice(seedOf(seed, 104)), { ms, wanted: changes });
-  const validFor = dice.pick([100, 3_000, 3_000]);
-  const trouble = new Dice(seedOf(seed, 110));
+  const retain = random.pick([8, 32, Number.POSITIVE_INFINITY]);
+  const changesDrawn = drawChanges(new Random(seedOf(seed, 104)), { ms, wanted: changes });
+  const validFor = random.pick([100, 3_000, 3_000]);
+  const trouble = new Random(seedOf(seed, 110));
   const troubleMs = trouble.chance(1 / LONG_TROUBLE_ONE_IN) ? trouble.between(60_000, 180_000) : 0;
   const swarm: Swarm = {
     n: size,
@@ -142,52 +142,52 @@ function drawCorePlan({
     liars: lies,
     ...(protocol === 'cheap-paxos' ? { foreverAt: ms + troubleMs + MAINS_WELL_MS } : {}),
   };
-  const faults = drawFaults(new Dice(seedOf(seed, 101)), swarm);
+  const faults = drawFaults(new Random(seedOf(seed, 101)), swarm);
   if (troubleMs > 0) faults.push(...drawLongTrouble(trouble, swarm, troubleMs, faults));
   const operators = changesDrawn.length > 0;
-  const window = drawWideWindow(new Dice(seedOf(seed, 109)));
-  const reading = new Dice(seedOf(seed, 105));
+  const window = drawWideWindow(new Random(seedOf(seed, 109)));
+  const reading = new Random(seedOf(seed, 105));
   const readEveryMs = lies || reading.chance(0.5) ? null : reading.pick([20, 100, 500]);
   // Only Multi-Paxos has leases, and operators might switch to another protocol.
   const leased = readEveryMs !== null && protocol === 'multi-paxos' && !operators && reading.chance(0.5);
   // If members leave, four may remain, which tolerate one fault.
   const forgetful = operators ? { ...swarm, f: Math.min(f, FORGETFUL_WITH_CHANGES_MAX) } : swarm;
   // In crash-fault mode a replica that loses state cannot restart (CFT-R-1).
-  if (lies) faults.push(...drawForgetting(new Dice(seedOf(seed, 103)), forgetful, faults));
+  if (lies) faults.push(...drawForgetting(new Random(seedOf(seed, 103)), forgetful, faults));
   return {
     n: size,
     f,
     realSignatures: realSignatures ?? seed % REAL_SIGNATURES_ONE_IN === 0,
     parameters: {
-      checkpointInterval: dice.pick([16, 32, 64]),
-      window: dice.pick([1, 4, 8]),
+      checkpointInterval: random.pick([16, 32, 64]),
+      window: random.pick([1, 4, 8]),
       ...(window === null ? {} : { window, blockBundlesMax: 1 }),
       ...(leased ? { leaseMs: LEASE_MS } : {}),
     },
     readEveryMs,
-    retain: Array.from({ length: size }, () => (dice.chance(0.8) ? retain : Number.POSITIVE_INFINITY)),
+    retain: Array.from({ length: size }, () => (random.chance(0.8) ? retain : Number.POSITIVE_INFINITY)),
     base: {
-      delayMs: [1, dice.pick([2, 5, 20])],
+      delayMs: [1, random.pick([2, 5, 20])],
       loss: 0,
       repeat: 0,
-      writeMs: [1, dice.pick([2, 4, 12])],
+      writeMs: [1, random.pick([2, 4, 12])],
       inOrder: true,
     },
     habits: {
-      clients: dice.between(1, 4),
-      everyMs: dice.pick([250, 600, 1_500]),
-      ahead: dice.pick([1, 2, 8]),
-      bytesMax: dice.pick([64, 1_024]),
+      clients: random.between(1, 4),
+      everyMs: random.pick([250, 600, 1_500]),
+      ahead: random.pick([1, 2, 8]),
+      bytesMax: random.pick([64, 1_024]),
       validFor,
-      replay: dice.pick([0, 0.1]),
-      sessionBundles: dice.pick([5, 50, 1_000_000]),
-      spread: new Dice(seedOf(seed, 140)).pick([0, 0, 0.5, 0.9]),
+      replay: random.pick([0, 0.1]),
+      sessionBundles: random.pick([5, 50, 1_000_000]),
+      spread: new Random(seedOf(seed, 140)).pick([0, 0, 0.5, 0.9]),
       ...(window === null ? {} : FILLS_WINDOWS),
     },
-    noticeMs: dice.pick([null, 300, 2_000]),
+    noticeMs: random.pick([null, 300, 2_000]),
     // In crash-fault mode no member delays on purpose.
-    dawdling: lies ? drawTrial(new Dice(seedOf(seed, 102))) : null,
-    endsQuietly: lies && new Dice(seedOf(seed, 108)).chance(0.5),
+    dawdling: lies ? drawTrial(new Random(seedOf(seed, 102))) : null,
+    endsQuietly: lies && new Random(seedOf(seed, 108)).chance(0.5),
     troubleMs,
     watchesProgress: troubleMs > 0 || trouble.chance(1 / 8),
     operators,
@@ -199,15 +199,15 @@ function drawCorePlan({
         changesDrawn,
         size,
       ),
-      ...(lies || !hasLeader({ protocol }) ? [] : drawHandOvers(new Dice(seedOf(seed, 106)), ms)),
-      ...drawWrongClocks(new Dice(seedOf(seed, 107)), { n: size, ms }),
+      ...(lies || !hasLeader({ protocol }) ? [] : drawHandOvers(new Random(seedOf(seed, 106)), ms)),
+      ...drawWrongClocks(new Random(seedOf(seed, 107)), { n: size, ms }),
     ],
   };
 }
 
 /** [PBFT-B-2] Returns a wide window, up to the maximum, in one run out of eight. Null keeps the narrow window. */
-function drawWideWindow(dice: Dice): number | null {
-  return dice.chance(1 / 8) ? dice.pick([WINDOW_MAX / 4, WINDOW_MAX / 2, WINDOW_MAX, WINDOW_MAX]) : null;
+function drawWideWindow(random: Random): number | null {
+  return random.chance(1 / 8) ? random.pick([WINDOW_MAX / 4, WINDOW_MAX / 2, WINDOW_MAX, WINDOW_MAX]) : null;
 }
 
 /** [PXS-R-2] Removes overlapping drifts of one clock, which may exceed what leases tolerate. */
@@ -222,8 +222,8 @@ function withinBound(faults: readonly Fault[]): Fault[] {
 }
 
 /** Draws a slow primary for half of the runs. Some of its delays keep the second bound of progress, and some break it. */
-function drawTrial(dice: Dice): Dawdling | null {
-  if (dice.chance(0.5)) return null;
-  const how = dice.pick(['constant', 'constant', 'trickle', 'adaptive', 'censor'] as const);
-  return how === 'constant' || how === 'trickle' ? { how, ms: dice.between(300, 1_500) } : { how };
+function drawTrial(random: Random): Dawdling | null {
+  if (random.chance(0.5)) return null;
+  const how = random.pick(['constant', 'constant', 'trickle', 'adaptive', 'censor'] as const);
+  return how === 'constant' || how === 'trickle' ? { how, ms: random.between(300, 1_500) } : { how };
 }

@@ -24,7 +24,7 @@ export function seedOf(...parts: readonly number[]): number {
 }
 
 /** Draws of the kinds that the simulator needs. */
-export class Dice {
+export class Random {
   readonly next: () => number;
 
   constructor(seed: number) {

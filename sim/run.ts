@@ -14,7 +14,7 @@ import { Injector } from './faults/injector.ts';
 import { tryOldKeys } from './faults/old-keys.ts';
 import { memberIn } from './membership.ts';
 import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type PlanOptions } from './plan.ts';
-import { Dice, seedOf } from './random.ts';
+import { Random, seedOf } from './random.ts';
 import { holdProgress } from './trials/progress.ts';
 import { checkRetention, eventually, holdChange, holdReturn, LIVENESS_MS_MAX } from './trials/promises.ts';
 import { holdRate } from './trials/slowed.ts';
@@ -226,7 +226,7 @@ class Simulation {
     this.#recoveryMs = cluster.now - this.#healedAt;
     this.#awaitHeads();
     for (const id of this.#healed) cluster.checks.atEnd(cluster.nodes[id]!.id, cluster.height(id));
-    tryOldKeys(cluster, new Dice(seedOf(seed, 203)));
+    tryOldKeys(cluster, new Random(seedOf(seed, 203)));
     if (this.#plan.watchesProgress) this.#withClients('steady', STEADY, () => holdProgress(cluster, this.#healed));
   }
 
@@ -261,7 +261,7 @@ class Simulation {
 
   #tryPromises(): void {
     const cluster = this.#cluster;
-    const dice = new Dice(seedOf(this.#options.seed, 204));
+    const random = new Random(seedOf(this.#options.seed, 204));
     cluster.remark('the promises are tried');
     // A stranger opens sessions and leaves. It fills a small table, and must not get into a closed chain.
     const stranger = new Courier(cluster, this.#keyOf('stranger'));
@@ -272,11 +272,11 @@ class Simulation {
     this.#withClients('newcomer', NEWCOMER, (clients) => {
       if (!eventually(cluster, () => clients.every(({ isServed }) => isServed)))
         fail('newcomer-is-served', `a new client is not served; ${this.#standing(this.#healed)}`);
-      holdReturn(cluster, this.#healed, dice);
+      holdReturn(cluster, this.#healed, random);
     });
     const courier = new Courier(cluster, this.#keyOf('courier'));
     if (this.#plan.operators)
-      this.#withClients('bystander', NEWCOMER, () => holdChange(cluster, this.#changes, courier, dice));
+      this.#withClients('bystander', NEWCOMER, () => holdChange(cluster, this.#changes, courier, random));
     this.#issuers?.check();
     checkRetention(cluster);
   }
@@ -299,7 +299,7 @@ class Simulation {
     this.#issuers?.set('users', 1);
     this.#awaitIssuers();
     cluster.run(this.#healedAt + SETTLED_TIMEOUTS * cluster.latestEpoch.parameters.viewTimeoutMs - cluster.now);
-    const shape = { members: this.#healed, key: this.#keyOf('users'), dice: new Dice(seedOf(seed, 205)) };
+    const shape = { members: this.#healed, key: this.#keyOf('users'), random: new Random(seedOf(seed, 205)) };
     this.#withFaulty(cluster.primary, () => holdRate(cluster, dawdling, shape));
   }
 
@@ -332,14 +332,14 @@ class Simulation {
     if (readEveryMs === null) return [];
     const cluster = this.#cluster;
     return [0, 1].map((i) => {
-      const dice = new Dice(seedOf(this.#options.seed, 202, i));
+      const random = new Random(seedOf(this.#options.seed, 202, i));
       let isStopped = false;
-      const later = () => cluster.after(1 + dice.exponential(readEveryMs), read);
+      const later = () => cluster.after(1 + random.exponential(readEveryMs), read);
       const read = () => {
         if (isStopped) return;
         const live = cluster.live();
         if (live.length > 0)
-          cluster.nodes[dice.pick(live)]!.input({ type: 'read', id: cluster.checks.history.begin() });
+          cluster.nodes[random.pick(live)]!.input({ type: 'read', id: cluster.checks.history.begin() });
         later();
       };
       later();
@@ -368,9 +368,9 @@ class Simulation {
     };
     return Array.from({ length: habits.clients }, (_, i) => {
       const name = `${prefix}-${i}`;
-      const dice = new Dice(seedOf(this.#options.seed, prefix === 'client' ? 200 : 201, i));
+      const random = new Random(seedOf(this.#options.seed, prefix === 'client' ? 200 : 201, i));
       this.#issuers?.set(name, 1);
-      return new PatientClient(service, { name, key: this.#keyOf(name), dice, habits });
+      return new PatientClient(service, { name, key: this.#keyOf(name), random, habits });
     });
   }
 }

@@ -8,7 +8,7 @@ import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { parameterNames } from '../../protocol/chain/genesis.ts';
 import { type Change, signaturesNeeded } from '../../protocol/verify/verify.ts';
 import { nodeOf } from '../membership.ts';
-import { Dice } from '../random.ts';
+import { Random } from '../random.ts';
 import { Operators } from '../users/operators.ts';
 import type { Cluster } from '../world/cluster.ts';
 import type { EpochChange, Fault } from './faults.ts';
@@ -28,26 +28,26 @@ const HOSTILE_MS = 100;
 /** In runs that have changes. */
 const CHANGES_PER_MINUTE = [1, 14] as const;
 
-/** [EPO-12] Draws changes for a third of all runs. Separate dice leave all other draws unchanged. */
+/** [EPO-12] Draws changes for a third of all runs. Separate random numbers leave all other draws unchanged. */
 export function drawChanges(
-  dice: Dice,
+  random: Random,
   { ms, wanted }: { readonly ms: number; readonly wanted: boolean | null },
 ): Fault[] {
-  if (!(wanted ?? dice.chance(0.34))) return [];
-  const count = Math.max(1, Math.round((dice.between(...CHANGES_PER_MINUTE) * ms) / 60_000));
+  if (!(wanted ?? random.chance(0.34))) return [];
+  const count = Math.max(1, Math.round((random.between(...CHANGES_PER_MINUTE) * ms) / 60_000));
   const faults: Fault[] = [];
   for (let i = 0; i < count; i++) {
-    const at = dice.between(100, ms - 1);
+    const at = random.between(100, ms - 1);
     const drawn = (): Fault => ({
       kind: 'change',
       at,
       lasts: 0,
-      what: dice.pick(CHANGE_KINDS),
-      pick: dice.between(0, 1_000_000),
+      what: random.pick(CHANGE_KINDS),
+      pick: random.between(0, 1_000_000),
     });
     faults.push(drawn());
     // Two conflicting changes: the first to be decided ends the epoch that the other was signed for.
-    if (dice.chance(0.15)) faults.push(drawn());
+    if (random.chance(0.15)) faults.push(drawn());
   }
   return faults;
 }
@@ -97,11 +97,11 @@ export class Changes {
   }
 
   /** Returns a control transaction that a quorum has signed: the hostile operator's removal if that is possible, or else a new limit. */
-  signed(dice: Dice): Bytes {
+  signed(random: Random): Bytes {
     const node = this.#hostile;
     const isRemoved = node !== null && this.hasHostile && this.#mayGo(node);
-    const changes = isRemoved ? this.#removal(node) : [this.#setting(dice.between(0, 1_000))];
-    return this.#operators.bundle(changes, [], this.#signers(dice)).transactions[0]!;
+    const changes = isRemoved ? this.#removal(node) : [this.#setting(random.between(0, 1_000))];
+    return this.#operators.bundle(changes, [], this.#signers(random)).transactions[0]!;
   }
 
   /** True if a hostile operator can still sign. */
@@ -134,39 +134,39 @@ export class Changes {
   #bundle(what: EpochChange['what'], pick: number) {
     const operators = this.#operators;
     const { members, epoch } = operators;
-    const dice = new Dice(pick);
+    const random = new Random(pick);
     const among = (nodes: readonly number[]) => nodes[pick % nodes.length];
     switch (what) {
       case 'add': {
         const node = among(this.#cluster.nodes.map(({ id }) => Number(id)).filter((id) => this.#mayCome(id)));
-        return node === undefined || members.length >= MEMBERS_MAX ? null : operators.add(node, this.#signers(dice));
+        return node === undefined || members.length >= MEMBERS_MAX ? null : operators.add(node, this.#signers(random));
       }
       case 'remove': {
         const node = among(members.filter((id) => this.#mayGo(id)));
-        return node === undefined ? null : operators.bundle(this.#removal(node), [], this.#signers(dice));
+        return node === undefined ? null : operators.bundle(this.#removal(node), [], this.#signers(random));
       }
       case 'rekey': {
         const node = among(members.filter((id) => !this.#broken.has(id)));
-        return node === undefined ? null : operators.rekey(node, this.#signers(dice, node));
+        return node === undefined ? null : operators.rekey(node, this.#signers(random, node));
       }
       case 'parameter': {
-        const change = (pick % 2 === 0 ? this.#protocol(pick / 2) : this.#app(dice)) ?? this.#setting(pick);
-        return operators.bundle([change], [], this.#signers(dice));
+        const change = (pick % 2 === 0 ? this.#protocol(pick / 2) : this.#app(random)) ?? this.#setting(pick);
+        return operators.bundle([change], [], this.#signers(random));
       }
       case 'operator-key': {
-        const name = `node-${dice.pick(members)}`;
+        const name = `node-${random.pick(members)}`;
         const { need, operators: count } = signaturesNeeded(epoch);
-        const gone = count > need && dice.chance(GONE);
+        const gone = count > need && random.chance(GONE);
         const operatorKey = gone ? null : operators.newOperatorKey(name);
-        return operators.bundle([{ change: 'replace-operator-key', name, operatorKey }], [], this.#signers(dice));
+        return operators.bundle([{ change: 'replace-operator-key', name, operatorKey }], [], this.#signers(random));
       }
       case 'policy':
-        return operators.bundle([{ change: 'set-policy', policy: this.#policy(dice) }], [], this.#signers(dice));
+        return operators.bundle([{ change: 'set-policy', policy: this.#policy(random) }], [], this.#signers(random));
       case 'address': {
-        const node = dice.pick(members);
-        const address = dice.chance(GONE) ? null : `ws://10.0.0.${node}:${dice.between(1_024, 65_535)}`;
+        const node = random.pick(members);
+        const address = random.chance(GONE) ? null : `ws://10.0.0.${node}:${random.between(1_024, 65_535)}`;
         const changes = [{ change: 'change-address', name: `node-${node}`, address }] as const;
-        return operators.bundle(changes, [], this.#signers(dice, node));
+        return operators.bundle(changes, [], this.#signers(random, node));
       }
     }
   }
@@ -175,21 +175,21 @@ export class Changes {
    * [EPO-3] Returns a random set of exactly as many signers as the policy needs. If the affected member's operator is enough, sometimes
    * returns only that one.
    */
-  #signers(dice: Dice, own?: number): readonly number[] {
+  #signers(random: Random, own?: number): readonly number[] {
     const { epoch } = this.#operators;
     const able = epoch.members
       .filter(({ operatorKey }) => operatorKey !== undefined)
       .map(({ id }) => nodeOf(epoch, id));
-    if (own !== undefined && this.#isOld && able.includes(own) && dice.chance(0.5)) return [own];
-    return dice.shuffled(able).slice(0, signaturesNeeded(epoch).need);
+    if (own !== undefined && this.#isOld && able.includes(own) && random.chance(0.5)) return [own];
+    return random.shuffled(able).slice(0, signaturesNeeded(epoch).need);
   }
 
   /** Draws a policy that f operators cannot meet. It may require all operators. */
-  #policy(dice: Dice) {
+  #policy(random: Random) {
     const { epoch } = this.#operators;
     const { f } = quorumsOf(epoch);
     const { operators } = signaturesNeeded(epoch);
-    return { signatures: dice.chance(0.2) ? 'quorum' : dice.between(f + 1, operators) } as const;
+    return { signatures: random.chance(0.2) ? 'quorum' : random.between(f + 1, operators) } as const;
   }
 
   /** Also resets the policy if the remaining operators could not meet it. */
@@ -236,16 +236,16 @@ export class Changes {
   }
 
   /** [APP-28] Returns the next version of the application, as a repair or from the next block. Null in half of the calls. */
-  #app(dice: Dice): Change | null {
+  #app(random: Random): Change | null {
     const { epoch } = this.#operators;
-    if (dice.chance(0.5)) return null;
+    if (random.chance(0.5)) return null;
     const app = {
       name: 'app',
       version: 1 + epoch.epoch,
       code: 'c0de'.repeat(16),
-      settings: `{"fee":${dice.between(0, 9)}}`,
+      settings: `{"fee":${random.between(0, 9)}}`,
     };
-    const from = dice.chance(0.5) ? asHeight(dice.between(1, this.#cluster.chain.size + 8)) : null;
+    const from = random.chance(0.5) ? asHeight(random.between(1, this.#cluster.chain.size + 8)) : null;
     return { change: 'set-app', app, from };
   }
 

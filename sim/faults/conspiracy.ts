@@ -211,10 +211,10 @@ export class Conspiracy {
   }
 
   #chance(probability: number): boolean {
-    return this.#cluster.random() < probability;
+    return this.#cluster.random.next() < probability;
   }
 
   #pick<Value>(values: readonly Value[]): Value | undefined {
-    return values[Math.floor(this.#cluster.random() * values.length)];
+    return values[Math.floor(this.#cluster.random.next() * values.length)];
   }
 }

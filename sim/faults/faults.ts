@@ -2,7 +2,7 @@
 // which kinds occur, and how strongly, because a fault that always occurs hides the effects of others.
 
 import { unreachable } from '../../protocol/base/assert.ts';
-import type { Dice } from '../random.ts';
+import type { Random } from '../random.ts';
 import type { CrashPoint, InterruptedWrites } from '../world/replica.ts';
 import type { Dawdling } from './dawdler.ts';
 import { SMUGGLINGS, type Smuggling } from './smuggler.ts';
@@ -180,58 +180,58 @@ export interface Swarm {
 }
 
 /** Returns the faults of one run in order of time: those of the safety phase, and the permanent ones. */
-export function drawFaults(dice: Dice, { n, f, ms, foreverAt = ms, liars = true }: Swarm): Fault[] {
-  const on = KINDS.filter(() => dice.chance(0.4));
+export function drawFaults(random: Random, { n, f, ms, foreverAt = ms, liars = true }: Swarm): Fault[] {
+  const on = KINDS.filter(() => random.chance(0.4));
   const faults: Fault[] = [];
   for (const kind of on) {
     const [low, high] = SWARM[kind];
-    const count = Math.max(1, Math.round((dice.between(low, high) * ms) / 60_000));
+    const count = Math.max(1, Math.round((random.between(low, high) * ms) / 60_000));
     // The mean duration: from very short to much longer than every timeout.
-    const lastsMs = dice.pick([50, 300, 1_000, 4_000]);
-    const strength = dice.next();
+    const lastsMs = random.pick([50, 300, 1_000, 4_000]);
+    const strength = random.next();
     for (let i = 0; i < count; i++) {
-      const at = dice.between(100, ms - 1);
-      const lasts = Math.min(1 + dice.exponential(lastsMs), ms - at);
-      faults.push(drawOne(kind, { at, lasts }, { dice, n, strength }));
+      const at = random.between(100, ms - 1);
+      const lasts = Math.min(1 + random.exponential(lastsMs), ms - at);
+      faults.push(drawOne(kind, { at, lasts }, { random, n, strength }));
     }
   }
-  const broken = dice.shuffled(idsOf(n)).slice(0, dice.between(0, f));
-  const lies = dice.chance(0.3) && liars;
-  for (const node of broken) faults.push(...drawForEver(dice, { node, ms: foreverAt, lies, n }));
+  const broken = random.shuffled(idsOf(n)).slice(0, random.between(0, f));
+  const lies = random.chance(0.3) && liars;
+  for (const node of broken) faults.push(...drawForEver(random, { node, ms: foreverAt, lies, n }));
   for (const kind of ['disk-stall', 'slow-primary', 'narrow-path'] as const)
-    if (dice.chance(0.3)) faults.push(...drawLate(kind, dice, { n, ms }));
+    if (random.chance(0.3)) faults.push(...drawLate(kind, random, { n, ms }));
   return faults.sort((a, b) => a.at - b.at);
 }
 
-/** Draws losses of state and second hosts that fit the other faults. Needs separate dice. */
-export function drawForgetting(dice: Dice, { n, f, ms }: Swarm, others: readonly Fault[]): Fault[] {
+/** Draws losses of state and second hosts that fit the other faults. Needs separate random numbers. */
+export function drawForgetting(random: Random, { n, f, ms }: Swarm, others: readonly Fault[]): Fault[] {
   const all = idsOf(n);
   const broken = brokenForEver(others, n);
   const faults: Fault[] = [];
-  if (broken.size < f && dice.chance(0.15)) {
-    const node = dice.pick(all.filter((id) => !broken.has(id)));
-    faults.push({ kind: 'twin', at: dice.between(100, ms - 1), lasts: null, node });
+  if (broken.size < f && random.chance(0.15)) {
+    const node = random.pick(all.filter((id) => !broken.has(id)));
+    faults.push({ kind: 'twin', at: random.between(100, ms - 1), lasts: null, node });
     broken.add(node);
   }
-  if (!dice.chance(0.5)) return faults;
+  if (!random.chance(0.5)) return faults;
   // If f replicas are permanently broken, only they may lose state.
   const victims = broken.size < f ? all : [...broken];
   if (victims.length === 0) return faults;
-  for (const kind of FORGETTING.filter(() => dice.chance(0.6))) {
-    const count = Math.max(1, Math.round((dice.between(2, 12) * ms) / 60_000));
-    const lastsMs = dice.pick([50, 1_000, 8_000]);
+  for (const kind of FORGETTING.filter(() => random.chance(0.6))) {
+    const count = Math.max(1, Math.round((random.between(2, 12) * ms) / 60_000));
+    const lastsMs = random.pick([50, 1_000, 8_000]);
     for (let i = 0; i < count; i++) {
-      const at = dice.between(100, ms - 1);
-      const unheardMs = dice.pick([0, 1]) * Math.min(dice.exponential(600), ms - at);
+      const at = random.between(100, ms - 1);
+      const unheardMs = random.pick([0, 1]) * Math.min(random.exponential(600), ms - at);
       const forgets = {
         at,
-        lasts: Math.min(unheardMs + 1 + dice.exponential(lastsMs), ms - at),
-        node: dice.pick(victims),
+        lasts: Math.min(unheardMs + 1 + random.exponential(lastsMs), ms - at),
+        node: random.pick(victims),
         unheardMs,
-        unheard: dice.pick(['alone', 'mute'] as const),
+        unheard: random.pick(['alone', 'mute'] as const),
       };
-      const copiedAt = Math.max(50, at - 1 - dice.exponential(dice.pick([200, 2_000, 20_000])));
-      const log = dice.pick(['wiped', 'wiped', 'kept', 'older'] as const);
+      const copiedAt = Math.max(50, at - 1 - random.exponential(random.pick([200, 2_000, 20_000])));
+      const log = random.pick(['wiped', 'wiped', 'kept', 'older'] as const);
       if (kind === 'amnesia') faults.push({ kind, ...forgets, log, copiedAt });
       else if (kind === 'rollback') faults.push({ kind, ...forgets, copiedAt });
       else faults.push({ kind, ...forgets });
@@ -240,26 +240,26 @@ export function drawForgetting(dice: Dice, { n, f, ms }: Swarm, others: readonly
   return faults;
 }
 
-/** [CFT-H-1] Draws leadership transfers for half of the crash-fault runs that have a leader. Needs separate dice. */
-export function drawHandOvers(dice: Dice, ms: number): Fault[] {
-  if (dice.chance(0.5)) return [];
-  const count = Math.max(1, Math.round((dice.between(...HAND_OVERS_PER_MINUTE) * ms) / 60_000));
-  return Array.from({ length: count }, () => ({ kind: 'hand-over', at: dice.between(100, ms - 1), lasts: 0 }));
+/** [CFT-H-1] Draws leadership transfers for half of the crash-fault runs that have a leader. Needs separate random numbers. */
+export function drawHandOvers(random: Random, ms: number): Fault[] {
+  if (random.chance(0.5)) return [];
+  const count = Math.max(1, Math.round((random.between(...HAND_OVERS_PER_MINUTE) * ms) / 60_000));
+  return Array.from({ length: count }, () => ({ kind: 'hand-over', at: random.between(100, ms - 1), lasts: 0 }));
 }
 
 /**
  * [BLK-4] [BLK-9] In one run out of four, one or more clocks are wrong by hours or weeks, which is longer than a run. Every replica
- * restarts before and after the clocks are corrected. Needs separate dice.
+ * restarts before and after the clocks are corrected. Needs separate random numbers.
  */
-export function drawWrongClocks(dice: Dice, { n, ms }: Pick<Swarm, 'n' | 'ms'>): Fault[] {
-  if (!dice.chance(0.25)) return [];
+export function drawWrongClocks(random: Random, { n, ms }: Pick<Swarm, 'n' | 'ms'>): Fault[] {
+  if (!random.chance(0.25)) return [];
   const all = idsOf(n);
-  const side = dice.shuffled(all).slice(0, dice.pick([1, dice.between(1, n), n]));
-  const at = dice.between(0, ms >> 2);
-  const lasts = dice.between(ms >> 2, ms >> 1);
-  const offsetMs = dice.pick([-1, 1, 1]) * dice.between(1, 720) * 3_600_000;
+  const side = random.shuffled(all).slice(0, random.pick([1, random.between(1, n), n]));
+  const at = random.between(0, ms >> 2);
+  const lasts = random.between(ms >> 2, ms >> 1);
+  const offsetMs = random.pick([-1, 1, 1]) * random.between(1, 720) * 3_600_000;
   const restarts = [at, at + lasts].flatMap((from) => {
-    const gapMs = dice.pick([0, ms >> 5]);
+    const gapMs = random.pick([0, ms >> 5]);
     return all.map((node): Fault => {
       const timed = { at: from + 1 + node * gapMs, lasts: 20 };
       return { kind: 'crash', ...timed, node, point: 'now', log: 'kept', guard: 'kept' };
@@ -271,89 +271,90 @@ export function drawWrongClocks(dice: Dice, { n, ms }: Pick<Swarm, 'n' | 'ms'>):
 
 /** Draws trouble on all links that follows the other faults. If f allows another liar, one remains when the trouble ends. */
 export function drawLongTrouble(
-  dice: Dice,
+  random: Random,
   { n, f, ms, liars }: Swarm,
   lasts: number,
   others: readonly Fault[],
 ): Fault[] {
   const timed = { at: ms, lasts };
-  const trouble = dice.pick<Fault>([
+  const trouble = random.pick<Fault>([
     { kind: 'narrow-path', ...timed, side: idsOf(n) },
-    { kind: 'loss', ...timed, rate: 0.5 + 0.4 * dice.next() },
-    { kind: 'delay', ...timed, meanMs: dice.between(500, 4_000) },
+    { kind: 'loss', ...timed, rate: 0.5 + 0.4 * random.next() },
+    { kind: 'delay', ...timed, meanMs: random.between(500, 4_000) },
   ]);
   const broken = brokenForEver(others, n);
   if (liars === false || broken.size >= f) return [trouble];
-  const node = dice.pick(idsOf(n).filter((id) => !broken.has(id)));
+  const node = random.pick(idsOf(n).filter((id) => !broken.has(id)));
   return [trouble, { kind: 'shirker', at: ms + lasts, lasts: null, node }];
 }
 
-/** Draws the faults around the core. `granted` is the number of clients of a closed chain, or 0. Needs separate dice. */
+/** Draws the faults around the core. `granted` is the number of clients of a closed chain, or 0. Needs separate random numbers. */
 export function drawAroundCore(
-  dice: Dice,
+  random: Random,
   { n, f, ms, liars, granted, hasOperators }: Swarm & { readonly granted: number; readonly hasOperators: boolean },
   others: readonly Fault[],
 ): Fault[] {
   const all = idsOf(n);
   const always = { at: 0, lasts: null };
-  const faults: Fault[] = [{ kind: 'slow-dialling', ...always, meanMs: dice.pick([10, 100, 600]) }];
-  if (dice.chance(0.1)) faults.push({ kind: 'small-table', ...always });
-  if (dice.chance(0.125) && hasOperators)
-    faults.push({ kind: 'hostile-operator', ...always, operator: dice.pick(all) });
+  const faults: Fault[] = [{ kind: 'slow-dialling', ...always, meanMs: random.pick([10, 100, 600]) }];
+  if (random.chance(0.1)) faults.push({ kind: 'small-table', ...always });
+  if (random.chance(0.125) && hasOperators)
+    faults.push({ kind: 'hostile-operator', ...always, operator: random.pick(all) });
   const broken = brokenForEver(others, n);
   const suspects = broken.size < f ? all : [...broken];
-  if (dice.chance(0.4) && liars !== false && suspects.length > 0)
-    faults.push({ kind: 'falsifier', ...always, node: dice.pick(suspects), seed: dice.between(0, 1_000_000) });
+  if (random.chance(0.4) && liars !== false && suspects.length > 0)
+    faults.push({ kind: 'falsifier', ...always, node: random.pick(suspects), seed: random.between(0, 1_000_000) });
   const spells = () =>
-    Array.from({ length: Math.ceil((dice.between(2, 12) * ms) / 60_000) }, () => {
-      const at = dice.between(100, ms - 1);
-      return { at, lasts: Math.min(1 + dice.exponential(2_000), ms - at) };
+    Array.from({ length: Math.ceil((random.between(2, 12) * ms) / 60_000) }, () => {
+      const at = random.between(100, ms - 1);
+      return { at, lasts: Math.min(1 + random.exponential(2_000), ms - at) };
     });
-  for (const timed of dice.chance(0.25) ? spells() : [])
-    faults.push({ kind: 'low-disks', ...timed, side: dice.shuffled(all).slice(0, dice.between(1, n)) });
+  for (const timed of random.chance(0.25) ? spells() : [])
+    faults.push({ kind: 'low-disks', ...timed, side: random.shuffled(all).slice(0, random.between(1, n)) });
   for (const timed of granted > 0 ? spells() : [])
-    faults.push({ kind: 'revocation', ...timed, client: dice.between(0, granted - 1) });
-  for (const timed of dice.chance(0.3) ? [{ at: 0, lasts: ms }, ...spells()] : []) {
-    const side = dice.shuffled(all).slice(0, dice.between(1, n));
-    faults.push({ kind: 'thin-uplinks', ...timed, side, bytesPerMs: dice.pick(UPLINK_RATES) });
+    faults.push({ kind: 'revocation', ...timed, client: random.between(0, granted - 1) });
+  for (const timed of random.chance(0.3) ? [{ at: 0, lasts: ms }, ...spells()] : []) {
+    const side = random.shuffled(all).slice(0, random.between(1, n));
+    faults.push({ kind: 'thin-uplinks', ...timed, side, bytesPerMs: random.pick(UPLINK_RATES) });
   }
   const faulty = brokenForEver([...others, ...faults], n);
-  if (dice.chance(0.15) && liars !== false && f > 0) {
-    const how = dice.pick(Object.keys(SMUGGLINGS) as Smuggling[]); // the keys of a literal
-    faults.push({ kind: 'smuggler', ...always, node: dice.pick(faulty.size < f ? all : [...faulty]), how });
+  if (random.chance(0.15) && liars !== false && f > 0) {
+    const how = random.pick(Object.keys(SMUGGLINGS) as Smuggling[]); // the keys of a literal
+    faults.push({ kind: 'smuggler', ...always, node: random.pick(faulty.size < f ? all : [...faulty]), how });
   }
   return faults;
 }
 
-function drawLate(kind: LateKind, dice: Dice, { n, ms }: { n: number; ms: number }): Fault[] {
+function drawLate(kind: LateKind, random: Random, { n, ms }: { n: number; ms: number }): Fault[] {
   const [low, high] = LATE_SWARM[kind];
-  const count = Math.max(1, Math.round((dice.between(low, high) * ms) / 60_000));
-  const lastsMs = dice.pick([300, 1_000, 4_000]);
+  const count = Math.max(1, Math.round((random.between(low, high) * ms) / 60_000));
+  const lastsMs = random.pick([300, 1_000, 4_000]);
   return Array.from({ length: count }, (): Fault => {
-    const at = dice.between(100, ms - 1);
-    const timed = { at, lasts: Math.min(1 + dice.exponential(lastsMs), ms - at) };
-    if (kind === 'disk-stall') return { kind, ...timed, node: dice.between(0, n - 1) };
-    if (kind === 'narrow-path') return { kind, ...timed, side: dice.shuffled(idsOf(n)).slice(0, dice.between(1, n)) };
-    return { kind, ...timed, dawdling: drawDawdling(dice) };
+    const at = random.between(100, ms - 1);
+    const timed = { at, lasts: Math.min(1 + random.exponential(lastsMs), ms - at) };
+    if (kind === 'disk-stall') return { kind, ...timed, node: random.between(0, n - 1) };
+    if (kind === 'narrow-path')
+      return { kind, ...timed, side: random.shuffled(idsOf(n)).slice(0, random.between(1, n)) };
+    return { kind, ...timed, dawdling: drawDawdling(random) };
   });
 }
 
 /** Draws a slow primary's behaviour. Its delays stay below a view timeout of 500 ms. */
-export function drawDawdling(dice: Dice): Dawdling {
-  const how = dice.pick(['constant', 'trickle', 'adaptive', 'censor'] as const);
-  return how === 'constant' || how === 'trickle' ? { how, ms: dice.between(100, 480) } : { how };
+export function drawDawdling(random: Random): Dawdling {
+  const how = random.pick(['constant', 'trickle', 'adaptive', 'censor'] as const);
+  return how === 'constant' || how === 'trickle' ? { how, ms: random.between(100, 480) } : { how };
 }
 
 function drawOne(
   kind: keyof typeof SWARM,
   timed: Timed,
-  { dice, n, strength }: { dice: Dice; n: number; strength: number },
+  { random, n, strength }: { random: Random; n: number; strength: number },
 ): Fault {
-  const node = () => dice.between(0, n - 1);
-  const side = () => dice.shuffled(idsOf(n)).slice(0, dice.between(1, n - 1));
+  const node = () => random.between(0, n - 1);
+  const side = () => random.shuffled(idsOf(n)).slice(0, random.between(1, n - 1));
   const interrupted = (): InterruptedWrites => ({
-    log: dice.chance(0.5) ? 'lost' : 'kept',
-    guard: dice.chance(0.5) ? 'lost' : 'kept',
+    log: random.chance(0.5) ? 'lost' : 'kept',
+    guard: random.chance(0.5) ? 'lost' : 'kept',
   });
   switch (kind) {
     case 'delay':
@@ -369,7 +370,7 @@ function drawOne(
     case 'clogged-link':
     case 'cut-link': {
       const from = node();
-      return { kind, ...timed, from, to: (from + dice.between(1, n - 1)) % n };
+      return { kind, ...timed, from, to: (from + random.between(1, n - 1)) % n };
     }
     case 'partition':
     case 'one-way-partition':
@@ -381,8 +382,8 @@ function drawOne(
       return {
         kind,
         ...timed,
-        node: dice.chance(0.4) ? 'primary' : node(),
-        point: dice.pick(CRASH_POINTS),
+        node: random.chance(0.4) ? 'primary' : node(),
+        point: random.pick(CRASH_POINTS),
         ...interrupted(),
       };
     case 'power-cut':
@@ -390,20 +391,20 @@ function drawOne(
     case 'slow-disk':
       return { kind, ...timed, node: node(), meanMs: Math.ceil(strength * 400) };
     case 'clock-drift':
-      return { kind, ...timed, node: node(), rate: 1 + (dice.next() - 0.5) * 0.1 };
+      return { kind, ...timed, node: node(), rate: 1 + (random.next() - 0.5) * 0.1 };
     case 'clock-jump':
-      return { kind, ...timed, node: node(), ms: dice.between(-60_000, 60_000) };
+      return { kind, ...timed, node: node(), ms: random.between(-60_000, 60_000) };
   }
 }
 
 /** Draws a replica's permanent fault. It begins after the safety phase, but a liar lies from the start. */
 function drawForEver(
-  dice: Dice,
+  random: Random,
   { node, ms, lies, n }: { node: number; ms: number; lies: boolean; n: number },
 ): Fault[] {
   const timed = { at: ms, lasts: null };
   if (lies) return [{ kind: 'liar', at: 0, lasts: null, node }];
-  switch (dice.pick(['down', 'cut-off', 'deaf', 'mute', 'slow'] as const)) {
+  switch (random.pick(['down', 'cut-off', 'deaf', 'mute', 'slow'] as const)) {
     case 'down':
       return [{ kind: 'crash', ...timed, node, point: 'now', log: 'lost', guard: 'lost' }];
     case 'cut-off':
@@ -416,8 +417,8 @@ function drawForEver(
     }
     case 'slow':
       return [
-        { kind: 'slow-disk', ...timed, node, meanMs: dice.between(100, 1_500) },
-        { kind: 'slow-link', ...timed, node, meanMs: dice.between(50, 1_000) },
+        { kind: 'slow-disk', ...timed, node, meanMs: random.between(100, 1_500) },
+        { kind: 'slow-link', ...timed, node, meanMs: random.between(50, 1_000) },
       ];
   }
 }

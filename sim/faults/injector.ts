@@ -1,7 +1,7 @@
 // Starts and ends the listed faults in a cluster. Faults may overlap. Their effect is recomputed from the active ones, so removing one from
 // the list does not change the others.
 
-import { Dice, seedOf } from '../random.ts';
+import { Random, seedOf } from '../random.ts';
 import type { Issuers } from '../users/issuers.ts';
 import type { Cluster } from '../world/cluster.ts';
 import type { Weather } from '../world/network.ts';
@@ -34,15 +34,15 @@ export class Injector {
   readonly #noticeMs: number | null;
   readonly #changes: Changes | null;
   readonly #issuers: Issuers | undefined;
-  readonly #dialDice: Dice;
+  readonly #dialRandom: Random;
   readonly #active = new Set<Fault>();
   /** Crashes that wait for their point. */
   readonly #armed = new Set<Crash>();
   /** The node that each crash has hit. */
   readonly #down = new Map<Fault, number>();
   readonly #dawdlers = new Map<Fault, Dawdler>();
-  readonly #diskDice: readonly Dice[];
-  readonly #twinDice: Dice;
+  readonly #diskRandom: readonly Random[];
+  readonly #twinRandom: Random;
   /** Faults whose replica is cut off and about to lose state. */
   readonly #unheard = new Set<ForgettingFault>();
   readonly #memories: Memories;
@@ -50,15 +50,15 @@ export class Injector {
 
   constructor(cluster: Cluster, { faults, f, seed, noticeMs, changes, issuers }: InjectorOptions) {
     this.#issuers = issuers;
-    this.#dialDice = new Dice(seedOf(seed, 5));
+    this.#dialRandom = new Random(seedOf(seed, 5));
     this.#cluster = cluster;
     this.#changes = changes;
     this.#noticeMs = noticeMs;
-    this.#diskDice = cluster.nodes.map(({ id }) => new Dice(seedOf(seed, 3, id)));
+    this.#diskRandom = cluster.nodes.map(({ id }) => new Random(seedOf(seed, 3, id)));
     cluster.strikes = (replica, point) => this.#strikes(replica, point);
     cluster.slowMs = (id) => this.#slowMs(id);
     this.#memories = new Memories(cluster, faults, f, (id) => this.#bootUnlessKept(id));
-    this.#twinDice = new Dice(seedOf(seed, 4));
+    this.#twinRandom = new Random(seedOf(seed, 4));
     const liars = faults.flatMap((fault) => (fault.kind === 'liar' ? [fault.node] : []));
     if (liars.length > 0) this.#conspiracy = new Conspiracy(cluster, liars);
     for (const fault of faults) cluster.after(fault.at, () => this.#begin(fault));
@@ -87,7 +87,7 @@ export class Injector {
       case 'hostile-operator':
         return this.#changes?.turnHostile(fault.operator);
       case 'slow-dialling':
-        cluster.dialMs = () => 1 + this.#dialDice.exponential(fault.meanMs);
+        cluster.dialMs = () => 1 + this.#dialRandom.exponential(fault.meanMs);
         return;
       case 'change':
         this.#active.delete(fault);
@@ -182,7 +182,7 @@ export class Injector {
   /** Runs a second host with the same key. Restarts either host if it ends, and moves peers between the two. */
   #runTwice(id: number): void {
     const cluster = this.#cluster;
-    const dice = this.#twinDice;
+    const random = this.#twinRandom;
     cluster.byzantine.add(id);
     const second = cluster.hosts.double(id);
     cluster.boot(id, second);
@@ -192,14 +192,14 @@ export class Injector {
       cluster.hosts.move(id, peer);
       if (!cluster.network.isSevered(id, peer)) cluster.connect(id, peer);
     };
-    for (const peer of peers) if (dice.chance(0.5)) move(peer);
+    for (const peer of peers) if (random.chance(0.5)) move(peer);
     const step = () => {
-      move(dice.pick(peers));
+      move(random.pick(peers));
       this.#bootUnlessKept(id);
       if (!second.isUp) cluster.boot(id, second);
-      cluster.after(100 + dice.exponential(2_000), step);
+      cluster.after(100 + random.exponential(2_000), step);
     };
-    cluster.after(100 + dice.exponential(2_000), step);
+    cluster.after(100 + random.exponential(2_000), step);
   }
 
   #bootUnlessKept(id: number): void {
@@ -219,7 +219,7 @@ export class Injector {
   #slowMs(id: number): number {
     let ms = 0;
     for (const fault of this.#active)
-      if (fault.kind === 'slow-disk' && fault.node === id) ms += this.#diskDice[id]!.exponential(fault.meanMs);
+      if (fault.kind === 'slow-disk' && fault.node === id) ms += this.#diskRandom[id]!.exponential(fault.meanMs);
       else if (fault.kind === 'disk-stall' && fault.node === id) ms = Math.max(ms, this.#leftOf(fault));
     return ms;
   }

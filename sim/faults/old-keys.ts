@@ -15,13 +15,13 @@ import { EpochChain, encodeEpochProof } from '../../protocol/verify/epoch-chain.
 import { ChainVerifier, verifyCertificate } from '../../protocol/verify/verify.ts';
 import { fail } from '../failure.ts';
 import { nodeOf } from '../membership.ts';
-import type { Dice } from '../random.ts';
+import type { Random } from '../random.ts';
 import type { Cluster } from '../world/cluster.ts';
 
 const { sha256 } = native;
 
 /** Fails if a verifier accepts a forged block of an ended epoch, or refuses a real one with its inclusion proof. */
-export function tryOldKeys(cluster: Cluster, dice: Dice): void {
+export function tryOldKeys(cluster: Cluster, random: Random): void {
   const { genesis, checks } = cluster;
   const epochs = new EpochChain({ genesis, crypto: cluster.epochs.contextOf(0)!.crypto }); // every run has epoch 0
   for (let proof = checks.ends.get(0); proof !== undefined; proof = checks.ends.get(epochs.last.epoch)) {
@@ -37,7 +37,7 @@ export function tryOldKeys(cluster: Cluster, dice: Dice): void {
           `a verifier ${isTrue ? 'refuses' : 'believes'} ${what} at height ${header.height}; epoch ${epoch} ended at ${end.height}`,
         );
     };
-    for (const height of [dice.between(start.height + 1, end.height), end.height]) {
+    for (const height of [random.between(start.height + 1, end.height), end.height]) {
       const header = headers[height - 1]!; // not above the end
       const place = placeIn(headers, height);
       const forged = { ...header, time: asWallTime(header.time + 1) };

@@ -1,7 +1,7 @@
 // An attack is plain data: a network, a load, the faulty members, and their lies. As JSON, it is also the script that replays it.
 // Each field has a short list of values. The search draws from those lists, and varies an attack by drawing one field again.
 
-import type { Dice } from '../random.ts';
+import type { Random } from '../random.ts';
 
 /** The kinds of messages that a lie can concern. */
 export const SUBJECTS = {
@@ -97,33 +97,33 @@ export interface Attack {
 
 const LIES_MAX = 6;
 
-function draw<Values extends Record<string, readonly unknown[]>>(dice: Dice, values: Values): Drawn<Values> {
+function draw<Values extends Record<string, readonly unknown[]>>(random: Random, values: Values): Drawn<Values> {
   // The cast: each field gets one of its own values.
-  return Object.fromEntries(Object.entries(values).map(([field, list]) => [field, dice.pick(list)])) as Drawn<Values>;
+  return Object.fromEntries(Object.entries(values).map(([field, list]) => [field, random.pick(list)])) as Drawn<Values>;
 }
 
 /** Half of the lies are told by everybody and all the time. Their effect shows most clearly, and the search can refine them later. */
-const drawLie = (dice: Dice): Lie => ({
-  ...draw(dice, LIE_VALUES),
-  ...(dice.chance(1 / 2) && ({ by: 'all', role: 'any', rotateMs: 0, spellMs: 0 } as const)),
+const drawLie = (random: Random): Lie => ({
+  ...draw(random, LIE_VALUES),
+  ...(random.chance(1 / 2) && ({ by: 'all', role: 'any', rotateMs: 0, spellMs: 0 } as const)),
 });
 
-export function drawAttack(dice: Dice): Attack {
-  const lies = Array.from({ length: dice.between(1, LIES_MAX - 2) }, () => drawLie(dice));
-  return { setting: draw(dice, SETTING_VALUES), lies };
+export function drawAttack(random: Random): Attack {
+  const lies = Array.from({ length: random.between(1, LIES_MAX - 2) }, () => drawLie(random));
+  return { setting: draw(random, SETTING_VALUES), lies };
 }
 
 /** Returns the attack with one change: a field is drawn again, or a lie is dropped, added, or taken from `other`. */
-export function vary(dice: Dice, { setting, lies }: Attack, other: Attack): Attack {
+export function vary(random: Random, { setting, lies }: Attack, other: Attack): Attack {
   const redrawn = <Fields extends object>(old: Fields, fresh: Fields): Fields => {
-    const [field, value] = dice.pick(Object.entries(fresh));
+    const [field, value] = random.pick(Object.entries(fresh));
     return { ...old, [field]: value };
   };
-  if (dice.chance(0.2)) return { setting: redrawn(setting, draw(dice, SETTING_VALUES)), lies };
-  const [chosen, ...rest] = dice.shuffled(lies);
-  if (dice.chance(0.55)) return { setting, lies: [...rest, redrawn(chosen!, draw(dice, LIE_VALUES))] }; // an attack has a lie
-  if (lies.length === LIES_MAX || (rest.length > 0 && dice.chance(0.25))) return { setting, lies: rest };
-  return { setting, lies: [...lies, dice.chance(0.5) ? dice.pick(other.lies) : drawLie(dice)] };
+  if (random.chance(0.2)) return { setting: redrawn(setting, draw(random, SETTING_VALUES)), lies };
+  const [chosen, ...rest] = random.shuffled(lies);
+  if (random.chance(0.55)) return { setting, lies: [...rest, redrawn(chosen!, draw(random, LIE_VALUES))] }; // an attack has a lie
+  if (lies.length === LIES_MAX || (rest.length > 0 && random.chance(0.25))) return { setting, lies: rest };
+  return { setting, lies: [...lies, random.chance(0.5) ? random.pick(other.lies) : drawLie(random)] };
 }
 
 /** Returns the attack in a parsed script, or a sentence that names the wrong field. A number may be any in the range of its list. */

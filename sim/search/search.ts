@@ -4,7 +4,7 @@
 // The caller asks for an attack with `next`, plays it (trial.ts), and gives the outcome to `add`. Several trials may run at once.
 // With one trial at a time, the seed determines the whole search.
 
-import { Dice } from '../random.ts';
+import { Random } from '../random.ts';
 import { type Attack, drawAttack, vary } from './attack.ts';
 import type { AttackResult } from './trial.ts';
 
@@ -18,23 +18,23 @@ const FRESH_SHARE = 1 / 3;
 
 export class AttackSearch {
   trials = 0;
-  readonly #dice: Dice;
+  readonly #random: Random;
   /** The most harmful first. */
   readonly #kept: Record<ProgressBound, AttackResult[]> = { wait: [], slowed: [], deposed: [] };
 
   constructor(seed: number) {
-    this.#dice = new Dice(seed);
+    this.#random = new Random(seed);
   }
 
   next(): Attack {
-    const dice = this.#dice;
-    if (this.trials < KEPT_MAX || dice.chance(FRESH_SHARE)) return drawAttack(dice);
+    const random = this.#random;
+    if (this.trials < KEPT_MAX || random.chance(FRESH_SHARE)) return drawAttack(random);
     const good = () => {
-      const kept = this.#kept[dice.pick(BOUNDS)];
-      return kept[Math.floor(dice.next() * dice.next() * kept.length)]!.attack; // a trial has filled each list
+      const kept = this.#kept[random.pick(BOUNDS)];
+      return kept[Math.floor(random.next() * random.next() * kept.length)]!.attack; // a trial has filled each list
     };
-    let attack = vary(dice, good(), good());
-    while (dice.chance(1 / 2)) attack = vary(dice, attack, good());
+    let attack = vary(random, good(), good());
+    while (random.chance(1 / 2)) attack = vary(random, attack, good());
     return attack;
   }
 

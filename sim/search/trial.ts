@@ -5,7 +5,7 @@
 
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { READMISSION_TIMEOUTS, SLOWED, waitMsMax } from '../checks/bounds-of-progress.ts';
-import { Dice } from '../random.ts';
+import { Random } from '../random.ts';
 import { OpenLoad, type Served } from '../users/open-load.ts';
 import { Cluster } from '../world/cluster.ts';
 import type { SimReplica } from '../world/replica.ts';
@@ -55,7 +55,13 @@ function stageOf(
   const members = users === 'together' ? honest.slice(-1) : honest;
   const bytesPerSecond = (1_000 * 5 * BYTES_PER_MS_OF_MBIT * members.length) / (n - 1);
   const bytes = Math.round(((loadPercent / 100) * bytesPerSecond) / BUNDLES_PER_SECOND);
-  const shape = { members, bundlesPerSecond: BUNDLES_PER_SECOND, bytes, key: standInKey('users'), dice: new Dice(n) };
+  const shape = {
+    members,
+    bundlesPerSecond: BUNDLES_PER_SECOND,
+    bytes,
+    key: standInKey('users'),
+    random: new Random(n),
+  };
   const load = new OpenLoad(cluster, shape);
   cluster.run(WARM_MS);
   return { cluster, faulty, load, bytes, members };

@@ -2,7 +2,7 @@
 
 import { fail } from '../failure.ts';
 import type { Changes } from '../faults/changes.ts';
-import type { Dice } from '../random.ts';
+import type { Random } from '../random.ts';
 import type { Courier } from '../users/courier.ts';
 import type { Cluster } from '../world/cluster.ts';
 
@@ -24,12 +24,12 @@ export function eventually(cluster: Cluster, condition: () => boolean): boolean 
 }
 
 /** Stops a member for a while. Fails unless the member then reaches the head. Clients must keep submitting. */
-export function holdReturn(cluster: Cluster, sound: readonly number[], dice: Dice): void {
+export function holdReturn(cluster: Cluster, sound: readonly number[], random: Random): void {
   const { chain } = cluster;
   // A member that keeps all blocks has the most to lose.
   const archives = sound.filter((id) => cluster.nodes[id]!.disk.retain === Infinity);
-  const away = dice.pick(archives.length > 0 && dice.chance(0.5) ? archives : sound);
-  const until = chain.size + dice.pick(MISSED_BLOCKS);
+  const away = random.pick(archives.length > 0 && random.chance(0.5) ? archives : sound);
+  const until = chain.size + random.pick(MISSED_BLOCKS);
   cluster.crash(away);
   cluster.until(() => chain.size >= until, AWAY_MS_MAX);
   cluster.boot(away);
@@ -42,14 +42,14 @@ export function holdReturn(cluster: Cluster, sound: readonly number[], dice: Dic
 }
 
 /** Fails unless a change that a quorum has signed is decided. A hostile operator first gets the time to end the epoch alone. */
-export function holdChange(cluster: Cluster, changes: Changes, courier: Courier, dice: Dice): void {
+export function holdChange(cluster: Cluster, changes: Changes, courier: Courier, random: Random): void {
   const { epoch } = cluster.latestEpoch;
-  const control = changes.signed(dice);
+  const control = changes.signed(random);
   if (changes.hasHostile) cluster.until(() => cluster.checks.ends.has(epoch), RETURN_MS_MAX);
   // The change arrives while the replicas switch to the next epoch, or afterwards.
-  if (changes.hasHostile) cluster.run(dice.between(0, 200));
+  if (changes.hasHostile) cluster.run(random.between(0, 200));
   // [DISK-2] Low disks hold back no change.
-  if (dice.chance(0.25)) for (const node of cluster.nodes) node.isDiskLow = true;
+  if (random.chance(0.25)) for (const node of cluster.nodes) node.isDiskLow = true;
   let height: number | null | undefined;
   courier.deliver(control, epoch, (at) => {
     height = at;
@@ -58,7 +58,7 @@ export function holdChange(cluster: Cluster, changes: Changes, courier: Courier,
     fail('signed-is-ordered', `a change of epoch ${epoch} is not decided in epoch ${cluster.latestEpoch.epoch}`);
   for (const node of cluster.nodes) node.isDiskLow = false;
   // A change from the safety phase came first.
-  if (height === null) holdChange(cluster, changes, courier, dice);
+  if (height === null) holdChange(cluster, changes, courier, random);
 }
 
 /** [LOG-8] Fails if an honest node has deleted a decided block that its retention covers. */

@@ -15,7 +15,7 @@ const SHORT_TIMEOUTS = 24;
 export function holdRate(
   cluster: Cluster,
   dawdling: Dawdling,
-  shape: Pick<LoadShape, 'members' | 'key' | 'dice'>,
+  shape: Pick<LoadShape, 'members' | 'key' | 'random'>,
 ): void {
   const { members, parameters } = cluster.latestEpoch;
   const { viewTimeoutMs: timeoutMs } = parameters;

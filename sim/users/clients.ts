@@ -8,7 +8,7 @@ import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { encodeBundlePayload } from '../../protocol/wire/codec.ts';
-import type { Dice } from '../random.ts';
+import type { Random } from '../random.ts';
 import { keyPair } from '../world/signatures.ts';
 
 const encoder = new TextEncoder();
@@ -92,7 +92,7 @@ const OLD_MAX = 32;
 /** A client that never gives up. Each of its bundles, or a replacement, is eventually ordered. */
 export class PatientClient {
   readonly #service: Service;
-  readonly #dice: Dice;
+  readonly #random: Random;
   readonly #habits: Habits;
   readonly #name: string;
   readonly #key: SimulationKey;
@@ -108,15 +108,15 @@ export class PatientClient {
 
   constructor(
     service: Service,
-    { name, key, dice, habits }: { name: string; key: SimulationKey; dice: Dice; habits: Habits },
+    { name, key, random, habits }: { name: string; key: SimulationKey; random: Random; habits: Habits },
   ) {
     this.#service = service;
     this.#name = name;
     this.#key = key;
-    this.#dice = dice;
+    this.#random = random;
     this.#habits = habits;
     this.#client = new SimClient(service.genesis, name, this.#session, key);
-    service.after(dice.between(0, habits.everyMs), () => this.#look());
+    service.after(random.between(0, habits.everyMs), () => this.#look());
   }
 
   /** Stops creating bundles. Bundles in flight are still retransmitted. */
@@ -138,16 +138,16 @@ export class PatientClient {
     const live = this.#service.live();
     this.#settle(live);
     if (!this.#stopped) while (this.#open.length < this.#habits.ahead && this.#begin()) {}
-    const asked = live.length === 0 ? undefined : this.#dice.pick(live);
+    const asked = live.length === 0 ? undefined : this.#random.pick(live);
     const { spread = 0 } = this.#habits;
     // [LINK-40] A client that spreads its bundles gives the replicas early ones.
-    const spreads = spread > 0 && this.#dice.chance(spread);
+    const spreads = spread > 0 && this.#random.chance(spread);
     if (asked !== undefined)
-      for (const { bundle } of this.#open) this.#service.submit(spreads ? this.#dice.pick(live) : asked, bundle);
-    if (asked !== undefined && this.#old.length > 0 && this.#dice.chance(this.#habits.replay))
-      this.#service.submit(asked, this.#dice.pick(this.#old));
+      for (const { bundle } of this.#open) this.#service.submit(spreads ? this.#random.pick(live) : asked, bundle);
+    if (asked !== undefined && this.#old.length > 0 && this.#random.chance(this.#habits.replay))
+      this.#service.submit(asked, this.#random.pick(this.#old));
     if (this.#stopped && this.#open.length === 0) return;
-    this.#service.after(1 + this.#dice.exponential(this.#habits.everyMs), () => this.#look());
+    this.#service.after(1 + this.#random.exponential(this.#habits.everyMs), () => this.#look());
   }
 
   /** Acknowledges the bundles that a running replica has decided. */
@@ -161,7 +161,7 @@ export class PatientClient {
       if (at > height) return true;
       this.#service.acknowledge(open.digest, at);
       this.#old.push(open.bundle);
-      if (this.#old.length > OLD_MAX) this.#old.splice(this.#dice.between(0, OLD_MAX - 1), 1);
+      if (this.#old.length > OLD_MAX) this.#old.splice(this.#random.between(0, OLD_MAX - 1), 1);
       return false;
     });
     const waiting = this.#open.filter(({ digest }) => this.#service.placeOf(digest) === undefined);
@@ -191,7 +191,7 @@ export class PatientClient {
     }
     this.#sequence += 1;
     this.#count += 1;
-    const size = this.#dice.between(this.#habits.bytesMin ?? 1, this.#habits.bytesMax);
+    const size = this.#random.between(this.#habits.bytesMin ?? 1, this.#habits.bytesMax);
     const transactions = [encoder.encode(`${this.#name} ${this.#count} `.padEnd(size, '.'))];
     const height = Math.max(0, ...this.#service.live().map((id) => this.#service.height(id)));
     const bundle = this.#bundle(this.#sequence, transactions, height);

@@ -4,7 +4,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import type { Block } from '../../protocol/chain/block.ts';
-import type { Dice } from '../random.ts';
+import type { Random } from '../random.ts';
 import type { Cluster } from '../world/cluster.ts';
 import { SimClient, validForIn } from './clients.ts';
 
@@ -14,7 +14,7 @@ export interface LoadShape {
   readonly bundlesPerSecond: number;
   readonly bytes: number;
   readonly key: SimulationKey;
-  readonly dice: Dice;
+  readonly random: Random;
 }
 
 /** The bundles that were decided in a second, and their median wait. */
@@ -64,12 +64,12 @@ export class OpenLoad {
 
   #arrive(): void {
     if (this.#isStopped) return;
-    const { members, bundlesPerSecond, bytes, dice } = this.#shape;
-    const member = dice.pick(members);
+    const { members, bundlesPerSecond, bytes, random } = this.#shape;
+    const member = random.pick(members);
     const queue = this.#queues.get(member)!; // each member has one
     if (queue.open.size === 0) queue.oldestSince = this.#cluster.now;
     if (queue.open.size * bytes <= QUEUE_BYTES_MAX) queue.open.set(...this.#submit(member, this.#cluster.now));
-    this.#cluster.after(dice.exponential(1_000 / bundlesPerSecond), () => this.#arrive());
+    this.#cluster.after(random.exponential(1_000 / bundlesPerSecond), () => this.#arrive());
   }
 
   #submit(member: number, at: number): Parameters<MemberQueue['open']['set']> {

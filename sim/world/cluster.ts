@@ -20,7 +20,7 @@ import { outlineOf } from '../../protocol/wire/replica-messages.ts';
 import { CheckFailure, Checks, fail } from '../checks/checks.ts';
 import { ModelChecks } from '../checks/model-checks.ts';
 import { deserved, memberIn, nodeOf } from '../membership.ts';
-import { Dice, seedOf } from '../random.ts';
+import { Random, seedOf } from '../random.ts';
 import { KnownEpochs } from './epochs.ts';
 import { Hosts, isAmong, type Reaches } from './hosts.ts';
 import { type Faults, SimNetwork, type Tamper, type Weather } from './network.ts';
@@ -101,7 +101,7 @@ export class Cluster {
   readonly checks: Checks;
   readonly network: SimNetwork;
   /** For the adversary. */
-  readonly dice: Dice;
+  readonly random: Random;
   /** The blocks that each replica has delivered since its last start, in order. */
   readonly delivered: Decided[][];
   readonly refusals: ClusterRefusal[] = [];
@@ -171,7 +171,7 @@ export class Cluster {
     this.genesis = genesis;
     this.operators = operators;
     this.keys = keys;
-    this.dice = new Dice(seed);
+    this.random = new Random(seed);
     this.#hasHistory = history;
     const crypto: Crypto = realSignatures ? native : standInCrypto;
     this.epochs = new KnownEpochs(crypto, realSignatures ? new SeenSignatures(SEEN_MAX) : undefined);
@@ -224,11 +224,11 @@ export class Cluster {
   }
 
   #surroundings(seed: number): Surroundings {
-    const diskDice = this.keys.map((_, id) => new Dice(seedOf(seed, id)));
+    const diskRandom = this.keys.map((_, id) => new Random(seedOf(seed, id)));
     return {
       timeline: this.timeline,
       genesis: this.genesis,
-      writeMs: (id) => diskDice[id]!.between(...this.faults.writeMs) + this.slowMs(id),
+      writeMs: (id) => diskRandom[id]!.between(...this.faults.writeMs) + this.slowMs(id),
       ...this.#seals.surroundings,
       heard: ({ epoch }, signed) => this.epochs.asHeardIn(epoch.epoch, signed),
       send: (from, to, signed) => this.#send(from, to, signed),
@@ -284,10 +284,8 @@ export class Cluster {
     this.timeline.run(ms);
   }
 
-  random = (): number => this.dice.next();
-
   between([low, high]: readonly [number, number]): number {
-    return this.dice.between(low, high);
+    return this.random.between(low, high);
   }
 
   // ---- the network --------------------------------------------------------------------------------------------------

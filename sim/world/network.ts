@@ -5,7 +5,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { type Lane, laneOf } from '../../loop/kinds.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
-import { Dice, seedOf } from '../random.ts';
+import { Random, seedOf } from '../random.ts';
 import type { EventQueue } from './timeline.ts';
 import { Uplink, wireBytes } from './uplink.ts';
 
@@ -60,7 +60,7 @@ const NARROW_BYTES_MAX = 200;
 interface SimConnection {
   readonly from: ReplicaId;
   readonly to: ReplicaId;
-  readonly dice: Dice;
+  readonly random: Random;
   weather: Weather;
   held: SignedMessage<ReplicaMessage>[];
   /** Messages in flight or held. */
@@ -105,8 +105,8 @@ export class SimNetwork {
       ids.map((to) => ({
         from,
         to,
-        // Separate dice: removing a fault on one link changes no draw on another.
-        dice: new Dice(seedOf(seed, 7, from, to)),
+        // Separate random numbers: removing a fault on one link changes no draw on another.
+        random: new Random(seedOf(seed, 7, from, to)),
         weather: fair,
         held: [],
         count: 0,
@@ -147,12 +147,12 @@ export class SimNetwork {
   /** Sends a message, which the link may lose or duplicate. */
   send(from: ReplicaId, to: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     const connection = this.#connections[from]![to]!;
-    const { dice, weather } = connection;
+    const { random, weather } = connection;
     const { loss, repeat } = this.faults;
     if (weather.narrow && signed.payload.length > NARROW_BYTES_MAX) return;
-    if ((loss > 0 && dice.chance(loss)) || (weather.loss > 0 && dice.chance(weather.loss))) return;
+    if ((loss > 0 && random.chance(loss)) || (weather.loss > 0 && random.chance(weather.loss))) return;
     this.#carry(connection, signed);
-    if ((repeat > 0 && dice.chance(repeat)) || (weather.repeat > 0 && dice.chance(weather.repeat)))
+    if ((repeat > 0 && random.chance(repeat)) || (weather.repeat > 0 && random.chance(weather.repeat)))
       this.#carry(connection, signed);
   }
 
@@ -192,17 +192,17 @@ export class SimNetwork {
     ms: number,
     lane: { lastAt: number } | null,
   ): void {
-    const { dice, weather } = connection;
+    const { random, weather } = connection;
     const [low, high] = this.faults.delayMs;
-    let at = this.#timeline.now + ms + this.distanceMs(connection.from, connection.to) + dice.between(low, high);
-    if (weather.delayMs > 0) at += dice.exponential(weather.delayMs);
+    let at = this.#timeline.now + ms + this.distanceMs(connection.from, connection.to) + random.between(low, high);
+    if (weather.delayMs > 0) at += random.exponential(weather.delayMs);
     const line = this.faults.inOrder === true ? connection : lane;
     if (line !== null && !weather.reorder) {
       at = Math.max(at, line.lastAt);
       line.lastAt = at;
     }
     this.watch?.(connection.from, connection.to, signed, at - this.#timeline.now);
-    const flip = weather.corrupt > 0 && dice.chance(weather.corrupt) ? dice.next() : null;
+    const flip = weather.corrupt > 0 && random.chance(weather.corrupt) ? random.next() : null;
     this.#timeline.after(at - this.#timeline.now, () => {
       connection.count -= 1;
       if (this.isCut(connection.from, connection.to)) return;

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { Dice, seedOf } from '../../sim/random.ts';
+import { Random, seedOf } from '../../sim/random.ts';
 import { Consortium } from '../support/drill/consortium.ts';
 import { badDays, daysOf } from '../support/drill/days.ts';
 import { age, found, quietDays } from '../support/drill/founding.ts';
@@ -21,8 +21,8 @@ t.setTimeout(0);
 
 const { SYNOD_DRILL_SEED, SYNOD_DRILL_DAYS } = process.env;
 const seed = Number(SYNOD_DRILL_SEED ?? 0);
-const dice = new Dice(seedOf(seed));
-const days = daysOf(SYNOD_DRILL_DAYS ?? (seed === 0 ? 'application-upgraded,all-hosts-burnt' : '3'), dice);
+const random = new Random(seedOf(seed));
+const days = daysOf(SYNOD_DRILL_DAYS ?? (seed === 0 ? 'application-upgraded,all-hosts-burnt' : '3'), random);
 
 t.test('the documents say all that the drill quotes, for every day', async (t) => {
   const all = quotations();
@@ -48,7 +48,7 @@ async function evening(t: Test, net: Consortium, after: string): Promise<void> {
 t.test(`seed ${seed}: ${days.join(', ')}`, { skip, timeout: 0 }, async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'synod-drill-'));
   const site = new Site(folder, (text) => console.error(`${Math.round(performance.now() / 1000)} s: ${text}`));
-  const net = new Consortium(site, dice, firstRelease(folder));
+  const net = new Consortium(site, random, firstRelease(folder));
   try {
     await found(net);
     await age(net);

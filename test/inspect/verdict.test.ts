@@ -12,7 +12,7 @@ import { isSlow, outageMs, ServiceMeter } from '../../inspect/why/service.ts';
 import type { Judgement } from '../../inspect/why/verdict.ts';
 import { protocols, quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
-import { Dice, seedOf } from '../../sim/random.ts';
+import { Random, seedOf } from '../../sim/random.ts';
 import { forgery, type Lie, lieKinds } from '../support/core/false-reports.ts';
 import {
   END_AT,
@@ -217,33 +217,33 @@ function checkLie(setting: Omit<Watch, 'pictures'>, lie: Lie, seed: number, trut
 }
 
 /** A seat is a member's host. Its examiner goes on while the node is down. */
-const seatOf = (dice: Dice, ids: readonly number[]) => (dice.chance(0.35) ? null : dice.pick(ids));
+const seatOf = (random: Random, ids: readonly number[]) => (random.chance(0.35) ? null : random.pick(ids));
 
 t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients got', async (t) => {
   const family = protocols.filter((protocol) => protocol !== 'pbft');
   // Each protocol runs. Seed 30 once blamed a sound disk.
   for (const seed of seedsOr(1, 3, 5, 7, 9, 30)) {
-    const dice = new Dice(seedOf(seed, 1));
+    const random = new Random(seedOf(seed, 1));
     const kinds = troubleKinds.filter((kind) => kind !== 'wiped'); // CFT-R-1
     const trouble = kinds[seed % kinds.length]!;
-    const run = new WatchedRun(family[seed % family.length]!, dice.pick([3, 5]), trouble, seed);
-    check(t, run, checkTruth(run, seatOf(dice, run.cluster.live())).wrongs);
+    const run = new WatchedRun(family[seed % family.length]!, random.pick([3, 5]), trouble, seed);
+    check(t, run, checkTruth(run, seatOf(random, run.cluster.live())).wrongs);
   }
 });
 
 t.test('[WHY-14] [WHY-15] in PBFT it does so too, and f false reports blame nobody and hide nothing', async (t) => {
   // Each trouble occurs. In seed 90 one primary after another fails.
   for (const seed of seedsOr(...troubleKinds.keys(), 90)) {
-    const dice = new Dice(seedOf(seed, 2));
+    const random = new Random(seedOf(seed, 2));
     const run = new WatchedRun('pbft', seed % 4 === 2 ? 7 : 4, troubleKinds[seed % troubleKinds.length]!, seed);
-    const ids = dice.shuffled(run.cluster.live());
+    const ids = random.shuffled(run.cluster.live());
     // Liars either cover up their own trouble, or use that of others.
-    const isOwn = dice.chance(0.4);
+    const isOwn = random.chance(0.4);
     const liars = ids
       .filter((id) => run.victims.includes(id) === (isOwn && run.victims.length > 0))
       .slice(0, quorumsOf(run.cluster.genesis.initial).f);
     const seat = seatOf(
-      dice,
+      random,
       ids.filter((id) => !liars.includes(id)),
     );
     const { pictures: truth, wrongs } = checkTruth(run, seat);

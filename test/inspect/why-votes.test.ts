@@ -89,7 +89,9 @@ t.test('[WHY-8] some are down and some do not vote: they alone are named, at eve
   for (let seed = 1; seed <= 4; seed++) {
     const n = seed % 4 === 0 ? 4 : 7;
     const { cluster, client } = begin({ n, seed });
-    const faulty = [...cluster.nodes.keys()].sort(() => cluster.random() - 0.5).slice(0, n === 4 ? 1 : 1 + (seed % 2));
+    const faulty = [...cluster.nodes.keys()]
+      .sort(() => cluster.random.next() - 0.5)
+      .slice(0, n === 4 ? 1 : 1 + (seed % 2));
     const mute = faulty.filter((_, i) => (seed + i) % 3 !== 0).sort();
     const down = faulty.filter((id) => !mute.includes(id));
     cluster.tamper = (from, _, message) =>

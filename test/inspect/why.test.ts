@@ -77,7 +77,7 @@ t.test('only replicas that are down are ever blamed', async (t) => {
     const n = seed % 2 === 0 ? 7 : 4;
     const { cluster, client } = begin({ n, seed });
     const down: number[] = [];
-    for (const id of [...cluster.nodes.keys()].sort(() => cluster.random() - 0.5))
+    for (const id of [...cluster.nodes.keys()].sort(() => cluster.random.next() - 0.5))
       if (down.length < 1 + (seed % (n - 1))) down.push(id);
     down.sort();
     cluster.run(cluster.between([0, 300]));

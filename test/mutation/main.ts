@@ -15,7 +15,7 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { projectPath } from '../../daemon/own-files.ts';
-import { Dice } from '../../sim/random.ts';
+import { Random } from '../../sim/random.ts';
 import { select, testFiles } from '../support/suite.ts';
 import { harmless } from './harmless.ts';
 import { type Mutant, plant } from './plant.ts';
@@ -161,7 +161,7 @@ function readVerdicts(): Map<string, Verdict> {
 /** Orders mutants round-robin by function, so that a short run samples everything. */
 function spread(mutants: readonly Mutant[], seed: number): Mutant[] {
   const counts = new Map<string, number>();
-  const ranked = new Dice(seed).shuffled(mutants).map((mutant) => {
+  const ranked = new Random(seed).shuffled(mutants).map((mutant) => {
     const member = mutant.name.slice(0, mutant.name.indexOf(':'));
     const rank = counts.get(member) ?? 0;
     counts.set(member, rank + 1);

@@ -6,7 +6,7 @@ import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
 import type { Input } from '../../protocol/core.ts';
 import { waitMsMax } from '../../sim/checks/bounds-of-progress.ts';
-import { Dice } from '../../sim/random.ts';
+import { Random } from '../../sim/random.ts';
 import { type Attack, type AttackSetting, attackIn, drawAttack, type Lie, vary } from '../../sim/search/attack.ts';
 import { AttackSearch, BOUNDS } from '../../sim/search/search.ts';
 import { type AttackResult, tryAttack } from '../../sim/search/trial.ts';
@@ -141,7 +141,7 @@ for (const { n, ms, writeMsMax } of [
       const cluster = new Cluster({ n, parameters: { checkpointInterval: 64, window: 16, blockBundlesMax: 1 } });
       cluster.faults = { delayMs: [1, 20], loss: 0, repeat: 0, writeMs: [1, writeMsMax], inOrder: true };
       cluster.run(1_000);
-      const users = { members: cluster.live(), key: standInKey('users'), dice: new Dice(n) };
+      const users = { members: cluster.live(), key: standInKey('users'), random: new Random(n) };
       t.doesNotThrow(() => holdRate(cluster, { how: 'constant', ms }, users));
     },
   );
@@ -155,7 +155,7 @@ t.test(
     cluster.network.distanceMs = () => 174;
     cluster.byzantine.add(0);
     cluster.run(2_000);
-    const users = { key: standInKey('users'), dice: new Dice(1), bytes: 64 };
+    const users = { key: standInKey('users'), random: new Random(1), bytes: 64 };
     const others = new OpenLoad(cluster, { ...users, members: [1, 2], bundlesPerSecond: 150 });
     serveAsOwed(cluster, [1, 2]);
     cluster.run(14_000);
@@ -202,11 +202,11 @@ t.test('the search climbs: it varies the attacks that have hurt most', async (t)
 });
 
 t.test('every drawn or varied attack is a valid script, and a wrong script names its field', async (t) => {
-  const dice = new Dice(1);
-  let attack = drawAttack(dice);
+  const random = new Random(1);
+  let attack = drawAttack(random);
   const invalid: unknown[] = [];
   for (let i = 0; i < 1_000; i++) {
-    attack = vary(dice, attack, drawAttack(dice));
+    attack = vary(random, attack, drawAttack(random));
     if (typeof attackIn(JSON.parse(JSON.stringify(attack))) === 'string' || attack.lies.length === 0)
       invalid.push(attack);
   }

@@ -3,7 +3,7 @@
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
-import { Dice } from '../../sim/random.ts';
+import { Random } from '../../sim/random.ts';
 import { PatientClient, type Service } from '../../sim/users/clients.ts';
 import { Cluster } from '../../sim/world/cluster.ts';
 import { standInKey } from '../../sim/world/signatures.ts';
@@ -23,7 +23,7 @@ t.test('SES-3: a client whose session the chain has forgotten begins another one
     acknowledge: () => {},
   };
   const habits = { everyMs: 10, ahead: 2, bytesMax: 64, validFor: 10, replay: 0, sessionBundles: 100, clients: 1 };
-  new PatientClient(service, { name: 'alice', key: standInKey('alice'), dice: new Dice(1), habits });
+  new PatientClient(service, { name: 'alice', key: standInKey('alice'), random: new Random(1), habits });
   const look = () => {
     said = [];
     looks.shift()!(); // the client always schedules another check
@@ -71,7 +71,7 @@ t.test('LINK-40: a client that spreads its bundles gives them to different repli
     clients: 1,
     spread: 1,
   };
-  new PatientClient(service, { name: 'alice', key: standInKey('alice'), dice: new Dice(1), habits });
+  new PatientClient(service, { name: 'alice', key: standInKey('alice'), random: new Random(1), habits });
   looks.shift()!();
   t.ok(asked.size > 1);
 });

@@ -4,7 +4,7 @@
 import { median } from '../../bench/harness/histogram.ts';
 import { REGIONS, roundTripMs } from '../../bench/harness/regions.ts';
 import { ms, table, whole } from '../../bench/report.ts';
-import { Dice } from '../../sim/random.ts';
+import { Random } from '../../sim/random.ts';
 import { OpenLoad } from '../../sim/users/open-load.ts';
 import { Cluster } from '../../sim/world/cluster.ts';
 import { standInKey } from '../../sim/world/signatures.ts';
@@ -27,7 +27,7 @@ function rowOf(n: number): string[] {
   const cluster = new Cluster({ n, history: false });
   cluster.faults = { delayMs: [0, 0], loss: 0, repeat: 0, writeMs: [2, 2], inOrder: true };
   cluster.network.distanceMs = (from, to) => Math.round(roundTripMs(regions[from]!, regions[to]!) / 2);
-  const users = { members: [...regions.keys()], key: standInKey('users'), dice: new Dice(1) };
+  const users = { members: [...regions.keys()], key: standInKey('users'), random: new Random(1) };
   const load = new OpenLoad(cluster, { ...LOAD, ...users });
   cluster.run(WARMUP_MS);
   const sentBytes = regions.map(() => 0);

@@ -14,7 +14,7 @@ import type { CheckName } from '../../sim/failure.ts';
 import { falsified } from '../../sim/faults/falsifier.ts';
 import type { FaultKind } from '../../sim/faults/faults.ts';
 import { drawPlan, type Plan } from '../../sim/plan.ts';
-import { Dice } from '../../sim/random.ts';
+import { Random } from '../../sim/random.ts';
 import { simulate } from '../../sim/run.ts';
 import { holdReturn } from '../../sim/trials/promises.ts';
 import { SimClient } from '../../sim/users/clients.ts';
@@ -190,7 +190,7 @@ function busyCluster(oneWayMs: number): Cluster {
 
 t.test('[LOG-20] a distant member that fell below the retention catches up under load', async (t) => {
   // Node 3 misses the most blocks.
-  const last = Object.assign(new Dice(0), { next: () => 0.99 });
+  const last = Object.assign(new Random(0), { next: () => 0.99 });
   t.doesNotThrow(() => holdReturn(busyCluster(150), [0, 1, 2, 3], last));
   const forgetful = busyCluster(150);
   for (const { disk } of forgetful.nodes) disk.hold = () => {};
@@ -206,7 +206,7 @@ t.test('the falsifier reaches every field of a status', async (t) => {
   const changed = new Set<string>();
   for (let seed = 0; seed < 300; seed++)
     for (const [field, value] of Object.entries(
-      falsified(status, cluster.genesis.initial.parameters, new Dice(seed)) ?? {},
+      falsified(status, cluster.genesis.initial.parameters, new Random(seed)) ?? {},
     ))
       if (String(value) !== String(Reflect.get(status, field))) changed.add(field);
   t.same([...changed, 'kind'].sort(), Object.keys(status).sort());

@@ -8,7 +8,7 @@ import { frameAt, walletsAt } from '../../sim/play/moment.ts';
 import { play, type Run } from '../../sim/play/play.ts';
 import { canRun, SCENE_NAMES, type SceneName, sceneOf } from '../../sim/play/scenes.ts';
 import { type Act, act } from '../../sim/play/script.ts';
-import { Dice } from '../../sim/random.ts';
+import { Random } from '../../sim/random.ts';
 
 t.setTimeout(600_000);
 
@@ -124,9 +124,9 @@ t.test('one key never forks', async (t) => {
     'a late conspiracy can build blocks',
   );
   for (let seed = 0; seed < 16; seed++) {
-    const dice = new Dice(seed);
+    const random = new Random(seed);
     const acts = Array.from({ length: 8 }, () => {
-      const verb = dice.pick([
+      const verb = random.pick([
         'kill',
         'start',
         'start',
@@ -138,8 +138,8 @@ t.test('one key never forks', async (t) => {
         'join',
         'forget',
       ] as const);
-      const id = dice.between(0, 3);
-      return act(dice.between(600, 3_000), verb, id, (id + 1) % 4);
+      const id = random.between(0, 3);
+      return act(random.between(600, 3_000), verb, id, (id + 1) % 4);
     });
     holds(attack([act(0, 'steal', seed % 2), ...acts], seed, 5_000));
   }

@@ -336,7 +336,7 @@ t.test('EPO-29: a verifier that forgets the end of an epoch is caught', async (t
   cluster.run(20);
   cluster.submit(0, new Operators(cluster).bundle([{ change: 'set-parameter', parameter: 'window', value: 3 }]));
   cluster.run(500);
-  tryOldKeys(cluster, cluster.dice);
+  tryOldKeys(cluster, cluster.random);
   const { signersOf } = EpochChain.prototype;
   const plant = patched(EpochChain, {
     signersOf(epoch) {
@@ -344,7 +344,7 @@ t.test('EPO-29: a verifier that forgets the end of an epoch is caught', async (t
     },
   });
   t.teardown(plant());
-  t.throws(() => tryOldKeys(cluster, cluster.dice), /a verifier believes a forged block/);
+  t.throws(() => tryOldKeys(cluster, cluster.random), /a verifier believes a forged block/);
 });
 
 t.test('REC-3: a bound that leaves out the block that its epoch starts from is caught', async (t) => {

@@ -262,7 +262,7 @@ export function lieIn(cluster: Cluster, id: number, lie: Lie): void {
     genesis: cluster.genesis,
     say: (to, message) => cluster.inject(id, to, message),
     after: (ms, run) => cluster.after(ms, run),
-    random: cluster.random,
+    random: () => cluster.random.next(),
   });
   const { core } = cluster.nodes[id]!;
   if (core !== null) liar.deceive(core);

@@ -11,7 +11,7 @@ import { GUARDED_HEIGHTS_MAX } from '../../../protocol/base/bounds.ts';
 import { asEpoch, asHeight, asView } from '../../../protocol/base/types.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import { frameSigningBytes } from '../../../protocol/wire/frame.ts';
-import { Dice } from '../../../sim/random.ts';
+import { Random } from '../../../sim/random.ts';
 import {
   A,
   B,
@@ -44,13 +44,13 @@ const allowed = (ask: () => unknown): boolean => {
 
 /** A guard whose writes take a random time. */
 class Play {
-  readonly #dice: Dice;
+  readonly #random: Random;
   #file: SignState = firstState({ publicKey: secret.publicKey, chainId }, asEpoch(0), false);
   #guard = this.#opened();
   #writing: SignState | null = null;
 
   constructor(seed: number) {
-    this.#dice = new Dice(seed);
+    this.#random = new Random(seed);
   }
 
   #opened(): VoteGuard {
@@ -61,15 +61,15 @@ class Play {
   }
 
   #vote(): PledgePayload {
-    const dice = this.#dice;
-    const kind = dice.chance(1 / 2) ? 'prepare' : 'commit';
-    return vote(kind, dice.between(0, 3), dice.between(1, 3), dice.chance(1 / 2) ? A : B);
+    const random = this.#random;
+    const kind = random.chance(1 / 2) ? 'prepare' : 'commit';
+    return vote(kind, random.between(0, 3), random.between(1, 3), random.chance(1 / 2) ? A : B);
   }
 
   /** Returns what went wrong, or null. */
   step(): string | null {
-    const view = asView(this.#dice.between(0, 3));
-    switch (this.#dice.between(0, 6)) {
+    const view = asView(this.#random.between(0, 3));
+    switch (this.#random.between(0, 6)) {
       case 0:
         allowed(() => this.#guard.remember({ pledges: [this.#vote()], lock: null, log: start }));
         return null;
@@ -86,8 +86,8 @@ class Play {
         this.#guard.written();
         return null;
       case 4:
-        if (this.#dice.between(0, 9) > 0) return null;
-        if (this.#writing !== null && this.#dice.between(0, 1) === 0) this.#file = this.#writing;
+        if (this.#random.between(0, 9) > 0) return null;
+        if (this.#writing !== null && this.#random.between(0, 1) === 0) this.#file = this.#writing;
         this.#writing = null;
         this.#guard = this.#opened();
         return null;
@@ -107,7 +107,7 @@ class Play {
   }
 
   #proposes(view: ReturnType<typeof asView>): string | null {
-    const place = proposal(view, this.#dice.between(1, 3), A);
+    const place = proposal(view, this.#random.between(1, 3), A);
     if (!allowed(() => this.#guard.proposalBytes(place))) return null;
     return allowed(() => this.#opened().lead(view)) ? `view ${view} could be led again after a crash` : null;
   }

@@ -133,7 +133,7 @@ t.test('A29 a vote or a promise not synced, then a crash: one vote a term, and n
       const { cluster } = begin(protocol, { n: 3, seed, ...(Replica === undefined ? {} : { Replica }) });
       let struck = 0;
       cluster.strikes = ({ id }, at) => {
-        if (at !== point || cluster.dice.next() > 0.6) return false;
+        if (at !== point || cluster.random.next() > 0.6) return false;
         struck += 1;
         cluster.crash(id, { log: struck % 2 === 0 ? 'lost' : 'kept', guard: struck % 3 === 0 ? 'lost' : 'kept' });
         cluster.after(T / 4, () => cluster.boot(id));

@@ -6,7 +6,7 @@ import { toHex } from '../../../crypto/bytes.ts';
 import { reportSchema } from '../../../inspect/why/schema.ts';
 import { asHeight, asReplicaId } from '../../../protocol/base/types.ts';
 import type { FetchBlocks } from '../../../protocol/wire/replica-messages.ts';
-import { Dice } from '../../../sim/random.ts';
+import { Random } from '../../../sim/random.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { OpenLoad } from '../../../sim/users/open-load.ts';
 import { Cluster, calm } from '../../../sim/world/cluster.ts';
@@ -61,7 +61,13 @@ t.test('[PACE-1] at any distance, the explanation has the shape that the reader 
   for (const oneWayMs of [43, 60, 87, 174]) {
     const cluster = new Cluster({ history: false });
     cluster.network.distanceMs = () => oneWayMs;
-    new OpenLoad(cluster, { members: [1, 2], bundlesPerSecond: 4, bytes: 9, key: standInKey('a'), dice: new Dice(1) });
+    new OpenLoad(cluster, {
+      members: [1, 2],
+      bundlesPerSecond: 4,
+      bytes: 9,
+      key: standInKey('a'),
+      random: new Random(1),
+    });
     const problems = new Set<string>();
     const look = () => {
       for (const { core } of cluster.nodes) {

@@ -23,7 +23,7 @@ import {
   sessionKey,
   validBlocksMax,
 } from '../../../protocol/engine/client-sessions.ts';
-import { Dice } from '../../../sim/random.ts';
+import { Random } from '../../../sim/random.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Operators } from '../../../sim/users/operators.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
@@ -95,13 +95,13 @@ t.test('SES-8: operators need no place in the table', async (t) => {
 });
 
 t.test('SES-3, SES-4: a chunk that was changed many times holds the live sessions, in order', async (t) => {
-  const dice = new Dice(1);
+  const random = new Random(1);
   const live = new Map<string, ClientSession>();
   let table = new SessionTable();
   for (let height = 16; height < 1_000; height += 16) {
     for (let i = 0; i < 12; i++) {
-      const name = { client: new Uint8Array(32).fill(dice.between(0, 5)), session: dice.between(240, 270) };
-      const expires = asHeight(Math.max(live.get(sessionKey(name))?.expires ?? 0, height + dice.between(-3, 150)));
+      const name = { client: new Uint8Array(32).fill(random.between(0, 5)), session: random.between(240, 270) };
+      const expires = asHeight(Math.max(live.get(sessionKey(name))?.expires ?? 0, height + random.between(-3, 150)));
       const session = {
         ...name,
         expires,
@@ -126,7 +126,7 @@ t.test('SES-3, SES-4: a chunk that was changed many times holds the live session
     const plain = (all: ClientSession[]) =>
       all.map((each) => `${sessionKey(each)} ${each.expires} ${each.lastSequence}`).join();
     t.equal(plain(found), plain(wanted));
-    if (dice.chance(0.1)) table = restored;
+    if (random.chance(0.1)) table = restored;
   }
 });
 

@@ -599,9 +599,9 @@ t.test('[EPO-17] members join and leave under faults of all kinds, from seeds', 
       if (cluster.now - cluster.start > untilMs) return;
       const { members } = operators;
       const outside = cluster.nodes.map(({ id }) => Number(id)).filter((id) => !members.includes(id));
-      const grows = outside.length > 0 && (members.length === 4 || cluster.random() < 0.5);
+      const grows = outside.length > 0 && (members.length === 4 || cluster.random.next() < 0.5);
       const from = grows ? outside : members;
-      const node = from[Math.floor(cluster.random() * from.length)]!;
+      const node = from[Math.floor(cluster.random.next() * from.length)]!;
       const bundle = grows ? operators.add(node) : operators.remove(node);
       submitUntilTaken(cluster, operators, bundle, untilMs + 20_000);
       cluster.after(cluster.between([500, 4_000]), change);
@@ -642,11 +642,11 @@ t.test('[EPO-12] [ACC-4] changes and faults of all kinds together, from seeds', 
     torment(cluster, { untilMs, blackouts: seed % 4 === 0 });
     const change = () => {
       if (cluster.now - cluster.start > untilMs) return;
-      const roll = Math.floor(cluster.random() * 5);
+      const roll = Math.floor(cluster.random.next() * 5);
       const bundle =
         roll < 2
           ? // Two keep their keys, so a replica that is several epochs behind still knows a peer (ADR 10).
-            operators.rekey(2 + Math.floor(cluster.random() * 2))
+            operators.rekey(2 + Math.floor(cluster.random.next() * 2))
           : operators.bundle([
               roll === 2
                 ? set('window', 1 + ((operators.epoch.parameters.window + 2) % 8))

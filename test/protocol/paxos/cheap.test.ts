@@ -443,7 +443,7 @@ t.test('CHP-3: a working set is as durable as a promise, and an acceptor reports
   };
   let struck = 0;
   cluster.strikes = ({ id }, point) => {
-    if (struck >= 12 || cluster.dice.next() > 0.02) return false;
+    if (struck >= 12 || cluster.random.next() > 0.02) return false;
     struck += 1;
     cluster.crash(id, { log: point === 'log-written' ? 'kept' : 'lost', guard: 'lost' });
     cluster.after(T, () => cluster.boot(id));

@@ -316,13 +316,13 @@ function simulate(seed: number, { n, quarantine }: { n: number; quarantine: bool
   load(cluster, { clients: 4, everyMs: 150, untilMs: 120_000 });
   const disturb = () => {
     cluster.faults = {
-      delayMs: [1, 1 + Math.floor(cluster.random() * 60)],
-      loss: cluster.random() * 0.15,
-      repeat: cluster.random() * 0.1,
-      writeMs: [1, 1 + Math.floor(cluster.random() * 15)],
+      delayMs: [1, 1 + Math.floor(cluster.random.next() * 60)],
+      loss: cluster.random.next() * 0.15,
+      repeat: cluster.random.next() * 0.1,
+      writeMs: [1, 1 + Math.floor(cluster.random.next() * 15)],
     };
-    const ids = cluster.nodes.map(({ id }) => Number(id)).sort(() => cluster.random() - 0.5);
-    cluster.partition = cluster.random() < 0.3 ? [ids.slice(0, f), ids.slice(f)] : null;
+    const ids = cluster.nodes.map(({ id }) => Number(id)).sort(() => cluster.random.next() - 0.5);
+    cluster.partition = cluster.random.next() < 0.3 ? [ids.slice(0, f), ids.slice(f)] : null;
   };
   for (let round = 0; round < 8; round++) {
     disturb();
@@ -335,9 +335,9 @@ function simulate(seed: number, { n, quarantine }: { n: number; quarantine: bool
     disturb();
     // The network or a liar delivers messages that the replica signed before the wipe.
     for (const word of old.slice(-40))
-      if (cluster.random() < 0.2) cluster.inject(victim, Math.floor(cluster.random() * n), word);
+      if (cluster.random.next() < 0.2) cluster.inject(victim, Math.floor(cluster.random.next() * n), word);
     cluster.run(cluster.between([100, 700]));
-    if (quarantine && cluster.random() < 0.2) {
+    if (quarantine && cluster.random.next() < 0.2) {
       cluster.crash(victim);
       cluster.boot(victim);
     }

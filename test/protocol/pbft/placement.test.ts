@@ -4,7 +4,7 @@
 import t from 'tap';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { betterPrimary, type Geography, receiptTimes } from '../../../protocol/pbft/geography.ts';
-import { Dice } from '../../../sim/random.ts';
+import { Random } from '../../../sim/random.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
 import { type Region, spread, tripsBetween } from '../../support/core/regions.ts';
 
@@ -38,20 +38,20 @@ t.test('[PLACE-3] a better primary follows distance and load, but not the load o
 });
 
 t.test('[PLACE-3] whatever f liars report, no move leaves a primary that is as good as any other', async (t) => {
-  const dice = new Dice(1);
+  const random = new Random(1);
   const moves = [];
   for (let trial = 0; trial < 4_000; trial++) {
-    const f = dice.between(1, 2);
+    const f = random.between(1, 2);
     const ids = [...Array(3 * f + 1).keys()];
-    const liars = dice.shuffled(ids.slice(1)).slice(0, f);
+    const liars = random.shuffled(ids.slice(1)).slice(0, f);
     const trips = even(ids.length, 100);
     for (const liar of liars)
-      for (const other of ids.filter((id) => id !== liar && dice.chance(0.5))) {
-        const ms = dice.between(100, 10_000);
+      for (const other of ids.filter((id) => id !== liar && random.chance(0.5))) {
+        const ms = random.between(100, 10_000);
         trips[liar]![other] = ms;
         trips[other]![liar] = ms;
       }
-    const weights = ids.map((id) => (liars.includes(id) ? dice.pick([4, 100, 2 ** 40]) : 100));
+    const weights = ids.map((id) => (liars.includes(id) ? random.pick([4, 100, 2 ** 40]) : 100));
     moves.push(betterPrimary({ trips, weights, quorum: 2 * f + 1, f }, 0, ids.slice(1), NOISE_MS) ?? []);
   }
   t.same(moves.flat(), []);

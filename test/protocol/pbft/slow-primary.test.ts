@@ -7,7 +7,7 @@ import { toHex } from '../../../crypto/bytes.ts';
 import type { GenesisDocument } from '../../../protocol/chain/genesis.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { Dawdler } from '../../../sim/faults/dawdler.ts';
-import { Dice } from '../../../sim/random.ts';
+import { Random } from '../../../sim/random.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { fair } from '../../../sim/world/network.ts';
@@ -25,7 +25,7 @@ interface Load {
 
 /** Clients in a closed loop, each at a replica of its own; `done` counts what was decided. */
 function busy(cluster: Cluster, { clients, ahead, bytes = 32 }: Load, seed = 1) {
-  const dice = new Dice(seed);
+  const random = new Random(seed);
   const n = cluster.nodes.length;
   const tally = { done: 0, of: new Map<string, number>() };
   for (let i = 0; i < clients; i++) {
@@ -44,7 +44,7 @@ function busy(cluster: Cluster, { clients, ahead, bytes = 32 }: Load, seed = 1) 
         open.push(toHex(bundle.digest));
         cluster.submit(1 + (i % (n - 1)), bundle);
       }
-      cluster.after(1 + dice.exponential(4), look);
+      cluster.after(1 + random.exponential(4), look);
     };
     cluster.after(20 + i, look);
   }
@@ -253,13 +253,13 @@ t.test('A32, PBFT-VC-1: a primary that stalls is replaced at most once, and all 
 
 t.test('A32, STALL-1: if all replicas stall, there is no storm of view changes', async (t) => {
   const { cluster, tally } = begin();
-  const dice = new Dice(5);
+  const random = new Random(5);
   for (const node of cluster.nodes) {
     const hang = () => {
-      node.stalledUntil = cluster.now + 150 + dice.exponential(60);
-      cluster.after(500 + dice.exponential(200), hang);
+      node.stalledUntil = cluster.now + 150 + random.exponential(60);
+      cluster.after(500 + random.exponential(200), hang);
     };
-    cluster.after(dice.between(1, 500), hang);
+    cluster.after(random.between(1, 500), hang);
   }
   cluster.run(30 * T);
   const first = started(cluster).length;
@@ -301,37 +301,37 @@ const CALM_MS = 1_500;
 
 /** Runs an honest cluster under hard conditions: load, slow replicas, long distances, bursts, and f replicas down. */
 function honestLife(seed: number, n: number): { readonly cluster: Cluster; readonly what: string } {
-  const dice = new Dice(1_000 * n + seed);
-  const parameters = { window: dice.pick([1, 4, 8]), blockBundlesMax: dice.pick([4, 64, 1024]) };
+  const random = new Random(1_000 * n + seed);
+  const parameters = { window: random.pick([1, 4, 8]), blockBundlesMax: random.pick([4, 64, 1024]) };
   const cluster = new Cluster({ n, seed, parameters });
-  const [delay, write] = [dice.pick([2, 20, 80]), dice.pick([3, 30, 120])];
+  const [delay, write] = [random.pick([2, 20, 80]), random.pick([3, 30, 120])];
   cluster.faults = { delayMs: [1, delay], loss: 0, repeat: 0, writeMs: [1, write], inOrder: true };
-  const load = { clients: dice.pick([1, 4, 12]), ahead: dice.pick([1, 4, 16]), bytes: dice.pick([32, 4_000]) };
+  const load = { clients: random.pick([1, 4, 12]), ahead: random.pick([1, 4, 16]), bytes: random.pick([32, 4_000]) };
   cluster.run(100);
-  const down = dice.chance(0.3) ? Math.floor((n - 1) / 3) : 0;
+  const down = random.chance(0.3) ? Math.floor((n - 1) / 3) : 0;
   for (let id = n - down; id < n; id++) cluster.crash(id);
   // One backup is slow, and the quorum may need it.
-  if (dice.chance(0.3)) {
-    const slow = dice.between(1, n - 1 - down);
-    cluster.slowMs = (id) => (id === slow ? dice.exponential(60) : 0);
+  if (random.chance(0.3)) {
+    const slow = random.between(1, n - 1 - down);
+    cluster.slowMs = (id) => (id === slow ? random.exponential(60) : 0);
   }
   const reachable = n - down;
   const tally = { clients: load.clients, open: 0 };
-  const bursts = dice.chance(0.3);
+  const bursts = random.chance(0.3);
   for (let i = 0; i < load.clients; i++) {
     const client = new SimClient(cluster.genesis, `client-${i}`);
     const open: string[] = [];
     const look = () => {
       for (const digest of [...open]) if (cluster.placeOf(digest) !== undefined) open.splice(open.indexOf(digest), 1);
-      const count = bursts ? (open.length === 0 && dice.chance(0.05) ? 4 * load.ahead : 0) : load.ahead - open.length;
+      const count = bursts ? (open.length === 0 && random.chance(0.05) ? 4 * load.ahead : 0) : load.ahead - open.length;
       for (let k = 0; k < count; k++) {
         const bundle = client.bundle([Buffer.alloc(load.bytes, i)], { validUntil: 4_000 });
         open.push(toHex(bundle.digest));
         cluster.submit(i % reachable, bundle);
       }
-      cluster.after(2 + dice.exponential(5), look);
+      cluster.after(2 + random.exponential(5), look);
     };
-    cluster.after(dice.between(1, 50), look);
+    cluster.after(random.between(1, 50), look);
   }
   cluster.run(CALM_MS);
   return { cluster, what: JSON.stringify({ n, seed, ...parameters, delay, write, ...load, down, bursts, ...tally }) };

@@ -5,7 +5,7 @@ import { decodeReport, encodeReport, type SelfReport } from '../../../inspect/re
 import { appStages } from '../../../inspect/why/diagnosis.ts';
 import { reasonCodes } from '../../../inspect/why/reasons.ts';
 import { phases, waitKinds } from '../../../protocol/explanation.ts';
-import { Dice, seedOf } from '../../../sim/random.ts';
+import { Random, seedOf } from '../../../sim/random.ts';
 import { type Look, TROUBLE_AT, type WatchedRun } from './watched-run.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: a report as JSON, which a lie may bend in any way
@@ -16,7 +16,7 @@ interface Plot {
   readonly targets: number[];
   readonly liars: readonly number[];
   /** The same for all liars, so that they agree. */
-  readonly dice: Dice;
+  readonly random: Random;
   /** The liar's true report from before the trouble. */
   readonly calm: Json;
 }
@@ -45,17 +45,17 @@ const coherent = {
     r.explanation.pool.bundles = 9e6;
   },
   deaf: (r) => r.explanation.peers.map((peer: Json) => Object.assign(peer, { connected: false })),
-  'deaf to some': (r, { targets, dice }) => {
+  'deaf to some': (r, { targets, random }) => {
     for (const peer of peersOf(r, targets)) peer.connected = false;
-    r.failures = targets.map((replica) => ({ replica, code: dice.pick(reasonCodes) }));
+    r.failures = targets.map((replica) => ({ replica, code: random.pick(reasonCodes) }));
   },
   'small frames': (r, { targets }) => (r.failures = targets.map((replica) => ({ replica, code: 'small-frames' }))),
   'no votes': (r, { targets }) => {
     for (const peer of peersOf(r, targets)) peer.votes = { heard: 0, of: 8, silentSince: r.explanation.at - HOUR };
   },
-  waits: (r, { targets, dice }) => {
-    r.explanation.phase = dice.pick(phases);
-    r.explanation.waits = waitOf(r, dice.pick(waitKinds), targets, dice.chance(0.3) ? { otherwise: targets } : {});
+  waits: (r, { targets, random }) => {
+    r.explanation.phase = random.pick(phases);
+    r.explanation.waits = waitOf(r, random.pick(waitKinds), targets, random.chance(0.3) ? { otherwise: targets } : {});
   },
   'view change': (r, { targets }) =>
     Object.assign(r.explanation, { phase: 'view-change', waits: waitOf(r, 'view-change', targets) }),
@@ -77,21 +77,21 @@ const coherent = {
     e.pace = { percent: 1, lateMs: HOUR, lateMsMax: 1, allowedMs: 1, roundMs: 1, owedSince: e.at - HOUR };
     e.clock = { offMs: HOUR, chainAheadMs: HOUR, driftMsMax: 1, misdated: { height: e.height + 1, offMs: HOUR } };
   },
-  application: (r, { dice }) => (r.app = { stage: dice.pick(appStages), height: 1 }),
+  application: (r, { random }) => (r.app = { stage: random.pick(appStages), height: 1 }),
   draining: (r) => (r.draining = true),
-  'own time': ({ explanation: e }, { dice }) => (e[dice.pick(['at', 'baseTimeoutMs'])] = dice.pick([0, 2 ** 50])),
-  position: ({ explanation: e }, { dice }) => (e[dice.pick(['height', 'view', 'epoch', 'primary'])] += 2),
+  'own time': ({ explanation: e }, { random }) => (e[random.pick(['at', 'baseTimeoutMs'])] = random.pick([0, 2 ** 50])),
+  position: ({ explanation: e }, { random }) => (e[random.pick(['height', 'view', 'epoch', 'primary'])] += 2),
 } satisfies Record<string, (report: Json, plot: Plot) => unknown>;
 
 /** Gives drawn fields of the report drawn values of their type. */
-function mutate(json: Json, dice: Dice, rate: number): void {
+function mutate(json: Json, random: Random, rate: number): void {
   for (const [key, value] of Object.entries(json)) {
-    if (value !== null && typeof value === 'object' && !dice.chance(rate / 4)) mutate(value, dice, rate);
-    else if (!dice.chance(rate)) continue;
-    else if (typeof value === 'number') json[key] = dice.pick([0, 1, 2, 3, 127, value + 1, value + HOUR, 2 ** 50]);
+    if (value !== null && typeof value === 'object' && !random.chance(rate / 4)) mutate(value, random, rate);
+    else if (!random.chance(rate)) continue;
+    else if (typeof value === 'number') json[key] = random.pick([0, 1, 2, 3, 127, value + 1, value + HOUR, 2 ** 50]);
     else if (typeof value === 'boolean') json[key] = !value;
-    else if (words.some((word) => word === value)) json[key] = dice.pick(words.slice(0, 12));
-    else json[key] = Array.isArray(value) ? [...value, ...value].slice(dice.between(0, 3)) : null;
+    else if (words.some((word) => word === value)) json[key] = random.pick(words.slice(0, 12));
+    else json[key] = Array.isArray(value) ? [...value, ...value].slice(random.between(0, 3)) : null;
   }
 }
 
@@ -103,21 +103,21 @@ const jsonOf = (report: SelfReport): Json => JSON.parse(Buffer.from(encodeReport
 
 /** Returns a function that falsifies the answers of the liars, from shortly before the trouble on. */
 export function forgery(run: WatchedRun, lie: Lie, liars: readonly number[], seed: number) {
-  const first = new Dice(seed);
+  const first = new Random(seed);
   const honest = first.shuffled(run.cluster.nodes.flatMap(({ id }) => (liars.includes(id) ? [] : Number(id))));
   const targets = honest.slice(0, first.pick([1, 1, 2, honest.length])).sort();
   const before = run.looks.findLast(({ at }) => at < TROUBLE_AT - 500)!;
   return (answer: MemberAnswer, id: number, { at }: Look): MemberAnswer => {
     if (!liars.includes(id) || answer.report === null || at <= before.at) return answer;
-    const dice = new Dice(seedOf(seed, lie === 'flapping' ? Math.floor(at / 500) : 0));
+    const random = new Random(seedOf(seed, lie === 'flapping' ? Math.floor(at / 500) : 0));
     if (lie === 'silence' || lie === 'refusal')
-      return { report: null, problem: lie === 'silence' ? 'silent' : dice.pick(['ECONNREFUSED', 'read-refused']) };
+      return { report: null, problem: lie === 'silence' ? 'silent' : random.pick(['ECONNREFUSED', 'read-refused']) };
     const json = jsonOf(answer.report);
     const calm = jsonOf(before.reports[id] as SelfReport); // all members run before the trouble
-    const drawn = () => dice.shuffled(plain).slice(0, dice.between(lie === 'flapping' ? 0 : 2, 4));
+    const drawn = () => random.shuffled(plain).slice(0, random.between(lie === 'flapping' ? 0 : 2, 4));
     for (const each of plain.find((kind) => kind === lie) ? [lie as (typeof plain)[number]] : drawn())
-      coherent[each](json, { targets, liars, dice, calm });
-    if (lie === 'random') mutate(json, new Dice(seedOf(seed, id, Math.floor(at / 2_000))), 0.03);
+      coherent[each](json, { targets, liars, random, calm });
+    if (lie === 'random') mutate(json, new Random(seedOf(seed, id, Math.floor(at / 2_000))), 0.03);
     return { report: decodeReport(Buffer.from(JSON.stringify(json))), problem: 'report-malformed' };
   };
 }

@@ -71,7 +71,7 @@ class Door {
       (_, i) => new SimClient(cluster.genesis, name, i + 1, standInKey(name)),
     );
     // The users arrive within 100 ms.
-    for (let i = 0; i < users; i++) cluster.after(cluster.dice.between(0, 100), () => this.#queue.push(cluster.now));
+    for (let i = 0; i < users; i++) cluster.after(cluster.random.between(0, 100), () => this.#queue.push(cluster.now));
   }
 
   /** Answers the users whose transactions are decided here, and submits their next ones. Returns the latencies. */
@@ -85,7 +85,7 @@ class Door {
         this.#idle.push(session);
         for (const at of since) {
           latencies.push(cluster.now - at);
-          cluster.after(cluster.dice.between(0, 2), () => this.#queue.push(cluster.now));
+          cluster.after(cluster.random.between(0, 2), () => this.#queue.push(cluster.now));
         }
         return false;
       });

@@ -1,7 +1,7 @@
 // A simulated cluster whose members are in cloud regions, with users who arrive at random.
 
 import type { Protocol } from '../../../protocol/base/modes.ts';
-import { Dice } from '../../../sim/random.ts';
+import { Random } from '../../../sim/random.ts';
 import { OpenLoad } from '../../../sim/users/open-load.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { standInKey } from '../../../sim/world/signatures.ts';
@@ -35,6 +35,12 @@ export function spread(regions: readonly Region[], { perSecond, at = [...regions
   const cluster = new Cluster({ n: regions.length, protocol, history: false });
   cluster.faults = { delayMs: [0, 0], loss: 0, repeat: 0, writeMs: [2, 2], inOrder: true };
   cluster.network.distanceMs = (from, to) => Math.round(trips[from]![to]! / 2); // ids of members
-  const shape = { members: at, bundlesPerSecond: perSecond, bytes: 200, key: standInKey('users'), dice: new Dice(1) };
+  const shape = {
+    members: at,
+    bundlesPerSecond: perSecond,
+    bytes: 200,
+    key: standInKey('users'),
+    random: new Random(1),
+  };
   return { cluster, load: new OpenLoad(cluster, shape) };
 }

@@ -26,7 +26,7 @@ export function load(cluster: Cluster, drive: Load): SignedBundle[] {
       const tryAgain = () => {
         const live = cluster.live();
         if (live.some((id) => cluster.has(id, bundle))) return next(n + 1);
-        if (live.length > 0) cluster.submit(live[Math.floor(cluster.random() * live.length)]!, bundle);
+        if (live.length > 0) cluster.submit(live[Math.floor(cluster.random.next() * live.length)]!, bundle);
         cluster.after(everyMs, tryAgain);
       };
       tryAgain();
@@ -42,23 +42,23 @@ export function torment(cluster: Cluster, { untilMs, blackouts }: { untilMs: num
   const f = Math.floor((n - 1) / 3);
   const step = () => {
     if (cluster.now - cluster.start > untilMs) return;
-    const roll = cluster.random();
+    const roll = cluster.random.next();
     const live = cluster.live();
     const down = cluster.nodes.filter((node) => node.core === null).map((node) => node.id);
     if (roll < 0.3 && (down.length < f || blackouts) && live.length > 0)
-      cluster.crash(live[Math.floor(cluster.random() * live.length)]!);
-    else if (roll < 0.6 && down.length > 0) cluster.boot(down[Math.floor(cluster.random() * down.length)]!);
+      cluster.crash(live[Math.floor(cluster.random.next() * live.length)]!);
+    else if (roll < 0.6 && down.length > 0) cluster.boot(down[Math.floor(cluster.random.next() * down.length)]!);
     else if (roll < 0.7) {
-      const ids = cluster.nodes.map((node) => Number(node.id)).sort(() => cluster.random() - 0.5);
-      const cut = 1 + Math.floor(cluster.random() * (n - 1));
+      const ids = cluster.nodes.map((node) => Number(node.id)).sort(() => cluster.random.next() - 0.5);
+      const cut = 1 + Math.floor(cluster.random.next() * (n - 1));
       cluster.partition = [ids.slice(0, cut), ids.slice(cut)];
     } else if (roll < 0.85) cluster.partition = null;
     else
       cluster.faults = {
-        delayMs: [1, 1 + Math.floor(cluster.random() * 80)],
-        loss: cluster.random() < 0.5 ? 0 : cluster.random() * 0.2,
-        repeat: cluster.random() * 0.1,
-        writeMs: [1, 1 + Math.floor(cluster.random() * 20)],
+        delayMs: [1, 1 + Math.floor(cluster.random.next() * 80)],
+        loss: cluster.random.next() < 0.5 ? 0 : cluster.random.next() * 0.2,
+        repeat: cluster.random.next() * 0.1,
+        writeMs: [1, 1 + Math.floor(cluster.random.next() * 20)],
       };
     cluster.after(cluster.between([50, 800]), step);
   };

@@ -10,7 +10,7 @@ import { decodeStep, digestOf, encodeStep } from '../../../protocol/recording/re
 import { decodeSnapshot, encodeSnapshot } from '../../../protocol/recording/snapshot.ts';
 import type { WireContext } from '../../../protocol/wire/codec.ts';
 import { CheckFailure } from '../../../sim/checks/checks.ts';
-import { Dice } from '../../../sim/random.ts';
+import { Random } from '../../../sim/random.ts';
 import { SimReplica } from '../../../sim/world/replica.ts';
 
 /** The coverage of a run with twins. */
@@ -41,7 +41,7 @@ export const newTally = (): TwinTally => ({
 
 /** Returns replicas whose twins are rebuilt about every `every` steps. */
 export function twinned(tally: TwinTally, { seed, every }: { readonly seed: number; readonly every: number }) {
-  const dice = new Dice(seed);
+  const random = new Random(seed);
   return class Twinned extends SimReplica {
     protected override makeCore(recovery: CoreRecovery): Core {
       const core = super.makeCore(recovery);
@@ -68,7 +68,7 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
       };
       const step = core.step.bind(core);
       core.step = (inputs, now) => {
-        if (dice.chance(1 / every)) twin = restored();
+        if (random.chance(1 / every)) twin = restored();
         const bytes = concat(...encodeStep({ now, inputs }));
         const ready = step(inputs, now);
         const read = decodeStep(bytes, context);
@@ -77,7 +77,7 @@ export function twinned(tally: TwinTally, { seed, every }: { readonly seed: numb
         tally.steps += 1;
         for (const input of inputs) count(tally, input);
         if (digestOf(ready) !== digestOf(again)) differs(`after ${inputs.map(({ type }) => type)}`);
-        if (dice.chance(1 / every) && !equalBytes(twin.snapshot(), core.snapshot()))
+        if (random.chance(1 / every) && !equalBytes(twin.snapshot(), core.snapshot()))
           differs('the two know different things');
         // No step follows the end of an epoch, but the recorder still takes a snapshot.
         if (ready.ended !== null) restored();

@@ -14,7 +14,7 @@ import { EpochChain } from '../../../protocol/verify/verify.ts';
 import { encodeCertificate } from '../../../protocol/wire/codec.ts';
 import type { Fault } from '../../../sim/faults/faults.ts';
 import { Injector } from '../../../sim/faults/injector.ts';
-import { Dice, seedOf } from '../../../sim/random.ts';
+import { Random, seedOf } from '../../../sim/random.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
 import { Cluster } from '../../../sim/world/cluster.ts';
 import { SimReplica, type Surroundings } from '../../../sim/world/replica.ts';
@@ -90,7 +90,7 @@ export class WatchedRun {
   readonly #telemetry = new Map<string, Telemetry>();
 
   constructor(protocol: Protocol, n: number, trouble: Trouble, seed: number) {
-    const dice = new Dice(seedOf(seed, 29));
+    const random = new Random(seedOf(seed, 29));
     const note = (replica: SimReplica, ready: Ready) => this.#note(replica, ready);
     class Replica extends SimReplica {
       constructor(id: ReplicaId, world: Surroundings) {
@@ -102,25 +102,25 @@ export class WatchedRun {
     this.trouble = trouble;
     const { quorum } = quorumsAmong(protocol, n);
     const f = n - quorum;
-    const count = trouble === 'none' ? 0 : trouble === 'wiped' ? 1 : dice.pick([1, f, f + 1, f + 1, n - 1]);
-    const drawn = dice.shuffled(cluster.live());
+    const count = trouble === 'none' ? 0 : trouble === 'wiped' ? 1 : random.pick([1, f, f + 1, f + 1, n - 1]);
+    const drawn = random.shuffled(cluster.live());
     // Member 0 is the first primary.
-    this.victims = [...new Set(dice.chance(0.4) ? [0, ...drawn] : drawn)].slice(0, count).sort();
+    this.victims = [...new Set(random.chance(0.4) ? [0, ...drawn] : drawn)].slice(0, count).sort();
     const effect: Effect = troubles[trouble](this.victims);
     const timed = { at: TROUBLE_AT, lasts: HEALED_AT - TROUBLE_AT };
     const faults = (effect.faults ?? []).map((fault) => ({ ...timed, ...fault }) as Fault); // as `troubles` lists them
-    new Injector(cluster, { faults, f, seed, noticeMs: dice.pick([null, 300]), changes: null });
+    new Injector(cluster, { faults, f, seed, noticeMs: random.pick([null, 300]), changes: null });
     cluster.tamper = (from, _, message) => (this.#isTroubled && effect.drops?.(from, message.kind) ? null : message);
-    const mains = dice.shuffled(mainsOf(cluster.genesis.initial));
-    const doors = dice.chance(0.3) ? mains.slice(0, 1) : mains;
-    this.isQuiet = dice.chance(0.2);
+    const mains = random.shuffled(mainsOf(cluster.genesis.initial));
+    const doors = random.chance(0.3) ? mains.slice(0, 1) : mains;
+    this.isQuiet = random.chance(0.2);
     this.title = `seed ${seed}, ${protocol} of ${n}: ${trouble} at [${this.victims}], clients at [${doors}]${this.isQuiet ? ', quiet' : ''}`;
     // A recovery takes long, so only some runs wait for it.
     while (this.#now < (seed % 10 === 3 ? END_AT : HEALED_AT + 1_000)) {
       const isBusy = this.#now < QUIET_AT && !(this.isQuiet && this.#now >= TROUBLE_AT - 500 && this.#now < HEALED_AT);
-      const pauseMs = dice.between(1, STEP_MS - 1);
+      const pauseMs = random.between(1, STEP_MS - 1);
       cluster.run(pauseMs);
-      if (isBusy && (this.#now < HEALED_AT + 3_000 || dice.chance(0.25))) this.#submit(dice.pick(doors));
+      if (isBusy && (this.#now < HEALED_AT + 3_000 || random.chance(0.25))) this.#submit(random.pick(doors));
       cluster.run(STEP_MS - pauseMs);
       // The long recovery needs fewer looks.
       if (this.#now % (this.#now < HEALED_AT + 1_000 ? 2 * STEP_MS : 1_000) === 0) this.#look();

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
-import type { Dice } from '../../../sim/random.ts';
+import type { Random } from '../../../sim/random.ts';
 import { laptop, type Said, type Shell, type Site, until } from './machines.ts';
 import { pages } from './pages.ts';
 import { Party, type Software } from './party.ts';
@@ -22,7 +22,7 @@ export async function everywhere(parties: readonly Party[], work: (party: Party)
 
 export class Consortium {
   readonly site: Site;
-  readonly dice: Dice;
+  readonly random: Random;
   members: Party[];
   /** The issuer's laptop. It also keeps the public files, and the shop's key. */
   readonly issuer: Shell;
@@ -35,9 +35,9 @@ export class Consortium {
   readonly #told = new Map<Shell, number>();
   #addresses = 0;
 
-  constructor(site: Site, dice: Dice, release: Release) {
+  constructor(site: Site, random: Random, release: Release) {
     this.site = site;
-    this.dice = dice;
+    this.random = random;
     this.software = { release, ledger: 1 };
     this.members = FOUNDERS.map((name) => new Party(site, name, release));
     this.issuer = laptop(site, 'issuer', release.folder, 'the issuer');
@@ -55,12 +55,12 @@ export class Consortium {
 
   /** Draws a member. */
   anyone(...except: Party[]): Party {
-    return this.dice.pick(this.members.filter((member) => !except.includes(member)));
+    return this.random.pick(this.members.filter((member) => !except.includes(member)));
   }
 
   /** Draws a quorum of the members. */
   signers(): Party[] {
-    return this.dice.shuffled(this.members).slice(0, this.quorum);
+    return this.random.shuffled(this.members).slice(0, this.quorum);
   }
 
   /** Gives a new machine the genesis document, and the published recoveries. */

@@ -1,7 +1,7 @@
 // The bad days, and how a seed draws a sequence of them.
 
 import assert from 'node:assert/strict';
-import type { Dice } from '../../../sim/random.ts';
+import type { Random } from '../../../sim/random.ts';
 import type { Consortium } from './consortium.ts';
 import { allHostsBurnt, hostAndBackupBurnt, hostBurnt, twoHostsBurnt } from './fires.ts';
 import { keyStolen, memberAdded, memberMoved, memberRemoved } from './members.ts';
@@ -28,7 +28,7 @@ export type Day = keyof typeof badDays;
 const allDays = Object.keys(badDays) as Day[];
 
 /** Returns the days that `wanted` names, or draws that many. The network always has four members or five. */
-export function daysOf(wanted: string, dice: Dice): Day[] {
+export function daysOf(wanted: string, random: Random): Day[] {
   if (!/^\d+$/.test(wanted)) {
     const named = wanted.split(',') as Day[];
     for (const day of named) assert(allDays.includes(day), `${day} is none of ${allDays.join(', ')}`);
@@ -37,7 +37,7 @@ export function daysOf(wanted: string, dice: Dice): Day[] {
   const days: Day[] = [];
   while (days.length < Number(wanted)) {
     const hasFifth = days.lastIndexOf('member-added') > days.lastIndexOf('member-removed');
-    days.push(dice.pick(allDays.filter((day) => day !== (hasFifth ? 'member-added' : 'member-removed'))));
+    days.push(random.pick(allDays.filter((day) => day !== (hasFifth ? 'member-added' : 'member-removed'))));
   }
   return days;
 }

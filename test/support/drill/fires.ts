@@ -10,7 +10,7 @@ import type { Party } from './party.ts';
 
 /** Burns one host. Its successor has the same address or another one. Returns true in the second case. */
 async function burnOne(net: Consortium, party: Party): Promise<boolean> {
-  const hasMoved = net.dice.chance(0.5);
+  const hasMoved = net.random.chance(0.5);
   await party.host.burn();
   await net.shop.isServed();
   await party.getHost(hasMoved ? net.newAddress() : party.host.number, net.software);
@@ -59,7 +59,7 @@ export async function hostAndBackupBurnt(net: Consortium): Promise<void> {
   if (hasMoved) await announce(net, party);
 }
 
-export const twoHostsBurnt = (net: Consortium) => recover(net, net.dice.shuffled(net.members).slice(0, 2));
+export const twoHostsBurnt = (net: Consortium) => recover(net, net.random.shuffled(net.members).slice(0, 2));
 
 export const allHostsBurnt = (net: Consortium) => recover(net, net.members);
 
@@ -115,7 +115,7 @@ async function recover(net: Consortium, burnt: readonly Party[]): Promise<void> 
 
 /** Returns the flags that `recover draft` needs for this member. */
 async function restoreWithNewKey(net: Consortium, party: Party, isTotal: boolean): Promise<string[]> {
-  const hasMoved = net.dice.chance(0.25);
+  const hasMoved = net.random.chance(0.25);
   await party.getHost(hasMoved ? net.newAddress() : party.host.number, net.software);
   const backup = await fetchBackup(net, party);
   let restore = pages.recover('synod restore backup/east --to /var/lib/synod --new-key', { 'backup/east': backup });

@@ -66,7 +66,7 @@ export async function age(net: Consortium): Promise<void> {
   const { shop } = net;
   const set = (parameter: string) =>
     pages.change('synod param set blockBytesMax=786432 --out larger.json', { 'blockBytesMax=786432': parameter });
-  const [first, second, third] = net.dice.shuffled(net.members) as [Party, Party, Party];
+  const [first, second, third] = net.random.shuffled(net.members) as [Party, Party, Party];
   await shop.isServed();
   await first.backUp(shop.height);
   await shop.growChain(RETAINED_BLOCKS * 2);
@@ -80,8 +80,8 @@ export async function age(net: Consortium): Promise<void> {
 
 /** Before a bad day some members make a backup, and all that lack one of their key. The logs may then move beyond it. */
 export async function quietDays(net: Consortium): Promise<void> {
-  const { dice, shop } = net;
-  const due = net.members.filter(({ backedUpTo }) => backedUpTo === null || dice.chance(0.15));
+  const { random, shop } = net;
+  const due = net.members.filter(({ backedUpTo }) => backedUpTo === null || random.chance(0.15));
   await everywhere(due, (member) => member.backUp(shop.height));
-  if (dice.chance(0.3)) await shop.growChain(RETAINED_BLOCKS * 1.5);
+  if (random.chance(0.3)) await shop.growChain(RETAINED_BLOCKS * 1.5);
 }

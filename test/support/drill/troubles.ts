@@ -10,7 +10,7 @@ const FILLER = '/var/lib/somebody-elses-file';
 
 /** Another program fills the disks of one member or of two, to the last byte. */
 export async function diskFull(net: Consortium): Promise<void> {
-  const victims = net.dice.shuffled(net.members).slice(0, net.dice.between(1, 2));
+  const victims = net.random.shuffled(net.members).slice(0, net.random.between(1, 2));
   for (const { host } of victims) await host.root.attempt(`cat /dev/zero >${FILLER}`);
   // It depends on the moment whether a replica first sees the full disk, or fails to write.
   await net.hearsWhy(net.anyone(...victims), /disk-low|member-away|no-quorum/);
@@ -26,7 +26,7 @@ export async function diskFull(net: Consortium): Promise<void> {
 /** One clock is two hours wrong, and then all are fast. Afterwards a grant for one hour is refused, with a remedy that works. */
 export async function wrongClocks(net: Consortium): Promise<void> {
   const first = net.anyone();
-  first.host.setClockError(net.dice.pick([-2, 2]) * HOUR_MS);
+  first.host.setClockError(net.random.pick([-2, 2]) * HOUR_MS);
   await net.hearsWhy(first, /clock-off/);
   await net.shop.isServed();
   for (const { host } of net.members) host.setClockError(2 * HOUR_MS);

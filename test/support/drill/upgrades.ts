@@ -9,7 +9,7 @@ import { laterRelease } from './releases.ts';
 export async function synodUpgraded(net: Consortium): Promise<void> {
   const release = laterRelease(net.software.release);
   net.software = { ...net.software, release };
-  for (const member of net.dice.shuffled(net.members)) {
+  for (const member of net.random.shuffled(net.members)) {
     pages.upgrade('Check that `synod why` reports a healthy network.');
     await net.isHealthy();
     await member.install(release);
@@ -29,7 +29,7 @@ export async function applicationUpgraded(net: Consortium): Promise<void> {
     await member.host.root.run(pages.appUpgrade('systemctl restart synod-app'));
   };
   await checkOnHistory(net, version);
-  const early = net.dice.shuffled(net.members);
+  const early = net.random.shuffled(net.members);
   const late = early.splice(0, 2);
   for (const member of early) {
     await install(member);

@@ -9,7 +9,7 @@ import { freePortRange } from '../../../cli/shared/ports.ts';
 import { type Client, chainIdOf, connect } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { loadKey } from '../../../keys/keystore.ts';
-import { Dice, seedOf } from '../../../sim/random.ts';
+import { Random, seedOf } from '../../../sim/random.ts';
 import { EpochNet, GENESIS } from '../hosts/epoch-net.ts';
 import { Program, programPath } from '../program.ts';
 import { shortFolder } from './programs.ts';
@@ -30,7 +30,7 @@ export interface LedgerPlan {
 
 export class LedgerNet extends EpochNet {
   readonly supervisors = new Map<string, Program>();
-  readonly dice: Dice;
+  readonly random: Random;
   /** While this is set, the liar's replica shows different blocks to different members. */
   isLying = false;
   #plan!: LedgerPlan;
@@ -44,7 +44,7 @@ export class LedgerNet extends EpochNet {
     );
     const seed = Number(process.env.SYNOD_SEED ?? Date.now() % 1e6);
     t.comment(`SYNOD_SEED=${seed}`);
-    this.dice = new Dice(seedOf(seed));
+    this.random = new Random(seedOf(seed));
   }
 
   path = (...parts: string[]): string => join(this.dir, ...parts);
@@ -161,9 +161,9 @@ export class LedgerNet extends EpochNet {
 
   /** Kills one process of each kind, at random moments, and then all at once. `goesOn` waits until users are served again. */
   async torment(goesOn: () => Promise<void>): Promise<void> {
-    for (const kind of [...KINDS, this.dice.pick(KINDS)]) {
-      const victim = this.dice.pick(MEMBERS);
-      await pause(this.dice.pick([0, 130, 370, 610, 890]));
+    for (const kind of [...KINDS, this.random.pick(KINDS)]) {
+      const victim = this.random.pick(MEMBERS);
+      await pause(this.random.pick([0, 130, 370, 610, 890]));
       await this.kill(victim, [kind]);
       this.up(victim);
       await goesOn();
