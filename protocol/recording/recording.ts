@@ -15,7 +15,7 @@ import {
   kindOf,
   type WireContext,
 } from '../wire/codec.ts';
-import { GrowingScribe } from '../wire/cursor.ts';
+import { GrowingWriter } from '../wire/cursor.ts';
 import { asVerified, type ReplicaMessage, type ReplicaPledge, type SignedMessage } from '../wire/replica-messages.ts';
 import { decodeSnapshot, encodeSnapshot } from './snapshot.ts';
 
@@ -49,13 +49,13 @@ const OTHER_BYTES_MAX = 8 << 20;
  */
 export function encodeStep({ now, inputs }: RecordedStep): readonly Bytes[] {
   const large: Bytes[] = [];
-  scribe
+  writer
     .again()
     .raw(LENGTH_TO_COME)
     .array(1 + inputs.length)
     .uint(now);
-  for (const input of inputs) writeInput(input, scribe, large);
-  const step = scribe.done();
+  for (const input of inputs) writeInput(input, writer, large);
+  const step = writer.done();
   new DataView(step.buffer).setUint32(0, step.length - LENGTH_TO_COME.length);
   return [step, ...large];
 }
@@ -63,33 +63,33 @@ export function encodeStep({ now, inputs }: RecordedStep): readonly Bytes[] {
 const LENGTH_TO_COME = new Uint8Array(4);
 
 /** Shared by all steps, which is safe because `done` returns a copy. */
-const scribe = new GrowingScribe();
+const writer = new GrowingWriter();
 
-function writePayload(payload: Bytes, scribe: GrowingScribe, large: Bytes[]): void {
-  if (payload.length < LARGE_BYTES) scribe.bin(payload);
+function writePayload(payload: Bytes, writer: GrowingWriter, large: Bytes[]): void {
+  if (payload.length < LARGE_BYTES) writer.bin(payload);
   else {
     large.push(payload);
-    scribe.uint(payload.length);
+    writer.uint(payload.length);
   }
 }
 
-function writeInput(input: Input, scribe: GrowingScribe, large: Bytes[]): void {
+function writeInput(input: Input, writer: GrowingWriter, large: Bytes[]): void {
   switch (input.type) {
     case 'message':
     case 'own': {
       const { sender, message, payload, signature } = input.signed;
-      scribe.array(5).uint(TAG[input.type]).uint(sender).uint(kindNumbers[message.kind]);
-      writePayload(payload, scribe, large);
-      scribe.bin(signature);
+      writer.array(5).uint(TAG[input.type]).uint(sender).uint(kindNumbers[message.kind]);
+      writePayload(payload, writer, large);
+      writer.bin(signature);
       return;
     }
     case 'bundle':
-      scribe.array(3).uint(TAG.bundle);
-      writePayload(input.bundle.payload, scribe, large);
-      scribe.bin(input.bundle.signature);
+      writer.array(3).uint(TAG.bundle);
+      writePayload(input.bundle.payload, writer, large);
+      writer.bin(input.bundle.signature);
       return;
     default:
-      scribe.array(2).uint(TAG.other).bin(encodeSnapshot(input));
+      writer.array(2).uint(TAG.other).bin(encodeSnapshot(input));
   }
 }
 

@@ -7,7 +7,7 @@ import { InvariantViolation } from '../base/assert.ts';
 import type { Block } from '../chain/block.ts';
 import type { Bundle, SignedBundle } from '../chain/bundle.ts';
 import { kindNumbers } from '../wire/codec.ts';
-import { GrowingScribe } from '../wire/cursor.ts';
+import { GrowingWriter } from '../wire/cursor.ts';
 import type { ReplicaMessage, SignedMessage } from '../wire/replica-messages.ts';
 
 /** The version of the format. The content depends on the software that wrote the snapshot. */
@@ -48,7 +48,7 @@ interface Shape {
  * bundles take 35 ms instead of 300. Referenced items come after their references.
  */
 class SnapshotWriter {
-  readonly #out = new GrowingScribe();
+  readonly #out = new GrowingWriter();
   readonly #shapes: (readonly string[])[] = [];
   readonly #bundles: SignedBundle[] = [];
   readonly #blocks: Block[] = [];
@@ -62,7 +62,7 @@ class SnapshotWriter {
     const out = this.#out.array(5).uint(SNAPSHOT_VERSION);
     this.#value(root);
     // Encode blocks first, because they may add bundles to the list.
-    const blocks = new GrowingScribe().array(this.#blocks.length);
+    const blocks = new GrowingWriter().array(this.#blocks.length);
     for (const { headerBytes, bundles } of this.#blocks) {
       blocks.array(2).bin(headerBytes).array(bundles.length);
       for (const bundle of bundles) blocks.uint(this.#bundle(bundle));

@@ -3,7 +3,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate, ProofPhase, SignatureOf } from '../base/certificate.ts';
 import { encodeMsgpack } from '../base/msgpack.ts';
-import { arrayBytes, binBytes, Scribe, uintBytes } from './cursor.ts';
+import { arrayBytes, binBytes, uintBytes, Writer } from './cursor.ts';
 import { MEMBERS_MAX } from './fields.ts';
 import type { WireRefusal } from './refusal.ts';
 import type { CheckpointCertificate, CheckpointContent } from './replica-messages.ts';
@@ -58,10 +58,10 @@ export function encodeCertificate({ epoch, phase, view, height, hash, signatures
   let size = 2 + uintBytes(epoch) + uintBytes(view) + uintBytes(height) + binBytes(hash.length);
   size += arrayBytes(signatures.length);
   for (const { replica, signature } of signatures) size += 1 + uintBytes(replica) + binBytes(signature.length);
-  const scribe = new Scribe(size).array(certificate.length).uint(epoch).uint(numberOfPhase[phase]).uint(view);
-  scribe.uint(height).bin(hash).array(signatures.length);
-  for (const { replica, signature } of signatures) scribe.array(2).uint(replica).bin(signature);
-  return scribe.done();
+  const writer = new Writer(size).array(certificate.length).uint(epoch).uint(numberOfPhase[phase]).uint(view);
+  writer.uint(height).bin(hash).array(signatures.length);
+  for (const { replica, signature } of signatures) writer.array(2).uint(replica).bin(signature);
+  return writer.done();
 }
 
 const storedLimits = { bytesMax: certificateBytesMax(MEMBERS_MAX), depthMax: 3, valuesMax: CERTIFICATE_VALUES_MAX };

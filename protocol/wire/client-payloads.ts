@@ -5,7 +5,7 @@ import { encodeMsgpack } from '../base/msgpack.ts';
 import { HEADER_BYTES } from '../chain/block.ts';
 import { certificate, encodeCertificate } from './certificate.ts';
 import type { FollowBlocks, StreamedBlock, Submit } from './client-messages.ts';
-import { arrayBytes, binBytes, Scribe } from './cursor.ts';
+import { arrayBytes, binBytes, Writer } from './cursor.ts';
 import { bodyBytes, readBundleItem, writeBody } from './encode-block.ts';
 import { type BundleBytes, decodeBundle, type WireContext } from './encode-bundle.ts';
 import type { UnwrittenPayload } from './frame.ts';
@@ -28,13 +28,13 @@ export function followedPayload(blocks: readonly StreamedBlock[]): UnwrittenPayl
     size += 1 + binBytes(HEADER_BYTES) + (bundles === null ? 1 : bodyBytes(bundles)) + lengthOf(proofs[index]!);
   return {
     bytes: size,
-    write(scribe) {
-      scribe.array(1).array(blocks.length);
+    write(writer) {
+      writer.array(1).array(blocks.length);
       for (const [index, { headerBytes, bundles }] of blocks.entries()) {
-        scribe.array(4).bin(headerBytes);
-        if (bundles === null) scribe.raw(nil);
-        else writeBody(scribe, bundles);
-        for (const proof of proofs[index]!) scribe.raw(proof);
+        writer.array(4).bin(headerBytes);
+        if (bundles === null) writer.raw(nil);
+        else writeBody(writer, bundles);
+        for (const proof of proofs[index]!) writer.raw(proof);
       }
     },
   };
@@ -44,9 +44,9 @@ const lengthOf = (parts: readonly Bytes[]): number => parts.reduce((sum, { lengt
 
 export function encodeFollowed(blocks: readonly StreamedBlock[]): Bytes {
   const payload = followedPayload(blocks);
-  const scribe = new Scribe(payload.bytes);
-  payload.write(scribe);
-  return scribe.done();
+  const writer = new Writer(payload.bytes);
+  payload.write(writer);
+  return writer.done();
 }
 
 /** Bodies are not copied, because they are most of the frame and the verifier decodes them next. */

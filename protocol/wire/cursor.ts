@@ -107,7 +107,7 @@ export function arrayBytes(count: number): number {
 }
 
 /** Writes into memory of a size that the caller has computed with the three functions above; a wrong size is a bug and throws. */
-export class Scribe {
+export class Writer {
   protected out: Uint8Array;
   protected at = 0;
 
@@ -183,8 +183,8 @@ export class Scribe {
 const GROWING_BYTES = 4096;
 const GROWING_BYTES_KEPT = 1 << 18;
 
-/** A Scribe whose buffer grows, for output of unknown size. */
-export class GrowingScribe extends Scribe {
+/** A Writer whose buffer grows, for output of unknown size. */
+export class GrowingWriter extends Writer {
   constructor() {
     super(GROWING_BYTES);
   }

@@ -9,7 +9,7 @@ import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import type { BlockBytes } from '../chain/log-records.ts';
 import { isSameMemory, own, plain } from './bytes.ts';
-import { arrayBytes, binBytes, Cursor, Scribe } from './cursor.ts';
+import { arrayBytes, binBytes, Cursor, Writer } from './cursor.ts';
 import { type BundleBytes, bundleOf, type WireContext } from './encode-bundle.ts';
 import type { Fields } from './fields.ts';
 import type { Kind } from './kinds.ts';
@@ -33,7 +33,7 @@ export function blockBytesOnWire(block: Block): number {
 }
 
 export function encodeBody(bundles: readonly BundleBytes[]): Bytes {
-  return writeBody(new Scribe(bodyBytes(bundles)), bundles).done();
+  return writeBody(new Writer(bodyBytes(bundles)), bundles).done();
 }
 
 /**
@@ -58,14 +58,14 @@ function bodyAround(bundles: readonly BundleBytes[]): Bytes | undefined {
   return items.every(isThere) ? body : undefined;
 }
 
-export function writeBody(scribe: Scribe, bundles: readonly BundleBytes[]): Scribe {
-  scribe.array(bundles.length);
-  for (const { payload, signature } of bundles) scribe.array(2).bin(payload).bin(signature);
-  return scribe;
+export function writeBody(writer: Writer, bundles: readonly BundleBytes[]): Writer {
+  writer.array(bundles.length);
+  for (const { payload, signature } of bundles) writer.array(2).bin(payload).bin(signature);
+  return writer;
 }
 
-export function writeBlock(scribe: Scribe, block: Block): Scribe {
-  return writeBody(scribe.array(2).bin(block.headerBytes), block.bundles);
+export function writeBlock(writer: Writer, block: Block): Writer {
+  return writeBody(writer.array(2).bin(block.headerBytes), block.bundles);
 }
 
 /** Decodes the block of a `decided` or `accepted` log entry. Checks it like a peer's block, because the disk is not trusted either. */

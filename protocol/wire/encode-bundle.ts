@@ -8,7 +8,7 @@ import { asHash, asHeight, type Hash } from '../base/types.ts';
 import type { Bundle, SignedBundle } from '../chain/bundle.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import { own, plain } from './bytes.ts';
-import { arrayBytes, binBytes, Cursor, Scribe, uintBytes } from './cursor.ts';
+import { arrayBytes, binBytes, Cursor, uintBytes, Writer } from './cursor.ts';
 import { isRefusal, refuse, type WireRefusal } from './refusal.ts';
 
 /** The facts about the chain that decoding needs. */
@@ -40,10 +40,10 @@ export function encodeBundlePayload({ client, session, sequence, validUntil, tra
   let size = 1 + binBytes(32) + uintBytes(session) + uintBytes(sequence) + uintBytes(validUntil);
   size += arrayBytes(transactions.length);
   for (const transaction of transactions) size += binBytes(transaction.length);
-  const scribe = new Scribe(size).array(5).bin(client).uint(session).uint(sequence).uint(validUntil);
-  scribe.array(transactions.length);
-  for (const transaction of transactions) scribe.bin(transaction);
-  return scribe.done();
+  const writer = new Writer(size).array(5).bin(client).uint(session).uint(sequence).uint(validUntil);
+  writer.array(transactions.length);
+  for (const transaction of transactions) writer.bin(transaction);
+  return writer.done();
 }
 
 /** [WIRE-9] Returns a bundle that owns its memory, for pools and single bundles. Does not check the client's signature. */

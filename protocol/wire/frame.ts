@@ -6,7 +6,7 @@ import { domainTag, LayoutWriter, pooledBytes } from '../base/layout.ts';
 import type { Hash } from '../base/types.ts';
 import { FRAME_BYTES_MAX } from '../chain/genesis.ts';
 import { plain } from './bytes.ts';
-import { binBytes, Cursor, Scribe, uintBytes } from './cursor.ts';
+import { binBytes, Cursor, uintBytes, Writer } from './cursor.ts';
 import { type Kind, kindNumbers, kindOf } from './kinds.ts';
 import { refuse, type WireRefusal } from './refusal.ts';
 
@@ -43,12 +43,12 @@ export function frameSigningBytes(chainId: Hash, kind: Kind, payload: Bytes): By
 export interface UnwrittenPayload {
   readonly bytes: number;
   /** Writes exactly `bytes` bytes. */
-  write(scribe: Scribe): void;
+  write(writer: Writer): void;
 }
 
 /** Throws on an invalid frame. That is a bug, because senders split their answers at PAYLOAD_BYTES_MAX. */
 export function encodeFrame({ payload, ...rest }: Frame): Bytes {
-  return writeFrame({ ...rest, payload: { bytes: payload.length, write: (scribe) => scribe.raw(payload) } });
+  return writeFrame({ ...rest, payload: { bytes: payload.length, write: (writer) => writer.raw(payload) } });
 }
 
 /** Like `encodeFrame`, for a large unsigned payload. Writes the payload directly into the frame, to avoid a copy. */
@@ -57,13 +57,13 @@ export function writeFrame(frame: Omit<Frame, 'payload'> & { readonly payload: U
   assert(sender.length === 32 && signature.length === 64, 'a key and a signature');
   assert(payload.bytes <= PAYLOAD_BYTES_MAX, `a ${kind} of ${payload.bytes} bytes does not fit into a frame`);
   const number = kindNumbers[kind];
-  const scribe = new Scribe(2 + uintBytes(number) + binBytes(payload.bytes) + binBytes(32) + binBytes(64))
+  const writer = new Writer(2 + uintBytes(number) + binBytes(payload.bytes) + binBytes(32) + binBytes(64))
     .array(5)
     .uint(FRAME_VERSION)
     .uint(number)
     .binHeader(payload.bytes);
-  payload.write(scribe);
-  return scribe.bin(sender).bin(signature).done();
+  payload.write(writer);
+  return writer.bin(sender).bin(signature).done();
 }
 
 /** Returns the kind that a frame claims, without checking the rest. */

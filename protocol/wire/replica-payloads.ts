@@ -9,7 +9,7 @@ import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import { own, plain } from './bytes.ts';
 import { CERTIFICATE_VALUES_MAX, certificate, checkpointCertificate, encodeCertificate } from './certificate.ts';
-import { binBytes, Cursor, Scribe, uintBytes } from './cursor.ts';
+import { binBytes, Cursor, uintBytes, Writer } from './cursor.ts';
 import {
   blockBytesOnWire,
   blockOf,
@@ -88,22 +88,22 @@ export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
     case 'commit': {
       const { epoch, view, height, hash } = message;
       const size = 1 + uintBytes(epoch) + uintBytes(view) + uintBytes(height) + binBytes(32);
-      return new Scribe(size).array(4).uint(epoch).uint(view).uint(height).bin(hash).done();
+      return new Writer(size).array(4).uint(epoch).uint(view).uint(height).bin(hash).done();
     }
     case 'forward':
-      return writeBody(new Scribe(1 + bodyBytes(message.bundles)).array(1), message.bundles).done();
+      return writeBody(new Writer(1 + bodyBytes(message.bundles)).array(1), message.bundles).done();
     case 'offer':
     case 'outline': {
       const head = encodeMsgpack(message.kind === 'offer' ? offerHead.write(message) : outlineHead.write(message));
       return writeBody(
-        new Scribe(1 + head.length + bodyBytes(message.bundles)).array(2).raw(head),
+        new Writer(1 + head.length + bodyBytes(message.bundles)).array(2).raw(head),
         message.bundles,
       ).done();
     }
     case 'blocks':
       return encodeBlocks(message);
     case 'block-data':
-      return writeBlock(new Scribe(blockBytesOnWire(message.block)), message.block).done();
+      return writeBlock(new Writer(blockBytesOnWire(message.block)), message.block).done();
     case 'pre-prepare':
       return encodeProposal(message.view, message.block);
     case 'accept':
@@ -121,16 +121,16 @@ export function encodeReplicaPayload(message: ReplicaMessage): Bytes {
 }
 
 function encodeProposal(view: number, block: Block): Bytes {
-  return writeBlock(new Scribe(1 + uintBytes(view) + blockBytesOnWire(block)).array(2).uint(view), block).done();
+  return writeBlock(new Writer(1 + uintBytes(view) + blockBytesOnWire(block)).array(2).uint(view), block).done();
 }
 
 function encodeAppend({ epoch, term, prev, prevTerm, decided, entry }: AppendEntries): Bytes {
   if (entry === null) return encodeMsgpack([epoch, term, prev, prevTerm, decided, null]);
   const counts = [epoch, term, prev, prevTerm, decided];
   const size = counts.reduce((sum: number, count) => sum + uintBytes(count), 2 + uintBytes(entry.term));
-  const scribe = new Scribe(size + blockBytesOnWire(entry.value)).array(6);
-  for (const count of counts) scribe.uint(count);
-  return writeBlock(scribe.array(2).uint(entry.term), entry.value).done();
+  const writer = new Writer(size + blockBytesOnWire(entry.value)).array(6);
+  for (const count of counts) writer.uint(count);
+  return writeBlock(writer.array(2).uint(entry.term), entry.value).done();
 }
 
 /** Returns the bytes that one block adds to a `blocks` payload. Used to stay within PAYLOAD_BYTES_MAX, with room for the list header. */
@@ -144,9 +144,9 @@ function encodeBlocks({ blocks, tail }: Blocks): Bytes {
   const end = encodeMsgpack(blocksTail.write(tail));
   let size = 1 + (blocks.length < 0x10 ? 1 : 3) + end.length;
   for (const [index, { block }] of blocks.entries()) size += 1 + blockBytesOnWire(block) + certificates[index]!.length;
-  const scribe = new Scribe(size).array(2).array(blocks.length);
-  for (const [index, { block }] of blocks.entries()) writeBlock(scribe.array(2), block).raw(certificates[index]!);
-  return scribe.raw(end).done();
+  const writer = new Writer(size).array(2).array(blocks.length);
+  for (const [index, { block }] of blocks.entries()) writeBlock(writer.array(2), block).raw(certificates[index]!);
+  return writer.raw(end).done();
 }
 
 /** Returns the scan limits of a message with one block. The other arguments give what the message adds to its body. */

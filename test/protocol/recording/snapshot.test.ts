@@ -308,7 +308,7 @@ const NO_STATE = [
     'LayoutReader',
     'LayoutWriter',
     'Pbft',
-    'Scribe',
+    'Writer',
     'Tuple',
     'ConnectionKeys',
   ],
