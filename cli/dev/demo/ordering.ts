@@ -8,8 +8,8 @@ import { deferred } from '../../../daemon/deferred.ts';
 import { hasLeader } from '../../../protocol/base/modes.ts';
 import { within } from '../../shared/clients.ts';
 import { Complaint } from '../../shared/errors.ts';
+import type { Display } from './display.ts';
 import type { Stage } from './stage.ts';
-import type { Teller } from './teller.ts';
 
 const receiptMsMax = 60_000;
 const viewChangeMsMax = 30_000;
@@ -98,13 +98,13 @@ export async function submitAll(client: Client, { bundles, paceMs }: DemoPlan, p
 /** Kills the primary once half of the transactions are committed, and starts it again later. */
 export async function crashPrimary(
   stage: Stage,
-  teller: Teller,
+  display: Display,
   progress: DemoProgress,
   total: number,
 ): Promise<Crash> {
   const { watch, cluster } = stage;
   const { genesis } = stage.network;
-  const { bold, red, green, yellow } = teller.palette;
+  const { bold, red, green, yellow } = display.palette;
   await stage.until(() => progress.committed >= total / 2);
   const lead = watch.lead();
   if (lead === null) throw new Complaint({ code: 'no-primary', sentence: 'no replica says who leads' });
@@ -115,7 +115,7 @@ export async function crashPrimary(
   const killedAt = performance.now();
   await cluster.kill(replica);
   progress.killed.resolve();
-  teller.say(
+  display.say(
     `${red(bold(`SIGKILL ${replica}`))} (pid ${pid})${hasLeader(genesis.initial) ? `, the primary of view ${oldView}` : ''}, with ${committedThen} transactions committed`,
   );
 
@@ -134,7 +134,7 @@ export async function crashPrimary(
   const behind = watch.height(replica) - heightThen;
   const restartedAt = performance.now();
   cluster.start(replica);
-  teller.say(`${yellow(`start ${replica} again`)} (pid ${cluster.pidOf(replica)}), about ${behind} blocks behind`);
+  display.say(`${yellow(`start ${replica} again`)} (pid ${cluster.pidOf(replica)}), about ${behind} blocks behind`);
   // The replica may lag by the blocks decided between two polls of the others.
   let others = watch.height(replica);
   const caughtUp = () => {
@@ -145,7 +145,7 @@ export async function crashPrimary(
   };
   const caughtUpAt = (await stage.until(caughtUp, catchUpMsMax)) ? performance.now() : null;
   if (caughtUpAt !== null)
-    teller.say(
+    display.say(
       `${green(`${replica} has caught up`)} at height ${watch.of(replica)?.height}, ${Math.round(caughtUpAt - restartedAt)} ms after its start`,
     );
   return { replica, killedAt, oldView, viewChange, restartedAt, behind, caughtUpAt };

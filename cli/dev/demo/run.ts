@@ -24,10 +24,10 @@ import {
   checkViewChange,
   checkWentOn,
 } from './checks.ts';
+import { bar, Display } from './display.ts';
 import { type DemoResult, figuresOf, figuresTable, grouped } from './figures.ts';
 import { crashPrimary, DemoProgress, Follower, submitAll } from './ordering.ts';
 import { Stage } from './stage.ts';
-import { bar, Teller } from './teller.ts';
 import type { LoggedEvent } from './watch.ts';
 
 const defaultInput = projectPath('test/fixtures/bitcoin-block-413567/block413567.raw');
@@ -36,7 +36,7 @@ const barWidth = 30;
 
 /** Returns the exit code. */
 export async function runDemo(options: DemoOptions): Promise<number> {
-  const teller = new Teller({ json: options.json === true });
+  const display = new Display({ json: options.json === true });
   const block = readBlock(options.input ?? defaultInput);
   const trouble = deferred<never>();
   trouble.promise.catch(() => undefined);
@@ -50,15 +50,15 @@ export async function runDemo(options: DemoOptions): Promise<number> {
       replicas: options.replicas,
       directory: options.dir,
       keep: options.keep === true,
-      onEvent: (event) => tellEvent(teller, event),
+      onEvent: (event) => tellEvent(display, event),
       onLoss: trouble.reject,
     });
-    const result = await Promise.race([perform(stage, teller, block, options), trouble.promise]);
+    const result = await Promise.race([perform(stage, display, block, options), trouble.promise]);
     if (options.json === true) await writeLine(JSON.stringify(result));
     checked = true;
     process.exitCode = result.passed ? EXIT.ok : EXIT.failure;
     if (options.once !== true) {
-      tellHints(teller, stage);
+      tellHints(display, stage);
       await trouble.promise;
     }
     return result.passed ? EXIT.ok : EXIT.failure;
@@ -67,11 +67,11 @@ export async function runDemo(options: DemoOptions): Promise<number> {
     if (error === interrupted && checked) return process.exitCode === EXIT.failure ? EXIT.failure : EXIT.ok;
     throw error;
   } finally {
-    teller.hide();
+    display.hide();
     if (stage !== undefined) {
-      teller.say('stopping all replicas');
+      display.say('stopping all replicas');
       await stage.end();
-      if (options.keep === true) teller.say(`everything is kept in ${stage.directory}`);
+      if (options.keep === true) display.say(`everything is kept in ${stage.directory}`);
     }
     for (const signal of END_SIGNALS) process.off(signal, interrupt);
   }
@@ -89,7 +89,7 @@ function readBlock(file: string): BitcoinBlock {
   });
 }
 
-async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, options: DemoOptions): Promise<DemoResult> {
+async function perform(stage: Stage, display: Display, block: BitcoinBlock, options: DemoOptions): Promise<DemoResult> {
   const { network } = stage;
   const bundles = cutIntoBundles(block.transactions, options.bundle, network.genesis.initial.parameters);
   if (bundles === undefined)
@@ -97,22 +97,22 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
   const { genesis } = network;
   const { n, f, quorum } = quorumsOf(genesis.initial);
   const lies = isByzantine(genesis.initial.protocol);
-  const { bold } = teller.palette;
+  const { bold } = display.palette;
   const bytes = block.transactions.reduce((sum, { length }) => sum + length, 0);
   const total = block.transactions.length;
   const whatever = lies ? 'whatever one of the replicas does' : 'though one of the replicas falls silent';
-  teller.line(bold(`One order for opaque transactions, ${whatever}`));
-  teller.say(
+  display.line(bold(`One order for opaque transactions, ${whatever}`));
+  display.say(
     `Bitcoin block ${block.hash.replace(/^0+/, '0..0')}: ${grouped(total)} transactions, ${grouped(bytes)} bytes`,
   );
-  teller.say(
+  display.say(
     `${n} replicas with keys of their own, ${options.protocol}, quorum ${quorum}, ${f} may ${lies ? 'fail in any way' : 'fall silent'}; files in ${stage.directory}`,
   );
   await stage.start();
   for (const { name, url, http } of network.replicas)
-    teller.say(`${name} is ready, pid ${stage.cluster.pidOf(name)}, ${url}, ${http}`);
+    display.say(`${name} is ready, pid ${stage.cluster.pidOf(name)}, ${url}, ${http}`);
   // The demo kills the first primary, so name the last replica.
-  teller.say(`watch the console at ${network.replicas.at(-1)?.http}/`);
+  display.say(`watch the console at ${network.replicas.at(-1)?.http}/`);
 
   const progress = new DemoProgress();
   const follower = new Follower();
@@ -125,11 +125,11 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
     const reader = await connect({ genesis: network.genesis, replicas });
     clients.push(reader);
     const paced = options.pace > 0 ? `one every ${options.pace} ms` : 'as fast as it goes';
-    teller.say(`a client submits them in order in ${bundles.length} bundles, ${paced}; another one follows the chain`);
-    teller.show(() => panelOf(stage, teller, progress, total));
+    display.say(`a client submits them in order in ${bundles.length} bundles, ${paced}; another one follows the chain`);
+    display.show(() => panelOf(stage, display, progress, total));
     const startedAt = performance.now();
     const followed = follower.run(reader, total);
-    const crashed = crashPrimary(stage, teller, progress, total);
+    const crashed = crashPrimary(stage, display, progress, total);
     // The user sees the first failure. The others must not count as unhandled.
     for (const promise of [followed, crashed]) promise.catch(() => undefined);
     const submitted = submitAll(submitter, { bundles, paceMs: options.pace }, progress).then(() => performance.now());
@@ -137,8 +137,8 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
     await Promise.race([followed, stage.until(() => follower.transactions.length >= total, settleMsMax)]);
     const names = stage.keepers.map(({ name }) => name);
     await stage.until(() => new Set(names.map((name) => stage.watch.of(name)?.height ?? -1)).size === 1, settleMsMax);
-    teller.hide();
-    teller.say(`all ${grouped(progress.committed)} transactions are committed`);
+    display.hide();
+    display.say(`all ${grouped(progress.committed)} transactions are committed`);
 
     const sample =
       progress.receipts.find(({ committedAt }) => committedAt > crash.killedAt) ?? progress.receipts.at(-1);
@@ -153,7 +153,7 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
     ];
     const figures = figuresOf({ progress, follower, crash, startedAt, endedAt, bundles, bytes });
     const result = { passed: checks.every(({ passed }) => passed), checks, figures };
-    tellResult(teller, result);
+    tellResult(display, result);
     return result;
   } finally {
     for (const client of clients) await client.close();
@@ -162,15 +162,15 @@ async function perform(stage: Stage, teller: Teller, block: BitcoinBlock, option
 
 const told = new Set(['view-change-started', 'view-entered', 'catching-up', 'caught-up']);
 
-function tellEvent(teller: Teller, { replica, type, entry }: LoggedEvent): void {
+function tellEvent(display: Display, { replica, type, entry }: LoggedEvent): void {
   if (!told.has(type)) return;
   const fields = ['view', 'reason', 'primary', 'from', 'to', 'height']
     .filter((name) => entry[name] !== undefined)
     .map((name) => `${name} ${String(entry[name])}`);
-  teller.say(`${teller.palette.cyan(replica)} says: ${type}, ${fields.join(', ')}`);
+  display.say(`${display.palette.cyan(replica)} says: ${type}, ${fields.join(', ')}`);
 }
 
-function panelOf({ network, watch, cluster }: Stage, { palette }: Teller, progress: DemoProgress, total: number) {
+function panelOf({ network, watch, cluster }: Stage, { palette }: Display, progress: DemoProgress, total: number) {
   const lead = watch.lead();
   const rows = table(
     network.replicas.map(({ name }) => {
@@ -195,22 +195,22 @@ function panelOf({ network, watch, cluster }: Stage, { palette }: Teller, progre
   };
 }
 
-function tellResult(teller: Teller, { passed, checks, figures }: DemoResult): void {
-  const { bold, green, red } = teller.palette;
-  teller.line('');
+function tellResult(display: Display, { passed, checks, figures }: DemoResult): void {
+  const { bold, green, red } = display.palette;
+  display.line('');
   for (const check of checks) {
-    teller.line(`${check.passed ? green('PASS') : red(bold('FAIL'))}  ${check.name}`);
-    teller.line(`      ${check.detail}`);
+    display.line(`${check.passed ? green('PASS') : red(bold('FAIL'))}  ${check.name}`);
+    display.line(`      ${check.detail}`);
   }
-  teller.line('');
-  for (const line of figuresTable(figures)) teller.line(line);
-  teller.line('');
-  teller.line(passed ? green(bold('all checks passed')) : red(bold('A CHECK FAILED')));
+  display.line('');
+  for (const line of figuresTable(figures)) display.line(line);
+  display.line('');
+  display.line(passed ? green(bold('all checks passed')) : red(bold('A CHECK FAILED')));
 }
 
-function tellHints(teller: Teller, { network, directory }: Stage): void {
+function tellHints(display: Display, { network, directory }: Stage): void {
   const http = network.replicas[0]?.http;
-  teller.line(`
+  display.line(`
 The network keeps running. Its console is at ${http}/
 Try, in another terminal:
   curl ${http}/v1/status

@@ -9,7 +9,7 @@ const plainMs = 1_000;
 /** One line for each replica, then the progress. */
 export type Panel = () => { readonly rows: readonly string[]; readonly progress: string };
 
-export class Teller {
+export class Display {
   readonly palette: Palette;
   readonly #stream: NodeJS.WriteStream;
   readonly #live: boolean;
