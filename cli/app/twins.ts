@@ -17,7 +17,7 @@ import { moduleUrl } from '../../daemon/own-files.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { Complaint } from '../shared/errors.ts';
 import { type CheckedBlock, type Random, seeded } from './blocks.ts';
-import { partingWords, stepWords } from './parting.ts';
+import { describeDivergence, stepWords } from './divergence.ts';
 import { traceIn } from './watched.ts';
 
 const remedies = {
@@ -167,8 +167,8 @@ export class Twins {
   /** Like `#expect`, after both copies have executed the block. */
   #expectSame(found: Position, expected: Position, code: keyof typeof remedies, sentence: string): void {
     const traces = () => [traceIn(this.#referenceChain.directory), traceIn(this.#twinChain.directory)] as const;
-    const parting = equalBytes(found.hash, expected.hash) ? null : partingWords(this.#block!, ...traces());
-    if (parting !== null) throw this.#finding('app-check-differs', `the two copies differ: ${parting}`);
+    const divergence = equalBytes(found.hash, expected.hash) ? null : describeDivergence(this.#block!, ...traces());
+    if (divergence !== null) throw this.#finding('app-check-differs', `the two copies differ: ${divergence}`);
     this.#expect(found, expected, code, sentence);
   }
 

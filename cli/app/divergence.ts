@@ -18,7 +18,7 @@ export function stepWords(name: TracedStep['name'], { transactions, indexes }: O
 }
 
 /** Returns null if the traces do not differ. */
-export function partingWords(block: OrderedBlock, expected: readonly TracedStep[], found: readonly TracedStep[]) {
+export function describeDivergence(block: OrderedBlock, expected: readonly TracedStep[], found: readonly TracedStep[]) {
   for (const [index, step] of expected.entries()) {
     const other = found[index];
     if (other === undefined) break;
