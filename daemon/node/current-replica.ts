@@ -20,7 +20,7 @@ import type { LogStore } from '../../storage/log-store.ts';
 import type { Lane, PeerEvents, PeerTransport, ReplicaEvents, ReplicaPort } from '../ports.ts';
 import type { EvidenceBook } from '../replica/evidence-book.ts';
 import type { Replica } from '../replica/replica.ts';
-import { Passage } from './passage.ts';
+import { CarryOverQueue } from './carry-over-queue.ts';
 
 export class CurrentReplica implements ReplicaPort, PeerEvents {
   readonly genesis: Genesis;
@@ -29,7 +29,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   #now: Replica;
   readonly #subscribers = new Set<ReplicaEvents>();
   /** Bundles that are invalid in the next epoch are refused permanently, and their clients are told. */
-  readonly #passage = new Passage((digest, code) => {
+  readonly #carryOver = new CarryOverQueue((digest, code) => {
     for (const each of this.#subscribers) each.admission?.(digest, code);
   });
 
@@ -54,7 +54,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
     this.#listen(next);
     next.start(transport);
     const destination = { to: next.document, crypto: this.crypto, submit: next.submit.bind(next) };
-    this.#passage.begin([...waiting, ...bundles], protocol, destination);
+    this.#carryOver.begin([...waiting, ...bundles], protocol, destination);
     for (const { from, frame, key } of frames) {
       const sender = members[from]!; // the transport knows only members
       const member = memberOf.get(toHex(key ?? sender.publicKey));
@@ -109,7 +109,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
     return this.#now.view.self;
   }
   submit(bundle: SignedBundle): boolean {
-    return this.#passage.isOpen ? this.#passage.follow(bundle, this.document.protocol) : this.#now.submit(bundle);
+    return this.#carryOver.isOpen ? this.#carryOver.follow(bundle, this.document.protocol) : this.#now.submit(bundle);
   }
   readPoint(): ReturnType<ReplicaPort['readPoint']> {
     return this.#now.readPoint();

@@ -15,7 +15,7 @@ export interface Destination extends Pick<EpochTransition, 'to' | 'crypto'> {
   readonly submit: (bundle: SignedBundle) => boolean;
 }
 
-export class Passage {
+export class CarryOverQueue {
   /** Tells the clients that wait for a bundle that it was dropped. */
   readonly #refuse: Refuse;
   /** `from` is the protocol under which the bundle was admitted. */

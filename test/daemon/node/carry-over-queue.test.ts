@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
-import { Passage } from '../../../daemon/node/passage.ts';
+import { CarryOverQueue } from '../../../daemon/node/carry-over-queue.ts';
 import { LOOP_LIMITS } from '../../../loop/limits.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
@@ -32,16 +32,16 @@ t.test(
     bundles[2] = { ...forged, signature: new Uint8Array(64).fill(1) };
     const submitted: SignedBundle[] = [];
     const refused: string[] = [];
-    const passage = new Passage((_, code) => refused.push(code));
+    const carryOver = new CarryOverQueue((_, code) => refused.push(code));
     const submit = (bundle: SignedBundle) => submitted.push(bundle) > 0;
-    passage.begin(bundles.slice(0, 5), 'raft', { to, crypto: slow, submit });
+    carryOver.begin(bundles.slice(0, 5), 'raft', { to, crypto: slow, submit });
     t.equal(submitted.length, 1, 'the loop is free after one');
-    t.ok(passage.follow(bundles[5]!, to.protocol));
+    t.ok(carryOver.follow(bundles[5]!, to.protocol));
     await turn();
-    t.ok(passage.isOpen);
+    t.ok(carryOver.isOpen);
     // The next epoch ends, too, before all have been checked.
-    passage.begin([], to.protocol, { to, crypto: slow, submit });
-    while (passage.isOpen) await turn();
+    carryOver.begin([], to.protocol, { to, crypto: slow, submit });
+    while (carryOver.isOpen) await turn();
     t.strictSame(
       submitted,
       [0, 1, 3, 4, 5].map((i) => bundles[i]),
@@ -55,8 +55,8 @@ t.test('[EPO-15] more bundles than fit in one turn are carried over, unless the 
   const bundles = Array.from({ length: 5 }, (_, i) => client.bundle([text(`${i}`)]));
   let room = 2;
   const refused: string[] = [];
-  const passage = new Passage((_, code) => refused.push(code));
-  passage.begin(bundles, 'pbft', { to, crypto: native, submit: () => room-- > 0 });
+  const carryOver = new CarryOverQueue((_, code) => refused.push(code));
+  carryOver.begin(bundles, 'pbft', { to, crypto: native, submit: () => room-- > 0 });
   t.strictSame(refused, []);
   room = 2;
   await turn();
@@ -64,5 +64,5 @@ t.test('[EPO-15] more bundles than fit in one turn are carried over, unless the 
   room = 0;
   await turn();
   t.strictSame(refused, ['pool-full']);
-  t.notOk(passage.isOpen);
+  t.notOk(carryOver.isOpen);
 });
