@@ -1,4 +1,4 @@
-// The contract between synod and a ledger: order, sieve, execute.
+// The contract between synod and a ledger: order, precheck, execute.
 // synod orders opaque bytes, and the application judges the decided blocks. An invalid transaction has no effect, on every replica alike.
 
 type Eventually<Value> = Value | Promise<Value>;

@@ -11,9 +11,9 @@ import { checkHeaders } from './encoding.ts';
 import { PoolForwarder } from './forwarder.ts';
 import { type EvmSettings, genesisOf, readSettings } from './genesis.ts';
 import { bytesOf, type Geth, GethError, type Header, heightOf, hex, quantity, startGeth, syncGeth } from './geth.ts';
+import { Senders } from './precheck.ts';
 import { Backlog, type BuiltBlock, chooseBlock } from './seal.ts';
 import { evmSetup } from './setup.ts';
-import { Senders } from './sieve.ts';
 
 /** geth keeps the states of 128 blocks only in memory, and its database buffers a few more. */
 const UNSAFE_BLOCKS = 160;

@@ -4,7 +4,7 @@
 import { sha256 } from '../shared/setup.ts';
 import { hasKnownType } from './encoding.ts';
 import { hex } from './geth.ts';
-import { plausible, type Senders, type Sievable, sieve } from './sieve.ts';
+import { plausible, precheck, type Senders, type Sievable } from './precheck.ts';
 
 const TRANSACTION_GAS_MIN = 21_000;
 /** From a list geth builds larger blocks than it accepts (EIP-7934). */
@@ -146,11 +146,11 @@ class Draft {
     return (this.hasRoom && (await this.add(candidates))) || this.add(candidates, true);
   }
 
-  /** Adds the candidates that pass the sieve. Returns false, and changes nothing, if geth refuses them. */
+  /** Adds the candidates that pass the precheck. Returns false, and changes nothing, if geth refuses them. */
   async add(candidates: readonly Sievable[], byDeclaredGas = false): Promise<boolean> {
     const { gasUsed, gasLimit } = this.built.executionPayload;
     const before = this.#taken.map(({ raw }) => raw);
-    const passed = sieve(this.#taken, candidates, {
+    const passed = precheck(this.#taken, candidates, {
       baseFee: this.baseFee,
       gas: byDeclaredGas ? Number(gasLimit) - Number(gasUsed) : Number.POSITIVE_INFINITY,
       bytes: BLOCK_BYTES_MAX - bytesIn(before),

@@ -9,8 +9,8 @@ import { keepTime } from '../../client/state/index.ts';
 import { acceptedOf } from '../../drivers/abci/propose.ts';
 import { readTransaction } from '../../drivers/evm/encoding.ts';
 import { bytesOf, type Geth, hex, quantity } from '../../drivers/evm/geth.ts';
+import { Senders } from '../../drivers/evm/precheck.ts';
 import { Backlog, chooseBlock } from '../../drivers/evm/seal.ts';
-import { Senders } from '../../drivers/evm/sieve.ts';
 
 const GAS_LIMIT = 60_000_000;
 const BALANCE = 10n ** 18n;
@@ -164,7 +164,7 @@ t.test('DRV-5: whatever a liar orders first, the honest transactions are in the 
       );
 });
 
-t.test('DRV-5: a flood costs one slice, whether the sieve or only geth knows its fault', async (t) => {
+t.test('DRV-5: a flood costs one slice, whether the precheck or only geth knows its fault', async (t) => {
   const honest = run(alice, 400);
   const floods = [
     run(carol, 400, 1e6),

@@ -49,7 +49,7 @@ class EvmNet extends LedgerNet {
   }
 }
 
-/** Returns transactions that no block can hold. Some pass the sieve. */
+/** Returns transactions that no block can hold. Some pass the precheck. */
 function poison(): Buffer[] {
   const faults = [
     { gas: 20_000 },

@@ -78,7 +78,7 @@ export function plausible(queue: readonly Sievable[], baseFee: bigint): Sievable
 }
 
 /** Returns the candidates that can be valid after those that the block has taken, in their order. */
-export function sieve(
+export function precheck(
   taken: readonly Sievable[],
   candidates: readonly Sievable[],
   room: { readonly baseFee: bigint; gas: number; bytes: number },
