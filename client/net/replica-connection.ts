@@ -22,7 +22,7 @@ import {
 import type { Settings } from '../options.ts';
 import { randomBytes } from '../runtime.ts';
 import { Caller, type Query } from './caller.ts';
-import { knockFor } from './knock.ts';
+import { keyHintFor } from './key-hint.ts';
 import type { MessageSocket, SocketEvents } from './socket.ts';
 
 export type ConnectionState = 'connecting' | 'handshake' | 'open' | 'waiting' | 'closed';
@@ -292,15 +292,15 @@ export class ReplicaConnection {
       message: (bytes) => current(() => this.#received(bytes)),
       closed: (reason) => current(() => this.end(reason === '' ? 'closed' : reason)),
     };
-    this.#socket = settings.openSocket(this.url, events, this.#knock());
+    this.#socket = settings.openSocket(this.url, events, this.#keyHint());
   }
 
-  /** [NET-3] Returns a knock if an earlier attempt has ended. The first attempt has none, because a knock shows the client's key to the path. */
-  #knock(): string | undefined {
+  /** [NET-3] Returns a key hint if an earlier attempt has ended. The first attempt has none, because a key hint shows the client's key to the path. */
+  #keyHint(): string | undefined {
     const { signer } = this.#options;
     if (this.#attempts === 0 || signer === undefined || this.expected === undefined) return undefined;
     const signStatement = (kind: string, payload: Bytes) => signer.signStatement(kind, payload);
-    return knockFor(this.expected, { key: signer.publicKey, nonce: () => randomBytes(32), signStatement });
+    return keyHintFor(this.expected, { key: signer.publicKey, nonce: () => randomBytes(32), signStatement });
   }
 
   #received(bytes: Bytes): void {

@@ -27,14 +27,14 @@ export interface MessageSocket {
 }
 
 /** Never throws. A bad address is reported through `closed`. */
-/** `knock` may be offered as an ALPN protocol, or ignored (NET-3). */
-export type OpenSocket = (url: string, events: SocketEvents, knock?: string) => MessageSocket;
+/** `keyHint` may be offered as an ALPN protocol, or ignored (NET-3). */
+export type OpenSocket = (url: string, events: SocketEvents, keyHint?: string) => MessageSocket;
 
 /** In milliseconds. */
 const handshakeTimeoutMs = 5_000;
 
 /** [AUTH-9] Dials with TLS, also at a `ws://` address, and never falls back to plain text. */
-export const openWebSocket: OpenSocket = (url, events, knock) => {
+export const openWebSocket: OpenSocket = (url, events, keyHint) => {
   let ended = false;
   const end = (reason: string) => {
     if (ended) return;
@@ -48,7 +48,7 @@ export const openWebSocket: OpenSocket = (url, events, knock) => {
     const isDirect = !isProxied(url);
     socket = new WebSocket(tlsUrl(url), [], {
       ...(isDirect && directTls),
-      ...(isDirect && knock !== undefined && { ALPNProtocols: ['http/1.1', knock] }),
+      ...(isDirect && keyHint !== undefined && { ALPNProtocols: ['http/1.1', keyHint] }),
       perMessageDeflate: false,
       maxPayload: FRAME_BYTES_MAX,
       followRedirects: false,

@@ -7,7 +7,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 /** [NET-1] True if the address is that of a TLS proxy, whose certificate is checked. Otherwise the node itself ends the TLS connection. */
 export const isProxied = (url: string): boolean => ['wss:', 'https:'].includes(new URL(url).protocol);
 
-/** A node's own certificate proves nothing. With one small key share, a knock fits into the first packet. */
+/** A node's own certificate proves nothing. With one small key share, a key hint fits into the first packet. */
 export const directTls = { rejectUnauthorized: false, minVersion: 'TLSv1.3', ecdhCurve: 'X25519' } as const;
 
 /** Returns the address that dials the same host and port with TLS. */

@@ -22,7 +22,7 @@ import {
 } from '../../client/ledger/state-statement.ts';
 import type { Query } from '../../client/net/caller.ts';
 import { Conversation, type ConversationRequest } from '../../client/net/conversation.ts';
-import { knockFor } from '../../client/net/knock.ts';
+import { keyHintFor } from '../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../client/net/socket.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -229,8 +229,8 @@ export class Peers {
     return line;
   }
 
-  /** [NET-3] Like the SDK, knocks only when it dials again. */
-  #dial(url: string, timeoutMs: number, knocks: boolean): Line | undefined {
+  /** [NET-3] Like the SDK, sends a key hint only when it dials again. */
+  #dial(url: string, timeoutMs: number, keyHints: boolean): Line | undefined {
     const node = this.#nodes.find((each) => each.url === url);
     // A member may have been removed since the caller got its address.
     if (node === undefined || this.#signal.aborted) return undefined;
@@ -238,8 +238,8 @@ export class Peers {
     const expected = expectedKey(node, this.#config, epochs.last);
     const signer = clientSigner(this.#key(), epochs.last.chainId);
     const knocker = { key: signer.publicKey, nonce: () => randomBytes(32), signStatement: signer.signStatement };
-    const knock = knocks && expected !== undefined ? knockFor(expected, knocker) : undefined;
-    const openSocket: OpenSocket = (url, events) => openWebSocket(url, events, knock);
+    const keyHint = keyHints && expected !== undefined ? keyHintFor(expected, knocker) : undefined;
+    const openSocket: OpenSocket = (url, events) => openWebSocket(url, events, keyHint);
     return new Line({ url, expected, timeoutMs, epochs, crypto: native, signer, openSocket }, this.#signal);
   }
 }

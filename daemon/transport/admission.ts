@@ -15,7 +15,7 @@ export const HANDSHAKES_PER_MEMBER_MAX = 4;
 interface Entry {
   readonly key: string;
   readonly socket: Socket;
-  /** The remote address, or the member's name after a knock. */
+  /** The remote address, or the member's name after a key hint. */
   host: string;
   readonly deadline: number;
 }

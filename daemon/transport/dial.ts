@@ -29,7 +29,7 @@ export interface Dialling {
 export interface DialOptions {
   /** ws:// or wss://, with the lane's path. Both are dialled with TLS. */
   readonly url: string;
-  readonly knock: string;
+  readonly keyHint: string;
   readonly tls: DialTls;
   readonly options: TransportOptions;
   readonly opened: (dialled: Dialled) => void;
@@ -37,10 +37,10 @@ export interface DialOptions {
   readonly failed: (why: string) => void;
 }
 
-/** A member that dials through a proxy sends its knock in this header. */
+/** A member that dials through a proxy sends its key hint in this header. */
 export const PROXY_HEADER = 'synod-proxied';
 
-export function dial({ url, knock, tls, options, opened, failed }: DialOptions): Dialling {
+export function dial({ url, keyHint, tls, options, opened, failed }: DialOptions): Dialling {
   let settled = false;
   const limits = {
     perMessageDeflate: false,
@@ -57,8 +57,8 @@ export function dial({ url, knock, tls, options, opened, failed }: DialOptions):
     generateMask: (mask: Buffer) => mask.fill(0),
   };
   const way = isProxied(url)
-    ? { ...tls, headers: { [PROXY_HEADER]: knock } }
-    : { ...directTls, ALPNProtocols: ['http/1.1', knock] };
+    ? { ...tls, headers: { [PROXY_HEADER]: keyHint } }
+    : { ...directTls, ALPNProtocols: ['http/1.1', keyHint] };
   const ws = new WebSocket(tlsUrl(url), { ...limits, ...way });
   const fail = (why: string): void => {
     if (settled) return;

@@ -8,7 +8,7 @@
 // [EPO-23] A connection survives a change of either key. After its own switch, this side first announces its new key. If the peer must
 // prove a new key, incoming frames are ignored and outgoing frames wait until it has done so.
 
-import { knockFor } from '../../client/net/knock.ts';
+import { keyHintFor } from '../../client/net/key-hint.ts';
 import { isProxied } from '../../client/net/tls.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
@@ -123,7 +123,7 @@ export class PeerConnection {
   async losesLargePackets(): Promise<boolean> {
     const { url, tls, credentials } = this.#parts;
     const { options } = this.#context;
-    return url !== undefined && losesLargePackets({ url, tls, options, knock: knockFor(this.#key, credentials()) });
+    return url !== undefined && losesLargePackets({ url, tls, options, keyHint: keyHintFor(this.#key, credentials()) });
   }
 
   get queuedFrames(): number {
@@ -337,7 +337,7 @@ export class PeerConnection {
     };
     const dialling = dial({
       url,
-      knock: knockFor(this.#key, credentials),
+      keyHint: keyHintFor(this.#key, credentials),
       tls,
       options: context.options,
       opened,

@@ -6,7 +6,7 @@ import { createServer as createTcpServer, type Socket, type Server as TcpServer 
 import type { Duplex } from 'node:stream';
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:tls';
 import { type WebSocket, WebSocketServer } from 'ws';
-import { KNOCK_MARK, knockPayload } from '../../client/net/knock.ts';
+import { KEY_HINT_MARK, keyHintPayload } from '../../client/net/key-hint.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { makeTlsIdentity } from '../../keys/tls-identity.ts';
@@ -82,7 +82,7 @@ export class SocketServer {
   readonly #tcp: TcpServer;
   readonly #tls: TlsServer;
   readonly #http: HttpServer;
-  readonly #knocks: Knocks;
+  readonly #keyHints: KeyHints;
   readonly #ws: WebSocketServer;
   readonly #admission: HandshakeAdmission;
   readonly #connections = new Set<Connection>();
@@ -112,7 +112,7 @@ export class SocketServer {
     this.#admission = new HandshakeAdmission(options, (code) =>
       tally.count('synod_transport_connections_refused_total', { code }),
     );
-    this.#knocks = new Knocks((key) => parts.budget.hasOwnShare(key));
+    this.#keyHints = new KeyHints((key) => parts.budget.hasOwnShare(key));
     this.#places = new ClientSlots(options);
     this.#http = createServer({ maxHeaderSize: options.headerBytesMax }, upgradeRequired);
     this.#tls = createTlsServer({ ...(parts.listen.tls ?? makeTlsIdentity()), minVersion: 'TLSv1.3' }, (socket) =>
@@ -193,7 +193,7 @@ export class SocketServer {
     this.#admission.add(socket, context.now());
     socket.once('data', (first: Buffer) => {
       socket.pause().unshift(first);
-      const caller = this.#knocks.callerIn(first, credentials(), context.now());
+      const caller = this.#keyHints.callerIn(first, credentials(), context.now());
       if (caller?.member !== undefined) this.#admission.knocked(socket, caller.member);
       const account = caller === null ? this.#accountOf(socket, 'strangers') : budget.ofClient('', caller.key);
       if (first[0] === TLS_HANDSHAKE)
@@ -328,36 +328,36 @@ function upgradeRequired(_request: IncomingMessage, response: ServerResponse): v
   response.end(body);
 }
 
-// ---- the knock in the first bytes of a connection (client/net/knock.ts) ---------------------------------------------
+// ---- the key hint in the first bytes of a connection (client/net/key-hint.ts) ---------------------------------------------
 
 /** Key, nonce and signature: 128 bytes in base64url. */
-const KNOCK_LETTERS = 171;
+const KEY_HINT_LETTERS = 171;
 /** An honest member dials two lanes, with pauses. Beyond this it waits like a stranger. */
-const KNOCKS_PER_SECOND_MAX = 16;
+const KEY_HINTS_PER_SECOND_MAX = 16;
 const NONCES_MAX = 4096;
 
-export class Knocks {
+export class KeyHints {
   readonly #isKnown: (key: Bytes) => boolean;
   readonly #nonces = new BoundedCache<true>(NONCES_MAX);
   /** By key in hex, in `#second`. */
   readonly #counts = new Map<string, number>();
   #second = 0;
 
-  /** `isKnown` is true for the keys that may knock, besides those of members. */
+  /** `isKnown` is true for the keys that may send a key hint, besides those of members. */
   constructor(isKnown: (key: Bytes) => boolean = () => false) {
     this.#isKnown = isKnown;
   }
 
-  /** [NET-3] Returns the key whose fresh knock is in these bytes, and its member's name, or null. Checks one signature at most. */
+  /** [NET-3] Returns the key whose fresh key hint is in these bytes, and its member's name, or null. Checks one signature at most. */
   callerIn(
     first: Buffer,
     { crypto, chainId, key, members }: Pick<Credentials, 'crypto' | 'chainId' | 'key' | 'members'>,
     now: number,
   ): { key: Bytes; member: string | undefined } | null {
-    const at = first.indexOf(KNOCK_MARK) + KNOCK_MARK.length;
-    if (at < KNOCK_MARK.length) return null;
-    const knock = Buffer.from(first.toString('latin1', at, at + KNOCK_LETTERS), 'base64url');
-    const [sender, nonce, signature] = [knock.subarray(0, 32), knock.subarray(32, 64), knock.subarray(64)];
+    const at = first.indexOf(KEY_HINT_MARK) + KEY_HINT_MARK.length;
+    if (at < KEY_HINT_MARK.length) return null;
+    const keyHint = Buffer.from(first.toString('latin1', at, at + KEY_HINT_LETTERS), 'base64url');
+    const [sender, nonce, signature] = [keyHint.subarray(0, 32), keyHint.subarray(32, 64), keyHint.subarray(64)];
     if (signature.length !== 64 || this.#nonces.get(toHex(nonce))) return null;
     const member = members().find(({ publicKey }) => equalBytes(publicKey, sender))?.name;
     if (member === undefined && !this.#isKnown(sender)) return null;
@@ -365,8 +365,8 @@ export class Knocks {
     if (second !== this.#second) this.#counts.clear();
     this.#second = second;
     const count = this.#counts.get(toHex(sender)) ?? 0;
-    if (count >= KNOCKS_PER_SECOND_MAX) return null;
-    if (!crypto.verify(sender, frameSigningBytes(chainId, 'hello', knockPayload(key, nonce)), signature)) return null;
+    if (count >= KEY_HINTS_PER_SECOND_MAX) return null;
+    if (!crypto.verify(sender, frameSigningBytes(chainId, 'hello', keyHintPayload(key, nonce)), signature)) return null;
     this.#nonces.set(toHex(nonce), true);
     this.#counts.set(toHex(sender), count + 1);
     return { key: sender, member };

@@ -9,7 +9,7 @@ import { connect as connectTls, createServer as createTlsServer } from 'node:tls
 import t, { type Test } from 'tap';
 import { fetchAnswer, postTransaction } from '../../../cli/shared/replica-http.ts';
 import { connect as connectClient } from '../../../client/index.ts';
-import { knockFor } from '../../../client/net/knock.ts';
+import { keyHintFor } from '../../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
@@ -19,7 +19,7 @@ import { deferred } from '../../../daemon/deferred.ts';
 import { PoolShares } from '../../../daemon/gateway/pool-shares.ts';
 import { socketLimits } from '../../../daemon/node/sockets.ts';
 import { ClientSlots } from '../../../daemon/transport/client-places.ts';
-import { Knocks } from '../../../daemon/transport/server.ts';
+import { KeyHints } from '../../../daemon/transport/server.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { makeTlsIdentity } from '../../../keys/tls-identity.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
@@ -191,7 +191,7 @@ t.test('NET-5: connection slots follow the limit of open files', async (t) => {
   });
 });
 
-t.test('NET-3: a knock counts once, at the member that it is for', async (t) => {
+t.test('NET-3: a key hint counts once, at the member that it is for', async (t) => {
   const as = (key: Key) => ({
     crypto: native,
     chainId,
@@ -202,15 +202,15 @@ t.test('NET-3: a knock counts once, at the member that it is for', async (t) => 
     nonce: () => randomBytes(32),
   });
   const [here, caller] = [as(memberKey(zero)), as(memberKey(one))];
-  const knocks = new Knocks();
-  const heard = (knock: string, now = 0) =>
-    knocks.callerIn(Buffer.from(`before ${knock} after`), here, now)?.member ?? null;
-  const knock = knockFor(here.key, caller);
-  t.equal(heard(knock.slice(0, 100)), null);
-  t.same([heard(knock), heard(knock)], ['r1', null]);
-  t.equal(heard(knockFor(memberKey(two).publicKey, caller)), null);
-  t.equal(heard(knockFor(here.key, as(keyOf('stranger')))), null);
-  t.equal(Array.from({ length: 30 }, () => heard(knockFor(here.key, caller), 1_000)).filter(Boolean).length, 16);
+  const keyHints = new KeyHints();
+  const heard = (keyHint: string, now = 0) =>
+    keyHints.callerIn(Buffer.from(`before ${keyHint} after`), here, now)?.member ?? null;
+  const keyHint = keyHintFor(here.key, caller);
+  t.equal(heard(keyHint.slice(0, 100)), null);
+  t.same([heard(keyHint), heard(keyHint)], ['r1', null]);
+  t.equal(heard(keyHintFor(memberKey(two).publicKey, caller)), null);
+  t.equal(heard(keyHintFor(here.key, as(keyOf('stranger')))), null);
+  t.equal(Array.from({ length: 30 }, () => heard(keyHintFor(here.key, caller), 1_000)).filter(Boolean).length, 16);
 });
 
 t.test('NET-3, NET-6: a known key gets in while strangers at its address have spent the budget', async (t) => {
@@ -234,7 +234,7 @@ t.test('NET-3, NET-6: a known key gets in while strangers at its address have sp
   t.same([b.clients.length, stranger.got, stranger.sent.length], [1, [], 1]);
 });
 
-t.test('NET-3: a known client that knocks gets through TLS while its address must wait', async (t) => {
+t.test('NET-3: a known client with a key hint gets through TLS while its address must wait', async (t) => {
   const known = keyOf('known');
   const { budget } = budgetWorld(known.publicKey);
   budget.ofAddress('127.0.0.1', 'strangers').charge(1e9);
@@ -244,29 +244,30 @@ t.test('NET-3: a known client that knocks gets through TLS while its address mus
   const dial = (name: string) =>
     new Promise<void>((resolve) => {
       const key = keyOf(name);
-      const knock = knockFor(memberKey(one).publicKey, {
+      const keyHint = keyHintFor(memberKey(one).publicKey, {
         key: key.publicKey,
         nonce: () => randomBytes(32),
         signStatement: signer(key),
       });
       const open = () => resolve(void opened.push(name));
-      openWebSocket(`ws://127.0.0.1:${node.port}`, { open, message: nothing, closed: () => resolve() }, knock);
+      openWebSocket(`ws://127.0.0.1:${node.port}`, { open, message: nothing, closed: () => resolve() }, keyHint);
     });
   void dial('stranger');
   await dial('known');
   t.same(opened, ['known']);
 });
 
-t.test('NET-3: the SDK shows its key in a knock only when it dials again', async (t) => {
+t.test('NET-3: the SDK shows its key in a key hint only when it dials again', async (t) => {
   const [{ genesis }, key] = [settingOf(4), SecretKey.generate()];
   const { publicKey } = genesis.initial.members[0]!;
   const replicas = genesis.initial.members.map(({ name }) => ({ name, url: `ws://${name}` }));
   const here = { crypto: native, chainId: genesis.chainId, key: publicKey, members: () => [] };
-  const knocks = new Knocks((each) => equalBytes(each, key.publicKey));
+  const keyHints = new KeyHints((each) => equalBytes(each, key.publicKey));
   const heard: boolean[] = [];
   const { promise, resolve } = deferred<void>();
-  const openSocket: OpenSocket = (url, events, knock = '') => {
-    if (url === replicas[0]!.url && heard.push(knocks.callerIn(Buffer.from(knock), here, 0) !== null) === 2) resolve();
+  const openSocket: OpenSocket = (url, events, keyHint = '') => {
+    if (url === replicas[0]!.url && heard.push(keyHints.callerIn(Buffer.from(keyHint), here, 0) !== null) === 2)
+      resolve();
     setImmediate(() => events.closed(''));
     return { send: nothing, bufferedBytes: 0, close: nothing };
   };

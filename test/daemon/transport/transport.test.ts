@@ -466,9 +466,9 @@ function tests(): void {
     a.transport.punish(one, 'bad-signature\n\u001b[31m');
     a.transport.punish(one, 'once more, in the same breath');
     await a.until('down', () => a.seen('disconnected 1') === 1);
-    const knock = new Stranger(a.port, '/peer/vote');
-    await shake(knock, { key: memberKey(one) });
-    t.equal((await knock.ended).reason, 'peer-punished');
+    const keyHint = new Stranger(a.port, '/peer/vote');
+    await shake(keyHint, { key: memberKey(one) });
+    t.equal((await keyHint.ended).reason, 'peer-punished');
     await a.until('back', () => a.seen('connected 1') === 2);
     const first = performance.now() - since;
     t.ok(first >= 295, `refused for ${first} ms`);

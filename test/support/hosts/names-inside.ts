@@ -55,7 +55,7 @@ const open = (name: string) =>
 const get = (name: string) => fetchAnswer(`http://${name}:7000/`, 60_000);
 const dialPeer = (name: string) =>
   new Promise((failed) =>
-    dial({ url: `ws://${name}:7000`, knock: 'knock', tls: {}, options: defaultOptions, opened() {}, failed }),
+    dial({ url: `ws://${name}:7000`, keyHint: 'keyHint', tls: {}, options: defaultOptions, opened() {}, failed }),
   );
 
 // Each kind of caller asks for each of 20 dead names.

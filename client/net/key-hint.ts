@@ -1,0 +1,24 @@
+// A key hint names the caller's key in the first bytes of a connection, before TLS and the handshake. So a known key never waits behind
+// strangers, even from the same address. A key hint only gives admission: the handshake still follows.
+
+import { toBase64 } from '../../crypto/base64.ts';
+import { type Bytes, concat } from '../../crypto/bytes.ts';
+
+export const KEY_HINT_MARK = 'synod-knock.';
+
+export interface Knocker {
+  readonly key: Bytes;
+  readonly nonce: () => Bytes;
+  readonly signStatement: (kind: string, payload: Bytes) => Bytes;
+}
+
+/** No hello has this payload: a hello is a MessagePack array. */
+export const keyHintPayload = (called: Bytes, nonce: Bytes): Bytes =>
+  concat(new TextEncoder().encode(KEY_HINT_MARK), called, nonce);
+
+/** [NET-3] Returns the text that goes into the first bytes of a connection to the node with this key. */
+export function keyHintFor(called: Bytes, { key, nonce, signStatement }: Knocker): string {
+  const fresh = nonce();
+  const base64 = toBase64(concat(key, fresh, signStatement('hello', keyHintPayload(called, fresh))));
+  return KEY_HINT_MARK + base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+}
