@@ -13,9 +13,9 @@ import { type Call, CHUNK_BYTES_MAX, type Return, type ToApp, unpack, unpackKeys
 import { codeHashOf } from './code.ts';
 import { OwnTransactions, Programs } from './context.ts';
 import { snapshotsByExport } from './exports.ts';
-import { endMarked } from './family.ts';
 import { CALL_JSON_MAX, readFrames, sendFrame } from './frames.ts';
 import { offerOwnPackage } from './own-package.ts';
+import { endMarked } from './process-tree.ts';
 
 type CallOf<Method> = Extract<Call, { method: Method }>;
 
@@ -238,4 +238,4 @@ channel.on('end', () =>
 );
 // A signal to all processes of a service is for the parent, which then closes this one.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => undefined);
-new Worker(moduleUrl('daemon/app/family.ts'), { workerData: { appParent: Number(process.argv[2]), running } });
+new Worker(moduleUrl('daemon/app/process-tree.ts'), { workerData: { appParent: Number(process.argv[2]), running } });

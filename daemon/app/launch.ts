@@ -7,8 +7,8 @@ import type { Duplex } from 'node:stream';
 import { modulePath } from '../own-files.ts';
 import { NO_DEBUGGER } from '../signals.ts';
 import type { ToApp } from './calls.ts';
-import { endFamily, FAMILY, REPORT_MS } from './family.ts';
 import { ANSWER_JSON_MAX, readFrames, sendFrame } from './frames.ts';
+import { endProcessTree, PROCESS_TREE, REPORT_MS } from './process-tree.ts';
 
 /** The time for the calls that wait, and for the application's `close`. */
 export const CLOSE_MS_MAX = 15_000;
@@ -36,7 +36,7 @@ export function launchChild(listener: AppListener, variables: Record<string, str
   const mark = randomUUID();
   const env = Object.entries(process.env).filter(([name]) => !/^SYNOD_|PASSPHRASE|^CREDENTIALS_/i.test(name));
   const child = spawn(process.execPath, [NO_DEBUGGER, modulePath('daemon/app/child.ts'), String(process.pid)], {
-    env: { ...Object.fromEntries(env), ...variables, [FAMILY]: mark },
+    env: { ...Object.fromEntries(env), ...variables, [PROCESS_TREE]: mark },
     // It leads a process group, and gets no signals from the terminal.
     detached: true,
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
@@ -63,7 +63,7 @@ export function launchChild(listener: AppListener, variables: Record<string, str
   const drained = new Promise((resolve) => child.on('close', resolve));
   const exited = async ([code, signal]: unknown[]) => {
     const lastSeen = performance.now() - slow.at < 3 * REPORT_MS ? slow.words : '';
-    await endFamily(child.pid!, mark); // it has run
+    await endProcessTree(child.pid!, mark); // it has run
     // [APP-18] The last words may still be in the pipe. A process that has escaped may keep that open.
     clearTimeout(timer);
     timer = setTimeout(() => {

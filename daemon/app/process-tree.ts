@@ -7,7 +7,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { workerData } from 'node:worker_threads';
 
 /** Descendants inherit this variable, so it also finds those that have left the process group. */
-export const FAMILY = 'SYNOD_APP_FAMILY';
+export const PROCESS_TREE = 'SYNOD_APP_FAMILY';
 const ROUNDS_MAX = 50;
 const LOOK_MS = 200;
 /** A slow transaction is named this often. */
@@ -22,9 +22,11 @@ function kill(pid: number): void {
 }
 
 /** Kills the other processes that have the mark, and waits for their end. Only Linux shows marks. */
-export async function endMarked(mark = process.env[FAMILY]): Promise<void> {
+export async function endMarked(mark = process.env[PROCESS_TREE]): Promise<void> {
   const killIfMarked = async (pid: number) => {
-    const isMarked = (await readFile(`/proc/${pid}/environ`, 'latin1').catch(() => '')).includes(`${FAMILY}=${mark}`);
+    const isMarked = (await readFile(`/proc/${pid}/environ`, 'latin1').catch(() => '')).includes(
+      `${PROCESS_TREE}=${mark}`,
+    );
     if (isMarked) kill(pid);
     return isMarked;
   };
@@ -35,7 +37,7 @@ export async function endMarked(mark = process.env[FAMILY]): Promise<void> {
   }
 }
 
-export async function endFamily(leader: number, mark: string): Promise<void> {
+export async function endProcessTree(leader: number, mark: string): Promise<void> {
   kill(-leader);
   await endMarked(mark);
 }
