@@ -5,6 +5,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { DIVERGED_MARK } from '../../daemon/app/agreement.ts';
 import type { AppProcess } from '../../daemon/app/app-process.ts';
 import { isCertified, readCertified } from '../../daemon/app/certified.ts';
+import { checkChainBinding } from '../../daemon/app/chain-binding.ts';
 import { blockHashIn } from '../../daemon/app/executor.ts';
 import { readEpochNote } from '../../daemon/app/holds.ts';
 import { type AppHost, factsOf, type StartOptions } from '../../daemon/app/host.ts';
@@ -12,7 +13,6 @@ import { type OwnOffer, ownOfferSchema, ownReaderKey } from '../../daemon/app/ow
 import { type Ask, decodeAs, Peers } from '../../daemon/app/peers.ts';
 import { chunksOf } from '../../daemon/app/saved-state.ts';
 import { download } from '../../daemon/app/snapshots.ts';
-import { checkTie } from '../../daemon/app/tie.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { reasonOf, StorageError } from '../../storage/errors.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -93,7 +93,7 @@ async function offerOf(app: AppProcess, files: OwnFiles, host: AppHost, log: Log
   const hash = toHex(app.position.hash);
   if (!app.has.snapshots) return 'no-snapshots';
   if (height === 0) return 'empty';
-  await checkTie(host, app, { chainId: files.genesis.chainId, hashAt: (at) => blockHashIn(log, at) });
+  await checkChainBinding(host, app, { chainId: files.genesis.chainId, hashAt: (at) => blockHashIn(log, at) });
   const block = await blockHashIn(log, height);
   if (block === undefined) throw new Error(`the state is at height ${height}, which the log lacks`);
   const record = readCertified(files.config.dataDir);

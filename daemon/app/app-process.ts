@@ -70,7 +70,7 @@ export class AppProcess {
   /** After the last call that has returned. */
   position!: Position;
   /** The chain and the last block that `open` has named, in hex. */
-  tie!: { readonly chainId?: string | undefined; readonly blockHash?: string | undefined };
+  binding!: { readonly chainId?: string | undefined; readonly blockHash?: string | undefined };
   /** The durable height that `open` has named. */
   durable!: number;
   code!: AppCode;

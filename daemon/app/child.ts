@@ -55,7 +55,7 @@ function durableOf({ height, durable = height }: Executed): number {
 const isSmall = (bytes: unknown): boolean => bytes instanceof Uint8Array && bytes.length <= CHUNK_BYTES_MAX;
 const codeOf = ({ refused }: Refusal): string => String(refused).slice(0, 64);
 
-function tieOf(hash: Uint8Array | undefined): string | undefined {
+function bindingOf(hash: Uint8Array | undefined): string | undefined {
   demand(hash === undefined || hash?.length === 32, 'return a `chainId` and a `blockHash` of 32 bytes, or none');
   return hash && toHex(hash);
 }
@@ -86,12 +86,12 @@ async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'
   position = checked(opened);
   demand(!app.export === !app.import, 'implement both `export` and `import`, or neither');
   copier = app.snapshots ?? snapshotsByExport(app, chain.directory, () => position);
-  const tie = { chainId: tieOf(opened.chainId), blockHash: tieOf(opened.blockHash) };
+  const binding = { chainId: bindingOf(opened.chainId), blockHash: bindingOf(opened.blockHash) };
   return {
     position,
     durable: durableOf(opened),
     code,
-    tie,
+    binding,
     has: { admit: !!app.admit, query: !!app.query, snapshots: !!copier },
   };
 }

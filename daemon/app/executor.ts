@@ -17,13 +17,13 @@ import type { NodeConfig } from '../config.ts';
 import { LogReader } from '../gateway/log-reader.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { AppError, type AppProcess } from './app-process.ts';
+import { checkChainBinding, ForeignState, noteChainBinding } from './chain-binding.ts';
 import type { AppHolds } from './holds.ts';
 import { type AppHost, factsOf, type StartOptions } from './host.ts';
 import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { adoptPending, dropPending } from './saved-state.ts';
 import { restoreSnapshot } from './snapshots.ts';
-import { checkTie, ForeignState, noteTie } from './tie.ts';
 import type { Turns } from './turns.ts';
 
 const BLOCKS_IN_FLIGHT_MAX = 8;
@@ -273,7 +273,7 @@ export class Executor {
     // The state may be refused, or a restart may have lost effects that were not durable.
     this.#keepFrom(0);
     const chain = { chainId: replica.genesis.chainId, hashAt: (height: number) => this.#hashAt(height) };
-    await checkTie(host, app, chain);
+    await checkChainBinding(host, app, chain);
     this.mismatch = undefined;
     for (let next = opened.height + 1; failure === null; ) {
       let block = this.#waiting.get(next);
@@ -282,7 +282,7 @@ export class Executor {
         const hash = await this.#hashAt(opened.height);
         if (hash !== undefined) {
           // The log may have got the state's last block only now.
-          await checkTie(host, app, chain);
+          await checkChainBinding(host, app, chain);
           this.process = app;
           this.mismatch = undefined;
           this.#reached(opened, hash, Math.min(app.durable, opened.height));
@@ -333,7 +333,7 @@ export class Executor {
     const { host, replica, logger } = this.#parts;
     this.#noted = { height: this.height, at: performance.now() };
     const state = this.states.get(this.height)!; // set by #reached
-    await noteTie(host, replica.genesis.chainId, state).catch((error) =>
+    await noteChainBinding(host, replica.genesis.chainId, state).catch((error) =>
       logger.warn({ error: reasonOf(error) }, "the note of the state's chain is not updated"),
     );
   }

@@ -34,7 +34,7 @@ export const returns = {
     code: codeSchema,
     position,
     durable: count,
-    tie: z.object({ chainId: hex.optional(), blockHash: hex.optional() }),
+    binding: z.object({ chainId: hex.optional(), blockHash: hex.optional() }),
     has: z.object({ admit: z.boolean(), query: z.boolean(), snapshots: z.boolean() }),
   }),
   execute: position.extend({ codes: z.string().optional(), durable: count }),

@@ -9,10 +9,10 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { certifiedSchema, isDropped } from './certified.ts';
+import { noteChainBinding } from './chain-binding.ts';
 import { writeEpochNote } from './holds.ts';
 import type { AppHost, Slot, StartOptions } from './host.ts';
 import { offerSchema, restoreInto } from './snapshots.ts';
-import { noteTie } from './tie.ts';
 
 const DESCRIPTION = 'snapshot.json';
 
@@ -55,7 +55,7 @@ export async function restoreSaved(
 ) {
   const chunks = chunksOf(state, (index) => readFile(join(folder, String(index))));
   await restoreInto(host, slot, options, { ...state, hash: bytesOf(state.hash) }, chunks);
-  await noteTie(host, options.chain.chainId, state, slot);
+  await noteChainBinding(host, options.chain.chainId, state, slot);
   // [APP-32] A backup's state may be uncertified, so a later repair may overtake it.
   await writeEpochNote(host, state.epoch, slot);
 }

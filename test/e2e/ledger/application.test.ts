@@ -11,9 +11,9 @@ import { orComplain } from '../../../cli/shared/errors.ts';
 import { certifiedQuery, connect, verifyState } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { AppProcess } from '../../../daemon/app/app-process.ts';
+import { checkChainBinding, noteChainBinding } from '../../../daemon/app/chain-binding.ts';
 import { appHostOf } from '../../../daemon/app/host.ts';
 import { Offers, restoreSnapshot } from '../../../daemon/app/snapshots.ts';
-import { checkTie, noteTie } from '../../../daemon/app/tie.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { loadKeys } from '../../../daemon/node/node-keys.ts';
 import { observe } from '../../../daemon/node/observer.ts';
@@ -152,12 +152,13 @@ t.test('APP-20 APP-21: a state is tied to its chain and to its last block, and s
     t.match(await first.executeCompact(block), { durable: 1 });
     await first.kill();
     // The counter stores no tie, so it depends on the note.
-    if (path === module) await noteTie(host, chain.chainId, { height: 1, blockHash: toHex(block.hash), hash: '' });
+    if (path === module)
+      await noteChainBinding(host, chain.chainId, { height: 1, blockHash: toHex(block.hash), hash: '' });
     const app = await host.start('state', { chain });
     await app.kill();
-    await checkTie(host, app, own);
-    await t.rejects(checkTie(host, app, { ...own, chainId: hashes[2]! }), foreign);
-    await t.rejects(checkTie(host, app, { ...own, hashAt: async () => hashes[2] }), foreign);
+    await checkChainBinding(host, app, own);
+    await t.rejects(checkChainBinding(host, app, { ...own, chainId: hashes[2]! }), foreign);
+    await t.rejects(checkChainBinding(host, app, { ...own, hashAt: async () => hashes[2] }), foreign);
   }
 });
 

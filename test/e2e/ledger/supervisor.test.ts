@@ -153,7 +153,7 @@ t.test('APP-14, APP-15: a node believes nothing that comes from the socket', asy
     position: { height: 0, hash },
     durable: 0,
     code: { name: 'liar', versions: [1], hash: '00'.repeat(32) },
-    tie: {},
+    binding: {},
     has: { admit: true, query: true, snapshots: true },
   };
   /** Returns an application that opens well, and answers its next call with these messages. */

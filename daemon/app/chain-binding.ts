@@ -9,8 +9,8 @@ import { decodeAs } from './peers.ts';
 
 const NOTE = 'synod-chain';
 const hash = hexSchema.length(64).optional();
-const tieSchema = z.object({ chainId: hash, height: z.int().min(0), blockHash: hash });
-type Tie = z.output<typeof tieSchema>;
+const bindingSchema = z.object({ chainId: hash, height: z.int().min(0), blockHash: hash });
+type ChainBinding = z.output<typeof bindingSchema>;
 
 export class ForeignState extends Error {
   override readonly name = 'ForeignState';
@@ -20,20 +20,20 @@ export class ForeignState extends Error {
   }
 }
 
-export const noteTie = (host: AppHost, chainId: Bytes, { height, blockHash }: StateAtHeight, slot?: Slot) =>
+export const noteChainBinding = (host: AppHost, chainId: Bytes, { height, blockHash }: StateAtHeight, slot?: Slot) =>
   host.writeNote(NOTE, Buffer.from(JSON.stringify({ chainId: toHex(chainId), height, blockHash })), slot);
 
 /**
  * @param hashAt returns undefined for a block that the log lacks
  * @throws ForeignState if the state that has just been opened is of another chain, or has executed another block
  */
-export async function checkTie(
+export async function checkChainBinding(
   host: AppHost,
-  { position, tie }: AppProcess,
+  { position, binding }: AppProcess,
   { chainId, hashAt }: { readonly chainId: Bytes; hashAt(height: number): Promise<Bytes | undefined> },
 ): Promise<void> {
-  const noted = decodeAs(tieSchema, await host.readNote(NOTE));
-  const stored: Tie = { ...tie, height: position.height };
+  const noted = decodeAs(bindingSchema, await host.readNote(NOTE));
+  const stored: ChainBinding = { ...binding, height: position.height };
   for (const each of noted === null ? [stored] : [stored, noted]) {
     if (each.chainId !== undefined && each.chainId !== toHex(chainId))
       throw new ForeignState(`the state is of the chain ${each.chainId}`);
