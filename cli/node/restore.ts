@@ -8,7 +8,7 @@ import { join, relative, resolve } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { listenersOf } from '../../daemon/access/roles.ts';
-import { Anchors, isCertified, readCertified } from '../../daemon/app/certified.ts';
+import { HighWaterMarks, isCertified, readCertified } from '../../daemon/app/certified.ts';
 import { hasApp } from '../../daemon/app/host.ts';
 import { pendingFolder, readSaved } from '../../daemon/app/saved-state.ts';
 import { dataPaths, type NodeConfig } from '../../daemon/config.ts';
@@ -115,7 +115,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     const known = readCertified(data);
     const epochs = epochsOf(files);
     if (known !== null && isCertified(known, epochs))
-      await new Anchors(join(draft, relative(from, config.dataDir)), epochs).noteCertified(known);
+      await new HighWaterMarks(join(draft, relative(from, config.dataDir)), epochs).noteCertified(known);
     makePrivate(draft);
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
     writeFileSync(join(draft, CONFIG_FILE), configOf(from, { ...config, key, passphraseFile }));

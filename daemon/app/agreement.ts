@@ -8,7 +8,7 @@ import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { deferred } from '../deferred.ts';
-import type { Anchors } from './certified.ts';
+import type { HighWaterMarks } from './certified.ts';
 import { type Executor, type ExecutorParts, hex, STATES_MAX } from './executor.ts';
 import { Recent } from './recent.ts';
 
@@ -18,7 +18,7 @@ export const DIVERGED_MARK = 'synod-diverged';
 
 interface Parts extends Pick<ExecutorParts, 'host' | 'holds' | 'replica' | 'peers' | 'logger' | 'signal'> {
   readonly executor: Executor;
-  readonly anchors: Anchors;
+  readonly highWaterMarks: HighWaterMarks;
   readonly statements: { sign(state: StateAtHeight): StateStatement | null };
   /** True while this node executes old blocks, for which the others may have no statements. */
   isLate(): boolean;
@@ -112,7 +112,7 @@ export class Agreement {
 
   /** Asks all members, and returns as soon as a quorum agrees, so slow members delay nothing. Null if this node lacks the block's hash. */
   async #ask(height: number): Promise<Round | null> {
-    const { executor, replica, peers, anchors, statements } = this.#parts;
+    const { executor, replica, peers, highWaterMarks, statements } = this.#parts;
     const { document, self } = replica;
     const { n, quorum, oneHonest } = quorumsOf(document);
     const own = executor.states.get(height);
@@ -141,7 +141,9 @@ export class Agreement {
     const found = certifying();
     if (found !== undefined) {
       const { hash } = found[0]!; // a quorum is not empty
-      await this.#stored(anchors.noteCertified({ height, blockHash, hash, epoch: document.epoch, statements: found }));
+      await this.#stored(
+        highWaterMarks.noteCertified({ height, blockHash, hash, epoch: document.epoch, statements: found }),
+      );
       if (hash === own?.hash) this.#agreed = height;
     }
     if (found !== undefined && height > (this.#certified ?? -1)) {
@@ -153,11 +155,12 @@ export class Agreement {
 
   /** [APP-33] Otherwise no member of a split could ever rebuild its state. */
   async #forgetSigned({ height, isSigned, differs, rulesOut }: Round): Promise<void> {
-    const { anchors } = this.#parts;
-    const { signed } = anchors;
+    const { highWaterMarks } = this.#parts;
+    const { signed } = highWaterMarks;
     if (signed === null) return;
     const isAbove = isSigned && differs && (this.difference?.height ?? height) <= signed.height;
-    if (isAbove || (height === signed.height && rulesOut(signed.hash))) await this.#stored(anchors.forgetSigned());
+    if (isAbove || (height === signed.height && rulesOut(signed.hash)))
+      await this.#stored(highWaterMarks.forgetSigned());
   }
 
   #stored(write: Promise<void>): Promise<void> {

@@ -25,7 +25,7 @@ import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { Agreement } from './agreement.ts';
 import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
-import { Anchors, CERTIFIED_FILE } from './certified.ts';
+import { CERTIFIED_FILE, HighWaterMarks } from './certified.ts';
 import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
 import { AppHolds } from './holds.ts';
 import { OWN_READER, type OwnOffer } from './own-reader.ts';
@@ -61,7 +61,7 @@ export class AppService implements AppGate {
   readonly watchers = new Set<() => void>();
   readonly #parts: Parts;
   readonly #agreement: Agreement;
-  readonly #anchors: Anchors;
+  readonly #highWaterMarks: HighWaterMarks;
   readonly #holds: AppHolds;
   readonly #peers: Peers;
   readonly #certifier: Certifier;
@@ -80,16 +80,16 @@ export class AppService implements AppGate {
     const peers = new Peers(parts.config, parts.epochs, parts.readingKey, signal);
     this.#peers = peers;
     this.#certifier = new Certifier(peers);
-    const anchors = new Anchors(parts.config.dataDir, parts.epochs);
-    if (anchors.isDamaged)
+    const highWaterMarks = new HighWaterMarks(parts.config.dataDir, parts.epochs);
+    if (highWaterMarks.isDamaged)
       parts.logger.error({ file: CERTIFIED_FILE }, 'the record of certified states is damaged, and begins anew');
     const holds = new AppHolds({
       ...parts,
-      anchors,
+      highWaterMarks,
       executor: () => this.executor,
       isAnyCode: parts.config.dev === true,
     });
-    [this.#anchors, this.#holds] = [anchors, holds];
+    [this.#highWaterMarks, this.#holds] = [highWaterMarks, holds];
     const maySign = (state: StateAtHeight) =>
       !this.#agreement.difference?.isWrong && holds.maySign(state, parts.replica.document.epoch);
     this.statements = new Statements({ ...parts, maySign });
@@ -107,7 +107,7 @@ export class AppService implements AppGate {
       ...parts,
       peers,
       signal,
-      anchors,
+      highWaterMarks,
       holds,
       executor: this.executor,
       statements: this.statements,
@@ -131,7 +131,7 @@ export class AppService implements AppGate {
     const { code, stateHold } = this.#holds;
     // [APP-32] A state that is worth keeping counts too, so that a repair does not undo it.
     const kept = (this.#agreement.difference ?? stateHold) ? 0 : height;
-    const settled = Math.max(kept, ...this.#anchors.all.map((anchor) => anchor.height));
+    const settled = Math.max(kept, ...this.#highWaterMarks.all.map((highWaterMark) => highWaterMark.height));
     const isNamed = this.#parts.epochs.last.app !== undefined;
     return { ...this.#agreement.progress, holdsLog, code, isNamed, settled };
   }
@@ -263,7 +263,7 @@ export class AppService implements AppGate {
       (state ? this.#trySigning(state, () => this.statements.sign(state, account)) : null);
     // [APP-33] A hash that can get no quorum binds nobody.
     if (statement === null || this.#agreement.difference !== null) return statement;
-    return this.#anchors.noteSigned(statement).then(
+    return this.#highWaterMarks.noteSigned(statement).then(
       () => statement,
       () => null,
     );

@@ -11,11 +11,11 @@ import { writeWhole } from '../../storage/files.ts';
 
 export const CERTIFIED_FILE = 'app-certified.json';
 
-const anchorSchema = stateSchema.extend({ epoch: z.int().min(0) });
-export const certifiedSchema = anchorSchema.extend({ statements: z.array(statementSchema).max(128) });
-const fileSchema = z.object({ certified: certifiedSchema.nullable(), signed: anchorSchema.nullable() });
+const highWaterMarkSchema = stateSchema.extend({ epoch: z.int().min(0) });
+export const certifiedSchema = highWaterMarkSchema.extend({ statements: z.array(statementSchema).max(128) });
+const fileSchema = z.object({ certified: certifiedSchema.nullable(), signed: highWaterMarkSchema.nullable() });
 
-export type Anchor = z.output<typeof anchorSchema>;
+export type HighWaterMark = z.output<typeof highWaterMarkSchema>;
 /** A state with the statements of a quorum of `epoch`. */
 export type Certified = z.output<typeof certifiedSchema>;
 type Content = z.output<typeof fileSchema>;
@@ -37,11 +37,11 @@ export function isCertified(state: Certified, { documents }: Pick<EpochChain, 'd
 }
 
 /** True if a recovery has dropped the state's block. */
-export const isDropped = ({ epoch, height }: Anchor, { documents }: Pick<EpochChain, 'documents'>): boolean =>
+export const isDropped = ({ epoch, height }: HighWaterMark, { documents }: Pick<EpochChain, 'documents'>): boolean =>
   height > (documents[epoch + 1]?.start.height ?? height);
 
 /** The highest state that this node knows to be certified, and the highest above it that this node has signed. */
-export class Anchors {
+export class HighWaterMarks {
   readonly isDamaged: boolean;
   readonly #path: string;
   readonly #epochs: Pick<EpochChain, 'documents'>;
@@ -64,18 +64,18 @@ export class Anchors {
   }
 
   /** A quorum may have signed this state too, without this node's knowledge. */
-  get signed(): Anchor | null {
+  get signed(): HighWaterMark | null {
     const signed = this.#kept(this.#content.signed);
     return signed !== null && signed.height > (this.certified?.height ?? -1) ? signed : null;
   }
 
-  get all(): Anchor[] {
-    return [this.certified, this.signed].filter((anchor) => anchor !== null);
+  get all(): HighWaterMark[] {
+    return [this.certified, this.signed].filter((highWaterMark) => highWaterMark !== null);
   }
 
   /** An earlier run of this node may have signed any state below this height, and its hashes are forgotten. */
   get floor(): number {
-    return Math.max(...Object.values(this.#atStart).map((anchor) => this.#kept(anchor)?.height ?? 0));
+    return Math.max(...Object.values(this.#atStart).map((highWaterMark) => this.#kept(highWaterMark)?.height ?? 0));
   }
 
   /** Like the two methods below, resolves when the file is durable. */
@@ -83,8 +83,8 @@ export class Anchors {
     return this.#store(certified.height > (this.certified?.height ?? -1) ? { certified } : null);
   }
 
-  noteSigned({ height, blockHash, hash, epoch }: Anchor): Promise<void> {
-    const isHighest = this.all.every((anchor) => anchor.height < height);
+  noteSigned({ height, blockHash, hash, epoch }: HighWaterMark): Promise<void> {
+    const isHighest = this.all.every((highWaterMark) => highWaterMark.height < height);
     return this.#store(isHighest ? { signed: { height, blockHash, hash, epoch } } : null);
   }
 
@@ -92,8 +92,8 @@ export class Anchors {
     return this.#store(this.signed && { signed: null });
   }
 
-  #kept<Kept extends Anchor>(anchor: Kept | null): Kept | null {
-    return anchor && isDropped(anchor, this.#epochs) ? null : anchor;
+  #kept<Kept extends HighWaterMark>(highWaterMark: Kept | null): Kept | null {
+    return highWaterMark && isDropped(highWaterMark, this.#epochs) ? null : highWaterMark;
   }
 
   /** All changes that arrive during one write share the next. */

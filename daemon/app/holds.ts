@@ -5,7 +5,7 @@ import type { AppCode, AppHold } from '../../inspect/why/diagnosis.ts';
 import { appAt, UNNAMED } from '../../protocol/chain/app.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { controlIn, type EpochChain } from '../../protocol/verify/epoch-chain.ts';
-import type { Anchors } from './certified.ts';
+import type { HighWaterMarks } from './certified.ts';
 import type { Executor } from './executor.ts';
 import type { AppHost, Slot } from './host.ts';
 
@@ -43,7 +43,7 @@ function firstChanged(documents: Documents, epoch: number): number {
 interface Parts {
   readonly host: Pick<AppHost, 'readNote' | 'writeNote'>;
   readonly epochs: Pick<EpochChain, 'documents' | 'last'>;
-  readonly anchors: Pick<Anchors, 'all' | 'floor'>;
+  readonly highWaterMarks: Pick<HighWaterMarks, 'all' | 'floor'>;
   readonly executor: () => Pick<Executor, 'height' | 'states'>;
   /** For `synod dev`. */
   readonly isAnyCode: boolean;
@@ -72,24 +72,30 @@ export class AppHolds {
 
   /** [APP-32] [APP-33] Why the present state is of no use. */
   get stateHold(): AppHold | undefined {
-    const { all } = this.#parts.anchors;
+    const { all } = this.#parts.highWaterMarks;
     const { height, states } = this.#parts.executor();
-    if (all.some((anchor) => anchor.height >= this.#changedSince(anchor.epoch))) return 'repair';
+    if (all.some((highWaterMark) => highWaterMark.height >= this.#changedSince(highWaterMark.epoch))) return 'repair';
     if (height >= this.#changedSince(this.#noted)) return 'overtaken';
     const own = states.get(height);
-    return all.some((anchor) => anchor.height === own?.height && anchor.hash !== own.hash) ? 'contradicts' : undefined;
+    return all.some((highWaterMark) => highWaterMark.height === own?.height && highWaterMark.hash !== own.hash)
+      ? 'contradicts'
+      : undefined;
   }
 
   /** The blocks below this one may still be under way. */
   async mayExecute({ header: { height, epoch }, bundles }: Block): Promise<boolean> {
-    const { host, epochs, anchors, executor } = this.#parts;
+    const { host, epochs, highWaterMarks, executor } = this.#parts;
     const known = epochs.last.epoch;
     // [APP-29] A block's own control transaction may be a repair that applies to it.
     if (known < epoch + Number(controlIn(bundles) !== null)) return false;
     if (this.stateHold ?? this.#codeHold(height)) return false;
     if (height > this.#changedSince(this.#noted)) return false;
-    // The state stays at an anchor until it is compared, so no crash can skip that.
-    if (executor().height < height - 1 && anchors.all.some((anchor) => anchor.height === height - 1)) return false;
+    // The state stays at a high-water mark until it is compared, so no crash can skip that.
+    if (
+      executor().height < height - 1 &&
+      highWaterMarks.all.some((highWaterMark) => highWaterMark.height === height - 1)
+    )
+      return false;
     if (this.#noted === known) return true;
     await writeEpochNote(host, known);
     this.#noted = known;
@@ -98,15 +104,15 @@ export class AppHolds {
 
   /** [APP-33] True if a statement of this epoch about the state contradicts nothing. */
   maySign(state: StateAtHeight, epoch: number): boolean {
-    const { anchors, executor } = this.#parts;
+    const { highWaterMarks, executor } = this.#parts;
     const { height, states } = executor();
     const isInRange =
-      state.height >= anchors.floor && state.height <= height && state.height < this.#changedSince(epoch);
-    const descends = (anchor: StateAtHeight) => {
-      const own = anchor.height <= height ? states.get(anchor.height) : undefined;
-      return own === undefined ? state.height > anchor.height : own.hash === anchor.hash;
+      state.height >= highWaterMarks.floor && state.height <= height && state.height < this.#changedSince(epoch);
+    const descends = (highWaterMark: StateAtHeight) => {
+      const own = highWaterMark.height <= height ? states.get(highWaterMark.height) : undefined;
+      return own === undefined ? state.height > highWaterMark.height : own.hash === highWaterMark.hash;
     };
-    return isInRange && this.stateHold === undefined && anchors.all.every(descends);
+    return isInRange && this.stateHold === undefined && highWaterMarks.all.every(descends);
   }
 
   #codeHold(height: number): AppHold | undefined {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { Agreement } from '../../daemon/app/agreement.ts';
-import { Anchors } from '../../daemon/app/certified.ts';
+import { HighWaterMarks } from '../../daemon/app/certified.ts';
 import { ChildHost } from '../../daemon/app/host.ts';
 import { Recent } from '../../daemon/app/recent.ts';
 import { testdir } from '../support/testdir.ts';
@@ -29,11 +29,11 @@ function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} })) {
     const hash = await others[Number(url)]!(height);
     return hash && { replica: Number(url) + 1, blockHash: 'block', hash };
   };
-  const anchors = new Anchors(dataDir, { documents: [] });
-  void anchors.noteSigned({ height: 40, epoch: 0, blockHash: 'block', hash: 'own' });
+  const highWaterMarks = new HighWaterMarks(dataDir, { documents: [] });
+  void highWaterMarks.noteSigned({ height: 40, epoch: 0, blockHash: 'block', hash: 'own' });
   const agreement = new Agreement({
     host: new ChildHost('', join(dataDir, 'app')),
-    anchors,
+    highWaterMarks,
     holds: {},
     statements: { sign: (state: object) => state },
     replica: { self: 0, document: { members: [0, ...others] } },
@@ -52,7 +52,14 @@ function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} })) {
     return agreement.ended;
   };
   t.teardown(stop);
-  return { agreement, anchors, errors, dataDir, stop, isMarked: () => existsSync(join(dataDir, 'app/synod-diverged')) };
+  return {
+    agreement,
+    highWaterMarks,
+    errors,
+    dataDir,
+    stop,
+    isMarked: () => existsSync(join(dataDir, 'app/synod-diverged')),
+  };
 }
 
 async function until(condition: () => unknown): Promise<void> {
@@ -73,9 +80,9 @@ t.test('APP-9: if the others lag, the height that they have reached is certified
 });
 
 t.test('APP-7: one liar makes nobody differ', async (t) => {
-  const { agreement, anchors, errors } = start(t, [from(0, 'lie'), agrees, () => null]);
+  const { agreement, highWaterMarks, errors } = start(t, [from(0, 'lie'), agrees, () => null]);
   await until(() => agreement.progress.split);
-  t.equal(anchors.signed?.height, 40, 'APP-33: nor forget what it has signed');
+  t.equal(highWaterMarks.signed?.height, 40, 'APP-33: nor forget what it has signed');
   t.strictSame([agreement.difference, errors, agreement.progress.split?.groups], [null, [], [[0, 2], [1]]]);
 });
 
@@ -84,9 +91,13 @@ for (const [name, others, groups] of [
   ['all differ', [from(17, 'x'), from(17, 'y'), from(17, 'z')], '0 1 2 3'],
 ] as const)
   t.test(`APP-7: ${name}, and nobody is known to be wrong`, async (t) => {
-    const { agreement, anchors, errors, isMarked } = start(t, [...others]);
+    const { agreement, highWaterMarks, errors, isMarked } = start(t, [...others]);
     await until(() => agreement.progress.split);
-    t.match([anchors.certified, anchors.signed], [{ height: 16 }, null], 'APP-33: the split can be repaired');
+    t.match(
+      [highWaterMarks.certified, highWaterMarks.signed],
+      [{ height: 16 }, null],
+      'APP-33: the split can be repaired',
+    );
     t.match(agreement.progress, { certified: 16, differsAt: 17, split: { height: 17 } });
     t.equal(agreement.progress.split?.groups.join(' '), groups);
     t.strictSame([errors, isMarked()], [[{ code: 'app-diverged', height: 17, isWrong: false }], false]);

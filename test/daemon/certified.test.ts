@@ -4,7 +4,7 @@ import { mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
-import { Anchors, CERTIFIED_FILE, readCertified } from '../../daemon/app/certified.ts';
+import { CERTIFIED_FILE, HighWaterMarks, readCertified } from '../../daemon/app/certified.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
 import { AppHolds, codeHold } from '../../daemon/app/holds.ts';
 import { Recent } from '../../daemon/app/recent.ts';
@@ -13,21 +13,21 @@ import { testdir } from '../support/testdir.ts';
 
 const at = (height: number) => ({ height, epoch: 0, blockHash: 'b'.repeat(64), hash: 'a'.repeat(64) });
 const open = (dataDir: string, ...starts: number[]) =>
-  new Anchors(dataDir, { documents: [0, ...starts].map((height) => ({ start: { height } })) } as never);
-const heights = ({ all }: Anchors) => all.map(({ height }) => height);
+  new HighWaterMarks(dataDir, { documents: [0, ...starts].map((height) => ({ start: { height } })) } as never);
+const heights = ({ all }: HighWaterMarks) => all.map(({ height }) => height);
 
 t.test('APP-33: only the highest states are kept, until a recovery drops their blocks', async (t) => {
   const dataDir = testdir(t);
-  const anchors = open(dataDir);
-  for (const height of [5, 3]) void anchors.noteCertified({ ...at(height), statements: [] });
-  void anchors.noteSigned(at(9));
-  await anchors.noteSigned(at(7));
+  const highWaterMarks = open(dataDir);
+  for (const height of [5, 3]) void highWaterMarks.noteCertified({ ...at(height), statements: [] });
+  void highWaterMarks.noteSigned(at(9));
+  await highWaterMarks.noteSigned(at(7));
   t.same(
     [heights(open(dataDir)), readCertified(dataDir)?.height],
     [[5, 9], 5],
     'a lower state waits for the write too',
   );
-  t.same([anchors.floor, open(dataDir).floor], [0, 9]);
+  t.same([highWaterMarks.floor, open(dataDir).floor], [0, 9]);
   t.same([heights(open(dataDir, 9)), heights(open(dataDir, 8)), open(dataDir, 4).floor], [[5, 9], [5], 0]);
 });
 
@@ -44,19 +44,19 @@ t.test("APP-26: a backup's snapshot is not restored if a recovery has dropped it
 
 t.test('APP-33: a write that has failed is repeated', async (t) => {
   const dataDir = testdir(t);
-  const anchors = open(dataDir);
+  const highWaterMarks = open(dataDir);
   const obstacle = join(dataDir, `${CERTIFIED_FILE}.partial`);
   mkdirSync(obstacle);
-  for (const height of [2, 1]) await t.rejects(anchors.noteSigned(at(height)));
+  for (const height of [2, 1]) await t.rejects(highWaterMarks.noteSigned(at(height)));
   rmdirSync(obstacle);
-  await anchors.noteSigned(at(2));
+  await highWaterMarks.noteSigned(at(2));
   t.same(heights(open(dataDir)), [2]);
 });
 
 /** A node that has signed height 5 before its start, on a chain that names no application. */
 async function node(dataDir: string) {
   await open(dataDir).noteSigned(at(5));
-  const anchors = open(dataDir);
+  const highWaterMarks = open(dataDir);
   const documents: object[] = [{ epoch: 0 }];
   const executor = { height: 0, states: new Recent<StateAtHeight>(99) };
   const notes = new Map<string, Uint8Array>();
@@ -68,7 +68,7 @@ async function node(dataDir: string) {
         return documents.at(-1);
       },
     },
-    anchors,
+    highWaterMarks,
     executor: () => executor,
   } as never);
   const opened = () => holds.opened({ code: { name: 'app', versions: [1, 2], hash: 'code' } });
@@ -83,7 +83,7 @@ async function node(dataDir: string) {
     [4, 5, 6, 7].filter((height) => holds.maySign(executor.states.get(height) ?? at(height), documents.length - 1));
   const repair = (from: number) =>
     documents.push({ epoch: documents.length, app: { name: 'app', version: 2, code: 'code', settings: '{}', from } });
-  return { anchors, holds, opened, mayExecute, run, signable, repair };
+  return { highWaterMarks, holds, opened, mayExecute, run, signable, repair };
 }
 
 t.test('APP-33: a replay signs nothing until it has reached the signed state, and stops at another one', async (t) => {
@@ -109,10 +109,10 @@ t.test('APP-32: a repair ends a state that has run beyond it, and is refused bel
     [7, 'overtaken', 0],
     [9, undefined, 3],
   ]);
-  const { run, repair, holds, anchors } = await node(testdir(t));
+  const { run, repair, holds, highWaterMarks } = await node(testdir(t));
   await run(7);
   repair(5);
-  await anchors.noteCertified({ ...at(9), epoch: 1, statements: [] });
+  await highWaterMarks.noteCertified({ ...at(9), epoch: 1, statements: [] });
   t.equal(holds.hold, 'overtaken', 'the others have followed, so the signed state was never certified');
 });
 

@@ -15,7 +15,7 @@ import { findNetwork } from '../../../cli/shared/network.ts';
 import { dropEpochs, LedgerClient, verifyOutcomeProof, verifyReceipt } from '../../../client/index.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { Anchors } from '../../../daemon/app/certified.ts';
+import { HighWaterMarks } from '../../../daemon/app/certified.ts';
 import { Peers } from '../../../daemon/app/peers.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
@@ -146,8 +146,8 @@ t.test('outcomes', async (t) => {
     await peers.pushed(member, height);
     height = await submit(nonce);
     t.match(await peers.pushed(member, height), { height });
-    const stored = new Anchors(orComplain(loadConfig(at('net/node-0/config.json'))).dataDir, epochs).all;
-    t.ok(stored.some((anchor) => anchor.height >= height));
+    const stored = new HighWaterMarks(orComplain(loadConfig(at('net/node-0/config.json'))).dataDir, epochs).all;
+    t.ok(stored.some((highWaterMark) => highWaterMark.height >= height));
   });
 
   await t.test('[OUT-4] [OUT-5] a timer runs on a quiet chain, and a stream resumes without a gap', async (t) => {
