@@ -89,7 +89,7 @@ export async function program(first?: string): Promise<Command> {
       `
 Examples:
   $ synod demo                            a demonstration on this machine, in half a minute
-  $ synod init net --unsealed             files for four replicas on this machine
+  $ synod init net --unencrypted             files for four replicas on this machine
   $ synod dev --network net               runs them all in this terminal
   $ echo hello | synod submit --network net --receipt hello.receipt
   $ synod verify hello.receipt --network net

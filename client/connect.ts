@@ -55,7 +55,7 @@ export interface ConnectRequest {
   readonly sources?: readonly SourceAddress[];
   /** The content of a key file, or a seed of 32 bytes. Without one the client can only read, and uses a temporary key. */
   readonly key?: SecretKey | Bytes | string;
-  /** Opens a sealed key file. Only in Node. */
+  /** Opens an encrypted key file. Only in Node. */
   readonly passphrase?: string;
   /** Default: the fastest on this platform. */
   readonly crypto?: Crypto;

@@ -3,7 +3,8 @@
 export const clientSentences = {
   'option-invalid': 'an option is out of its range',
   'option-unknown': 'there is no such option; use one of the known names',
-  'key-invalid': 'give a seed of 32 bytes or the content of a key file; a sealed file needs Node and its passphrase',
+  'key-invalid':
+    'give a seed of 32 bytes or the content of a key file; an encrypted file needs Node and its passphrase',
   'genesis-invalid': 'the genesis document is not valid',
   'genesis-older': 'the genesis document names earlier rules, or none; use the release that founded the network',
   'unknown-replica': 'a given replica is not a member of any known epoch',

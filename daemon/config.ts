@@ -163,7 +163,7 @@ export interface NodeConfig extends Settings, Readonly<ReturnType<typeof dataPat
   /** [APP-31] Set by `synod dev`: changed code runs at once. */
   readonly dev?: true;
   readonly nextKey: string | null;
-  /** Null: the passphrase comes from SYNOD_PASSPHRASE, or the key is not sealed. */
+  /** Null: the passphrase comes from SYNOD_PASSPHRASE, or the key is not encrypted. */
   readonly passphraseFile: string | null;
   readonly peers: ReadonlyMap<string, string>;
   readonly sources: readonly SourceAddress[];
@@ -312,7 +312,7 @@ export function checkAgainstGenesis(config: NodeConfig, genesis: Genesis): Confi
   return undefined;
 }
 
-/** Where the passphrase of a sealed key comes from: the file that the config names, else SYNOD_PASSPHRASE. */
+/** Where the passphrase of an encrypted key comes from: the file that the config names, else SYNOD_PASSPHRASE. */
 export function passphraseSource(passphraseFile: string | null): PassphraseSource {
   return passphraseFile === null
     ? { from: 'environment', name: 'SYNOD_PASSPHRASE' }

@@ -1,4 +1,4 @@
-# A network of four on one machine, for trials: its keys are not sealed, and anybody on this machine may write.
+# A network of four on one machine, for trials: its keys are not encrypted, and anybody on this machine may write.
 # In a release folder: docker compose up --build --wait. It needs Docker 26 and Compose 2.26, or later ones.
 name: synod
 
@@ -30,7 +30,7 @@ services:
     command:
       - |
         [ ! -e net/genesis.json ] || exit 0
-        synod init net --unsealed --name compose --hosts node-0:7000,node-1:7001,node-2:7002,node-3:7003
+        synod init net --unencrypted --name compose --hosts node-0:7000,node-1:7001,node-2:7002,node-3:7003
         sed -i 's/"127.0.0.1"/"0.0.0.0"/' net/*/config.json
         for node in net/node-*; do cp net/client.key $$node; done
 

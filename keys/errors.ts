@@ -42,7 +42,7 @@ export const guardSentences = {
   'guard-damaged': 'the sign-state file is damaged, so it is not known what this key has signed',
   'guard-copied': 'the sign-state file is a copy, or was put back: what this key has signed since is not in it',
   // [REC-20]
-  'guard-sealed': 'this epoch was sealed for a recovery, so the replica no longer votes in it',
+  'guard-frozen': 'this epoch was sealed for a recovery, so the replica no longer votes in it',
   // [CFT-R-1]
   'guard-memory-lost': 'some promises of this key are lost, and this protocol cannot recover from that',
   'guard-wrong-owner': 'the sign-state file belongs to another key or another chain',

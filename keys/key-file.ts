@@ -2,22 +2,22 @@
 
 import * as z from 'zod';
 import { equalBytes, fromHex } from '../crypto/bytes.ts';
-import { open } from '../crypto/seal.ts';
+import { open } from '../crypto/encrypt.ts';
 import { KeyError } from './errors.ts';
 import { SecretKey } from './keypair.ts';
 
 const hex32 = z.string().regex(/^[0-9a-f]{64}$/);
 const keyFileSchema = z.union([
-  // crypto/seal.ts parses the envelope, just as strictly.
-  z.strictObject({ 'synod-key': z.literal(1), publicKey: hex32, sealed: z.record(z.string(), z.unknown()) }),
-  z.strictObject({ 'synod-key': z.literal(1), publicKey: hex32, unsealed: hex32 }),
+  // crypto/encrypt.ts parses the envelope, just as strictly.
+  z.strictObject({ 'synod-key': z.literal(1), publicKey: hex32, encrypted: z.record(z.string(), z.unknown()) }),
+  z.strictObject({ 'synod-key': z.literal(1), publicKey: hex32, unencrypted: hex32 }),
 ]);
 export type KeyFile = z.infer<typeof keyFileSchema>;
 
 export interface LoadedKey {
   readonly secret: SecretKey;
   /** False if the file holds the secret in plain hex. The operator should be warned about that. */
-  readonly sealed: boolean;
+  readonly encrypted: boolean;
   /** [OPS-15] True if the file's group had access until now. */
   readonly wasShared?: boolean;
 }
@@ -27,28 +27,28 @@ export type AskPassphrase = () => Promise<string>;
 /** [KEY-3] Returns the key if its halves match. Otherwise throws a KeyError that names `path`. */
 export async function openKeyFile(text: string, path: string, passphrase?: AskPassphrase): Promise<LoadedKey> {
   const file = parseKeyFile(text, path);
-  const seed = 'unsealed' in file ? fromHex(file.unsealed) : await unseal(file, path, passphrase);
+  const seed = 'unencrypted' in file ? fromHex(file.unencrypted) : await decrypt(file, path, passphrase);
   if (seed === undefined) throw new KeyError('key-file-invalid', { path });
   try {
     const secret = SecretKey.fromSeed(seed);
     const stated = fromHex(file.publicKey);
     if (stated === undefined || !equalBytes(stated, secret.publicKey)) throw new KeyError('key-mismatch', { path });
-    return { secret, sealed: 'sealed' in file };
+    return { secret, encrypted: 'encrypted' in file };
   } finally {
     seed.fill(0);
   }
 }
 
-async function unseal(
-  file: Extract<KeyFile, { sealed: unknown }>,
+async function decrypt(
+  file: Extract<KeyFile, { encrypted: unknown }>,
   path: string,
   source: AskPassphrase | undefined,
 ): Promise<Uint8Array> {
   if (source === undefined) throw new KeyError('key-passphrase-missing', { path });
-  const opened = await open(file.sealed, { passphrase: await source(), context: contextOf(file.publicKey) });
+  const opened = await open(file.encrypted, { passphrase: await source(), context: contextOf(file.publicKey) });
   if ('secret' in opened) return opened.secret;
   const { refused } = opened;
-  throw new KeyError(refused === 'seal-wrong-passphrase-or-damaged' ? 'key-passphrase' : 'key-file-invalid', {
+  throw new KeyError(refused === 'decrypt-wrong-passphrase-or-damaged' ? 'key-passphrase' : 'key-file-invalid', {
     path,
     refused,
   });

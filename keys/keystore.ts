@@ -1,14 +1,14 @@
-// The key file: one replica's or client's secret key as JSON, sealed under a passphrase.
+// The key file: one replica's or client's secret key as JSON, encrypted under a passphrase.
 //
-//   {"synod-key":1,"publicKey":"<64 hex>","sealed":{...the envelope of crypto/seal.ts}}
-//   {"synod-key":1,"publicKey":"<64 hex>","unsealed":"<64 hex>"}      only if the caller asks for it explicitly
+//   {"synod-key":1,"publicKey":"<64 hex>","encrypted":{...the envelope of crypto/encrypt.ts}}
+//   {"synod-key":1,"publicKey":"<64 hex>","unencrypted":"<64 hex>"}      only if the caller asks for it explicitly
 //
 // The envelope is bound to the public key beside it. A file is never overwritten, since a lost key cannot be recovered.
 
 import { constants } from 'node:fs';
 import { type FileHandle, open as openFile } from 'node:fs/promises';
 import { toHex } from '../crypto/bytes.ts';
-import { type SealCost, seal } from '../crypto/seal.ts';
+import { encrypt, type ScryptCost } from '../crypto/encrypt.ts';
 import { errnoOf, KeyError } from './errors.ts';
 import { createFirst } from './first-file.ts';
 import { contextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
@@ -25,10 +25,10 @@ export type SaveKeyOptions = {
   readonly secret: SecretKey;
 } & (
   | {
-      readonly protection: 'sealed';
+      readonly protection: 'encrypted';
       readonly passphrase: PassphraseSource;
-      /** Default: the cost of crypto/seal.ts, about half a second. */
-      readonly cost?: SealCost;
+      /** Default: the cost of crypto/encrypt.ts, about half a second. */
+      readonly cost?: ScryptCost;
     }
   /** The seed in plain hex, for test networks and for hosts with an encrypted disk. */
   | { readonly protection: 'none' }
@@ -51,7 +51,7 @@ export async function saveKey(options: SaveKeyOptions): Promise<void> {
 
 export interface LoadKeyOptions {
   readonly path: string;
-  /** Read only if the file is sealed. */
+  /** Read only if the file is encrypted. */
   readonly passphrase?: PassphraseSource;
 }
 
@@ -68,15 +68,15 @@ export async function loadKey({ path, passphrase }: LoadKeyOptions): Promise<Loa
 async function keyFileOf(options: SaveKeyOptions): Promise<KeyFile> {
   const publicKey = toHex(options.secret.publicKey);
   // Read the passphrase first, so that no seed is in memory during the prompt.
-  const passphrase = options.protection === 'sealed' ? await readPassphrase(options.passphrase) : undefined;
+  const passphrase = options.protection === 'encrypted' ? await readPassphrase(options.passphrase) : undefined;
   const seed = exportSeed(options.secret);
   try {
     if (options.protection === 'none' || passphrase === undefined) {
-      return { 'synod-key': 1, publicKey, unsealed: toHex(seed) };
+      return { 'synod-key': 1, publicKey, unencrypted: toHex(seed) };
     }
     const cost = options.cost === undefined ? {} : { cost: options.cost };
-    const sealed = await seal({ secret: seed, passphrase, context: contextOf(publicKey), ...cost });
-    return { 'synod-key': 1, publicKey, sealed: { ...sealed } };
+    const encrypted = await encrypt({ secret: seed, passphrase, context: contextOf(publicKey), ...cost });
+    return { 'synod-key': 1, publicKey, encrypted: { ...encrypted } };
   } finally {
     seed.fill(0);
   }

@@ -27,7 +27,7 @@ export async function readPassphrase(source: PassphraseSource): Promise<string> 
   return passphrase;
 }
 
-/** The same passphrase for several keys. The source is read when the first sealed key needs it, and never again. */
+/** The same passphrase for several keys. The source is read when the first encrypted key needs it, and never again. */
 export function readOnce(source: PassphraseSource): PassphraseSource {
   let passphrase: Promise<string> | undefined;
   return { from: 'ask', ask: () => (passphrase ??= readPassphrase(source)) };

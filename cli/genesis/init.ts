@@ -36,8 +36,8 @@ const define = () =>
         .argParser(hostList)
         .conflicts(['replicas', 'host', 'basePort']),
     )
-    .option('--passphrase-file <file>', 'seal the keys under the passphrase in this file (or: SYNOD_PASSPHRASE)')
-    .addOption(new Option('--unsealed', 'keep the keys without a passphrase').conflicts('passphraseFile'))
+    .option('--passphrase-file <file>', 'encrypt the keys under the passphrase in this file (or: SYNOD_PASSPHRASE)')
+    .addOption(new Option('--unencrypted', 'keep the keys without a passphrase').conflicts('passphraseFile'))
     .option('--param <name=value>', 'a protocol parameter, such as viewTimeoutMs=1000; may be repeated', collected)
     .option('--issuer <key>', 'close the chain: this key (file or hex) grants clients; may be repeated', collected)
     .addOption(appOption())
@@ -46,8 +46,8 @@ const define = () =>
       'after',
       `
 Examples:
-  $ synod init net --unsealed
-  $ synod init net --unsealed --protocol multi-paxos --replicas 3
+  $ synod init net --unencrypted
+  $ synod init net --unencrypted --protocol multi-paxos --replicas 3
   $ synod init net --hosts north=10.0.0.1:7000,south=10.0.0.2:7000,east=10.0.0.3:7000,west=10.0.0.4:7000 \\
       --name harbour --passphrase-file passphrase.txt`,
     );
@@ -96,7 +96,9 @@ async function init(directory: string, options: Options): Promise<void> {
   }
   await writeLine(`  ${relative('.', clientKey)}  the key of a first client`);
   await writeLine(`  ${relative('.', operators)}  the operators' keys: a quorum of them can change the network`);
-  await writeLine(`all keys are ${passphrase === null ? 'kept without a passphrase' : 'sealed under the passphrase'}`);
+  await writeLine(
+    `all keys are ${passphrase === null ? 'kept without a passphrase' : 'encrypted under the passphrase'}`,
+  );
   const withApp = app === undefined ? '' : ` --app ${options.app}`;
   if (app !== undefined) await writeLine(`every replica needs the application ${app.name}, with the code ${app.code}`);
   await writeLine(
@@ -106,13 +108,13 @@ async function init(directory: string, options: Options): Promise<void> {
   );
 }
 
-async function passphraseOf({ unsealed, passphraseFile }: Options): Promise<string | null> {
-  if (unsealed === true) return null;
+async function passphraseOf({ unencrypted, passphraseFile }: Options): Promise<string | null> {
+  if (unencrypted === true) return null;
   const passphrase = await findPassphrase({ file: passphraseFile, purpose: 'the new keys', isNew: true });
   if (passphrase !== undefined) return passphrase;
   throw usageError(
     'the new keys need a passphrase',
-    'Give --passphrase-file FILE, set SYNOD_PASSPHRASE, or use --unsealed (for tests on one machine).',
+    'Give --passphrase-file FILE, set SYNOD_PASSPHRASE, or use --unencrypted (for tests on one machine).',
   );
 }
 

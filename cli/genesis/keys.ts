@@ -20,29 +20,29 @@ const fromFile = [
 ] as const;
 
 export function keysCommand() {
-  const keys = new Command('keys').description('make, show, seal and unseal key files').addHelpText(
+  const keys = new Command('keys').description('make, show, encrypt and decrypt key files').addHelpText(
     'after',
     `
 Examples:
   $ synod keys generate operator.key
   $ synod keys generate north --party north --address ws://10.0.0.1:7000 --operator operator.key
   $ synod keys show net/node-0/replica.key
-  $ synod keys seal net/client.key --passphrase-file passphrase.txt`,
+  $ synod keys encrypt net/client.key --passphrase-file passphrase.txt`,
   );
   keys.addCommand(defineGenerate().action(generate));
   keys.addCommand(defineShow().action(show));
   keys
-    .command('seal')
+    .command('encrypt')
     .description('put a passphrase on a key file that has none')
     .argument('<file>')
     .option(...fromFile)
-    .action(sealFile);
+    .action(encryptFile);
   keys
-    .command('unseal')
+    .command('decrypt')
     .description('remove the passphrase')
     .argument('<file>')
     .option(...fromFile)
-    .action(unsealFile);
+    .action(decryptFile);
   return keys;
 }
 
@@ -51,7 +51,7 @@ const defineGenerate = () =>
     .description('write a new key to a new file, and print the public key')
     .argument('<file>')
     .option(...fromFile)
-    .addOption(new Option('--unsealed', 'keep it without a passphrase').conflicts('passphraseFile'))
+    .addOption(new Option('--unencrypted', 'keep it without a passphrase').conflicts('passphraseFile'))
     .option(
       '--sign-state [network]',
       'for a replica of this network, or that of --network: also create an empty sign-state file beside the key',
@@ -64,12 +64,12 @@ const defineGenerate = () =>
     )
     .option('--address <url>', 'with --party: where the others reach this replica, such as ws://10.0.0.1:7000')
     .option('--operator <file>', "with --party: the operator's key, which signs party.json and is not copied")
-    .option('--operator-passphrase-file <file>', "for a sealed operator's key (default: ask on the terminal)");
+    .option('--operator-passphrase-file <file>', "for an encrypted operator's key (default: ask on the terminal)");
 
 type GenerateOptions = OptionsOf<typeof defineGenerate>;
 
-const newPassphrase = async ({ unsealed, passphraseFile }: GenerateOptions): Promise<string | null> =>
-  unsealed === true ? null : needPassphrase({ file: passphraseFile, purpose: 'the new key', isNew: true });
+const newPassphrase = async ({ unencrypted, passphraseFile }: GenerateOptions): Promise<string | null> =>
+  unencrypted === true ? null : needPassphrase({ file: passphraseFile, purpose: 'the new key', isNew: true });
 
 async function generateParty(directory: string, options: GenerateOptions): Promise<void> {
   const { party: name, address, operator } = options;
@@ -78,8 +78,8 @@ async function generateParty(directory: string, options: GenerateOptions): Promi
       'a founder needs --party, --address and --operator',
       "Give all three. `synod keys generate FILE` makes the operator's key.",
     );
-  if (inspectKeyFile(operator).sealed && options.operatorPassphraseFile === undefined && !process.stdin.isTTY)
-    throw usageError(`${operator} is sealed, and there is no terminal`, 'Give --operator-passphrase-file FILE.');
+  if (inspectKeyFile(operator).encrypted && options.operatorPassphraseFile === undefined && !process.stdin.isTTY)
+    throw usageError(`${operator} is encrypted, and there is no terminal`, 'Give --operator-passphrase-file FILE.');
   // SYNOD_PASSPHRASE can be read only once, and is meant for the new keys.
   const passphrase = await newPassphrase(options);
   const secret = await openKeyFile(operator, options.operatorPassphraseFile);
@@ -110,32 +110,37 @@ async function generate(file: string, options: GenerateOptions): Promise<void> {
 
 const defineShow = () =>
   new Command('show')
-    .description('print the public key, and whether the file is sealed')
+    .description('print the public key, and whether the file is encrypted')
     .argument('<file>')
     .option('--check', 'open the file too, to prove that it can be opened and that the public and secret keys match')
     .option('--json', 'for programs')
     .option(...fromFile);
 
 async function show(file: string, { json, check, passphraseFile }: OptionsOf<typeof defineShow>): Promise<void> {
-  const { publicKey, sealed } = inspectKeyFile(file);
+  const { publicKey, encrypted } = inspectKeyFile(file);
   if (check === true) await openKeyFile(file, passphraseFile);
   if (json === true)
-    return writeLine(JSON.stringify({ publicKey, sealed, ...(check === true ? { checked: true } : {}) }));
-  await writeLine(`${publicKey}  ${sealed ? 'sealed' : 'not sealed'}${check === true ? ', opens, halves agree' : ''}`);
+    return writeLine(JSON.stringify({ publicKey, encrypted, ...(check === true ? { checked: true } : {}) }));
+  await writeLine(
+    `${publicKey}  ${encrypted ? 'encrypted' : 'not encrypted'}${check === true ? ', opens, halves agree' : ''}`,
+  );
 }
 
-async function sealFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
-  if (inspectKeyFile(file).sealed)
-    throw usageError(`${file} is sealed already`, 'To change the passphrase: `synod keys unseal`, then seal again.');
+async function encryptFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
+  if (inspectKeyFile(file).encrypted)
+    throw usageError(
+      `${file} is encrypted already`,
+      'To change the passphrase: `synod keys decrypt`, then encrypt again.',
+    );
   const passphrase = await needPassphrase({ file: passphraseFile, purpose: file, isNew: true });
   becomeOwnerOf([file]);
   await rewriteKeyFile(file, await openKeyFile(file, undefined), passphrase);
-  await writeLine(`${file} is sealed now; a copy of the old file elsewhere is not`);
+  await writeLine(`${file} is encrypted now; a copy of the old file elsewhere is not`);
 }
 
-async function unsealFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
-  if (!inspectKeyFile(file).sealed) throw usageError(`${file} is not sealed`, 'There is nothing to do.');
+async function decryptFile(file: string, { passphraseFile }: { passphraseFile?: string }): Promise<void> {
+  if (!inspectKeyFile(file).encrypted) throw usageError(`${file} is not encrypted`, 'There is nothing to do.');
   becomeOwnerOf([file]);
   await rewriteKeyFile(file, await openKeyFile(file, passphraseFile), null);
-  await writeLine(`${file} is not sealed any more: anyone who reads it can sign with it`);
+  await writeLine(`${file} is not encrypted any more: anyone who reads it can sign with it`);
 }

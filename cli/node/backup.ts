@@ -77,7 +77,7 @@ const define = () =>
     .addHelpText(
       'after',
       `
-The copy is a replica's directory: config, genesis document, epoch proofs, its keys (sealed if they are sealed), the evidence
+The copy is a replica's directory: config, genesis document, epoch proofs, its keys (encrypted if they are encrypted), the evidence
 it has kept, and for each key a sign-state in quarantine, never the replica's own. \`synod restore\` restores it. The replica may run
 meanwhile, and no passphrase is needed. Without --with-log, the log and the state come back only from other nodes.
 

@@ -33,7 +33,7 @@ const define = () =>
     .addHelpText(
       'after',
       `
-Run it on the replica's host, as the replica's user. It does not unseal the replica's key, and the replica may be running.
+Run it on the replica's host, as the replica's user. It does not decrypt the replica's key, and the replica may be running.
 Exit code 1: a check failed. Warnings alone give 0.
 
 Examples:

@@ -104,8 +104,8 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   await refuseToOverwrite(directory);
   const problem = force === true || newKey === true ? null : await votesProblem(files);
   if (problem !== null) throw problem;
-  const isSealed = newKey === true && inspectKeyFile(config.key).sealed;
-  const passphrase = isSealed
+  const isEncrypted = newKey === true && inspectKeyFile(config.key).encrypted;
+  const passphrase = isEncrypted
     ? await needPassphrase({ file: passphraseFile ?? undefined, purpose: 'the new key', isNew: true })
     : null;
   const secret = newKey === true ? SecretKey.generate() : null;
@@ -141,11 +141,11 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
   if (secret !== null) {
     await writeLine(`${to}: ${config.member}, with a new key: ${toHex(secret.publicKey)}`);
     return writeLine(
-      `next: \`synod recover seal\` here and \`synod recover draft\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}, or \`synod member rotate\` with that file as --key`,
+      `next: \`synod recover freeze\` here and \`synod recover draft\` with --key ${config.member}=${join(to, NEW_KEY_FILE)}, or \`synod member rotate\` with that file as --key`,
     );
   }
   await writeLine(`${to}: ${config.member}, in quarantine`);
-  const needsPassphrase = passphraseFile === null && keys.some(({ path }) => inspectKeyFile(path).sealed);
+  const needsPassphrase = passphraseFile === null && keys.some(({ path }) => inspectKeyFile(path).encrypted);
   const start = `${needsPassphrase ? 'SYNOD_PASSPHRASE=... ' : ''}synod start ${file}${isMember(files) ? '' : ' --observe'}`;
   await writeLine(`next: ${start}, once no other process with this key runs, anywhere`);
 }

@@ -1,4 +1,4 @@
-// The JSON file that `synod recover seal` writes: one member's latest certificates, with the headers of their blocks. The operator who
+// The JSON file that `synod recover freeze` writes: one member's latest certificates, with the headers of their blocks. The operator who
 // drafts the recovery trusts only the certificates, and the claim that the member has its sign-state. The member's operator is responsible
 // for that claim.
 
@@ -105,7 +105,7 @@ export function readMemory(file: string): Memory {
     new Complaint({
       code: 'memory-file-malformed',
       sentence: `${file}: ${problem}`,
-      remedy: 'Give files that `synod recover seal` wrote, unchanged.',
+      remedy: 'Give files that `synod recover freeze` wrote, unchanged.',
     });
   const { found, links, state, ...memory } = readJsonFile(file, schema, FILE_BYTES_MAX, malformed);
   return {

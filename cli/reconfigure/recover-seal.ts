@@ -1,4 +1,4 @@
-// `synod recover seal`: the only step of a recovery that cannot be undone. It ends the epoch for one member, and writes down what the
+// `synod recover freeze`: the only step of a recovery that cannot be undone. It ends the epoch for one member, and writes down what the
 // member knows.
 
 import { Command } from 'commander';

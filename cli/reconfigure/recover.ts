@@ -59,16 +59,16 @@ export function recoverCommand() {
       `
 Use it only if the network cannot go on otherwise: \`synod repair --readmit\` brings back one member at a time without it. The steps:
 
-  0. Make sure that a quorum of the operators still has its keys: \`recover seal --plan\` names them, and changes nothing.
+  0. Make sure that a quorum of the operators still has its keys: \`recover freeze --plan\` names them, and changes nothing.
   1. Each member that has lost its sign-state gets a new key: \`synod restore BACKUP --to DIR --new-key\`. Without a backup: a config as before, and a key by
      \`synod keys generate FILE --sign-state GENESIS\`.
-  2. At each member and each observer, restored ones too: stop it, and \`recover seal\`. It never votes in this epoch again.
+  2. At each member and each observer, restored ones too: stop it, and \`recover freeze\`. It never votes in this epoch again.
   3. With all files from step 2 in one place: \`recover draft --plan\` shows what would be lost, \`--out\` writes the recovery.
   4. A quorum of the operators signs it (\`synod control sign\`), and each new key (\`synod member promote --at 0\`).
   5. At each member: \`recover accept\`, then \`synod start\`.
 
 Examples:
-  $ synod recover seal net/node-0 --out node-0.memory
+  $ synod recover freeze net/node-0 --out node-0.memory
   $ synod recover draft node-0.memory node-1.memory --key node-2=new-2.key --key node-3=new-3.key --network net/genesis.json --plan
   $ synod recover accept recovery.json --network net/node-0`,
     );
@@ -90,7 +90,7 @@ const defineDraft = () =>
     )
     .argument(
       '<files...>',
-      'from `recover seal`; also receipts and chain files, which may prove more than the logs hold',
+      'from `recover freeze`; also receipts and chain files, which may prove more than the logs hold',
     )
     .option(
       '--key <name=key>',
@@ -119,7 +119,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
       code: 'recovery-without-base',
       sentence: 'no block is certified in these files and stored in a log',
       remedy:
-        'Give the file of `synod recover seal` from a node or a restored backup that has a log. If the chain has no block, create a new network.',
+        'Give the file of `synod recover freeze` from a node or a restored backup that has a log. If the chain has no block, create a new network.',
     });
   const { epoch, base, sealed, sealedMin, lost } = plan;
   const supply = supplyOf(base, epoch, epochs, evidence);
@@ -321,7 +321,7 @@ const leftOut = (file: string): Complaint =>
     code: 'recovery-loses',
     sentence: `this node knows blocks or epochs that ${file} leaves out`,
     remedy:
-      'If no member has accepted it yet, run `synod recover seal` here, and draft again with that file. To give them up, move data/epochs, data/log and the state of the application aside, and run this again.',
+      'If no member has accepted it yet, run `synod recover freeze` here, and draft again with that file. To give them up, move data/epochs, data/log and the state of the application aside, and run this again.',
   });
 
 function recoveryHashIn(link: Bytes): Hash[] {

@@ -79,10 +79,10 @@ export const complaints = {
   'too-few-votes': [failure, 'no quorum would vote; repair one member at a time (from `recover`: exit 3)'],
   'votes-unknown': [unreachable, 'too few members answer; start them first'],
   'nothing-to-undo': [failure, 'the quarantine has ended, or the earlier sign-state is not here'],
-  'memory-file-malformed': [usage, 'give the files of `synod recover seal`, as they were written'],
+  'memory-file-malformed': [usage, 'give the files of `synod recover freeze`, as they were written'],
   'recovery-unneeded': [failure, 'a quorum still votes; use `synod repair`'],
   'recovery-without-base': [notProved, 'no given log holds a certified block; find one'],
-  'recovery-impossible': [failure, 'nothing was sealed; a recovery needs pbft, enough operators, and a block'],
+  'recovery-impossible': [failure, 'nothing was encrypted; a recovery needs pbft, enough operators, and a block'],
   'recovery-other-key': [failure, 'the config names a key that the recovery does not give to this member'],
   'recovery-loses': [notProved, 'decided blocks may be lost; look for more logs, receipts and exports'],
   'recording-missing': [usage, 'give `data/recorder`, or one of its `.flight` files'],
@@ -179,7 +179,7 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'not-a-member':
     'It was removed, or has not been added yet: `synod start --observe` follows the chain until it is a member.',
   'key-passphrase':
-    'One passphrase opens both `key` and `nextKey` of a replica: if theirs differ, `synod keys unseal FILE` and `synod keys seal FILE` change one.',
+    'One passphrase opens both `key` and `nextKey` of a replica: if theirs differ, `synod keys decrypt FILE` and `synod keys encrypt FILE` change one.',
   'key-without-sign-state':
     'Make another one with its sign-state, and name that: `synod keys generate FILE --sign-state GENESIS`.',
   'key-passphrase-missing':
@@ -193,7 +193,7 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
     'Each key needs its own sign-state, and genesis.json must be unchanged, byte for byte: new line ends or a byte order mark make another chain.',
   'guard-unbound':
     'Check the document: `synod genesis show FILE --party DIR`. To join a running network, make a key with `synod keys generate FILE --sign-state GENESIS`.',
-  'guard-sealed': 'Accept the recovery: `synod recover accept FILE --network NODE`. There is no other way to continue.',
+  'guard-frozen': 'Accept the recovery: `synod recover accept FILE --network NODE`. There is no other way to continue.',
   'guard-memory-lost':
     'Do not start this replica with this key again. Give it a new one (`synod member rotate`), start it with `--observe`, and let the other operators sign.',
   'guard-locked':

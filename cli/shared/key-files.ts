@@ -1,4 +1,4 @@
-// Creates, inspects, seals and unseals key files. keys/keystore.ts defines the format.
+// Creates, inspects, encrypts and decrypts key files. keys/keystore.ts defines the format.
 
 import { readFileSync, realpathSync, renameSync, rmSync } from 'node:fs';
 import { z } from 'zod';
@@ -13,17 +13,17 @@ import { findPassphrase } from './passphrase.ts';
 const fileBytesMax = 8192;
 
 /** Returns the public key that the file states. Only opening the file would verify it. */
-export function inspectKeyFile(path: string): { readonly publicKey: string; readonly sealed: boolean } {
+export function inspectKeyFile(path: string): { readonly publicKey: string; readonly encrypted: boolean } {
   const schema = z.object({
     'synod-key': z.literal(1),
     publicKey: z.string().regex(/^[0-9a-f]{64}$/),
-    sealed: z.unknown().optional(),
+    encrypted: z.unknown().optional(),
   });
   try {
     const bytes = readFileSync(path);
     if (bytes.length > fileBytesMax) throw new KeyError('key-file-invalid', { path });
-    const { publicKey, sealed } = schema.parse(JSON.parse(textOf(bytes)));
-    return { publicKey, sealed: sealed !== undefined };
+    const { publicKey, encrypted } = schema.parse(JSON.parse(textOf(bytes)));
+    return { publicKey, encrypted: encrypted !== undefined };
   } catch (error) {
     if (error instanceof KeyError) throw error;
     const isMissing = error instanceof Error && 'code' in error && error.code === 'ENOENT';
@@ -32,7 +32,7 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
   }
 }
 
-/** The key in this file; the passphrase comes from the file, the environment or the keyboard, and only if it is sealed. */
+/** The key in this file; the passphrase comes from the file, the environment or the keyboard, and only if it is encrypted. */
 export async function openKeyFile(path: string, passphraseFile: string | undefined): Promise<SecretKey> {
   const { secret } = await loadKey({ path, passphrase: await sourceFor(path, passphraseFile) });
   return secret;
@@ -53,12 +53,12 @@ export async function rewriteKeyFile(link: string, secret: SecretKey, passphrase
   }
 }
 
-/** Creates a key file, unsealed if `passphrase` is null. */
+/** Creates a key file, unencrypted if `passphrase` is null. */
 export async function writeKeyFile(path: string, secret: SecretKey, passphrase: string | null): Promise<void> {
   await saveKey(
     passphrase === null
       ? { path, secret, protection: 'none' }
-      : { path, secret, protection: 'sealed', passphrase: given(passphrase) },
+      : { path, secret, protection: 'encrypted', passphrase: given(passphrase) },
   );
 }
 

@@ -135,7 +135,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
   };
 }
 
-/** Creates a network of `count` replicas on the loopback interface, with unsealed keys. The default ports are free ones. */
+/** Creates a network of `count` replicas on the loopback interface, with unencrypted keys. The default ports are free ones. */
 export async function createLocalNetwork(
   plan: Pick<NetworkPlan, 'directory' | 'name' | 'protocol' | 'issuers' | 'app' | 'parameters'>,
   count: number,

@@ -19,7 +19,7 @@ export async function findPassphrase({ file, purpose, isNew }: PassphraseQuestio
   if (file !== undefined || process.env.SYNOD_PASSPHRASE) return readPassphrase(passphraseSource(file ?? null));
   if (!process.stdin.isTTY || !process.stderr.isTTY) return undefined;
   const typed = await ask(`Passphrase for ${purpose}: `);
-  if (typed === '') throw usageError('the passphrase is empty', 'Use --unsealed to keep the key without one.');
+  if (typed === '') throw usageError('the passphrase is empty', 'Use --unencrypted to keep the key without one.');
   if (isNew && (await ask('The same again: ')) !== typed) throw usageError('the two passphrases differ', 'Try again.');
   return typed;
 }

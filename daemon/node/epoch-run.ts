@@ -82,7 +82,7 @@ export function beginEpochRun(
   const { sha256 } = native;
   const { epoch } = own;
   const { quarantined, abstained } = state;
-  if (isSealed(state)) throw new GuardError('guard-sealed', { member: config.member, epoch });
+  if (isSealed(state)) throw new GuardError('guard-frozen', { member: config.member, epoch });
   // [CFT-R-1] A forgotten promise or accepted value would be missing from every quorum that includes this replica.
   if (!isByzantine(own.protocol) && (quarantined || abstained.view !== null))
     throw new GuardError('guard-memory-lost', { member: config.member, epoch });

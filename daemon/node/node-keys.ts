@@ -29,8 +29,8 @@ export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, log
   const passphrase = readOnce(passphraseSource(passphraseFile));
   for (const path of [key, nextKey]) {
     if (path === null) continue;
-    const { secret, sealed, wasShared } = await loadKey({ path, passphrase });
-    if (!sealed) logger.warn({ key: path }, 'the key is not sealed: anyone who reads the file can vote with it');
+    const { secret, encrypted, wasShared } = await loadKey({ path, passphrase });
+    if (!encrypted) logger.warn({ key: path }, 'the key is not encrypted: anyone who reads the file can vote with it');
     if (wasShared) logger.warn({ key: path }, 'the group could read this key, as with fsGroup; its mode is 0600 again');
     keys.push({ path, secret });
   }

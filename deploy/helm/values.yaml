@@ -8,7 +8,7 @@ imagePullSecrets: []
 maintenance: false
 # True: follow the chain while this node is not a member.
 observe: false
-# A Secret whose key `passphrase` opens the node's keys. Empty if they are not sealed.
+# A Secret whose key `passphrase` opens the node's keys. Empty if they are not encrypted.
 passphraseSecret: ""
 
 # The ports of the node's config.

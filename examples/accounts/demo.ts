@@ -18,7 +18,7 @@ takeSignals({ hold: false });
 const synod = modulePath('cli/main.ts');
 const directory = mkdtempSync(join(tmpdir(), 'synod-accounts-'));
 const network = join(directory, 'net');
-const init = ['init', network, '--unsealed', '--base-port', String(await freePortRange('127.0.0.1', 8))];
+const init = ['init', network, '--unencrypted', '--base-port', String(await freePortRange('127.0.0.1', 8))];
 spawnSync(process.execPath, [NO_DEBUGGER, synod, ...init, '--param', 'viewTimeoutMs=5000'], {
   stdio: ['ignore', 'ignore', 'inherit'],
 });

@@ -96,7 +96,7 @@ tap.test('help, version, usage', async (t) => {
 
 tap.test('init: a local network', async (t) => {
   const net = join(testdir(t), 'net');
-  const made = await synod(['init', net, '--unsealed', '--name', 'harbour', '--param', 'viewTimeoutMs=900']);
+  const made = await synod(['init', net, '--unencrypted', '--name', 'harbour', '--param', 'viewTimeoutMs=900']);
   t.match(made, { code: 0, stderr: '' });
   t.match(made.stdout, /^chain [0-9a-f]{64} "harbour": pbft, 4 replicas, quorum 3, tolerates 1 faulty\n/);
   t.strictSame(readdirSync(net).sort(), [
@@ -123,14 +123,14 @@ tap.test('init: a local network', async (t) => {
   }
   t.equal(ports.size, 8, 'every api has a port of its own');
   const before = readFileSync(join(net, 'genesis.json'), 'utf8');
-  complains(t, await synod(['init', net, '--unsealed']), 'directory-not-empty', 2, /new directory/);
+  complains(t, await synod(['init', net, '--unencrypted']), 'directory-not-empty', 2, /new directory/);
   t.equal(readFileSync(join(net, 'genesis.json'), 'utf8'), before, 'nothing is overwritten');
 });
 
 tap.test('init: a network of several hosts', async (t) => {
   const net = join(testdir(t), 'net');
   const hosts = 'north=10.0.0.1:7000,10.0.0.2:7000,[fd00::3]:7000,west=ledger.example:7000,10.0.0.5:7000';
-  t.match(await synod(['init', net, '--unsealed', '--hosts', hosts]), { code: 0, stderr: '' });
+  t.match(await synod(['init', net, '--unencrypted', '--hosts', hosts]), { code: 0, stderr: '' });
   const config = loadConfig(join(net, 'north', 'config.json'));
   if ('refused' in config) return t.fail(config.problem);
   t.strictSame(config.listen, { host: '0.0.0.0', port: 7000 });
@@ -157,30 +157,30 @@ tap.test('init: what it refuses, it refuses before it writes', async (t) => {
     [['--hosts', 'a:1,b,c:3,d:4'], /"b" is not/],
   ];
   for (const [args, sentence] of cases)
-    complains(t, await synod(['init', net, '--unsealed', ...args]), 'usage', 2, sentence);
-  complains(t, await synod(['init', net]), 'usage', 2, /passphrase.*\n.*--unsealed/);
+    complains(t, await synod(['init', net, '--unencrypted', ...args]), 'usage', 2, sentence);
+  complains(t, await synod(['init', net]), 'usage', 2, /passphrase.*\n.*--unencrypted/);
   t.strictSame(readdirSync(dir), [], 'not even a draft is left');
 });
 
 tap.test('keys', async (t) => {
   const dir = testdir(t, { right: 'correct horse\n', wrong: 'battery staple\n' });
   const file = join(dir, 'one.key');
-  const made = await synod(['keys', 'generate', file, '--unsealed']);
+  const made = await synod(['keys', 'generate', file, '--unencrypted']);
   t.match(made, { code: 0, stdout: /^[0-9a-f]{64}\n$/, stderr: '' });
   const publicKey = made.stdout.trim();
-  complains(t, await synod(['keys', 'generate', file, '--unsealed']), 'key-file-exists', 2, /never overwritten/);
+  complains(t, await synod(['keys', 'generate', file, '--unencrypted']), 'key-file-exists', 2, /never overwritten/);
   t.match(await synod(['keys', 'show', file, '--json', '--check']), {
     code: 0,
-    stdout: JSON.stringify({ publicKey, sealed: false, checked: true }),
+    stdout: JSON.stringify({ publicKey, encrypted: false, checked: true }),
   });
-  t.match(await synod(['keys', 'seal', file, '--passphrase-file', join(dir, 'right')]), { code: 0, stderr: '' });
-  t.notMatch(readFileSync(file, 'utf8'), /unsealed/);
-  t.match(await synod(['keys', 'show', file]), { code: 0, stdout: `${publicKey}  sealed\n` });
+  t.match(await synod(['keys', 'encrypt', file, '--passphrase-file', join(dir, 'right')]), { code: 0, stderr: '' });
+  t.notMatch(readFileSync(file, 'utf8'), /unencrypted/);
+  t.match(await synod(['keys', 'show', file]), { code: 0, stdout: `${publicKey}  encrypted\n` });
   t.match(await synod(['keys', 'show', '--check', file], { env: { SYNOD_PASSPHRASE: 'correct horse' } }), { code: 0 });
-  const wrong = await synod(['keys', 'unseal', file, '--passphrase-file', join(dir, 'wrong')]);
+  const wrong = await synod(['keys', 'decrypt', file, '--passphrase-file', join(dir, 'wrong')]);
   complains(t, wrong, 'key-passphrase', 2, /passphrase is wrong/);
   complains(t, await synod(['keys', 'show', '--check', file]), 'key-passphrase-missing', 2, /no passphrase was given/);
-  t.match(await synod(['keys', 'unseal', file, '--passphrase-file', join(dir, 'right')]), { code: 0 });
+  t.match(await synod(['keys', 'decrypt', file, '--passphrase-file', join(dir, 'right')]), { code: 0 });
   t.match(await synod(['keys', 'show', '--check', file]), { code: 0, stdout: new RegExp(publicKey) });
   complains(t, await synod(['keys', 'show', join(dir, 'none.key')]), 'key-file-missing', 2, /no such key file/);
   complains(t, await synod(['keys', 'show', join(dir, 'right')]), 'key-file-invalid', 2, /not a key file/);
@@ -190,7 +190,7 @@ tap.test('keys', async (t) => {
 tap.test('start: a wrong config names the field and what to do', async (t) => {
   const dir = testdir(t);
   const net = join(dir, 'net');
-  await synod(['init', net, '--unsealed', '--base-port', '24000']);
+  await synod(['init', net, '--unencrypted', '--base-port', '24000']);
   const good: Record<string, unknown> = JSON.parse(readFileSync(join(net, 'node-0', 'config.json'), 'utf8'));
   const file = join(net, 'node-0', 'changed.json');
   const started = (change: Record<string, unknown>) => {
@@ -220,7 +220,7 @@ tap.test('start: a wrong config names the field and what to do', async (t) => {
 
 tap.test('verify: what is no proof', async (t) => {
   const dir = testdir(t, { empty: '', text: 'hello', json: '{"synod":"transaction-receipt"}' });
-  await synod(['init', join(dir, 'net'), '--unsealed']);
+  await synod(['init', join(dir, 'net'), '--unencrypted']);
   const genesisFlag = ['--network', join(dir, 'net', 'genesis.json')];
   for (const name of ['empty', 'text', 'json'])
     complains(t, await synod(['verify', join(dir, name), ...genesisFlag]), 'receipt-malformed', 3, /not proved/);
@@ -301,7 +301,7 @@ tap.test(
   'REC-6 REC-7 REC-8: repair reports the state, moves files aside and never deletes; a backup holds no marks',
   async (t) => {
     const net = join(testdir(t), 'net');
-    t.equal((await synod(['init', net, '--unsealed'])).code, 0);
+    t.equal((await synod(['init', net, '--unencrypted'])).code, 0);
     const home = join(net, 'node-3');
     const config = join(home, 'config.json');
     const signState = join(home, 'data', 'sign-state');
@@ -359,10 +359,10 @@ tap.test(
       t.notOk(existsSync(place), 'what is refused leaves nothing');
     }
 
-    // On another host: the passphrase of sealed keys is not there yet, an archive has changed the modes, and the network is another one.
+    // On another host: the passphrase of encrypted keys is not there yet, an archive has changed the modes, and the network is another one.
     const passphrase = join(net, 'passphrase');
     writeFileSync(passphrase, 'correct horse');
-    t.equal((await synod(['keys', 'seal', join(out, 'replica.key'), '--passphrase-file', passphrase])).code, 0);
+    t.equal((await synod(['keys', 'encrypt', join(out, 'replica.key'), '--passphrase-file', passphrase])).code, 0);
     const listen = { host: '203.0.113.7', port: 7000 };
     elsewhere(out, { passphraseFile: join(home, 'gone'), listen, key: join(out, 'replica.key') });
     chmodSync(join(out, 'replica.key'), 0o644);
@@ -450,14 +450,14 @@ tap.test(
       t.equal(run.code, 0, `${args.join(' ')}: ${run.stderr}`);
       return run;
     };
-    await ok('init', net, '--unsealed');
+    await ok('init', net, '--unencrypted');
     const genesis = join(net, 'genesis.json');
 
     // Its name is in no genesis document: the sign-state lies beside the key.
     const late = join(net, 'node-9');
     mkdirSync(late);
     const key = join(late, 'replica.key');
-    await ok('keys', 'generate', key, '--unsealed', '--sign-state', genesis);
+    await ok('keys', 'generate', key, '--unencrypted', '--sign-state', genesis);
     const document = JSON.parse(readFileSync(join(net, 'node-0', 'config.json'), 'utf8'));
     const config = join(late, 'config.json');
     const write = (more: object) =>
@@ -478,7 +478,7 @@ tap.test(
     // The config has the first key and a next key.
     const home = join(net, 'node-3');
     const own = join(home, 'config.json');
-    await ok('keys', 'generate', join(home, 'new.key'), '--unsealed', '--sign-state', genesis);
+    await ok('keys', 'generate', join(home, 'new.key'), '--unencrypted', '--sign-state', genesis);
     writeFileSync(own, JSON.stringify({ ...JSON.parse(readFileSync(own, 'utf8')), nextKey: 'new.key' }));
     t.match(await ok('repair', own), {
       stdout: /^sign-state of replica\.key: sound.*\nsign-state of new\.key: sound.*\nlog: none yet\n/,

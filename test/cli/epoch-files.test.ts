@@ -581,12 +581,12 @@ t.test('[EPO-11] [WIRE-37] synod verify checks receipts and chain files of later
 t.test('from a plan to a fully signed change, without a cluster or a network', async (t) => {
   const directory = testdir(t);
   const at = (name: string) => join(directory, name);
-  t.equal((await synod('init', at('net'), '--unsealed')).code, 0);
+  t.equal((await synod('init', at('net'), '--unencrypted')).code, 0);
   const genesisFlag = ['--network', at('net/genesis.json')];
   const operator = (i: number) => at(`net/operators/node-${i}.key`);
   t.equal(JSON.parse(readFileSync(at('net/genesis.json'), 'utf8')).members[0].operatorKey.length, 64);
   for (const name of ['east', 'east-operator'])
-    t.equal((await synod('keys', 'generate', at(`${name}.key`), '--unsealed')).code, 0);
+    t.equal((await synod('keys', 'generate', at(`${name}.key`), '--unencrypted')).code, 0);
   const add = [
     'member',
     'add',

@@ -131,7 +131,7 @@ t.test('[FND-7] no network is founded that its operators could never change', as
     run('assemble', ...files.slice(0, 3), '--protocol', 'raft', '--name', 'a', '--out', at('a'), ...small),
     refusal,
   );
-  await t.rejects(initCommand().parseAsync([at('b'), '--unsealed', ...small], { from: 'user' }), refusal);
+  await t.rejects(initCommand().parseAsync([at('b'), '--unencrypted', ...small], { from: 'user' }), refusal);
 });
 
 t.test('[FND-7] a party is warned of harmful parameters, and of a shared address', async (t) => {

@@ -37,17 +37,17 @@ t.test('[OPS-12] text files from Windows', async (t) => {
   const dir = testdir(t);
   const { node, at } = await newNode(dir);
   const [config, key] = ['config.json', 'replica.key'].map((name) => fs.readFileSync(at(name), 'utf8'));
-  const sealedWith = async (name: string, passphrase: string) => {
+  const encryptedWith = async (name: string, passphrase: string) => {
     const ask = { from: 'ask', ask: async () => passphrase } as const;
     const cost = { n: 1 << 15, r: 8, p: 1 };
-    await saveKey({ path: at(name), secret: SecretKey.generate(), protection: 'sealed', passphrase: ask, cost });
+    await saveKey({ path: at(name), secret: SecretKey.generate(), protection: 'encrypted', passphrase: ask, cost });
     return at(name);
   };
-  const sealed = await sealedWith('sealed.key', 'córrect');
+  const encrypted = await encryptedWith('encrypted.key', 'córrect');
   for (const encoding of ['utf8', 'utf16le'] as const) {
     const passphrase = fromWindows('córrect\n', encoding);
     fs.writeFileSync(at('pass'), passphrase);
-    await t.resolves(openKeyFile(sealed, at('pass')), encoding);
+    await t.resolves(openKeyFile(encrypted, at('pass')), encoding);
     fs.writeFileSync(at('config.json'), fromWindows(config!, encoding));
     fs.writeFileSync(at('replica.key'), fromWindows(key!, encoding));
     fs.writeFileSync(at('recoveries'), fromWindows(`${'ab'.repeat(32)}\n`, encoding));
@@ -55,9 +55,9 @@ t.test('[OPS-12] text files from Windows', async (t) => {
     t.match(loadGenesis(native, at('genesis.json')), { genesis: { recoveries: { length: 1 } } });
   }
   process.env.SYNOD_PASSPHRASE = '\uFEFFcórrect\r';
-  await t.resolves(openKeyFile(sealed, undefined), 'from the environment');
+  await t.resolves(openKeyFile(encrypted, undefined), 'from the environment');
   fs.writeFileSync(at('pass'), fromWindows('wrong\n', 'utf8'));
-  await t.rejects(openKeyFile(sealed, at('pass')), { code: 'key-passphrase' });
+  await t.rejects(openKeyFile(encrypted, at('pass')), { code: 'key-passphrase' });
   fs.writeFileSync(at('genesis.json'), fromWindows(fs.readFileSync(at('genesis.json'), 'utf8'), 'utf8'));
   t.match(await synod(['start', node]), { code: 2, stderr: /byte for byte/ });
 });
@@ -110,8 +110,8 @@ t.test("[OPS-16] root leaves only files of the node's user", { skip }, async (t)
   fs.writeFileSync(at('../../pass'), 'only root may read this', { mode: 0o600 });
   for (const line of [
     `token create ops ${node} --role read`,
-    `keys generate ${at('new.key')} --sign-state --network ${node} --unsealed`,
-    `keys seal ${at('new.key')} --passphrase-file pass`,
+    `keys generate ${at('new.key')} --sign-state --network ${node} --unencrypted`,
+    `keys encrypt ${at('new.key')} --passphrase-file pass`,
     `recover accept ${'ab'.repeat(32)} --network ${node}`,
     `backup ${node} --out backup`,
     'restore backup --to restored --force',

@@ -12,7 +12,7 @@ t.setTimeout(0);
 
 const cwd = testdir(t);
 const run = (...args: string[]) => synod(args, { cwd });
-await run('init', 'net', '--unsealed');
+await run('init', 'net', '--unencrypted');
 
 const filesIn = (folder: string) =>
   readdirSync(join(cwd, folder), { recursive: true, withFileTypes: true })

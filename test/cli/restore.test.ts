@@ -87,7 +87,7 @@ t.test("[REC-29] neither blocks nor a state are taken on another member's word",
 
 t.test('[APP-27] a node without a log also keeps its state if nobody can supply one', async (t) => {
   const cwd = testdir(t);
-  await synod(['init', 'net', '--unsealed'], { cwd });
+  await synod(['init', 'net', '--unencrypted'], { cwd });
   const config = join(cwd, 'net/node-0/config.json');
   writeFileSync(config, JSON.stringify({ ...JSON.parse(readFileSync(config, 'utf8')), app: 'ledger.js' }));
   t.match(await synod(['app', 'set-aside', config]), { stderr: /has no log.*\[app-no-source\]/ });

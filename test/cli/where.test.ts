@@ -18,7 +18,7 @@ const root = testdir(t);
 const at = (...path: string[]) => join(root, ...path);
 const [net, node, genesis] = [at('net'), at('net/node-1'), at('net/genesis.json')];
 const [config, change, key] = [at('net/node-1/config.json'), at('change.json'), at('net/operators/node-0.key')];
-await synod(['init', net, '--unsealed']);
+await synod(['init', net, '--unencrypted']);
 await synod(['param', 'set', 'window=5', '--network', genesis, '--out', change]);
 mkdirSync(at('empty'));
 process.chdir(at('empty'));
@@ -26,12 +26,12 @@ t.teardown(() => process.chdir('/'));
 
 /** These commands make new networks or read single files. `dev` takes --network, but no default. */
 const nowhere =
-  `demo, playground, init, keys show, keys seal, keys unseal, genesis assemble, genesis show, genesis accept,
+  `demo, playground, init, keys show, keys encrypt, keys decrypt, genesis assemble, genesis show, genesis accept,
   sim, member promote, control combine, restore, app serve, completion`.split(/,\s+/);
 
 /** Every other command, with the arguments that it cannot do without. */
 const lines: Readonly<Record<string, readonly string[]>> = {
-  'keys generate': ['new.key', '--unsealed', '--sign-state'],
+  'keys generate': ['new.key', '--unencrypted', '--sign-state'],
   'token create': ['ops', '--role', 'read'],
   'token list': [],
   'token revoke': ['ops'],
@@ -73,7 +73,7 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   backup: ['--out', 'copy'],
   repair: [],
   'convert-log': [],
-  'recover seal': ['--out', 'memory'],
+  'recover freeze': ['--out', 'memory'],
   'recover draft': [change, '--plan'],
   'recover accept': [change],
 };
@@ -113,7 +113,7 @@ t.test('[OPS-8] every command looks in the current folder, and says so if no net
 
 t.test('[OPS-8] a command that cannot be undone names its default', async (t) => {
   const names = `keys generate, token create, token revoke, submit, grant add, grant revoke, grant submit, control sign,
-    control submit, repair, convert-log, recover seal, recover accept, start`.split(/,\s+/);
+    control submit, repair, convert-log, recover freeze, recover accept, start`.split(/,\s+/);
   // The line comes first, whether or not the command then succeeds. With damaged epoch proofs, none waits for a peer.
   const copy = at('copy');
   cpSync(node, copy, { recursive: true });
@@ -157,7 +157,7 @@ t.test('a folder with two different genesis documents names no network', async (
 });
 
 t.test('a new key takes --network only with --sign-state', async (t) => {
-  t.match(await synod(['keys', 'generate', at('other.key'), '--unsealed', '--network', net]), { code: 2 });
+  t.match(await synod(['keys', 'generate', at('other.key'), '--unencrypted', '--network', net]), { code: 2 });
 });
 
 t.test('[OPS-8] the command line comes before SYNOD_NETWORK, and that before the current folder', async (t) => {

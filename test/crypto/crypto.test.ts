@@ -1,5 +1,5 @@
 // crypto/: every published Ed25519 edge case on both implementations, SHA-2, Merkle trees against the definitions of
-// RFC 9162 written out naively, notes, base64 and UTF-8, sealing.
+// RFC 9162 written out naively, notes, base64 and UTF-8, encryption.
 // Suite: long, every Node, no build, 20 s.
 
 import {
@@ -16,6 +16,7 @@ import t from 'tap';
 import { fromBase64, toBase64 } from '../../crypto/base64.ts';
 import { ascii, type Bytes, concat, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
+import { encrypt, open } from '../../crypto/encrypt.ts';
 import {
   emptyRoot,
   Frontier,
@@ -41,7 +42,6 @@ import {
 import { portable } from '../../crypto/portable.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { isCanonical, isSmallOrder, scalarHolds } from '../../crypto/rule.ts';
-import { open, seal } from '../../crypto/seal.ts';
 import { MerkleTree } from '../../crypto/tree.ts';
 import { encodeUtf8, isWellFormed } from '../../crypto/utf8.ts';
 import { projectPath } from '../../daemon/own-files.ts';
@@ -905,14 +905,14 @@ t.test('checkpoints: a hostile corpus', async (t) => {
   t.throws(() => checkpointText({ ...good, root: new Uint8Array(31) }));
 });
 
-// --- sealing -----------------------------------------------------------------------------------------------------
+// --- encryption -----------------------------------------------------------------------------------------------------
 
 const weak = { allowWeakCost: true } as const;
 const weakCost = { n: 16, r: 1, p: 1 };
 const secret = ascii('thirty-two bytes of seed, say so');
 
-t.test('sealing at the default cost', async (t) => {
-  const envelope = await seal({ secret, passphrase: 'correct horse', context: 'replica 1' });
+t.test('encryption at the default cost', async (t) => {
+  const envelope = await encrypt({ secret, passphrase: 'correct horse', context: 'replica 1' });
   t.same(envelope.kdf, { name: 'scrypt', n: 2 ** 17, r: 8, p: 1 });
   const text = JSON.stringify(envelope);
   t.notMatch(text, toBase64(secret));
@@ -920,37 +920,37 @@ t.test('sealing at the default cost', async (t) => {
     secret: Buffer.from(secret),
   });
   t.same(await open(JSON.parse(text), { passphrase: 'correct hors', context: 'replica 1' }), {
-    refused: 'seal-wrong-passphrase-or-damaged',
+    refused: 'decrypt-wrong-passphrase-or-damaged',
   });
 });
 
-t.test('sealing: round trips, wrong passphrases and contexts', async (t) => {
+t.test('encryption: round trips, wrong passphrases and contexts', async (t) => {
   const passphrase = 'p\u00e4ss';
-  const envelope = await seal({ secret, passphrase, context: 'c', cost: weakCost, ...weak });
-  const again = await seal({ secret, passphrase, context: 'c', cost: weakCost, ...weak });
+  const envelope = await encrypt({ secret, passphrase, context: 'c', cost: weakCost, ...weak });
+  const again = await encrypt({ secret, passphrase, context: 'c', cost: weakCost, ...weak });
   t.not(envelope.salt, again.salt);
   t.not(envelope.nonce, again.nonce);
   t.not(envelope.ciphertext, again.ciphertext);
   const attempt = (p: string, context: string) => open(envelope, { passphrase: p, context, ...weak });
   t.same(await attempt(passphrase, 'c'), { secret: Buffer.from(secret) });
   t.same(await attempt('pa\u0308ss', 'c'), { secret: Buffer.from(secret) }, 'the same text, composed otherwise');
-  const refusal = { refused: 'seal-wrong-passphrase-or-damaged' };
+  const refusal = { refused: 'decrypt-wrong-passphrase-or-damaged' };
   for (const wrong of ['', 'pass', `${passphrase} `, '\uD800']) t.same(await attempt(wrong, 'c'), refusal);
   t.same(await attempt(passphrase, 'd'), refusal);
   t.same(await attempt(passphrase, ''), refusal);
-  t.same(await open(envelope, { passphrase, context: 'c' }), { refused: 'seal-cost' }, 'weak only where allowed');
+  t.same(await open(envelope, { passphrase, context: 'c' }), { refused: 'decrypt-cost' }, 'weak only where allowed');
 
   const options = { secret, passphrase, context: 'c', cost: weakCost };
-  await t.rejects(seal(options), RangeError);
-  await t.rejects(seal({ ...options, ...weak, passphrase: '' }));
-  await t.rejects(seal({ ...options, ...weak, secret: new Uint8Array(0) }), RangeError);
-  await t.rejects(seal({ ...options, ...weak, secret: new Uint8Array(70_000) }), RangeError);
-  await t.rejects(seal({ ...options, ...weak, cost: { n: 17, r: 1, p: 1 } }), RangeError);
+  await t.rejects(encrypt(options), RangeError);
+  await t.rejects(encrypt({ ...options, ...weak, passphrase: '' }));
+  await t.rejects(encrypt({ ...options, ...weak, secret: new Uint8Array(0) }), RangeError);
+  await t.rejects(encrypt({ ...options, ...weak, secret: new Uint8Array(70_000) }), RangeError);
+  await t.rejects(encrypt({ ...options, ...weak, cost: { n: 17, r: 1, p: 1 } }), RangeError);
 });
 
-t.test('sealing: every flipped bit of the file is refused', async (t) => {
+t.test('encryption: every flipped bit of the file is refused', async (t) => {
   const text = Buffer.from(
-    JSON.stringify(await seal({ secret, passphrase: 'p', context: 'c', cost: weakCost, ...weak })),
+    JSON.stringify(await encrypt({ secret, passphrase: 'p', context: 'c', cost: weakCost, ...weak })),
     'latin1',
   );
   let opened = 0;
@@ -968,8 +968,8 @@ t.test('sealing: every flipped bit of the file is refused', async (t) => {
   t.equal(opened, 0);
 });
 
-t.test('sealing: costs and forms out of bounds', async (t) => {
-  const envelope = await seal({ secret, passphrase: 'p', context: 'c', cost: weakCost, ...weak });
+t.test('encryption: costs and forms out of bounds', async (t) => {
+  const envelope = await encrypt({ secret, passphrase: 'p', context: 'c', cost: weakCost, ...weak });
   const withCost = (n: unknown, r: unknown, p: unknown) => ({ ...envelope, kdf: { name: 'scrypt', n, r, p } });
   const costs: readonly (readonly [number, number, number])[] = [
     [2 ** 14, 8, 1],
@@ -991,12 +991,12 @@ t.test('sealing: costs and forms out of bounds', async (t) => {
   for (const [n, r, p] of costs) {
     t.same(
       await open(withCost(n, r, p), { passphrase: 'p', context: 'c' }),
-      { refused: 'seal-cost' },
+      { refused: 'decrypt-cost' },
       `${n} ${r} ${p}`,
     );
   }
   for (const [n, r, p] of costs.slice(1)) {
-    t.same(await open(withCost(n, r, p), { passphrase: 'p', context: 'c', ...weak }), { refused: 'seal-cost' });
+    t.same(await open(withCost(n, r, p), { passphrase: 'p', context: 'c', ...weak }), { refused: 'decrypt-cost' });
   }
   const { salt: _, ...saltless } = envelope;
   const forms: readonly unknown[] = [
@@ -1025,7 +1025,7 @@ t.test('sealing: costs and forms out of bounds', async (t) => {
     { ...envelope, ciphertext: 7 },
   ];
   for (const form of forms) {
-    t.same(await open(form, { passphrase: 'p', context: 'c', ...weak }), { refused: 'seal-format' });
+    t.same(await open(form, { passphrase: 'p', context: 'c', ...weak }), { refused: 'decrypt-format' });
   }
 });
 

@@ -12,7 +12,7 @@ import { testdir } from '../support/testdir.ts';
 const dir = testdir(t);
 const run = async (...args: string[]) => t.match(await synod(args, { cwd: dir }), { code: 0 }, args.join(' '));
 const read = (file: string) => JSON.parse(readFileSync(file, 'utf8'));
-await run('init', 'net', '--unsealed');
+await run('init', 'net', '--unencrypted');
 const file = join(dir, 'net/node-0/config.json');
 const written = read(file);
 const changed = join(dirname(file), 'changed.json');

@@ -76,7 +76,7 @@ t.test('DRV-3: only a tested geth starts, and no flag opens another namespace', 
 t.test('a command says what is missing before it writes anything', async (t) => {
   const cwd = testdir(t, { 'evm.json': JSON.stringify(settings) });
   const run = (...args: string[]) => synod(args, { cwd, env: { PATH: cwd } });
-  const hosts = ['--unsealed', '--hosts', 'a:1,b:1,c:1,d:1', '--app', 'evm'];
+  const hosts = ['--unencrypted', '--hosts', 'a:1,b:1,c:1,d:1', '--app', 'evm'];
   const issuer = ['--issuer', 'd75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a'];
   const refusals: [string[], RegExp][] = [
     [['dev', '--network', 'net', '--app', 'evm'], /geth is not installed; run `go install .*\[driver-unusable\]/],

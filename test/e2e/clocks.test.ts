@@ -45,7 +45,7 @@ t.test('[BLK-4] [WHY-7] clocks that were an hour ahead are corrected, then a rol
 
   setClocks(3_600_000);
   const port = await freePortRange('127.0.0.1', 8);
-  await net.ok('init', 'net', '--unsealed', '--base-port', String(port), '--param', 'viewTimeoutMs=5000');
+  await net.ok('init', 'net', '--unencrypted', '--base-port', String(port), '--param', 'viewTimeoutMs=5000');
   for (const name of names) start(name);
   await allReady();
   await order('an hour ahead');

@@ -16,7 +16,7 @@ t.test(
     const net = new EpochNet(t, testdir(t));
     const { ok, synod, start, stop, status, inEpoch, eventually } = net;
     const small = ['viewTimeoutMs=1500', 'window=2', 'checkpointInterval=4'].flatMap((each) => ['--param', each]);
-    await ok('init', 'net', '--unsealed', ...small);
+    await ok('init', 'net', '--unencrypted', ...small);
     for (const name of four) start(name);
     await inEpoch(0, four);
     await ok('submit', '--network', 'net', 'one');

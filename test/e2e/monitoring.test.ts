@@ -26,7 +26,7 @@ const port = await freePortRange('127.0.0.1', 12);
 await net.ok(
   'init',
   'net',
-  '--unsealed',
+  '--unencrypted',
   '--replicas',
   '5',
   '--base-port',

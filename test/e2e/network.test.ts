@@ -89,7 +89,7 @@ tap.test('the demo: Ctrl-C in the middle leaves nothing', async (t) => {
 
 tap.test('a network under every command', async (t) => {
   const dir = testdir(t);
-  const made = await synod(['init', 'net', '--unsealed', '--param', 'viewTimeoutMs=2000'], dir);
+  const made = await synod(['init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=2000'], dir);
   t.equal(made.code, 0, made.stderr);
   const net = ['--network', 'net'];
   const genesisFlag = ['--network', 'net/genesis.json'];
@@ -124,7 +124,7 @@ tap.test('a network under every command', async (t) => {
       stdout: '',
       stderr: /not proved: .*\[receipt-range\]/,
     });
-    await synod(['init', 'other', '--unsealed'], dir);
+    await synod(['init', 'other', '--unencrypted'], dir);
     const other = await synod(['verify', 'hello.receipt', '--network', 'other/genesis.json'], dir);
     t.match(other, { code: 3, stdout: '', stderr: /\[chain-mismatch\]/ });
   });
@@ -216,7 +216,7 @@ tap.test('a network under every command', async (t) => {
 
 tap.test('why: two of four are stopped, and it says which; nothing is ordered, and it says why not', async (t) => {
   const dir = testdir(t);
-  await synod(['init', 'net', '--unsealed', '--param', 'viewTimeoutMs=2000'], dir);
+  await synod(['init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=2000'], dir);
   const net = ['--network', 'net'];
   const start = (id: number) => begun(['start', `net/node-${id}/config.json`], dir);
   const replicas = [0, 1, 2, 3].map(start);
@@ -286,11 +286,11 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   await Promise.all(replicas.map(({ ended }) => ended));
 });
 
-tap.test('start: alone, with a sealed key', async (t) => {
+tap.test('start: alone, with an encrypted key', async (t) => {
   const dir = testdir(t, { right: 'correct horse\n', wrong: 'battery staple\n' });
-  await synod(['init', 'net', '--unsealed'], dir);
+  await synod(['init', 'net', '--unencrypted'], dir);
   const key = join(dir, 'net', 'node-0', 'replica.key');
-  t.equal((await synod(['keys', 'seal', key, '--passphrase-file', 'right'], dir)).code, 0);
+  t.equal((await synod(['keys', 'encrypt', key, '--passphrase-file', 'right'], dir)).code, 0);
   const config = join(dir, 'net', 'node-0', 'config.json');
   const text = readFileSync(config, 'utf8');
   const start = (passphraseFile: string) => {

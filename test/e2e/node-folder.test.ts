@@ -13,8 +13,8 @@ t.setTimeout(0);
 t.test("[OPS-8] [FND-6] the main commands work in a node's folder, without the folders of the others", async (t) => {
   const root = testdir(t);
   const issuer = join(root, 'issuer.key');
-  await synod(['keys', 'generate', issuer, '--unsealed']);
-  await synod(['init', 'net', '--unsealed', '--issuer', issuer, '--param', 'viewTimeoutMs=10000'], { cwd: root });
+  await synod(['keys', 'generate', issuer, '--unencrypted']);
+  await synod(['init', 'net', '--unencrypted', '--issuer', issuer, '--param', 'viewTimeoutMs=10000'], { cwd: root });
   const nodes = [0, 1, 2, 3].map((id) => {
     renameSync(join(root, `net/node-${id}`), join(root, `host-${id}`));
     return new Program(['start'], { cwd: join(root, `host-${id}`) });

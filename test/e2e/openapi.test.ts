@@ -61,7 +61,7 @@ const sha256 = (...parts: (string | Buffer)[]) =>
 t.test('a network through two epochs', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const parameters = ['viewTimeoutMs=5000', 'window=2', 'checkpointInterval=4'];
-  await net.ok('init', 'net', '--unsealed', ...parameters.flatMap((each) => ['--param', each]));
+  await net.ok('init', 'net', '--unencrypted', ...parameters.flatMap((each) => ['--param', each]));
   // One member stays down, so that diagnoses have causes.
   const names = ['node-0', 'node-1', 'node-2'];
   for (const name of names)
@@ -126,7 +126,7 @@ t.test('a network through two epochs', async (t) => {
 t.test('the proofs of a ledger', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const app = modulePath('examples/auction/ledger.ts');
-  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000', '--app', app);
+  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', app);
   const names = ['node-0', 'node-1', 'node-2'];
   for (const name of names) net.start(name, '--app', app);
   await net.inEpoch(0, names);

@@ -21,7 +21,7 @@ const dir = testdir(t);
 const config = (i: number) => join(dir, 'net', `node-${i}`, 'config.json');
 
 t.before(async () => {
-  const made = await synod(['init', 'net', '--unsealed'], { cwd: dir });
+  const made = await synod(['init', 'net', '--unencrypted'], { cwd: dir });
   if (made.code !== 0) throw new Error(made.stderr);
 });
 
@@ -270,12 +270,12 @@ t.test('A40 nobody reads the log: the buffer is bounded, and the last lines do n
 
 t.test('[KEY-8] an unusable next key fails at startup, not at the epoch change', async (t) => {
   const run = async (...args: string[]) => t.equal((await synod(args, { cwd: dir })).code, 0, args.join(' '));
-  await run('keys', 'generate', 'net/node-3/bare.key', '--unsealed');
+  await run('keys', 'generate', 'net/node-3/bare.key', '--unencrypted');
   writeFileSync(config(3), JSON.stringify({ ...JSON.parse(readFileSync(config(3), 'utf8')), nextKey: 'bare.key' }));
   const bare = await start(t, 3).ended;
   t.match(bare, { code: 2, stderr: /\[key-without-sign-state\]\n.*keys generate FILE --sign-state/ });
   writeFileSync(join(dir, 'other'), 'battery staple\n');
-  await run('keys', 'seal', 'net/node-3/bare.key', '--passphrase-file', 'other');
+  await run('keys', 'encrypt', 'net/node-3/bare.key', '--passphrase-file', 'other');
   const wrong = await start(t, 3, { env: { SYNOD_PASSPHRASE: 'correct horse' } }).ended;
   t.match(wrong, { code: 2, stderr: /bare\.key.*\[key-passphrase\]\n.*One passphrase opens both/ });
 });

@@ -56,9 +56,9 @@ t.test('KEY-2: a key file is private, durable, and never overwritten', async (t)
   const before = await readFile(path, 'utf8');
   await t.rejects(saveKey({ path, secret: SecretKey.generate(), protection: 'none' }), { code: 'key-file-exists' });
   t.equal(await readFile(path, 'utf8'), before);
-  t.strictSame(Object.keys(JSON.parse(before)), ['synod-key', 'publicKey', 'unsealed']);
+  t.strictSame(Object.keys(JSON.parse(before)), ['synod-key', 'publicKey', 'unencrypted']);
   const loaded = await loadKey({ path });
-  t.notOk(loaded.sealed);
+  t.notOk(loaded.encrypted);
   t.ok(equalBytes(loaded.secret.publicKey, secret.publicKey));
   await t.rejects(saveKey({ path: join(folder, 'no', 'where'), secret, protection: 'none' }), { code: 'key-file-io' });
   t.strictSame(
@@ -80,14 +80,14 @@ t.test('KEY-2: without hard links a file is still never overwritten', async (t) 
   }
 });
 
-t.test('KEY-2: a sealed file holds no plain secret and opens with its passphrase alone', async (t) => {
+t.test('KEY-2: an encrypted file holds no plain secret and opens with its passphrase alone', async (t) => {
   const path = newPath();
   const ask = (passphrase: string) => ({ from: 'ask', ask: async () => passphrase }) as const;
   const cost = { n: 2 ** 15, r: 8, p: 1 };
-  await saveKey({ path, secret, protection: 'sealed', passphrase: ask('correct horse'), cost });
+  await saveKey({ path, secret, protection: 'encrypted', passphrase: ask('correct horse'), cost });
   assertNoSecret(t, await readFile(path, 'utf8'));
-  const { secret: opened, sealed } = await loadKey({ path, passphrase: ask('correct horse') });
-  t.ok(sealed);
+  const { secret: opened, encrypted } = await loadKey({ path, passphrase: ask('correct horse') });
+  t.ok(encrypted);
   t.ok(equalBytes(clientSigner(opened, chainId).signBundle(A), clientSigner(secret, chainId).signBundle(A)));
   await t.rejects(loadKey({ path }), { code: 'key-passphrase-missing' });
   await t.rejects(loadKey({ path, passphrase: ask('') }), { code: 'key-passphrase-missing' });
@@ -110,7 +110,7 @@ t.test('KEY-2: a sealed file holds no plain secret and opens with its passphrase
   await writeFile(moved, JSON.stringify(other), { mode: 0o600 });
   await t.rejects(loadKey({ path: moved, passphrase: ask('correct horse') }), { code: 'key-passphrase' });
   // A key file is refused if its cost makes guessing cheap.
-  other.sealed.kdf.n = 2;
+  other.encrypted.kdf.n = 2;
   await writeFile(moved, JSON.stringify(other), { mode: 0o600 });
   await t.rejects(loadKey({ path: moved, passphrase: ask('correct horse') }), { code: 'key-file-invalid' });
 });
@@ -136,16 +136,16 @@ t.test('KEY-3: a file that others can read, or whose halves differ, is refused w
     await t.rejects(loadKey({ path: owned }), { code: 'key-file-owner' });
   });
   const publicKey = toHex(secret.publicKey);
-  const unsealed = toHex(seed);
+  const unencrypted = toHex(seed);
   const malformed = [
     '',
     '{',
-    `{"unsealed":"${unsealed}`,
-    JSON.stringify({ 'synod-key': 2, publicKey, unsealed }),
-    JSON.stringify({ 'synod-key': 1, publicKey, unsealed: unsealed.slice(2) }),
-    JSON.stringify({ 'synod-key': 1, publicKey, unsealed, more: 1 }),
-    JSON.stringify({ 'synod-key': 1, publicKey, sealed: {}, unsealed }),
-    JSON.stringify({ 'synod-key': 1, publicKey, unsealed }) + ' '.repeat(8192),
+    `{"unencrypted":"${unencrypted}`,
+    JSON.stringify({ 'synod-key': 2, publicKey, unencrypted }),
+    JSON.stringify({ 'synod-key': 1, publicKey, unencrypted: unencrypted.slice(2) }),
+    JSON.stringify({ 'synod-key': 1, publicKey, unencrypted, more: 1 }),
+    JSON.stringify({ 'synod-key': 1, publicKey, encrypted: {}, unencrypted }),
+    JSON.stringify({ 'synod-key': 1, publicKey, unencrypted }) + ' '.repeat(8192),
   ];
   for (const text of malformed) {
     const bad = newPath();
@@ -155,7 +155,7 @@ t.test('KEY-3: a file that others can read, or whose halves differ, is refused w
     assertNoSecret(t, inspect(error));
   }
   const mixed = newPath();
-  await writeFile(mixed, JSON.stringify({ 'synod-key': 1, publicKey: '00'.repeat(32), unsealed }), { mode: 0o600 });
+  await writeFile(mixed, JSON.stringify({ 'synod-key': 1, publicKey: '00'.repeat(32), unencrypted }), { mode: 0o600 });
   const error = await rejection(loadKey({ path: mixed }));
   t.match(error, { code: 'key-mismatch' });
   assertNoSecret(t, inspect(error));
@@ -170,13 +170,13 @@ t.test('KEY-1: a seed is not left in the heap once a key was loaded and used', a
   await saveKey({
     path,
     secret: other,
-    protection: 'sealed',
+    protection: 'encrypted',
     passphrase: { from: 'ask', ask: async () => 'x' },
     cost: { n: 2 ** 15, r: 8, p: 1 },
   });
   const plain = newPath();
   await saveKey({ path: plain, secret: other, protection: 'none' });
-  const hex: string = JSON.parse(await readFile(plain, 'utf8')).unsealed;
+  const hex: string = JSON.parse(await readFile(plain, 'utf8')).unencrypted;
   const child = runChild(`
     const { loadKey } = await import(${url('keys/keystore.ts')});
     const { clientSigner } = await import(${url('keys/client-key.ts')});

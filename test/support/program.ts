@@ -14,11 +14,11 @@ export const program = programPath('cli/main.ts');
 
 /**
  * Two edits of built files that save much processor time, in the bundle and in the drill's release. A config may keep fewer than
- * 1,024 blocks, and new keys get the cheapest seal that a reader accepts.
+ * 1,024 blocks, and new keys get the cheapest encrypt that a reader accepts.
  */
 export const CHEAPER: Readonly<Record<string, readonly [old: string, fresh: string]>> = {
   'daemon/config.js': ['union([count(1_024,', 'union([count(1,'],
-  'crypto/seal.js': ['defaultCost = { n: 2 ** 17,', 'defaultCost = { n: 2 ** 15,'],
+  'crypto/encrypt.js': ['defaultCost = { n: 2 ** 17,', 'defaultCost = { n: 2 ** 15,'],
 };
 
 /** A small `retainBlocks` that `program` accepts. A test that only needs a pruned log need not wait for 1,024 blocks. */

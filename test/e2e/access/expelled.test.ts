@@ -30,7 +30,7 @@ const net = new EpochNet(t, testdir(t));
 const at = (...path: string[]) => join(net.dir, 'net', ...path);
 const [issuer, key] = [SecretKey.generate(), SecretKey.generate()];
 const closed = ['--issuer', toHex(issuer.publicKey), '--param', 'viewTimeoutMs=5000'];
-await net.ok('init', 'net', '--unsealed', '--replicas', '5', ...closed);
+await net.ok('init', 'net', '--unencrypted', '--replicas', '5', ...closed);
 const { genesis, epochs, replicas: all } = findNetwork({ network: at() });
 const { chainId } = genesis;
 const { members } = genesis.initial;

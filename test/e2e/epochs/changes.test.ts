@@ -18,7 +18,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   const dir = testdir(t);
   const { synod, ok, start, config, api, eventually, inEpoch, nodes, status, stop } = new EpochNet(t, dir);
   const genesisFlag = ['--network', 'net/genesis.json'];
-  await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');
+  await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=1500');
   let receipts = 0;
   const order = async (text: string) => {
     receipts += 1;
@@ -42,7 +42,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   const four = [0, 1, 2, 3].map((i) => `node-${i}`);
 
   // The next key of node-2 exists from the start.
-  await ok('keys', 'generate', 'net/node-2/new.key', '--unsealed', '--sign-state', 'net/genesis.json');
+  await ok('keys', 'generate', 'net/node-2/new.key', '--unencrypted', '--sign-state', 'net/genesis.json');
   writeFileSync(join(dir, 'net/node-2/config.json'), JSON.stringify({ ...config('node-2'), nextKey: 'new.key' }));
   for (const name of four) start(name);
   await inEpoch(0, four);
@@ -142,8 +142,8 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
 
   // A fifth node observes until it becomes a member.
   mkdirSync(join(dir, 'net/node-4'));
-  await ok('keys', 'generate', 'net/node-4/replica.key', '--unsealed', '--sign-state', 'net/genesis.json');
-  await ok('keys', 'generate', 'fifth.key', '--unsealed');
+  await ok('keys', 'generate', 'net/node-4/replica.key', '--unencrypted', '--sign-state', 'net/genesis.json');
+  await ok('keys', 'generate', 'fifth.key', '--unencrypted');
   const [port, httpPort] = [await freePort(), await freePort()];
   const peers = { ...config('node-0').peers, ...config('node-1').peers };
   const fifth = {

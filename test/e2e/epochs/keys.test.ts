@@ -28,12 +28,12 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
     start(other);
     await inEpoch((await status(name))!.epoch, four);
   };
-  const newKey = (file: string) => ok('keys', 'generate', file, '--unsealed', '--sign-state', 'net/genesis.json');
+  const newKey = (file: string) => ok('keys', 'generate', file, '--unencrypted', '--sign-state', 'net/genesis.json');
 
   await ok(
     'init',
     'net',
-    '--unsealed',
+    '--unencrypted',
     ...['viewTimeoutMs=1500', 'window=2', 'checkpointInterval=4'].flatMap((p) => ['--param', p]),
   );
   await newKey('net/node-2/new.key');
@@ -68,7 +68,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   t.equal(shown.code, 3);
 
   // An operator key is replaced. From then on only the new key counts.
-  await ok('keys', 'generate', 'operator.key', '--unsealed');
+  await ok('keys', 'generate', 'operator.key', '--unencrypted');
   const operator = ['member', 'operator', 'node-1', '--key', 'operator.key'];
   t.match(
     (await submit('node-0', await change('node-0', [0, 2, 3].map(operatorOf), operator))).stdout,

@@ -18,7 +18,7 @@ t.test('EPO-34: files that were signed before an own change are decided after it
   await ok(
     'init',
     'net',
-    '--unsealed',
+    '--unencrypted',
     ...['viewTimeoutMs=5000', 'window=1', 'checkpointInterval=4'].flatMap((p) => ['--param', p]),
   );
   for (const name of names) net.start(name);

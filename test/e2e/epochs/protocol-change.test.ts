@@ -19,7 +19,7 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
   const dir = testdir(t);
   const net = new EpochNet(t, dir);
   const { synod, ok, start, config, api, inEpoch, nodes, eventually, submit } = net;
-  await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=1500');
+  await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=1500');
   for (const name of names) start(name);
   await inEpoch(0, names);
 

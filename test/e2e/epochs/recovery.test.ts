@@ -22,12 +22,12 @@ t.test(
     const net = new EpochNet(t, testdir(t));
     const { ok, synod, start, stop, inEpoch, eventually } = net;
     const small = ['viewTimeoutMs=1500', 'blockBundlesMax=1'].flatMap((each) => ['--param', each]);
-    await ok('init', 'net', '--unsealed', ...small);
+    await ok('init', 'net', '--unencrypted', ...small);
     const config = (name: string) => `net/${name}/config.json`;
     const read = (file: string) => readFileSync(join(net.dir, file));
     for (const name of four)
       writeFileSync(join(net.dir, config(name)), JSON.stringify({ ...net.config(name), retainBlocks: FEW_BLOCKS }));
-    const early = await synod('recover', 'seal', config('node-0'), '--out', 'x');
+    const early = await synod('recover', 'freeze', config('node-0'), '--out', 'x');
     t.match(early, { stderr: /\[recovery-impossible\]/ }, 'a chain without a block has no base');
     for (const name of four) start(name);
     await inEpoch(0, four);
@@ -45,7 +45,7 @@ t.test(
     await stop('node-0');
     // On a busy machine the others may not answer in time.
     await eventually('no seal while a quorum of the others vote', async () => {
-      const { stderr } = await synod('recover', 'seal', 'net/node-0/config.json', '--plan');
+      const { stderr } = await synod('recover', 'freeze', 'net/node-0/config.json', '--plan');
       return stderr.includes('[recovery-unneeded]');
     });
     await Promise.all(four.map(stop));
@@ -59,13 +59,13 @@ t.test(
       t.match(restored, { stdout: `--key ${name}=net/${name}/new.key` });
     };
     const seal = async (name: string) => {
-      const sealed = await ok('recover', 'seal', config(name), '--out', `${name}.memory`);
+      const sealed = await ok('recover', 'freeze', config(name), '--out', `${name}.memory`);
       t.match(sealed, { stdout: /votes no more in epoch 1/ });
     };
     await Promise.all([...lost.map(burn), ...['node-0', 'node-1'].map(seal)]);
     t.match(
       await synod('start', config('node-0')),
-      { stderr: /\[guard-sealed\]/ },
+      { stderr: /\[guard-frozen\]/ },
       'a survivor does not go on in the old epoch',
     );
 
@@ -100,7 +100,7 @@ t.test(
     await Promise.all(['node-1', ...lost].map(accept));
     const wrong = await synod('recover', 'accept', 'recovery.json', '--network', 'burnt-node-2/config.json');
     t.match(wrong, { stderr: /\[recovery-other-key\]/ });
-    t.match(await synod('recover', 'seal', config('node-0'), '--out', 'x'), { stderr: /has accepted a recovery/ });
+    t.match(await synod('recover', 'freeze', config('node-0'), '--out', 'x'), { stderr: /has accepted a recovery/ });
 
     for (const name of four) start(name);
     await inEpoch(2, four);
@@ -138,7 +138,7 @@ t.test(
     renameSync(join(net.dir, 'recoveries'), join(net.dir, 'net/recoveries'));
     await Promise.all(four.map(stop));
     const others = four.slice(1);
-    await ok('recover', 'seal', config('node-0'), '--out', 'second.memory');
+    await ok('recover', 'freeze', config('node-0'), '--out', 'second.memory');
     for (const name of others) rmSync(join(net.dir, 'net', name), { recursive: true });
     await Promise.all(others.map((name) => ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key')));
     const fresh = others.flatMap((name) => ['--key', `${name}=net/${name}/new.key`]);

@@ -1,4 +1,4 @@
-// Sealed keys over changes of the epoch, and a member that comes back from a backup after its key was replaced. Real processes.
+// Encrypted keys over changes of the epoch, and a member that comes back from a backup after its key was replaced. Real processes.
 // Suite: long, 70 s.
 
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -11,7 +11,7 @@ import { testdir } from '../../support/testdir.ts';
 t.setTimeout(0);
 const four = [0, 1, 2, 3].map((i) => `node-${i}`);
 const PASSPHRASE = 'correct horse';
-const sealed = ['--passphrase-file', 'passphrase'];
+const encrypted = ['--passphrase-file', 'passphrase'];
 
 t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members start as they are told', async (t) => {
   const dir = testdir(t);
@@ -20,7 +20,7 @@ t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members
   writeFileSync(join(dir, 'passphrase'), `${PASSPHRASE}\n`);
   const configure = (name: string, more: object) =>
     writeFileSync(join(dir, 'net', name, 'config.json'), JSON.stringify({ ...config(name), ...more }));
-  const startSealed = (name: string, args = ['start', `net/${name}/config.json`]) => {
+  const startEncrypted = (name: string, args = ['start', `net/${name}/config.json`]) => {
     const node = new Program(args, { cwd: dir, env: { SYNOD_PASSPHRASE: PASSPHRASE } });
     nodes.set(name, node);
     return node;
@@ -32,23 +32,28 @@ t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members
     const answer = await fetch(`${api('node-0')}/v1/transactions?timeout=60000`, post);
     t.equal(answer.status, 200, 'ordered');
   };
-  const newKey = (file: string) => ok('keys', 'generate', file, ...sealed, '--sign-state', 'net/genesis.json');
+  const newKey = (file: string) => ok('keys', 'generate', file, ...encrypted, '--sign-state', 'net/genesis.json');
   let epoch = 0;
   const rotate = async (name: string, key: string) => {
     const own = ['--key', key];
     const at = ['--at', String((await status(name))?.height)];
     const operators = [0, 1, 3].map((i) => `net/operators/node-${i}.key`);
-    const file = await change('node-0', operators, ['member', 'rotate', 'node-2', ...own], [...own, ...at, ...sealed]);
+    const file = await change(
+      'node-0',
+      operators,
+      ['member', 'rotate', 'node-2', ...own],
+      [...own, ...at, ...encrypted],
+    );
     t.match((await submit('node-0', file)).stdout, new RegExp(`^epoch ${++epoch} began`));
   };
 
   const small = ['viewTimeoutMs=1500', 'window=2', 'checkpointInterval=4'].flatMap((each) => ['--param', each]);
-  await ok('init', 'net', '--unsealed', ...small);
-  await ok('keys', 'seal', 'net/node-2/replica.key', ...sealed);
+  await ok('init', 'net', '--unencrypted', ...small);
+  await ok('keys', 'encrypt', 'net/node-2/replica.key', ...encrypted);
   await newKey('net/node-2/new.key');
   configure('node-2', { nextKey: 'new.key' });
   for (const name of four) if (name !== 'node-2') start(name);
-  const { child } = startSealed('node-2');
+  const { child } = startEncrypted('node-2');
   await inEpoch(0, four);
   const environment = readFileSync(`/proc/${child.pid}/environ`, 'latin1');
   t.match(environment, /\0?PATH=/);
@@ -72,7 +77,7 @@ t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members
     const { stdout } = await ok('restore', `backup-${to}`, '--to', `net/${to}`);
     const [, command] = /^next: SYNOD_PASSPHRASE=\S+ synod (start \S+(?: --observe)?),/m.exec(stdout) ?? [];
     t.equal(command, `start net/${to}/config.json`, stdout);
-    startSealed(to, command?.split(' '));
+    startEncrypted(to, command?.split(' '));
     await isBack(to);
   };
   await comeBack('node-2', 'once');
@@ -83,7 +88,7 @@ t.test('[KEY-8] [REC-7] [REC-10] passphrases are read once, and restored members
   const { nextKey, ...rest } = JSON.parse(readFileSync(join(dir, 'net/once/config.json'), 'utf8'));
   writeFileSync(join(dir, 'net/once/config.json'), JSON.stringify({ ...rest, key: nextKey, nextKey: 'third.key' }));
   rmSync(join(dir, 'net/once/replica.key'));
-  startSealed('once');
+  startEncrypted('once');
   await isBack('once');
   await rotate('once', 'net/once/third.key');
   await inEpoch(2, ['node-0', 'node-1', 'node-3', 'once']);

@@ -23,12 +23,12 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   await ok(
     'init',
     'net',
-    '--unsealed',
+    '--unencrypted',
     ...['viewTimeoutMs=1500', 'checkpointInterval=4', 'window=2'].flatMap((each) => ['--param', each]),
   );
   const four = [0, 1, 2, 3].map((i) => `node-${i}`);
   for (const name of four.slice(0, 3)) {
-    await ok('keys', 'generate', `net/${name}/new.key`, '--unsealed', '--sign-state', 'net/genesis.json');
+    await ok('keys', 'generate', `net/${name}/new.key`, '--unencrypted', '--sign-state', 'net/genesis.json');
     writeFileSync(join(dir, `net/${name}/config.json`), JSON.stringify({ ...config(name), nextKey: 'new.key' }));
   }
   for (const name of four) {
@@ -124,7 +124,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   }
 
   // A node is promoted only when it has nearly caught up. An old height is refused, and the error gives the distance.
-  await ok('keys', 'generate', 'fifth.key', '--unsealed');
+  await ok('keys', 'generate', 'fifth.key', '--unencrypted');
   const add = ['member', 'add', 'node-4', '--key', 'net/node-4/replica.key', '--operator', 'fifth.key'];
   const address = ['--address', fifthUrl];
   const key = ['--key', 'net/node-4/replica.key'];

@@ -122,7 +122,7 @@ t.test('in a Debian root', { skip: whyNoRoot() || noCompose, timeout: 0 }, async
   await t.resolves(runtime.exec(replicas[0]!, 'synod', 'submit', 'hello'), 'the four of Compose order a transaction');
 
   await t.test(
-    'one of them moves into a pod, with a sealed key and an application',
+    'one of them moves into a pod, with an encrypted key and an application',
     { skip: noHelm, timeout: 0 },
     async (t) => {
       await runtime.stop(first!);
@@ -162,7 +162,7 @@ t.test('in a Debian root', { skip: whyNoRoot() || noCompose, timeout: 0 }, async
       const [idle] = containersOf(stopped) as [Container];
       const waiting = runtime.start(idle);
       await run('sh', '-ec', 'mv "$0"/* "$1"', join(net, 'net/node-0'), folderOf('node'));
-      await runtime.exec(idle, 'synod', 'keys', 'seal', 'replica.key', '--passphrase-file', '/etc/synod/passphrase');
+      await runtime.exec(idle, 'synod', 'keys', 'encrypt', 'replica.key', '--passphrase-file', '/etc/synod/passphrase');
       await t.resolves(runtime.stop(waiting), 'maintenance ends at the stop signal');
 
       for (const count of [2, 3]) {

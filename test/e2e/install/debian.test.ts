@@ -138,7 +138,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
   await t.rejects(start(), { code: 1, stderr: /config\.json/ }, 'a start on an empty volume names what is missing');
 
   await shell(`
-    synod init net --unsealed --protocol raft --replicas 3 --param viewTimeoutMs=5000 --base-port ${await freePortRange('127.0.0.1', 6)}
+    synod init net --unencrypted --protocol raft --replicas 3 --param viewTimeoutMs=5000 --base-port ${await freePortRange('127.0.0.1', 6)}
     mv net/node-0/* .`);
   await t.rejects(contained(...words('HEALTHCHECK')), { code: 1 }, 'the probe fails before the start');
   const replica = start();
@@ -157,12 +157,12 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
 
   const skip = ownControlGroup() === '' && 'systemd needs a writable control group';
   await t.test(
-    'APP-14: the units start a sealed key, and an application that cannot reach it',
+    'APP-14: the units start an encrypted key, and an application that cannot reach it',
     { skip, timeout: 0 },
     async (t) => {
       await shell(`
       echo 'a long passphrase' >passphrase
-      synod keys seal net/node-1/replica.key --passphrase-file passphrase`);
+      synod keys encrypt net/node-1/replica.key --passphrase-file passphrase`);
       const state = join(root, 'var/lib/synod');
       await run('sh', [
         '-ec',
@@ -183,7 +183,7 @@ t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) =>
         modulePath('test/support/counter-app.ts'),
         thief,
       ]);
-      t.ok(inspectKeyFile(join(state, 'replica.key')).sealed);
+      t.ok(inspectKeyFile(join(state, 'replica.key')).encrypted);
       const group = join(ownControlGroup(), basename(scratch));
       fs.mkdirSync(group);
       const systemd = enter('boot', group);

@@ -110,10 +110,10 @@ t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and
   const refuses = async (host: Host, command: string, code: string) =>
     t.match((await launch(host, command).ended).stderr, `[${code}]`, `${command}: ${code}`);
 
-  // Sealing is slow on purpose, so only one party does it.
+  // Encryption is slow on purpose, so only one party does it.
   writeFileSync(join(south.cwd, 'typed'), south.env.SYNOD_PASSPHRASE, { mode: 0o600 });
   for (const command of [next('keys generate'), `${next('keys generate')} --operator-passphrase-file typed`])
-    await everywhere((host) => ok(host, host === south ? command : `${command} --unsealed`));
+    await everywhere((host) => ok(host, host === south ? command : `${command} --unencrypted`));
   const signState = join(east.cwd, 'east/data/sign-state');
   const unbound = readFileSync(signState);
   for (const host of parties) send(host, `${host.name}/party.json`, newHost, `${host.name}.json`);

@@ -17,7 +17,7 @@ t.test('VER-1: four replicas roll forward to the next release and back', async (
     constant('WIRE_MAX', thisBuild.wireMax + 1),
     constant('RULES_MAX', thisBuild.rules + 1),
   ]);
-  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000');
+  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
   for (const name of net.names) await net.run(name, program);
   await net.together(0);
   const client = await net.client();

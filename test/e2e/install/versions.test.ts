@@ -30,7 +30,7 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
   const get = async (name: string, path: string) => (await fetch(`${net.api(name)}${path}`)).text();
   const network = ['--network', 'net'];
   const ours = buildInWords(ownBuild());
-  await net.ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000');
+  await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
   const old = await net.run('node-0', program);
   await net.run('node-1', next);
   await net.run('node-2', next);

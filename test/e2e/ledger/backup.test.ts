@@ -19,7 +19,7 @@ t.setTimeout(0);
 t.test('a ledger comes back from its backups', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const { ok, synod, eventually } = net;
-  await ok('init', 'net', '--unsealed', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
+  await ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--param', 'checkpointInterval=16');
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
   const path = (...parts: string[]) => join(net.dir, ...parts);
   const key = SecretKey.generate();
@@ -122,7 +122,7 @@ t.test('a ledger comes back from its backups', async (t) => {
       rmSync(path('net', name), { recursive: true });
       const { stdout } = await ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key', '--history', newest);
       t.match(stdout, `every block after ${last} is lost`, 'REC-29 REC-30');
-      await ok('recover', 'seal', `net/${name}`, '--out', `${name}.memory`);
+      await ok('recover', 'freeze', `net/${name}`, '--out', `${name}.memory`);
     }),
   );
   const keys = names.flatMap((name) => ['--key', `${name}=net/${name}/new.key`]);

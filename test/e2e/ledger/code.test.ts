@@ -46,7 +46,7 @@ t.test('the network knows which code it runs', async (t) => {
   const path = (name: string) => join(net.dir, name);
   const where = ['--network', 'net'];
   const founding = ['--app', 'v1.mjs', '--app-settings', 'one.json', '--param', 'viewTimeoutMs=5000'];
-  await net.ok('init', 'net', '--unsealed', ...founding);
+  await net.ok('init', 'net', '--unencrypted', ...founding);
   const names = [0, 1, 2, 3].map((i) => `node-${i}`);
   const install = (text: string, ...some: string[]) =>
     Promise.all(

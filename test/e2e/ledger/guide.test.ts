@@ -54,7 +54,7 @@ const notes = () =>
     .map((line) => line.split(' '));
 
 const port = String(await freePortRange('127.0.0.1', 8));
-await synod(['init', 'net', '--unsealed', '--base-port', port, '--param', 'viewTimeoutMs=5000'], { cwd });
+await synod(['init', 'net', '--unencrypted', '--base-port', port, '--param', 'viewTimeoutMs=5000'], { cwd });
 const genesis = readFileSync(join(cwd, 'net/genesis.json'));
 const { replicas } = findNetwork({ network: join(cwd, 'net') });
 const urls = replicas.map(({ http }) => http!);

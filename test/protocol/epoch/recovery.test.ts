@@ -369,7 +369,7 @@ t.test('[REC-21] whenever a network stops, two of four memories hold every decid
     const epoch = genesisEpoch(sha256, genesis);
     load(cluster, { clients: 4, everyMs: 60, untilMs: 20_000 });
     torment(cluster, { untilMs: 20_000, blackouts: true });
-    /** Returns what `recover seal` would write if everything stopped now. */
+    /** Returns what `recover freeze` would write if everything stopped now. */
     const memoryOf = async (id: number) => {
       const { disk, guard } = cluster.nodes[id]!;
       const recovered = disk.recover();

@@ -76,7 +76,7 @@ async function recover(net: Consortium, burnt: readonly Party[]): Promise<void> 
   await everywhere(members, async (member) => {
     const file = `${member.name}.memory`;
     await member.stop();
-    await member.shell.run(pages.recover('synod recover seal --out north.memory', { 'north.memory': file }));
+    await member.shell.run(pages.recover('synod recover freeze --out north.memory', { 'north.memory': file }));
     member.shell.send(file, issuer);
     await member.shell.quietly(`rm ${file}`);
   });

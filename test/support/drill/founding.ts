@@ -13,7 +13,7 @@ export async function found(net: Consortium): Promise<void> {
   await everywhere(members, (party) => party.getHost(net.newAddress(), net.software));
   await everywhere(members, makeKeys);
   const issuerKey = hexIn(await issuer.run('synod keys generate issuer.key'));
-  const shopKey = hexIn(await issuer.run('synod keys generate shop.key --unsealed'));
+  const shopKey = hexIn(await issuer.run('synod keys generate shop.key --unencrypted'));
 
   for (const { name, shell } of members) shell.send(`${name}/party.json`, issuer, `${name}.json`);
   const assemble = pages.found(

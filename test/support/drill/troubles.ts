@@ -37,7 +37,7 @@ export async function wrongClocks(net: Consortium): Promise<void> {
 
   const { shell } = first;
   const file = `guest-${net.shop.height}.key`;
-  const guest = hexIn(await shell.run(`synod keys generate ${file} --unsealed`));
+  const guest = hexIn(await shell.run(`synod keys generate ${file} --unencrypted`));
   const anHourAfter = (time: number) =>
     pages.access('--until 2040-01-31', { '2040-01-31': `${new Date(time + HOUR_MS).toISOString().slice(0, 16)}Z` });
   const { text } = await net.attemptGrant(guest, first, anHourAfter(Date.now()));

@@ -145,7 +145,7 @@ export class EpochNet {
   /** Starts an observer with its own key. Returns its address. */
   observer = async (name: string, more: object): Promise<string> => {
     mkdirSync(join(this.dir, 'net', name));
-    await this.ok('keys', 'generate', `net/${name}/replica.key`, '--unsealed', '--sign-state', 'net/genesis.json');
+    await this.ok('keys', 'generate', `net/${name}/replica.key`, '--unencrypted', '--sign-state', 'net/genesis.json');
     const [port, httpPort] = [await freePort(), await freePort()];
     const config = {
       genesis: '../genesis.json',

@@ -66,11 +66,11 @@ export class LedgerNet extends EpochNet {
     this.#port = await freePortRange('127.0.0.1', 15);
     mkdirSync(this.path('net'));
     writeFileSync(this.path('settings.json'), JSON.stringify(plan.settings));
-    await Promise.all(['issuer', ...MEMBERS].map((name) => ok('keys', 'generate', `${name}.key`, '--unsealed')));
+    await Promise.all(['issuer', ...MEMBERS].map((name) => ok('keys', 'generate', `${name}.key`, '--unencrypted')));
     const each = (work: (name: string, index: number) => Promise<unknown>) => Promise.all(MEMBERS.map(work));
     await each((name, index) => {
       const party = ['--party', name, '--address', `ws://127.0.0.1:${this.#port + index}`, '--operator', `${name}.key`];
-      return ok('keys', 'generate', `net/${name}`, ...party, '--unsealed');
+      return ok('keys', 'generate', `net/${name}`, ...party, '--unencrypted');
     });
     await ok(
       ...['genesis', 'assemble', ...MEMBERS.map((name) => `net/${name}/party.json`), '--out', 'net/genesis.json'],
@@ -88,7 +88,7 @@ export class LedgerNet extends EpochNet {
   /** Starts an observer with a new key and no state. */
   async join(name: string): Promise<void> {
     mkdirSync(this.path('net', name));
-    await this.ok('keys', 'generate', `net/${name}/replica.key`, '--unsealed');
+    await this.ok('keys', 'generate', `net/${name}/replica.key`, '--unencrypted');
     const at = (offset: number) => ({ host: '127.0.0.1', port: this.#port + offset });
     const peers = Object.fromEntries(MEMBERS.map((member, index) => [member, `ws://127.0.0.1:${this.#port + index}`]));
     const files = { genesis: '../genesis.json', key: 'replica.key', dataDir: 'data' };

@@ -10,7 +10,7 @@ import { type Bytes, concat } from './bytes.ts';
 import { encodeUtf8, isWellFormed } from './utf8.ts';
 
 /** scrypt's parameters: memory is 128 * n * r bytes. */
-export interface SealCost {
+export interface ScryptCost {
   /** A power of two. */
   readonly n: number;
   readonly r: number;
@@ -18,7 +18,7 @@ export interface SealCost {
 }
 
 /** 128 MiB and about half a second. */
-export const defaultCost: SealCost = { n: 2 ** 17, r: 8, p: 1 };
+export const defaultCost: ScryptCost = { n: 2 ** 17, r: 8, p: 1 };
 
 /** A reader accepts from 32 MiB to 1 GiB of memory, and at most 16 times the default's work. */
 const memoryBytesMin = 2 ** 25;
@@ -27,7 +27,7 @@ const workBytesMax = 2 ** 31;
 
 export interface Envelope {
   readonly version: 1;
-  readonly kdf: { readonly name: 'scrypt' } & SealCost;
+  readonly kdf: { readonly name: 'scrypt' } & ScryptCost;
   readonly cipher: 'chacha20-poly1305';
   /** Base64 of 32 bytes, random per envelope. */
   readonly salt: string;
@@ -37,7 +37,7 @@ export interface Envelope {
   readonly ciphertext: string;
 }
 
-export type SealRefusal = 'seal-wrong-passphrase-or-damaged' | 'seal-format' | 'seal-cost';
+export type DecryptRefusal = 'decrypt-wrong-passphrase-or-damaged' | 'decrypt-format' | 'decrypt-cost';
 
 const SALT_BYTES = 32;
 const NONCE_BYTES = 12;
@@ -45,7 +45,7 @@ const TAG_BYTES = 16;
 const KEY_BYTES = 32;
 const secretBytesMax = 64 * 1024;
 
-export interface SealOptions {
+export interface EncryptOptions {
   /** 1 to 65,536 bytes; not changed, not kept. */
   readonly secret: Bytes;
   /** Not empty. Normalised to Unicode NFKC, so that keyboards which compose accents differently agree. */
@@ -53,17 +53,18 @@ export interface SealOptions {
   /** The purpose of the secret, such as a key's public half. Opening needs the same text. */
   readonly context: string;
   /** Default: defaultCost. */
-  readonly cost?: SealCost;
+  readonly cost?: ScryptCost;
   /** Tests only: accepts a cost below the minimum. Default false. */
   readonly allowWeakCost?: boolean;
 }
 
 /** Throws on options out of bounds; they come from the caller, not from outside. */
-export async function seal(options: SealOptions): Promise<Envelope> {
+export async function encrypt(options: EncryptOptions): Promise<Envelope> {
   const { secret, passphrase, context, cost = defaultCost, allowWeakCost = false } = options;
-  if (secret.length === 0 || secret.length > secretBytesMax) throw new RangeError('seal: secret of 1 to 65,536 bytes');
-  if (!isPassphrase(passphrase)) throw new Error('seal: passphrase empty or not well formed');
-  if (!isCost(cost, allowWeakCost)) throw new RangeError('seal: cost');
+  if (secret.length === 0 || secret.length > secretBytesMax)
+    throw new RangeError('encrypt: secret of 1 to 65,536 bytes');
+  if (!isPassphrase(passphrase)) throw new Error('encrypt: passphrase empty or not well formed');
+  if (!isCost(cost, allowWeakCost)) throw new RangeError('encrypt: cost');
   const salt = randomBytes(SALT_BYTES);
   const nonce = randomBytes(NONCE_BYTES);
   const header: Header = {
@@ -95,24 +96,24 @@ export interface OpenOptions {
 export async function open(
   envelope: unknown,
   { passphrase, context, allowWeakCost = false }: OpenOptions,
-): Promise<{ readonly secret: Bytes } | { readonly refused: SealRefusal }> {
+): Promise<{ readonly secret: Bytes } | { readonly refused: DecryptRefusal }> {
   const parsed = parseEnvelope(envelope);
-  if (parsed === undefined) return { refused: 'seal-format' };
-  const { header, salt, nonce, sealed } = parsed;
-  if (!isCost(header.kdf, allowWeakCost)) return { refused: 'seal-cost' };
-  if (!isPassphrase(passphrase)) return { refused: 'seal-wrong-passphrase-or-damaged' };
+  if (parsed === undefined) return { refused: 'decrypt-format' };
+  const { header, salt, nonce, encrypted } = parsed;
+  if (!isCost(header.kdf, allowWeakCost)) return { refused: 'decrypt-cost' };
+  if (!isPassphrase(passphrase)) return { refused: 'decrypt-wrong-passphrase-or-damaged' };
   const key = await deriveKey(passphrase, salt, header.kdf);
   try {
     const decipher = createDecipheriv('chacha20-poly1305', key, nonce, { authTagLength: TAG_BYTES });
-    const plaintextLength = sealed.length - TAG_BYTES;
+    const plaintextLength = encrypted.length - TAG_BYTES;
     decipher.setAAD(associatedData(header, context), { plaintextLength });
-    decipher.setAuthTag(sealed.subarray(plaintextLength));
-    const secret = decipher.update(sealed.subarray(0, plaintextLength));
+    decipher.setAuthTag(encrypted.subarray(plaintextLength));
+    const secret = decipher.update(encrypted.subarray(0, plaintextLength));
     try {
       decipher.final();
     } catch {
       secret.fill(0);
-      return { refused: 'seal-wrong-passphrase-or-damaged' };
+      return { refused: 'decrypt-wrong-passphrase-or-damaged' };
     }
     return { secret };
   } finally {
@@ -133,7 +134,7 @@ interface Parsed {
   readonly header: Header;
   readonly salt: Bytes;
   readonly nonce: Bytes;
-  readonly sealed: Bytes;
+  readonly encrypted: Bytes;
 }
 
 function parseEnvelope(envelope: unknown): Parsed | undefined {
@@ -145,8 +146,8 @@ function parseEnvelope(envelope: unknown): Parsed | undefined {
   if (typeof n !== 'number' || typeof r !== 'number' || typeof p !== 'number') return undefined;
   const salt = bytesOf(fields.salt, SALT_BYTES, SALT_BYTES);
   const nonce = bytesOf(fields.nonce, NONCE_BYTES, NONCE_BYTES);
-  const sealed = bytesOf(fields.ciphertext, 1 + TAG_BYTES, secretBytesMax + TAG_BYTES);
-  if (salt === undefined || nonce === undefined || sealed === undefined) return undefined;
+  const encrypted = bytesOf(fields.ciphertext, 1 + TAG_BYTES, secretBytesMax + TAG_BYTES);
+  if (salt === undefined || nonce === undefined || encrypted === undefined) return undefined;
   const header: Header = {
     version: 1,
     kdf: { name: 'scrypt', n, r, p },
@@ -154,7 +155,7 @@ function parseEnvelope(envelope: unknown): Parsed | undefined {
     salt: toBase64(salt),
     nonce: toBase64(nonce),
   };
-  return { header, salt, nonce, sealed };
+  return { header, salt, nonce, encrypted };
 }
 
 /** Returns the object's own fields if it has exactly these. */
@@ -171,7 +172,7 @@ function bytesOf(value: unknown, lengthMin: number, lengthMax: number): Bytes | 
   return bytes !== undefined && bytes.length >= lengthMin && bytes.length <= lengthMax ? bytes : undefined;
 }
 
-function isCost({ n, r, p }: SealCost, allowWeak: boolean): boolean {
+function isCost({ n, r, p }: ScryptCost, allowWeak: boolean): boolean {
   if (!Number.isSafeInteger(n) || !Number.isSafeInteger(r) || !Number.isSafeInteger(p)) return false;
   if (n < 2 || r < 1 || p < 1 || !Number.isInteger(Math.log2(n))) return false;
   // RFC 7914 section 2: n must be below 2^(16 r). Otherwise OpenSSL throws.
@@ -184,7 +185,7 @@ function isPassphrase(passphrase: string): boolean {
   return passphrase.length > 0 && isWellFormed(passphrase);
 }
 
-function deriveKey(passphrase: string, salt: Bytes, { n, r, p }: SealCost): Promise<Buffer> {
+function deriveKey(passphrase: string, salt: Bytes, { n, r, p }: ScryptCost): Promise<Buffer> {
   const password = encodeUtf8(passphrase.normalize('NFKC'));
   // Node's default limit of 32 MiB is below our least cost.
   const maxmem = 128 * r * (n + p + 2);
