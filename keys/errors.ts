@@ -23,7 +23,7 @@ export const keySentences = {
   'key-file-invalid': 'this is not a key file',
   'key-file-io': 'the system refused access to the key or passphrase file',
   'key-passphrase': 'the passphrase is wrong, or the key file is damaged',
-  'key-passphrase-missing': 'the key is sealed and no passphrase was given',
+  'key-passphrase-missing': 'the key is frozen and no passphrase was given',
   'key-mismatch': 'the secret in the key file does not belong to the public key in it',
   'key-without-sign-state': 'the next key has no sign-state file beside it, so it could not vote',
   'key-not-member': 'the key is not the one that the epoch has for this member',
@@ -42,7 +42,7 @@ export const guardSentences = {
   'guard-damaged': 'the sign-state file is damaged, so it is not known what this key has signed',
   'guard-copied': 'the sign-state file is a copy, or was put back: what this key has signed since is not in it',
   // [REC-20]
-  'guard-frozen': 'this epoch was sealed for a recovery, so the replica no longer votes in it',
+  'guard-frozen': 'this epoch was frozen for a recovery, so the replica no longer votes in it',
   // [CFT-R-1]
   'guard-memory-lost': 'some promises of this key are lost, and this protocol cannot recover from that',
   'guard-wrong-owner': 'the sign-state file belongs to another key or another chain',

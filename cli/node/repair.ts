@@ -179,8 +179,8 @@ const questionsFor: Partial<Record<GuardErrorCode, (directory: string) => string
     `was ${directory} moved here, and has the replica not run at the old place since? Then use --moved instead`,
 };
 
-function signStateInWords({ quarantined, sealed, hasSigned, view, epoch }: SignStateSummary): string {
-  if (sealed) return 'sealed: votes no more in its epoch, until a recovery is accepted (`synod recover accept`)';
+function signStateInWords({ quarantined, frozen, hasSigned, view, epoch }: SignStateSummary): string {
+  if (frozen) return 'frozen: votes no more in its epoch, until a recovery is accepted (`synod recover accept`)';
   if (quarantined) return 'in quarantine: does not vote until it is readmitted';
   if (!hasSigned) return 'sound, has signed nothing yet';
   return `sound, has signed up to view ${view}${epoch === 0 ? '' : ` of epoch ${epoch}`}`;

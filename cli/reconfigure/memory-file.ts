@@ -31,7 +31,7 @@ export interface Memory {
   readonly proofs: readonly Bytes[];
   readonly member: string;
   /** True if the member knows its votes in this epoch, and signs no more. False for an observer, or after a lost sign-state. */
-  readonly isSealed: boolean;
+  readonly isFrozen: boolean;
   readonly found: readonly Found[];
   /** [REC-33] The log has these blocks without a gap. */
   readonly log: { readonly from: number; readonly to: number };
@@ -77,7 +77,7 @@ const schema = z.strictObject({
   version: z.literal(1),
   chainId: hex,
   member: z.string().regex(NAME_PATTERN),
-  isSealed: z.boolean(),
+  isFrozen: z.boolean(),
   found: z.array(z.strictObject({ certificate: hex, header: hex.nullable() })).max(8),
   links: z.array(hex),
   log: z.strictObject({ from: z.int(), to: z.int() }),

@@ -1,4 +1,4 @@
-// `synod recover`: lets operators restart a network that has lost its quorum of sign-states (docs/explain/adr/0013-recovery.md). They seal and
+// `synod recover`: lets operators restart a network that has lost its quorum of sign-states (docs/explain/adr/0013-recovery.md). They freeze and
 // collect the surviving state, sign the epoch's end and the next members, and give every member the hash of that recovery.
 
 import { mkdir } from 'node:fs/promises';
@@ -48,7 +48,7 @@ import { refused } from './control.ts';
 import { planInWords, planOf } from './epoch-plan.ts';
 import { addressOf, keyOf, nameOf } from './member.ts';
 import { readMemory } from './memory-file.ts';
-import { defineSeal, seal } from './recover-seal.ts';
+import { defineFreeze, freeze } from './recover-freeze.ts';
 import { type FileCertificates, holds, planLatest, type RecoveryBase, type RecoveryPlan } from './recovery-plan.ts';
 
 export function recoverCommand() {
@@ -72,7 +72,7 @@ Examples:
   $ synod recover draft node-0.memory node-1.memory --key node-2=new-2.key --key node-3=new-3.key --network net/genesis.json --plan
   $ synod recover accept recovery.json --network net/node-0`,
     );
-  recover.addCommand(defineSeal().action(seal));
+  recover.addCommand(defineFreeze().action(freeze));
   recover.addCommand(defineDraft().action(draft));
   recover.addCommand(
     offlineCommand('accept')
@@ -121,7 +121,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
       remedy:
         'Give the file of `synod recover freeze` from a node or a restored backup that has a log. If the chain has no block, create a new network.',
     });
-  const { epoch, base, sealed, sealedMin, lost } = plan;
+  const { epoch, base, frozen, frozenMin, lost } = plan;
   const supply = supplyOf(base, epoch, epochs, evidence);
   for (const line of [...inWords(plan, epoch, evidence), ...supply.lines]) await writeLine(line);
   const changes: Change[] = [
@@ -143,7 +143,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
   if (change.after === null) throw refused(change.refusals[0]);
   const { quorum } = quorumsOf(epoch);
   const voting = epoch.members.filter(
-    ({ name }) => sealed.includes(name) || changes.some((change) => 'publicKey' in change && change.name === name),
+    ({ name }) => frozen.includes(name) || changes.some((change) => 'publicKey' in change && change.name === name),
   );
   if (voting.length < quorum)
     throw new Complaint({
@@ -152,7 +152,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
       remedy: 'Give --key NAME=KEY for each member that has lost its sign-state.',
       exit: EXIT.notProved,
     });
-  const isSafe = lost.length === 0 && sealed.length >= sealedMin;
+  const isSafe = lost.length === 0 && frozen.length >= frozenMin;
   if (!isSafe) process.exitCode = EXIT.notProved;
   if (out === undefined) return;
   if (!isSafe && force !== true)
@@ -160,7 +160,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
       code: 'recovery-loses',
       sentence: 'blocks that were decided may be lost',
       remedy:
-        'Look for more logs, receipts and exports, and seal every member that has its sign-state. --force writes the recovery anyway.',
+        'Look for more logs, receipts and exports, and freeze every member that has its sign-state. --force writes the recovery anyway.',
     });
   await writeControlFile(out, recovery, false);
   await writeLine(`the hash of this recovery: ${toHex(recovery.digest)}`);
@@ -201,30 +201,30 @@ function supplyOf(base: RecoveryBase, epoch: EpochDocument, epochs: EpochChain, 
 }
 
 function inWords(
-  { base, refused, sealed, sealedMin, lost }: RecoveryPlan & { readonly base: RecoveryBase },
+  { base, refused, frozen, frozenMin, lost }: RecoveryPlan & { readonly base: RecoveryBase },
   { epoch, members }: EpochDocument,
   evidence: readonly FileCertificates[],
 ): string[] {
-  const forgotten = members.filter(({ name }) => !sealed.includes(name)).map(({ name }) => name);
+  const forgotten = members.filter(({ name }) => !frozen.includes(name)).map(({ name }) => name);
   const { height, hash } = base.certificate;
   const time = new Date(decodeHeader(base.header)?.time ?? 0).toJSON();
   const ahead = evidence.find(({ memory }) => memory?.proofs.length === epoch)?.memory?.member;
-  const behind = evidence.flatMap(({ sealed: at }) =>
+  const behind = evidence.flatMap(({ frozen: at }) =>
     at && at.epoch < epoch && forgotten.includes(at.member) ? at : [],
   );
   return [
     ...refused.map(({ file, code }) => `ignored: a certificate in ${file} is invalid [${code}]`),
-    `sealed in epoch ${epoch}: ${sealed.join(', ') || 'nobody'}; not sealed: ${forgotten.join(', ') || 'nobody'}`,
+    `frozen in epoch ${epoch}: ${frozen.join(', ') || 'nobody'}; not frozen: ${forgotten.join(', ') || 'nobody'}`,
     ...behind.map(
-      (at) => `${at.member} knew only epoch ${at.epoch}: copy data/epochs of ${ahead} there, and seal it again`,
+      (at) => `${at.member} knew only epoch ${at.epoch}: copy data/epochs of ${ahead} there, and freeze it again`,
     ),
     `the history goes on from block ${height} of ${time}, ${toHex(hash)}`,
-    ...(sealed.length < sealedMin
+    ...(frozen.length < frozenMin
       ? [
-          `beware: with fewer than ${sealedMin} members sealed, any blocks above ${height} are lost, and the members that know them might go on without you`,
+          `beware: with fewer than ${frozenMin} members frozen, any blocks above ${height} are lost, and the members that know them might go on without you`,
         ]
       : lost.length === 0
-        ? ['no decided block is lost, if the sealed members have told the truth']
+        ? ['no decided block is lost, if the frozen members have told the truth']
         : []),
     'whatever was not decided is gone: clients submit it again',
   ];
@@ -239,20 +239,20 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
       if ('refused' in block) throw notProved(file, block.refused);
       last = block.certificate ?? last;
     }
-    return { file, sealed: null, found: last === null ? [] : [{ certificate: last, header: null }] };
+    return { file, frozen: null, found: last === null ? [] : [{ certificate: last, header: null }] };
   }
   const receipt = parseReceipt(readTextFile(file));
   if (!('refused' in receipt)) {
     learnFrom(file, (receipt.epochs ?? []).map(bytesOf), epochs);
     // Only the last epoch's certificates count, so any other may be read by its protocol.
-    return { file, sealed: null, found: [{ certificate: certificateOf(receipt, epochs.last), header: null }] };
+    return { file, frozen: null, found: [{ certificate: certificateOf(receipt, epochs.last), header: null }] };
   }
   const memory = readMemory(file);
   if (memory.chainId !== toHex(genesis.chainId)) throw notProved(file, 'chain-mismatch');
   learnFrom(file, memory.proofs, epochs);
   return {
     file,
-    sealed: memory.isSealed ? { member: memory.member, epoch: memory.proofs.length } : null,
+    frozen: memory.isFrozen ? { member: memory.member, epoch: memory.proofs.length } : null,
     found: memory.found,
     memory,
   };

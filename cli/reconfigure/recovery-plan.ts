@@ -13,8 +13,8 @@ import type { Found, Memory } from './memory-file.ts';
 /** The certificates in one file. */
 export interface FileCertificates {
   readonly file: string;
-  /** The member that wrote this file and the epoch that it sealed, if any. */
-  readonly sealed: { readonly member: string; readonly epoch: number } | null;
+  /** The member that wrote this file and the epoch that it frozen, if any. */
+  readonly frozen: { readonly member: string; readonly epoch: number } | null;
   readonly found: readonly Found[];
   /** Absent for a receipt or a chain file. */
   readonly memory?: Memory;
@@ -31,9 +31,9 @@ export interface RecoveryPlan {
   /** Files with invalid certificates. */
   readonly refused: readonly { readonly file: string; readonly code: string }[];
   /** Members that remember what they have signed, and sign nothing more in this epoch. */
-  readonly sealed: readonly string[];
-  /** If this many members are sealed, every decision involved one of them, and the others cannot form a quorum. */
-  readonly sealedMin: number;
+  readonly frozen: readonly string[];
+  /** If this many members are frozen, every decision involved one of them, and the others cannot form a quorum. */
+  readonly frozenMin: number;
   /** Certified blocks above or beside the base that no available log leads to. */
   readonly lost: readonly { readonly file: string; readonly height: number; readonly hash: string }[];
 }
@@ -70,8 +70,8 @@ export function planRecovery(
   return {
     base: base?.header ? { certificate: base.certificate, header: base.header } : isStartHeld ? start : null,
     refused,
-    sealed: [...new Set(evidence.flatMap(({ sealed }) => (sealed?.epoch === epoch.epoch ? sealed.member : [])))],
-    sealedMin: n - quorum + 1,
+    frozen: [...new Set(evidence.flatMap(({ frozen }) => (frozen?.epoch === epoch.epoch ? frozen.member : [])))],
+    frozenMin: n - quorum + 1,
     lost: valid.filter(isLost).map(({ file, certificate: { height, hash } }) => ({ file, height, hash: toHex(hash) })),
   };
 }

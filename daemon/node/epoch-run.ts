@@ -8,7 +8,7 @@ import { GuardError } from '../../keys/errors.ts';
 import type { Guard } from '../../keys/guard/guard.ts';
 import { certificateIn, recoveryOf } from '../../keys/guard/recovery.ts';
 import type { GuardState } from '../../keys/guard/rules.ts';
-import { isSealed } from '../../keys/guard/sign-state.ts';
+import { isFrozen } from '../../keys/guard/sign-state.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
@@ -82,7 +82,7 @@ export function beginEpochRun(
   const { sha256 } = native;
   const { epoch } = own;
   const { quarantined, abstained } = state;
-  if (isSealed(state)) throw new GuardError('guard-frozen', { member: config.member, epoch });
+  if (isFrozen(state)) throw new GuardError('guard-frozen', { member: config.member, epoch });
   // [CFT-R-1] A forgotten promise or accepted value would be missing from every quorum that includes this replica.
   if (!isByzantine(own.protocol) && (quarantined || abstained.view !== null))
     throw new GuardError('guard-memory-lost', { member: config.member, epoch });

@@ -12,13 +12,13 @@ import {
   decodeSignState,
   encodeSignState,
   firstState,
+  frozen,
   hasSigned,
   isBound,
-  isSealed,
+  isFrozen,
   NO_CHAIN,
   type SignState,
   type SignStateOwner,
-  sealed,
   withoutLog,
 } from './sign-state.ts';
 import { SlotFile } from './slot-file.ts';
@@ -93,7 +93,7 @@ export interface SignStateSummary {
   readonly bound: boolean;
   readonly quarantined: boolean;
   /** [REC-20] True if the key no longer votes in this epoch. */
-  readonly sealed: boolean;
+  readonly frozen: boolean;
   /** True if the key has signed anything binding. */
   readonly hasSigned: boolean;
   readonly view: number;
@@ -116,7 +116,7 @@ export async function inspectSignState(path: string, owner: SignStateOwner): Pro
   return {
     bound: isBound(state),
     quarantined,
-    sealed: isSealed({ abstained }),
+    frozen: isFrozen({ abstained }),
     hasSigned: hasSigned(state),
     view: marks.view,
     epoch: marks.epoch,
@@ -203,7 +203,10 @@ export async function giveUpLog(files: readonly SignStateLocation[], moveAside: 
  * quarantine: then nothing changes, and the key cannot vote anyway
  * @throws GuardError as `inspectSignState`; guard-copied; guard-epoch-passed if the marks belong to a later epoch
  */
-export async function sealEpoch({ path, owner }: SignStateLocation, epoch: Epoch): Promise<Bytes | null | 'forgotten'> {
+export async function freezeEpoch(
+  { path, owner }: SignStateLocation,
+  epoch: Epoch,
+): Promise<Bytes | null | 'forgotten'> {
   const opened = await openSignState(path, owner);
   if (opened === undefined) return 'forgotten';
   const { file, state } = opened;
@@ -212,7 +215,7 @@ export async function sealEpoch({ path, owner }: SignStateLocation, epoch: Epoch
     await assertAtHome(path);
     const { marks } = state;
     if (marks.epoch > epoch) throw new GuardError('guard-epoch-passed', { path, epoch, file: marks.epoch });
-    const after = sealed(state, epoch);
+    const after = frozen(state, epoch);
     await file.write(encodeSignState(after));
     return after.lock;
   } finally {

@@ -67,17 +67,17 @@ export function withoutLog(state: SignState): SignState {
   return { ...state, marks, floor: noFloor };
 }
 
-/** The abstained view of a sealed epoch. No core reaches this view. */
-const SEALED = asView(Number.MAX_SAFE_INTEGER);
+/** The abstained view of a frozen epoch. No core reaches this view. */
+const FROZEN = asView(Number.MAX_SAFE_INTEGER);
 
-/** [REC-20] Returns a state that signs nothing binding in this epoch. The marks stay, and a later epoch begins without the seal. */
-export function sealed(state: SignState, epoch: Epoch): SignState {
+/** [REC-20] Returns a state that signs nothing binding in this epoch. The marks stay, and a later epoch begins without the freeze. */
+export function frozen(state: SignState, epoch: Epoch): SignState {
   const { marks, ...rest } = epoch > state.marks.epoch ? beginEpoch(state, epoch) : state;
-  return { ...rest, marks: { ...marks, abstainedView: SEALED } };
+  return { ...rest, marks: { ...marks, abstainedView: FROZEN } };
 }
 
-export const isSealed = ({ abstained }: { readonly abstained: { readonly view: View | null } }): boolean =>
-  abstained.view === SEALED;
+export const isFrozen = ({ abstained }: { readonly abstained: { readonly view: View | null } }): boolean =>
+  abstained.view === FROZEN;
 
 /** True if this state shows that the key has signed anything binding. */
 export function hasSigned({ marks, lock, floor }: SignState): boolean {

@@ -44,7 +44,7 @@ t.test(
     t.ok((await net.status('node-0'))!.lowest > 1);
     await stop('node-0');
     // On a busy machine the others may not answer in time.
-    await eventually('no seal while a quorum of the others vote', async () => {
+    await eventually('no freeze while a quorum of the others vote', async () => {
       const { stderr } = await synod('recover', 'freeze', 'net/node-0/config.json', '--plan');
       return stderr.includes('[recovery-unneeded]');
     });
@@ -58,11 +58,11 @@ t.test(
       const restored = await ok('restore', `backup/${name}`, '--to', `net/${name}`, '--new-key');
       t.match(restored, { stdout: `--key ${name}=net/${name}/new.key` });
     };
-    const seal = async (name: string) => {
-      const sealed = await ok('recover', 'freeze', config(name), '--out', `${name}.memory`);
-      t.match(sealed, { stdout: /votes no more in epoch 1/ });
+    const freeze = async (name: string) => {
+      const frozen = await ok('recover', 'freeze', config(name), '--out', `${name}.memory`);
+      t.match(frozen, { stdout: /votes no more in epoch 1/ });
     };
-    await Promise.all([...lost.map(burn), ...['node-0', 'node-1'].map(seal)]);
+    await Promise.all([...lost.map(burn), ...['node-0', 'node-1'].map(freeze)]);
     t.match(
       await synod('start', config('node-0')),
       { stderr: /\[guard-frozen\]/ },
@@ -72,7 +72,7 @@ t.test(
     const memories = ['node-0.memory', 'node-1.memory'];
     const keys = lost.flatMap((name) => ['--key', `${name}=net/${name}/new.key`]);
     const draft = ['recover', 'draft', ...memories, 'two.receipt', ...keys, ...GENESIS];
-    t.match(await ok(...draft, '--plan'), { stdout: /not sealed: node-2, node-3\n[\s\S]*no decided block is lost/ });
+    t.match(await ok(...draft, '--plan'), { stdout: /not frozen: node-2, node-3\n[\s\S]*no decided block is lost/ });
     t.match(await synod('recover', 'draft', 'node-0.memory', ...keys, ...GENESIS, '--out', 'x'), {
       code: 3,
       stderr: /\[recovery-loses\]/,

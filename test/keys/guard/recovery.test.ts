@@ -10,9 +10,9 @@ import {
   decodeSignState,
   encodeSignState,
   firstState,
-  isSealed,
+  frozen,
+  isFrozen,
   lockBytesMax,
-  sealed,
   withoutLog,
 } from '../../../keys/guard/sign-state.ts';
 import { createQuarantined, giveUpLog, inspectSignState, undoQuarantine } from '../../../keys/guard/sign-state-file.ts';
@@ -231,15 +231,15 @@ t.test('REC-12: the digest of the replaced memory ends with the quarantine', asy
   t.strictSame(decodeSignState(encodeSignState(stateWith({}, { replaced: A }))), stateWith({}));
 });
 
-t.test('REC-20: a seal keeps the marks of its epoch, or begins a later epoch', async (t) => {
+t.test('REC-20: a freeze keeps the marks of its epoch, or begins a later epoch', async (t) => {
   const bench = new Bench();
   bench.remember(prepare(2, 1, A));
-  t.notOk(isSealed(bench.guard.state));
-  const same = new Bench(sealed(bench.guard.content, epoch));
+  t.notOk(isFrozen(bench.guard.state));
+  const same = new Bench(frozen(bench.guard.content, epoch));
   t.same(same.marks, ['prepare 1']);
   t.equal(same.remember(prepare(9, 2, A)), 'guard-view-burned');
-  const { state } = new Bench(sealed(bench.guard.content, nextEpoch)).guard;
-  t.same([state.epoch, state.marks, isSealed(state)], [1, [], true]);
+  const { state } = new Bench(frozen(bench.guard.content, nextEpoch)).guard;
+  t.same([state.epoch, state.marks, isFrozen(state)], [1, [], true]);
 });
 
 async function stateAfterLoss(guard: Guard, path: string, owner: { publicKey: Bytes; chainId: Hash }) {

@@ -12,7 +12,7 @@ import { transactionReceipts } from '../../../daemon/http/forms.ts';
 import { keepEpochs, writeEpochs } from '../../../daemon/node/epoch-files.ts';
 import { openOwnLog } from '../../../daemon/node/own-log.ts';
 import { openGuard } from '../../../keys/guard/guard.ts';
-import { sealEpoch } from '../../../keys/guard/sign-state-file.ts';
+import { freezeEpoch } from '../../../keys/guard/sign-state-file.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asEpoch, asHeight, asView, type Hash, type Height } from '../../../protocol/base/types.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
@@ -235,7 +235,7 @@ t.test('[REC-31] [REC-35] the block that began an epoch is a base, also twice in
 
   const file = ({ block, certificate }: Entry) => ({
     file: 'a',
-    sealed: null,
+    frozen: null,
     found: [{ certificate, header: block.headerBytes }],
   });
   const atStart = { epoch: { epoch: 3 }, base: { certificate: { height: 4 } } };
@@ -245,15 +245,15 @@ t.test('[REC-31] [REC-35] the block that began an epoch is a base, also twice in
   t.equal(planLatest(all.epochs, []).base, null);
 });
 
-t.test('[REC-20] a sealed key signs nothing more in its epoch, and anything in the next', async (t) => {
+t.test('[REC-20] a frozen key signs nothing more in its epoch, and anything in the next', async (t) => {
   const path = newPath();
   let guard = await freshGuard(path);
   const batch = { lock: A, log: start };
   await guard.remember({ ...batch, pledges: [prepare(2, 5, A), commit(2, 5, A)] });
-  await t.rejects(sealEpoch({ path, owner }, asEpoch(0)), { code: 'guard-locked' }, 'not while the replica runs');
+  await t.rejects(freezeEpoch({ path, owner }, asEpoch(0)), { code: 'guard-locked' }, 'not while the replica runs');
   await guard.close();
-  t.same(await sealEpoch({ path, owner }, asEpoch(0)), A, 'the certificate that it has promised to remember');
-  t.same(await sealEpoch({ path, owner }, asEpoch(0)), A, 'as often as wanted');
+  t.same(await freezeEpoch({ path, owner }, asEpoch(0)), A, 'the certificate that it has promised to remember');
+  t.same(await freezeEpoch({ path, owner }, asEpoch(0)), A, 'as often as wanted');
   guard = await openGuard(optionsFor(path));
   for (const view of [2, 3, 2 ** 40])
     await t.rejects(guard.remember({ ...batch, pledges: [prepare(view, 6, B)] }), { name: 'GuardRefusal' });
@@ -266,7 +266,7 @@ t.test('[REC-20] a sealed key signs nothing more in its epoch, and anything in t
     pledges: [{ ...inNext, pledge: { ...inNext.pledge, epoch: asEpoch(1) } }],
   });
   await guard.close();
-  await t.rejects(sealEpoch({ path, owner }, asEpoch(0)), { code: 'guard-epoch-passed' });
+  await t.rejects(freezeEpoch({ path, owner }, asEpoch(0)), { code: 'guard-epoch-passed' });
 });
 const owner = { publicKey: secret.publicKey, chainId: optionsFor('').chainId };
 
@@ -281,20 +281,20 @@ t.test(
     };
     const file = (name: string, ...all: ReturnType<typeof found>[]) => ({
       file: name,
-      sealed: { member: name, epoch: 0 },
+      frozen: { member: name, epoch: 0 },
       found: all,
     });
     const plan = (...files: ReturnType<typeof file>[]) => planRecovery(world.epoch, files);
     t.match(plan(file('a', found(5, 1)), file('b', found(4, 2), found(3, 0))), {
       base: { certificate: { height: 4, view: 2 } },
-      sealed: ['a', 'b'],
-      sealedMin: 2,
+      frozen: ['a', 'b'],
+      frozenMin: 2,
       lost: [],
     });
     const decided = { certificate: world.blocks[5]!.certificate, header: null };
-    t.match(plan(file('a', found(4, 1)), { ...file('c', decided), sealed: { member: 'c', epoch: 1 } }), {
+    t.match(plan(file('a', found(4, 1)), { ...file('c', decided), frozen: { member: 'c', epoch: 1 } }), {
       base: { certificate: { height: 4 } },
-      sealed: ['a'],
+      frozen: ['a'],
       lost: [{ file: 'c', height: 6 }],
     });
     const forged = { ...found(6, 7), certificate: { ...found(6, 7).certificate, view: asView(8) } };
@@ -383,7 +383,7 @@ t.test('[REC-21] whenever a network stops, two of four memories hold every decid
         const hash = disk.decided.get(height)?.hash ?? recovered.accepted.find((each) => each.height === height)?.hash;
         return hash && toHex(hash);
       };
-      return { file: `${id}`, sealed: { member: `${id}`, epoch: 0 }, found, hashAt };
+      return { file: `${id}`, frozen: { member: `${id}`, epoch: 0 }, found, hashAt };
     };
     while (cluster.now - cluster.start < 20_000) {
       cluster.run(cluster.between([5, 400]));

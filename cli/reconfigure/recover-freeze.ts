@@ -9,7 +9,7 @@ import { withLastApp } from '../../daemon/app/own-reader.ts';
 import { keepEpochs } from '../../daemon/node/epoch-files.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
 import { acceptedState, openState, packState } from '../../daemon/node/recovery-state.ts';
-import { bindSignState, openSignState, sealEpoch } from '../../keys/guard/sign-state-file.ts';
+import { bindSignState, freezeEpoch, openSignState } from '../../keys/guard/sign-state-file.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import { epochOf } from '../../protocol/engine/begin-epoch.ts';
@@ -24,17 +24,17 @@ import { epochsOf, votesProblem } from '../shared/votes.ts';
 import { certifiedIn, writeMemory } from './memory-file.ts';
 import { startOf } from './recovery-plan.ts';
 
-export const defineSeal = () =>
-  new Command('seal')
+export const defineFreeze = () =>
+  new Command('freeze')
     .description('end the epoch for this member, which is stopped, and write down what it knows')
     .addArgument(nodeArgument())
-    .option('--plan', 'seal nothing: check that a recovery is possible, and show who must sign it')
+    .option('--plan', 'freeze nothing: check that a recovery is possible, and show who must sign it')
     .option('--out <file>', 'a new file');
 
 const quiet = { debug() {}, info() {}, warn() {}, error() {} };
 
-/** [REC-20] Seals before writing the file, so that no later vote can make the file outdated. */
-export async function seal(node: string | undefined, { out, plan }: OptionsOf<typeof defineSeal>): Promise<void> {
+/** [REC-20] Freezes before writing the file, so that no later vote can make the file outdated. */
+export async function freeze(node: string | undefined, { out, plan }: OptionsOf<typeof defineFreeze>): Promise<void> {
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
   refuseExisting(out);
   const files = await ownFilesOf(node);
@@ -70,12 +70,12 @@ export async function seal(node: string | undefined, { out, plan }: OptionsOf<ty
         'this log has no block',
         'If another log has one, give this member a new key instead. If none has, create a new network.',
       );
-    if (out === undefined) return writeLine(`nothing is sealed; a recovery of epoch ${last.epoch} needs ${signers}`);
+    if (out === undefined) return writeLine(`nothing is frozen; a recovery of epoch ${last.epoch} needs ${signers}`);
     // [FND-4] Refuses a file that was put back. A founder that never started could not bind later, because it has a log now.
     if (key !== null) await bindSignState(key, hadLog);
-    const lock = key === null ? 'forgotten' : await sealEpoch(key, last.epoch);
-    const isSealed = lock !== 'forgotten';
-    const found = await certifiedIn(own, isSealed ? lock : null, startOf(epochs, last.epoch)?.certificate);
+    const lock = key === null ? 'forgotten' : await freezeEpoch(key, last.epoch);
+    const isFrozen = lock !== 'forgotten';
+    const found = await certifiedIn(own, isFrozen ? lock : null, startOf(epochs, last.epoch)?.certificate);
     const blocks = { from: contiguousFrom(log), to: log.head };
     // An earlier recovery may have overwritten the log's checkpoint, at the same height.
     const states = blocks.from > 1 ? [await packState(log), await acceptedState(config)] : [];
@@ -86,14 +86,14 @@ export async function seal(node: string | undefined, { out, plan }: OptionsOf<ty
       chainId,
       member,
       proofs: epochs.proofs,
-      isSealed,
+      isFrozen,
       found,
       log: blocks,
       hasApp: hasApp(withLastApp(config)),
       state,
     });
     await writeLine(
-      `${member}: ${isSealed ? `votes no more in epoch ${last.epoch}` : 'has no memory of its votes'}; blocks up to ${log.head} are decided; see ${out}`,
+      `${member}: ${isFrozen ? `votes no more in epoch ${last.epoch}` : 'has no memory of its votes'}; blocks up to ${log.head} are decided; see ${out}`,
     );
   });
 }
@@ -122,9 +122,9 @@ async function votingKey({ config, keys }: OwnFiles, { members }: EpochDocument)
 const unneeded = (reason: string, remedy: string) =>
   new Complaint({
     code: 'recovery-unneeded',
-    sentence: `${reason}: this network goes on without a seal`,
-    remedy: `A seal cannot be broken. ${remedy}`,
+    sentence: `${reason}: this network goes on without a freeze`,
+    remedy: `A freeze cannot be broken. ${remedy}`,
   });
 
 const impossible = (reason: string, remedy: string) =>
-  new Complaint({ code: 'recovery-impossible', sentence: `nothing was sealed: ${reason}`, remedy });
+  new Complaint({ code: 'recovery-impossible', sentence: `nothing was frozen: ${reason}`, remedy });
