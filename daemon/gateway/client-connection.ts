@@ -36,11 +36,11 @@ import type { Delivered } from './block-source.ts';
 import type { FairTurns, Worker } from './fair-turns.ts';
 import type { FollowSource } from './follow-source.ts';
 import { ServedStream } from './follow-stream.ts';
+import type { FrameSigner } from './frame-signer.ts';
 import type { GatewayLimits } from './limits.ts';
 import { AnswerQueue } from './outbox.ts';
 import { type PoolShares, roomOf } from './pool-shares.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
-import type { FrameSealer } from './seal-frames.ts';
 import { StatementStream } from './statement-stream.ts';
 import type { BundleSender, UplinkTurns } from './uplink-turns.ts';
 import { writeProblem } from './write-access.ts';
@@ -53,7 +53,7 @@ export interface GatewayParts {
   readonly meter: Meter;
   readonly wire: WireContext;
   readonly tracker: ReceiptTracker;
-  readonly sealer: FrameSealer;
+  readonly signer: FrameSigner;
   readonly source: FollowSource;
   readonly budget: Budget;
   readonly shares: PoolShares;
@@ -64,14 +64,14 @@ export interface GatewayParts {
   draining(): boolean;
   /** Returns one connection's share of the limit on waiting bundles. */
   evenShare(): number;
-  /** A sealed answer from the log's newest stable checkpoint. */
+  /** A signed answer from the log's newest stable checkpoint. */
   state(question: QueryCheckpoint | QueryState, asker: string): Promise<Bytes>;
-  /** Returns a sealed answer with the epoch proofs from this epoch on. */
+  /** Returns a signed answer with the epoch proofs from this epoch on. */
   epochsFrame(from: Epoch): Bytes;
   readonly report: () => Bytes;
-  /** Returns a sealed answer, and charges the account for the search. */
+  /** Returns a signed answer, and charges the account for the search. */
   detail(question: QueryDetail, account: Account): Promise<Bytes>;
-  /** The sealed head of this replica. */
+  /** The signed head of this replica. */
   headFrame(): Bytes;
   gone(connection: ClientConnection): void;
   /** A stream began or ended. */
@@ -119,7 +119,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#gateway = gateway;
     this.account = gateway.budget.ofClient(socket.host, socket.clientKey);
     this.#holder = gateway.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
-    this.#outbox = new AnswerQueue({ sealer: gateway.sealer, send: (frame) => this.send(frame) });
+    this.#outbox = new AnswerQueue({ signer: gateway.signer, send: (frame) => this.send(frame) });
     this.#statements = gateway.app && new StatementStream(gateway.app, this.account, (frame) => this.#push(frame));
   }
 
@@ -228,8 +228,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       case 'query-proof':
         return this.#queryState(message);
       case 'query-explain': {
-        const { sealer, report } = this.#gateway;
-        return this.#sendAsked(sealer.seal({ kind: 'explain-here', nonce: message.nonce, report: report() }));
+        const { signer, report } = this.#gateway;
+        return this.#sendAsked(signer.signFrame({ kind: 'explain-here', nonce: message.nonce, report: report() }));
       }
       case 'query-epochs':
         return this.#sendAsked(this.#gateway.epochsFrame(message.from));
@@ -396,11 +396,11 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
   /** Queues the query behind all earlier ones. A state is large, so it must not be read faster than the client receives it. */
   #queryState(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
-    const { limits, state, app, sealer, detail } = this.#gateway;
+    const { limits, state, app, signer, detail } = this.#gateway;
     const read = async () => {
       if (question.kind === 'query-detail') return detail(question, this.account);
       return question.kind === 'query-app' || question.kind === 'query-proof'
-        ? sealer.seal({
+        ? signer.signFrame({
             kind: 'app-here',
             found: (await app?.answer(question, this.account, this.#socket.clientKey)) ?? null,
           })
@@ -467,7 +467,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   #streamEnded(code: FollowEnd['code'], lowest: Height): void {
-    this.send(this.#gateway.sealer.seal({ kind: 'follow-end', code, lowest }));
+    this.send(this.#gateway.signer.signFrame({ kind: 'follow-end', code, lowest }));
   }
 
   #stopStream(): void {
@@ -500,7 +500,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
   // ---- out ----
 
-  /** Sends a sealed frame. Closes the connection instead if too many bytes are unread. */
+  /** Sends a signed frame. Closes the connection instead if too many bytes are unread. */
   send(frame: Bytes): void {
     if (!this.#open) return;
     if (this.#socket.bufferedBytes > this.#gateway.limits.bufferedBytesMax) return this.#end('reader-stalled');

@@ -1,4 +1,4 @@
-// Blocks by height for all streams of this replica: from memory near the head, from the log below, as sealed frames of a bounded size.
+// Blocks by height for all streams of this replica: from memory near the head, from the log below, as signed frames of a bounded size.
 
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { nextHeld } from '../../protocol/chain/gaps.ts';
@@ -6,9 +6,9 @@ import type { Decided } from '../../protocol/core.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { type Account, ownTurn } from '../access/budget.ts';
 import { SpentBytes } from '../transport/minor-gc.ts';
+import type { FrameSigner } from './frame-signer.ts';
 import type { LogReader } from './log-reader.ts';
 import { FrameCache } from './recent-blocks.ts';
-import type { FrameSealer } from './seal-frames.ts';
 
 export interface FrameWanted {
   readonly from: Height;
@@ -27,7 +27,7 @@ export interface FollowFrame {
 
 export interface FollowSourceOptions {
   readonly reader: LogReader;
-  readonly sealer: FrameSealer;
+  readonly signer: FrameSigner;
   readonly head: () => Height;
   readonly followBytesMax: number;
   readonly followBlocksMax: number;
@@ -69,7 +69,7 @@ export class FollowSource {
    */
   async frame(wanted: FrameWanted, account: Account): Promise<FollowFrame | undefined> {
     const { from, to, headersOnly, endsAtTo } = wanted;
-    const { followBytesMax: bytesMax, followBlocksMax: blocksMax, reader, sealer } = this.#options;
+    const { followBytesMax: bytesMax, followBlocksMax: blocksMax, reader, signer } = this.#options;
     const range = { from, to, bytesMax, blocksMax };
     const recent = this.#recent.range(range);
     const found =
@@ -83,11 +83,11 @@ export class FollowSource {
     const placing = reader.places.put([...blocks, ...links]);
     const placed = placing instanceof Promise ? await placing : placing;
     if (recent === undefined) await ownTurn();
-    const seal = () => sealer.seal({ kind: 'follow-blocks', blocks: placed });
+    const signFrame = () => signer.signFrame({ kind: 'follow-blocks', blocks: placed });
     // A frame that was made before its epoch ended has no places.
     const places = placed.filter(({ place }) => place).length;
     const key = `${from}:${blocks.length}:${links.length}:${headersOnly}:${places}`;
-    const frame = recent === undefined ? seal() : this.#recent.frame(key, seal);
+    const frame = recent === undefined ? signFrame() : this.#recent.frame(key, signFrame);
     // The data from the log and the frame become garbage as soon as the frame is sent.
     if (recent === undefined) this.#spent.add(frame.length);
     const { prices } = account;

@@ -21,12 +21,12 @@ import type { AppGate } from './app-gate.ts';
 import { ClientConnection, type GatewayParts } from './client-connection.ts';
 import { FairTurns } from './fair-turns.ts';
 import { FollowSource } from './follow-source.ts';
+import { type FrameSigner, frameSigner, type SignStatement } from './frame-signer.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
 import { LogReader } from './log-reader.ts';
 import { PoolShares } from './pool-shares.ts';
 import { ReceiptTracker } from './receipt-tracker.ts';
 import { RecentRefusals } from './refused.ts';
-import { type FrameSealer, frameSealer, type SignStatement } from './seal-frames.ts';
 import { UplinkTurns } from './uplink-turns.ts';
 
 export interface GatewayOptions {
@@ -67,7 +67,7 @@ export class Gateway {
   readonly #connections = new Set<ClientConnection>();
   readonly #meter: Meter;
   readonly #unsubscribe: () => void;
-  readonly #sealer: FrameSealer;
+  readonly #signer: FrameSigner;
   readonly #server: FetchServer;
   readonly #replica: ReplicaPort;
   #streams = 0;
@@ -97,7 +97,7 @@ export class Gateway {
     };
     const [isBusy, isClosed] = [() => now() < this.#busyUntil, () => replica.document.issuers !== undefined];
     this.budget = new Budget({ isBusy, isClosed, isKnown, named: options.named, shareOf, now });
-    this.#sealer = frameSealer({ publicKey, signStatement });
+    this.#signer = frameSigner({ publicKey, signStatement });
     this.#server = new FetchServer({
       log: replica.log,
       sha256,
@@ -115,7 +115,7 @@ export class Gateway {
     const source = new FollowSource({
       ...limits,
       reader: this.reader,
-      sealer: this.#sealer,
+      signer: this.#signer,
       head: () => replica.head().height,
     });
     this.#parts = {
@@ -130,7 +130,7 @@ export class Gateway {
         return { sha256, parameters: replica.document.parameters };
       },
       tracker: this.tracker,
-      sealer: this.#sealer,
+      signer: this.#signer,
       source,
       budget: this.budget,
       shares: new PoolShares(limits.poolRoom),
@@ -142,13 +142,13 @@ export class Gateway {
         this.tracker.size < limits.waitingBundlesMax / 2
           ? limits.waitingBundlesMax
           : Math.max(1, Math.floor(limits.waitingBundlesMax / this.#connections.size)),
-      state: async (question, asker) => this.#sealer.seal(await this.#stateAnswer(question, asker)),
+      state: async (question, asker) => this.#signer.signFrame(await this.#stateAnswer(question, asker)),
       detail: async ({ nonce, topic: bytes }, account) => {
         const topic = Buffer.from(bytes).toString('latin1');
         const report = Buffer.from(JSON.stringify({ topic, detail: (await options.detail?.(topic, account)) ?? null }));
-        return this.#sealer.seal({ kind: 'explain-here', nonce, report });
+        return this.#signer.signFrame({ kind: 'explain-here', nonce, report });
       },
-      epochsFrame: (from) => this.#sealer.seal(epochsFrom(from, options.epochs?.proofs ?? [])),
+      epochsFrame: (from) => this.#signer.signFrame(epochsFrom(from, options.epochs?.proofs ?? [])),
       headFrame: () => this.#headFrame(),
       gone: (connection) => {
         this.#connections.delete(connection);
@@ -246,7 +246,7 @@ export class Gateway {
     const head = { kind: 'head', epoch, view, primary, height, lowest, quarantined } as const;
     const facts = [...Object.values(head), certificate === null, toHex(this.#publicKey())].join();
     if (this.#signedHead?.facts !== facts)
-      this.#signedHead = { facts, frame: this.#sealer.seal({ ...head, certificate }) };
+      this.#signedHead = { facts, frame: this.#signer.signFrame({ ...head, certificate }) };
     return this.#signedHead.frame;
   }
 }

@@ -6,20 +6,20 @@ import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import type { BundleAdmission, QueryAnswer, QueryBundle, WireReceipt } from '../../protocol/wire/client-messages.ts';
 import { ADMISSIONS_MAX, certificateBytesMax, RECEIPTS_MAX } from '../../protocol/wire/codec.ts';
-import type { FrameSealer } from './seal-frames.ts';
+import type { FrameSigner } from './frame-signer.ts';
 
 /** Half a frame: the sizes below are upper bounds, and no reader should wait for a megabyte to see its first receipt. */
 const receiptsBytesMax = 512 << 10;
 
 export class AnswerQueue {
-  readonly #sealer: FrameSealer;
+  readonly #signer: FrameSigner;
   readonly #send: (frame: Bytes) => void;
   #admissions: BundleAdmission[] = [];
   #receipts: WireReceipt[] = [];
   #scheduled: NodeJS.Immediate | null = null;
 
-  constructor(options: { readonly sealer: FrameSealer; readonly send: (frame: Bytes) => void }) {
-    this.#sealer = options.sealer;
+  constructor(options: { readonly signer: FrameSigner; readonly send: (frame: Bytes) => void }) {
+    this.#signer = options.signer;
     this.#send = options.send;
   }
 
@@ -36,7 +36,7 @@ export class AnswerQueue {
   /** Sends the answer to a query at once, after all queued messages. */
   answer(answer: QueryAnswer, receipt: WireReceipt | null): void {
     this.flush();
-    this.#send(this.#sealer.seal({ kind: 'receipts', answer, receipts: receipt === null ? [] : [receipt] }));
+    this.#send(this.#signer.signFrame({ kind: 'receipts', answer, receipts: receipt === null ? [] : [receipt] }));
   }
 
   /** [AUTH-5] Answers that no block was searched. The connection stays open, because a client that may not read may still await receipts. */
@@ -53,7 +53,7 @@ export class AnswerQueue {
     this.#receipts = [];
     for (let start = 0; start < admissions.length; start += ADMISSIONS_MAX) {
       const some = admissions.slice(start, start + ADMISSIONS_MAX);
-      this.#send(this.#sealer.seal({ kind: 'admissions', admissions: some }));
+      this.#send(this.#signer.signFrame({ kind: 'admissions', admissions: some }));
     }
     for (let start = 0; start < receipts.length; ) {
       let end = start;
@@ -61,7 +61,7 @@ export class AnswerQueue {
         bytes += receiptBytesMax(receipts[end]!);
         if (bytes > receiptsBytesMax && end > start) break;
       }
-      this.#send(this.#sealer.seal({ kind: 'receipts', answer: null, receipts: receipts.slice(start, end) }));
+      this.#send(this.#signer.signFrame({ kind: 'receipts', answer: null, receipts: receipts.slice(start, end) }));
       start = end;
     }
   }

@@ -104,7 +104,7 @@ export function authenticate({
   const receive = (frame: Frame): void => {
     const step = handshake.receive(frame);
     const reached = 'refused' in step ? step.proved : step;
-    for (const message of reached?.send ?? []) connection.send(sealed(message, credentials));
+    for (const message of reached?.send ?? []) connection.send(signedFrame(message, credentials));
     if (reached?.peer) credentials.met?.(reached.peer);
     if ('refused' in step) return refuse(step.refused);
     const hello = frame.kind === 'hello' ? decodeHandshakePayload(frame.kind, frame.payload) : null;
@@ -115,16 +115,16 @@ export function authenticate({
     connection.onClose = () => {};
     done(step.peer, new ConnectionKeys(own, step.peer));
   };
-  for (const message of handshake.start()) connection.send(sealed(message, credentials));
+  for (const message of handshake.start()) connection.send(signedFrame(message, credentials));
 }
 
 /** [EPO-23] Returns the frame that must precede any use of the current key. Null if the other end already knows this key. */
 export function rekeyFrame(session: ConnectionKeys, credentials: Credentials): Bytes | null {
   const message = session.renew({ key: credentials.key, epoch: credentials.epoch() });
-  return message === null ? null : sealed(message, credentials);
+  return message === null ? null : signedFrame(message, credentials);
 }
 
-function sealed(message: HandshakeMessage, { key, signStatement }: Credentials): Bytes {
+function signedFrame(message: HandshakeMessage, { key, signStatement }: Credentials): Bytes {
   const payload = encodeHandshakePayload(message);
   const signature = signStatement(message.kind, payload);
   return encodeFrame({ kind: message.kind, payload, sender: key, signature });

@@ -24,9 +24,9 @@ import {
   numberOf,
   one,
   Stranger,
-  seal,
   shake,
   signer,
+  signFrame,
   three,
   two,
   zero,
@@ -67,10 +67,10 @@ function connection(keyA: Key = memberKey(zero), keyB: Key = memberKey(one), non
     });
   const [a, b] = [of(keyA, 'initiator'), of(keyB, 'responder')];
   b.start();
-  const helloB = sendOf(b.receive(framed(seal(a.start()[0]!, { key: keyA })))).send[0]!;
-  const authA = sendOf(a.receive(framed(seal(helloB, { key: keyB })))).send[0]!;
-  const ofB = sendOf(b.receive(framed(seal(authA, { key: keyA }))));
-  const ofA = sendOf(a.receive(framed(seal(ofB.send[0]!, { key: keyB }))));
+  const helloB = sendOf(b.receive(framed(signFrame(a.start()[0]!, { key: keyA })))).send[0]!;
+  const authA = sendOf(a.receive(framed(signFrame(helloB, { key: keyB })))).send[0]!;
+  const ofB = sendOf(b.receive(framed(signFrame(authA, { key: keyA }))));
+  const ofA = sendOf(a.receive(framed(signFrame(ofB.send[0]!, { key: keyB }))));
   return {
     a: new ConnectionKeys({ ...common, side: 'initiator', key: keyA.publicKey }, ofA.peer!),
     b: new ConnectionKeys({ ...common, side: 'responder', key: keyB.publicKey }, ofB.peer!),
@@ -79,7 +79,7 @@ function connection(keyA: Key = memberKey(zero), keyB: Key = memberKey(one), non
 
 /** Returns this end's announcement of its next key. */
 const rekey = (end: ConnectionKeys, key: Key, epoch: number): Frame =>
-  framed(seal(end.renew({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
+  framed(signFrame(end.renew({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
 
 const code = (end: ConnectionKeys, said: Frame) => end.receive(said)?.refused ?? 'taken';
 
@@ -161,7 +161,7 @@ t.test('[WIRE-38] a rekey is not a handshake, client or gateway message', async 
   t.match(calling.receive(said), { refused: 'handshake-order' });
   const half = handshakeOf({ key: memberKey(one) }, 'responder');
   half.start();
-  half.receive(framed(seal(handshakeOf({ key: memberKey(zero) }).start()[0]!, { key: memberKey(zero) })));
+  half.receive(framed(signFrame(handshakeOf({ key: memberKey(zero) }).start()[0]!, { key: memberKey(zero) })));
   t.match(half.receive(said), { refused: 'handshake-order' }, 'in place of the auth');
   t.notOk(isClientKind('rekey') || isGatewayKind('rekey') || isReplicaKind('rekey'));
 });
@@ -448,7 +448,7 @@ t.test('[EPO-23] at most eight proofs per epoch, even if they return to the curr
     for (let i = 0; i < count; i++) {
       said += 1;
       const key = said % 2 === 1 ? next : memberKey(zero);
-      member.send(seal(session.renew({ key: key.publicKey, epoch: asEpoch(said) })!, { key }));
+      member.send(signFrame(session.renew({ key: key.publicKey, epoch: asEpoch(said) })!, { key }));
     }
     member.send(frame(said));
   };
@@ -507,7 +507,7 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
     return { thief, session };
   };
   const say = (thief: Stranger, session: ConnectionKeys, key: Key, epoch: number) =>
-    thief.send(seal(session.renew({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
+    thief.send(signFrame(session.renew({ key: key.publicKey, epoch: asEpoch(epoch) })!, { key }));
   const { thief, session } = await steal();
   say(thief, session, other, 7);
   thief.send(frame(1));
@@ -542,13 +542,13 @@ t.test('[EPO-16] [EPO-23] a stolen key with a key of the thief’s own, before a
   }
   const { thief: forger, session: forged } = await steal();
   const message = forged.renew({ key: next.publicKey, epoch: asEpoch(3) })!;
-  forger.send(seal(message, { key: other, sender: next.publicKey }));
+  forger.send(signFrame(message, { key: other, sender: next.publicKey }));
   t.match(await forger.ended, { code: 4001, reason: 'rekey-signature' });
   t.equal(b.count('synod_transport_punished_total r0'), 0, 'nobody is punished for what a thief does');
 
   const early = new Stranger(b.port, '/peer/vote');
   await early.open();
-  early.send(seal(message, { key: next }));
+  early.send(signFrame(message, { key: next }));
   t.match(await early.ended, { code: 4001, reason: 'handshake-order' });
 });
 
@@ -584,7 +584,7 @@ t.test('[EPO-23] clients learn the new key before it is used, on their existing 
   t.equal(numberOf((await stranger.receive())!), 3, 'once');
   // The gateway decides what clients may send; the transport does not check.
   const said = { kind: 'rekey', epoch: asEpoch(3), transcript: asHash(new Uint8Array(32)) } as const;
-  stranger.send(seal(said, { key: other }));
+  stranger.send(signFrame(said, { key: other }));
   await node.until('it', () => node.clients[0]?.frames.length === 1);
   t.equal(stranger.ws.readyState, stranger.ws.OPEN);
 });
@@ -615,7 +615,7 @@ t.test('[EPO-24] new members are connected, and removed ones disconnected, when 
   a.transport.broadcast(frame(1), 'vote');
   const caller = new Stranger(b.port, '/peer/vote');
   await caller.open();
-  caller.send(seal(handshakeOf({ key: memberKey(three) }).start()[0]!, { key: memberKey(three) }));
+  caller.send(signFrame(handshakeOf({ key: memberKey(three) }).start()[0]!, { key: memberKey(three) }));
   // By then it has read all of that.
   const someone = await client(b);
   t.equal(someone.ws.readyState, someone.ws.OPEN, 'clients do not wait');
@@ -685,9 +685,9 @@ t.test('[EPO-22] a handshake from the previous epoch belongs to the current hold
     const caller = new Stranger(b.port, '/peer/vote');
     await caller.open();
     const handshake = handshakeOf({ key: memberKey(id) });
-    caller.send(seal(handshake.start()[0]!, { key: memberKey(id) }));
+    caller.send(signFrame(handshake.start()[0]!, { key: memberKey(id) }));
     const step = sendOf(handshake.receive(framed((await caller.receive())!)));
-    return { caller, end: () => caller.send(seal(step.send[0]!, { key: memberKey(id) })) };
+    return { caller, end: () => caller.send(signFrame(step.send[0]!, { key: memberKey(id) })) };
   };
   const [second, third] = [await begin(two), await begin(three)];
   // 0 leaves, 2 takes the number of 1, and 3 is no longer a member.

@@ -38,9 +38,9 @@ import {
   one,
   pair,
   Stranger,
-  seal,
   shake,
   signer,
+  signFrame,
   three,
   two,
   zero,
@@ -251,7 +251,7 @@ function tests(): void {
           if ('refused' in step) return;
           // First comes 3's answer to "0". Then the attacker's hello makes 0 send its auth.
           await onward.receive();
-          for (const message of step.send) ws.send(seal(message, him));
+          for (const message of step.send) ws.send(signFrame(message, him));
         });
       });
     });

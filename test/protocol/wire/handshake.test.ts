@@ -32,7 +32,7 @@ function side(role: 'replica' | 'client', at: 'initiator' | 'responder', key: fx
   };
   return { key, machine: new Handshake(options) };
 }
-const seal = (message: HandshakeMessage, key: fx.TestKey, chainId = fx.chainId) => {
+const signFrame = (message: HandshakeMessage, key: fx.TestKey, chainId = fx.chainId) => {
   const payload = encodePayload(message);
   return {
     kind: message.kind,
@@ -46,7 +46,7 @@ const outcome = (step: HandshakeStep | undefined) =>
 
 /** Runs both sides to the end, and returns the result of each. */
 function run(a: Side, b: Side): { readonly initiator: unknown; readonly responder: unknown } {
-  let toB = a.machine.start().map((message) => seal(message, a.key));
+  let toB = a.machine.start().map((message) => signFrame(message, a.key));
   b.machine.start();
   let ofA: HandshakeStep | undefined;
   let ofB: HandshakeStep | undefined;
@@ -54,12 +54,12 @@ function run(a: Side, b: Side): { readonly initiator: unknown; readonly responde
     const toA: typeof toB = [];
     for (const each of toB) {
       ofB = b.machine.receive(each);
-      if ('send' in ofB) toA.push(...ofB.send.map((message) => seal(message, b.key)));
+      if ('send' in ofB) toA.push(...ofB.send.map((message) => signFrame(message, b.key)));
     }
     toB = [];
     for (const each of toA) {
       ofA = a.machine.receive(each);
-      if ('send' in ofA) toB.push(...ofA.send.map((message) => seal(message, a.key)));
+      if ('send' in ofA) toB.push(...ofA.send.map((message) => signFrame(message, a.key)));
     }
   }
   return { initiator: outcome(ofA), responder: outcome(ofB) };
@@ -127,11 +127,11 @@ t.test('WIRE-13 WIRE-14: no message of one handshake is valid in another', async
     const a = side('replica', 'initiator', r0);
     const b = side('replica', 'responder', r1, changes);
     b.machine.start();
-    const helloA = seal(a.machine.start()[0]!, r0);
+    const helloA = signFrame(a.machine.start()[0]!, r0);
     const answer = b.machine.receive(helloA);
-    const helloB = seal('send' in answer ? answer.send[0]! : { kind: 'auth', transcript: fx.hashOf(0) }, r1);
+    const helloB = signFrame('send' in answer ? answer.send[0]! : { kind: 'auth', transcript: fx.hashOf(0) }, r1);
     const step = a.machine.receive(helloB);
-    const authA = seal('send' in step ? step.send[0]! : { kind: 'auth', transcript: fx.hashOf(0) }, r0);
+    const authA = signFrame('send' in step ? step.send[0]! : { kind: 'auth', transcript: fx.hashOf(0) }, r0);
     return { a, b, helloA, helloB, authA };
   };
   const fresh = begin();
@@ -142,7 +142,7 @@ t.test('WIRE-13 WIRE-14: no message of one handshake is valid in another', async
   const mirror = begin();
   t.equal(outcome(mirror.a.machine.receive(mirror.authA)), 'handshake-key-changed', 'its own auth sent back');
   t.equal(
-    outcome(begin().a.machine.receive(seal({ kind: 'auth', transcript: fx.hashOf(1) }, r1))),
+    outcome(begin().a.machine.receive(signFrame({ kind: 'auth', transcript: fx.hashOf(1) }, r1))),
     'handshake-transcript',
   );
   const { authA, a } = begin();
@@ -204,7 +204,7 @@ t.test('VER-2 VER-3: unknown fields of a hello are signed, and a refusal waits f
   for (const isCovered of [true, false]) {
     const [a, b] = [speaking('initiator', 7, 8), speaking('responder', 1, 1)];
     b.machine.start();
-    const plain = seal(a.machine.start()[0]!, a.key);
+    const plain = signFrame(a.machine.start()[0]!, a.key);
     // One more field in the array: [1, [2]].
     const payload = Uint8Array.of(plain.payload[0]! + 1, ...plain.payload.subarray(1), 0x92, 1, 0x91, 2);
     const step = b.machine.receive({
@@ -220,7 +220,7 @@ t.test('VER-2 VER-3: unknown fields of a hello are signed, and a refusal waits f
       initiatorHello: isCovered ? payload : plain.payload,
       responderHello: encodePayload(step.send[0]!),
     });
-    const end = b.machine.receive(seal({ kind: 'auth', transcript: hash }, a.key));
+    const end = b.machine.receive(signFrame({ kind: 'auth', transcript: hash }, a.key));
     if (isCovered)
       t.has(end, { refused: 'handshake-version', proved: { send: [{ kind: 'auth' }], peer: { replica: 0 } } });
     else t.strictSame(end, { refused: 'handshake-transcript' });

@@ -312,7 +312,10 @@ export interface Claim {
   readonly expected?: Bytes;
 }
 
-export const seal = (message: HandshakeMessage, { key, sender = key.publicKey, chain = chainId }: Claim): Bytes => {
+export const signFrame = (
+  message: HandshakeMessage,
+  { key, sender = key.publicKey, chain = chainId }: Claim,
+): Bytes => {
   const payload = encodeHandshakePayload(message);
   return encodeFrame({ kind: message.kind, payload, sender, signature: signer(key, chain)(message.kind, payload) });
 };
@@ -331,7 +334,7 @@ export function handshakeOf(
 export async function shake(stranger: Stranger, claim: Claim, known = members): Promise<RemoteEnd | undefined> {
   await stranger.open();
   const handshake = handshakeOf(claim, 'initiator', known);
-  for (const message of handshake.start()) stranger.send(seal(message, claim));
+  for (const message of handshake.start()) stranger.send(signFrame(message, claim));
   for (;;) {
     const bytes = await stranger.receive();
     if (bytes === undefined) return undefined;
@@ -339,7 +342,7 @@ export async function shake(stranger: Stranger, claim: Claim, known = members): 
     if ('refused' in decoded) throw new Error(decoded.refused);
     const step = handshake.receive(decoded);
     if ('refused' in step) throw new Error(step.refused);
-    for (const message of step.send) stranger.send(seal(message, claim));
+    for (const message of step.send) stranger.send(signFrame(message, claim));
     if (step.peer !== null) return step.peer;
   }
 }

@@ -13,18 +13,18 @@ const unsigned = new Uint8Array(64);
 /** The guard's function for signing statements that are not votes. */
 export type SignStatement = (kind: string, payload: Bytes) => Bytes;
 
-export interface FrameSealer {
-  seal(message: GatewayMessage): Bytes;
+export interface FrameSigner {
+  signFrame(message: GatewayMessage): Bytes;
 }
 
-export function frameSealer(options: {
+export function frameSigner(options: {
   /** Called for each frame, because the key may change with the epoch. */
   readonly publicKey: () => Bytes;
   readonly signStatement: SignStatement;
-}): FrameSealer {
+}): FrameSigner {
   const { publicKey, signStatement } = options;
   return {
-    seal(message) {
+    signFrame(message) {
       const { kind } = message;
       if (kind === 'follow-blocks')
         return writeFrame({
