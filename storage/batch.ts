@@ -4,6 +4,7 @@ import { type Bytes, concat } from '../crypto/bytes.ts';
 import type { JournalItem } from './journal.ts';
 import type { KvOp } from './kv.ts';
 import {
+  addChecksum,
   checksum,
   column,
   encodeBounds,
@@ -12,7 +13,6 @@ import {
   type HeaderRecord,
   keys,
   type LogBounds,
-  seal,
 } from './layout.ts';
 
 export class Batch {
@@ -21,7 +21,7 @@ export class Batch {
 
   /** Adds a value, followed by its checksum. */
   put(key: Bytes, ...parts: readonly Bytes[]): void {
-    const { value, crc } = seal(key, ...parts);
+    const { value, crc } = addChecksum(key, ...parts);
     this.ops.push({ type: 'put', key, value });
     this.items.push({ key, length: value.length, crc });
   }

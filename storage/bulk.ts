@@ -10,7 +10,7 @@ import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
 import { BodyFile, type FileSpan, makeStage, readParts } from './body-file.ts';
 import { directoryBytes, readError, syncDirectory, UnderWay, writeError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
-import { BODY_KEY_BYTES, column, damaged, keys, placeOf, seal, unseal } from './layout.ts';
+import { addChecksum, BODY_KEY_BYTES, column, damaged, keys, placeOf, verifyChecksum } from './layout.ts';
 
 /** Bytes of bodies in one batch that are worth a sync of their own. */
 export const bulkBytesMin = 2 << 20;
@@ -290,11 +290,11 @@ function including(heights: Heights | undefined, height: number): Heights {
 
 function putPlace(body: Bytes, { file, at, bytes }: BodyLocation): KvOp {
   const key = placeKey(body);
-  return { type: 'put', key, value: seal(key, new LayoutWriter(12).u32(file).u32(at).u32(bytes).done()).value };
+  return { type: 'put', key, value: addChecksum(key, new LayoutWriter(12).u32(file).u32(at).u32(bytes).done()).value };
 }
 
 function decodePlace(key: Bytes, value: Bytes): BodyLocation {
-  const payload = unseal(key, value);
+  const payload = verifyChecksum(key, value);
   if (payload.length !== 12) throw damaged(bodyKey(key), 'length');
   const reader = new LayoutReader(payload);
   return { file: reader.u32(), at: reader.u32(), bytes: reader.u32() };
@@ -306,11 +306,11 @@ function fileKey(file: number): Bytes {
 
 function putFile(file: number, { lowest, highest }: Heights): KvOp {
   const key = fileKey(file);
-  return { type: 'put', key, value: seal(key, new LayoutWriter(16).u64(lowest).u64(highest).done()).value };
+  return { type: 'put', key, value: addChecksum(key, new LayoutWriter(16).u64(lowest).u64(highest).done()).value };
 }
 
 function decodeFile(key: Bytes, value: Bytes): { readonly file: number; readonly heights: Heights } {
-  const payload = unseal(key, value);
+  const payload = verifyChecksum(key, value);
   if (key.length !== 5 || payload.length !== 16) throw damaged(key, 'length');
   const reader = new LayoutReader(payload);
   const number = new LayoutReader(key.subarray(1));

@@ -7,7 +7,7 @@ import { domainTag, LayoutReader, LayoutWriter } from '../protocol/base/layout.t
 import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
-import { checksum, column, crcOf, damaged, decodeHeight, keys, placeOf, unseal } from './layout.ts';
+import { checksum, column, crcOf, damaged, decodeHeight, keys, placeOf, verifyChecksum } from './layout.ts';
 
 /** A key the batch wrote, with the length and checksum of its value; or deleted (`crc` -1). */
 export interface JournalItem {
@@ -93,7 +93,7 @@ export async function readJournal(
   let atFloor: Bytes | undefined;
   for await (const { key, value } of kv.range({ gte: keys.start('journal'), lt: keys.end('journal') })) {
     const sequence = placeOf(key)?.number ?? Number.NaN;
-    const payload = unseal(key, value);
+    const payload = verifyChecksum(key, value);
     const entry = decodeEntry(key, payload);
     if (start === 0) start = sequence;
     else if (sequence !== position.sequence + 1) throw damaged(keys.journal(position.sequence + 1), 'missing');
@@ -162,7 +162,7 @@ async function checkValue(kv: KeyValueStore, item: JournalItem, value: Bytes | u
     if (checksum(key, value) !== crc) throw damaged(key, 'checksum');
     return;
   }
-  const payload = unseal(key, value);
+  const payload = verifyChecksum(key, value);
   if (crcOf(value) !== crc) throw damaged(key, 'stale');
   if (key[0] === column.bundles) await checkIndex(kv, key, payload);
 }

@@ -108,26 +108,26 @@ export function checksum(key: Bytes, ...parts: readonly Bytes[]): number {
   return crc;
 }
 
-export interface Sealed {
+export interface Checksummed {
   readonly value: Bytes;
   readonly crc: number;
 }
 
 /** Joins the parts and appends the checksum, with one copy. */
-export function seal(key: Bytes, ...parts: readonly Bytes[]): Sealed {
+export function addChecksum(key: Bytes, ...parts: readonly Bytes[]): Checksummed {
   const crc = checksum(key, ...parts);
   const tail = new Uint8Array(4);
   new DataView(tail.buffer).setUint32(0, crc);
   return { value: concat(...parts, tail), crc };
 }
 
-/** The checksum a sealed value carries, unchecked. */
+/** The checksum a checksummed value carries, unchecked. */
 export function crcOf(value: Bytes): number {
   return value.length < 4 ? -1 : new DataView(value.buffer, value.byteOffset + value.length - 4, 4).getUint32(0);
 }
 
 /** Returns the checked payload as a view, not a copy. Throws `storage-damaged`. */
-export function unseal(key: Bytes, value: Bytes): Bytes {
+export function verifyChecksum(key: Bytes, value: Bytes): Bytes {
   const payload = value.subarray(0, Math.max(0, value.length - 4));
   if (checksum(key, payload) !== crcOf(value)) throw damaged(key, 'checksum');
   return payload;
@@ -152,7 +152,7 @@ export function encodeHeaderRecord({ header, bodyBytes, bodyCrc }: HeaderRecord)
 }
 
 export function decodeHeaderRecord(key: Bytes, value: Bytes): HeaderRecord {
-  const payload = unseal(key, value);
+  const payload = verifyChecksum(key, value);
   if (payload.length !== HEADER_BYTES + 8) throw damaged(key, 'length');
   const reader = new LayoutReader(payload);
   return { header: reader.bytes(HEADER_BYTES), bodyBytes: reader.u32(), bodyCrc: reader.u32() };
@@ -163,13 +163,13 @@ export function encodeAccepted(hash: Hash, view: View): Bytes {
 }
 
 export function decodeAccepted(key: Bytes, value: Bytes): { readonly hash: Hash; readonly view: View } {
-  const payload = unseal(key, value);
+  const payload = verifyChecksum(key, value);
   if (payload.length !== 40) throw damaged(key, 'length');
   const reader = new LayoutReader(payload);
   return { hash: asHash(reader.bytes(32)), view: asView(reader.u64()) };
 }
 
-/** A decided entry: hash, whether a certificate follows, certificate. Parts, so that sealing copies once. */
+/** A decided entry: hash, whether a certificate follows, certificate. Parts, so that adding the checksum copies once. */
 export function decidedParts(hash: Hash, certificate: Bytes | null): readonly Bytes[] {
   return certificate === null ? [hash, Uint8Array.of(0)] : [hash, Uint8Array.of(1), certificate];
 }
@@ -180,7 +180,7 @@ export interface DecidedRecord {
 }
 
 export function decodeDecided(key: Bytes, value: Bytes): DecidedRecord {
-  const payload = unseal(key, value);
+  const payload = verifyChecksum(key, value);
   if (payload.length < 33) throw damaged(key, 'length');
   return { hash: asHash(payload.subarray(0, 32)), certificate: payload[32] === 1 ? payload.subarray(33) : null };
 }
@@ -206,7 +206,7 @@ export function encodeCheckpoint({ header, place, certificate }: CheckpointRecor
 }
 
 export function decodeCheckpoint(key: Bytes, value: Bytes): CheckpointRecord {
-  const payload = unseal(key, value);
+  const payload = verifyChecksum(key, value);
   if (payload.length < 5) throw damaged(key, 'length');
   const reader = new LayoutReader(payload);
   const flags = reader.u8();
@@ -237,7 +237,7 @@ export function encodeBounds({ lowest, purged, chunkFloor, gaps }: LogBounds): B
 }
 
 export function decodeBounds(value: Bytes): LogBounds {
-  const payload = unseal(keys.bounds, value);
+  const payload = verifyChecksum(keys.bounds, value);
   const gapCount = (payload.length - 24) / 16;
   if (!Number.isInteger(gapCount) || gapCount < 0) throw damaged(keys.bounds, 'length');
   const reader = new LayoutReader(payload);
@@ -251,7 +251,7 @@ export function encodeHeight(height: number): Bytes {
 
 /** The height in an index entry. */
 export function decodeHeight(key: Bytes, value: Bytes): Height {
-  const payload = unseal(key, value);
+  const payload = verifyChecksum(key, value);
   const height = payload.length === 8 ? new LayoutReader(payload).u64() : Number.NaN;
   if (!Number.isSafeInteger(height)) throw damaged(key, 'length');
   return asHeight(height);
@@ -269,7 +269,7 @@ export function checkFormat(found: number): void {
 
 /** Throws `storage-damaged`, `storage-format-newer`, `storage-format-older` or `storage-wrong-chain`. */
 export function checkMeta(value: Bytes, chainId: Bytes, hex: (bytes: Bytes) => string): void {
-  const payload = unseal(keys.meta, value);
+  const payload = verifyChecksum(keys.meta, value);
   if (payload.length < 4) throw damaged(keys.meta, 'length');
   const reader = new LayoutReader(payload);
   checkFormat(reader.u32());

@@ -15,7 +15,7 @@ import { StorageError } from './errors.ts';
 import { type HoldOwner, Holds } from './holds.ts';
 import { encodeEntry, entryHash } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
-import { damaged, decodeCheckpoint, decodeHeight, keys, seal, unseal } from './layout.ts';
+import { addChecksum, damaged, decodeCheckpoint, decodeHeight, keys, verifyChecksum } from './layout.ts';
 import { frontiersWith, readPlace, readTile, type Tile, type TileRead } from './log-tree.ts';
 import type { CheckpointRead, FilledBlock, LogOptions, LogStore } from './port.ts';
 import { type DecidedRange, type DecidedRangeQuery, readBlock, readDecided, readDecidedRange } from './reader.ts';
@@ -300,7 +300,8 @@ class Log implements LogStore {
       checkpointHeight >= previousStable || this.#holds.heights(this.#state.head).includes(checkpointHeight);
     if (!isKept || checkpointHeight < chunkFloor) return undefined;
     const range = { gte: keys.chunk(chunk, chunkFloor), lt: keys.chunk(chunk, checkpointHeight + 1) };
-    for await (const { key, value } of this.#kv.range({ ...range, reverse: true, limit: 1 })) return unseal(key, value);
+    for await (const { key, value } of this.#kv.range({ ...range, reverse: true, limit: 1 }))
+      return verifyChecksum(key, value);
     return undefined;
   }
 
@@ -373,7 +374,7 @@ class Log implements LogStore {
     const payload = encodeEntry({ previous: state.position.hash, first: state.journalFirst, items: batch.items });
     const key = keys.journal(sequence);
     const hash = entryHash(this.#options.sha256, this.#options.chainId, sequence, payload);
-    return { entry: { type: 'put', key, value: seal(key, payload).value }, position: { sequence, hash } };
+    return { entry: { type: 'put', key, value: addChecksum(key, payload).value }, position: { sequence, hash } };
   }
 
   #remember(applied: Applied): void {

@@ -10,6 +10,7 @@ import { StorageError } from './errors.ts';
 import { checkValues, type Journal, noPosition, readJournal } from './journal.ts';
 import type { KeyValueStore } from './kv.ts';
 import {
+  addChecksum,
   type CheckpointRecord,
   checkMeta,
   damaged,
@@ -22,8 +23,7 @@ import {
   keys,
   type LogBounds,
   placeOf,
-  seal,
-  unseal,
+  verifyChecksum,
 } from './layout.ts';
 import type { LogOptions } from './port.ts';
 import { type ReaderContext, readBlock, readDecidedRange } from './reader.ts';
@@ -92,7 +92,7 @@ export async function load(
     state,
     recovered: {
       position: journal.position,
-      hardState: hardState === undefined ? null : unseal(keys.hardState, hardState),
+      hardState: hardState === undefined ? null : verifyChecksum(keys.hardState, hardState),
       checkpoint: checkpoint === null || chunks === null ? null : { ...checkpoint, chunks },
       stable: found.stable,
       decided,
@@ -116,7 +116,7 @@ async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise
     const advice = 'repair it: the log is gone, and this replica has signed';
     throw new StorageError('storage-lost-writes', { expected: floor.sequence, found: noPosition.sequence, advice });
   }
-  await kv.write([{ type: 'put', key: keys.meta, value: seal(keys.meta, encodeMeta(chainId)).value }]);
+  await kv.write([{ type: 'put', key: keys.meta, value: addChecksum(keys.meta, encodeMeta(chainId)).value }]);
 }
 
 async function readBounds(kv: KeyValueStore): Promise<LogBounds> {
@@ -237,7 +237,7 @@ async function readChunks(kv: KeyValueStore, state: LogState, height: number): P
   for (const [i, { chunk, key }] of wanted.entries()) {
     const value = values[i];
     if (value === undefined) throw damaged(key, 'missing');
-    out.set(chunk, unseal(key, value));
+    out.set(chunk, verifyChecksum(key, value));
   }
   return out;
 }

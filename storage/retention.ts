@@ -5,7 +5,7 @@ import type { Bytes } from '../crypto/bytes.ts';
 import { gapAt } from '../protocol/chain/gaps.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
-import { bodyHashIn, decodeHeaderRecord, keys, placeOf, unseal } from './layout.ts';
+import { bodyHashIn, decodeHeaderRecord, keys, placeOf, verifyChecksum } from './layout.ts';
 import { headersFrom } from './log-tree.ts';
 import type { LogState } from './state.ts';
 
@@ -62,7 +62,7 @@ export async function planPurge(kv: KeyValueStore, state: LogState, target: numb
     const list = lists[to - from];
     if (list !== undefined) {
       deletes.push(keys.bundles(to));
-      const digests = undamaged(() => unseal(keys.bundles(to), list)) ?? new Uint8Array(0);
+      const digests = undamaged(() => verifyChecksum(keys.bundles(to), list)) ?? new Uint8Array(0);
       for (let at = 0; at < digests.length; at += 32) deletes.push(keys.bundle(digests.subarray(at, at + 32)));
     }
   }

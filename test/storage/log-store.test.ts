@@ -11,7 +11,7 @@ import { contiguousFrom, lackInWords } from '../../protocol/chain/gaps.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import { isPlaced } from '../../protocol/verify/place.ts';
 import { HOLD_LIMITS, Holds } from '../../storage/holds.ts';
-import { decodeBounds, encodeBounds, keys, seal } from '../../storage/layout.ts';
+import { addChecksum, decodeBounds, encodeBounds, keys } from '../../storage/layout.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { journalEntriesMin } from '../../storage/retention.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
@@ -267,7 +267,7 @@ t.test('LOG-3: the journal is trimmed up to the floor, and keeps its minimum', a
 t.test('LOG-2: the record of the bounds holds the gaps, and a wrong length is damage', async (t) => {
   const bounds = { lowest: 5, purged: 3, chunkFloor: 300, gaps: [{ from: 71, to: 99 }] };
   const bytes = encodeBounds(bounds);
-  const decoded = (length: number) => decodeBounds(seal(keys.bounds, bytes.slice(0, length)).value);
+  const decoded = (length: number) => decodeBounds(addChecksum(keys.bounds, bytes.slice(0, length)).value);
   t.strictSame([decoded(40), decoded(24)], [bounds, { ...bounds, gaps: [] }]);
   for (const length of [8, 23, 32]) t.throws(() => decoded(length), { code: 'storage-damaged' });
 });

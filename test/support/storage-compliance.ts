@@ -10,7 +10,7 @@ import { encodeHeader, HEADER_BYTES } from '../../protocol/chain/block.ts';
 import type { LogPosition, LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { StorageError } from '../../storage/errors.ts';
 import type { KeyValueStore, KvEntry, KvRange } from '../../storage/kv.ts';
-import { type column, encodeMeta, keys, seal } from '../../storage/layout.ts';
+import { addChecksum, type column, encodeMeta, keys } from '../../storage/layout.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { openStore, type StoreOptions } from '../../storage/open.ts';
 
@@ -220,10 +220,10 @@ async function startSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promise
     await t.rejects(openLogStore(kv, options({ chainId: other })), { code: 'storage-wrong-chain' });
     const newer = encodeMeta(chainId);
     newer[3] = 99;
-    await kv.write([{ type: 'put', key: keys.meta, value: seal(keys.meta, newer).value }]);
+    await kv.write([{ type: 'put', key: keys.meta, value: addChecksum(keys.meta, newer).value }]);
     await t.rejects(openLogStore(kv, options()), { code: 'storage-format-newer', fields: { found: 99 } });
     newer[3] = 1;
-    await kv.write([{ type: 'put', key: keys.meta, value: seal(keys.meta, newer).value }]);
+    await kv.write([{ type: 'put', key: keys.meta, value: addChecksum(keys.meta, newer).value }]);
     await t.rejects(openLogStore(kv, options()), { code: 'storage-format-older', fields: { found: 1 } });
     await kv.write([{ type: 'put', key: keys.meta, value: newer }]);
     await t.rejects(openLogStore(kv, options()), { code: 'storage-damaged', fields: { kind: 'meta' } });

@@ -28,7 +28,7 @@ import { SimClient } from '../../../sim/users/clients.ts';
 import { Operators } from '../../../sim/users/operators.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
 import { standInKey } from '../../../sim/world/signatures.ts';
-import { keys, seal, unseal } from '../../../storage/layout.ts';
+import { addChecksum, keys, verifyChecksum } from '../../../storage/layout.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { begin, boundsOf, clientOf, everywhere, orders, started, text } from '../../support/core/cluster-world.ts';
 import { fillOtherBuckets } from '../../support/core/full-table.ts';
@@ -256,7 +256,7 @@ t.test('DISK-3: when space is short, only recordings are deleted', async (t) => 
 
 t.test('LOG-2: a chunk whose last session has expired is read back', async (t) => {
   const key = keys.chunk(1, 16);
-  t.equal(unseal(key, seal(key, new Uint8Array(new ArrayBuffer(0))).value).length, 0);
+  t.equal(verifyChecksum(key, addChecksum(key, new Uint8Array(new ArrayBuffer(0))).value).length, 0);
 });
 
 t.test('DISK-1: the log drops blocks beyond the budget, unless the chain wants them kept', async (t) => {
