@@ -112,7 +112,7 @@ export function filmOf(run: Run, ms: number): string {
   return lines.filter((line) => line !== '').join('\n');
 }
 
-function drawn({ shape, label, isInvented }: Omit<MessageLook, 'seals'>, colour: string | undefined): string {
+function drawn({ shape, label, isInvented }: Omit<MessageLook, 'signers'>, colour: string | undefined): string {
   if (shape !== 'label')
     return `<circle r="5" stroke="${colour}" stroke-width="2" fill="${shape === 'first' ? 'none' : colour}"/>`;
   const half = Math.round(label.length * 3.4 + 7);

@@ -93,7 +93,7 @@ export function Stage(props: Props) {
                 transform={`translate(${along(PEOPLE.alice, points[to], (at - sentAt) / DELAY_MS, 0, 30)})`}
                 style={{ '--c': 'var(--ink)' }}
               >
-                <Message shape="label" label={name} seals={[]} isInvented={false} />
+                <Message shape="label" label={name} signers={[]} isInvented={false} />
               </g>
             ),
         )}
@@ -186,16 +186,16 @@ function Replica({ run, at, view, chosen, onReplica, id, point }: Props & { id: 
   );
 }
 
-function Message({ shape, label, seals, isInvented }: MessageLook) {
+function Message({ shape, label, signers, isInvented }: MessageLook) {
   if (shape !== 'label') return <circle class={shape} r={shape === 'first' || shape === 'vote' ? 5 : 2} />;
   const half = label.length * 3.4 + 7;
-  const hasSeals = seals.length > 0;
+  const hasSigners = signers.length > 0;
   return (
-    <g class={hasSeals ? 'certificate' : isInvented ? 'invented' : ''}>
-      <rect x={-half} y={-10} width={2 * half} height={hasSeals ? 32 : 20} rx={5} />
+    <g class={hasSigners ? 'certificate' : isInvented ? 'invented' : ''}>
+      <rect x={-half} y={-10} width={2 * half} height={hasSigners ? 32 : 20} rx={5} />
       <text y={4}>{label}</text>
-      {seals.map((id, index) => (
-        <circle key={id} cx={11 * index - 5.5 * (seals.length - 1)} cy={14} r={4.5} fill={hue(id)} />
+      {signers.map((id, index) => (
+        <circle key={id} cx={11 * index - 5.5 * (signers.length - 1)} cy={14} r={4.5} fill={hue(id)} />
       ))}
     </g>
   );

@@ -21,7 +21,7 @@ import {
 import { decodeCheckpointCertificate, isRefusal } from '../../protocol/wire/codec.ts';
 import type { NewView, ReplicaMessage, SignedMessage, ViewChange, Vote } from '../../protocol/wire/replica-messages.ts';
 import { fail } from '../failure.ts';
-import { originOf, sealOf } from '../sealed.ts';
+import { originOf, signingFactsOf } from '../signing-facts.ts';
 import { BallotChecks, inEpoch } from './ballot-checks.ts';
 import { type Durable, isAbove, mustBeDurable, type ViewAndHeight } from './durable.ts';
 import { Linearizability } from './linearizability.ts';
@@ -132,9 +132,9 @@ export class Checks {
 
   /** Checks a message that an honest replica sends. */
   said(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>, isOwn = signed.sender === replica): void {
-    const seal = isOwn ? sealOf(signed) : undefined;
-    if (!isOwn || seal?.looked === true) return;
-    if (seal !== undefined) seal.looked = true;
+    const facts = isOwn ? signingFactsOf(signed) : undefined;
+    if (!isOwn || facts?.looked === true) return;
+    if (facts !== undefined) facts.looked = true;
     const { message, payload } = signed;
     const said = this.#said[replica]!;
     this.#isDurable(replica, message);
@@ -220,7 +220,7 @@ export class Checks {
 
   /** Checks that a core's own pledge is durable when the core counts it. A sent pledge was checked already. */
   counted(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
-    if (sealOf(signed)?.looked !== true) this.#isDurable(replica, signed.message);
+    if (signingFactsOf(signed)?.looked !== true) this.#isDurable(replica, signed.message);
   }
 
   #isDurable(replica: ReplicaId, message: ReplicaMessage): void {

@@ -5,7 +5,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { asView } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Input } from '../../protocol/core.ts';
-import { heardInstead } from '../sealed.ts';
+import { heardInstead } from '../signing-facts.ts';
 import type { Cluster } from '../world/cluster.ts';
 
 /**

@@ -107,14 +107,14 @@ export interface MessageLook {
   readonly shape: 'label' | 'first' | 'vote' | 'aside' | 'minor';
   readonly label: string;
   /** The signers of the certificate that the message carries. */
-  readonly seals: readonly number[];
+  readonly signers: readonly number[];
   readonly isInvented: boolean;
 }
 
 export function lookOf(run: Run, { signed: { message }, isRepeat, to, at }: Flight): MessageLook {
-  const plain = (shape: MessageLook['shape']) => ({ shape, label: '', seals: [], isInvented: false });
-  const labelled = (label: string, hash?: Bytes, seals: readonly { replica: number }[] = []): MessageLook => ({
-    ...{ shape: 'label', label, seals: seals.map(({ replica }) => replica) },
+  const plain = (shape: MessageLook['shape']) => ({ shape, label: '', signers: [], isInvented: false });
+  const labelled = (label: string, hash?: Bytes, signers: readonly { replica: number }[] = []): MessageLook => ({
+    ...{ shape: 'label', label, signers: signers.map(({ replica }) => replica) },
     isInvented: hash !== undefined && run.invented.has(toHex(hash)),
   });
   // A crowded picture has room for the payment alone.

@@ -15,7 +15,7 @@ export function narrationAt(run: Run, at: number): string {
   if (isBrokenAt(run, at)) return outcomeWords(run);
   const flights = [...flightsAt(run, at - LINGER_MS), ...flightsAt(run, at)].filter((each) => !each.isRepeat);
   const lie = flights.find((each) => lookOf(run, each).isInvented);
-  if (lie && lookOf(run, lie).seals.length === 0)
+  if (lie && lookOf(run, lie).signers.length === 0)
     return `${nameOf(lie.from)} lies: it shows ${nameOf(lie.to)} “pay Eve” in place of the real payment.`;
   const decided = run.decisions.find((each) => each.payments.length > 0 && each.at <= at && at < each.at + LINGER_MS);
   if (decided) return `“${decided.name}” is ${DECIDED[run.script.protocol] ?? 'chosen'}, and goes into the log.`;

@@ -25,9 +25,9 @@ import { KnownEpochs } from './epochs.ts';
 import { Hosts, isAmong, type Reaches } from './hosts.ts';
 import { type Faults, SimNetwork, type Tamper, type Weather } from './network.ts';
 import { type CrashPoint, type InterruptedWrites, SimReplica, type Surroundings } from './replica.ts';
-import { Seals } from './seals.ts';
 import { settingOf } from './setting.ts';
 import { keyPair, standInCrypto, standInKey } from './signatures.ts';
+import { Signers } from './signers.ts';
 import { EventQueue } from './timeline.ts';
 
 export { calm, type Faults, type Tamper } from './network.ts';
@@ -130,7 +130,7 @@ export class Cluster {
   turns = 0;
   readonly #hasHistory: boolean;
   readonly epochs: KnownEpochs;
-  readonly #seals: Seals;
+  readonly #signers: Signers;
   /** By epoch. */
   readonly #models = new Map<number, ModelChecks>();
   /** Replicas in whose name a test or the adversary has signed. */
@@ -176,7 +176,7 @@ export class Cluster {
     const crypto: Crypto = realSignatures ? native : standInCrypto;
     this.epochs = new KnownEpochs(crypto, realSignatures ? new SeenSignatures(SEEN_MAX) : undefined);
     this.epochs.know(genesisEpoch(native.sha256, genesis));
-    this.#seals = new Seals({
+    this.#signers = new Signers({
       epochs: this.epochs,
       chainId: genesis.chainId,
       isReal: realSignatures,
@@ -212,7 +212,7 @@ export class Cluster {
     const surroundings = { ...this.#surroundings(seedOf(seed, 2)), diskOf };
     this.nodes = keys.map((_, id) => new Replica(asReplicaId(id), surroundings));
     // Only peers see a second host; the checks do not observe it.
-    const signing = this.#seals.among((id) => this.hosts.second(id)).surroundings;
+    const signing = this.#signers.among((id) => this.hosts.second(id)).surroundings;
     const apart = { ...surroundings, ...signing, observe: () => {}, followed: () => {}, strikes: () => false };
     this.hosts = new Hosts(this.nodes, (id) => new Replica(id, apart));
     for (const { id } of this.nodes) this.boot(id);
@@ -220,7 +220,7 @@ export class Cluster {
 
   /** The key of a node in its epoch. */
   keyOf(id: number): SimulationKey {
-    return this.#seals.keyOf(id);
+    return this.#signers.keyOf(id);
   }
 
   #surroundings(seed: number): Surroundings {
@@ -229,7 +229,7 @@ export class Cluster {
       timeline: this.timeline,
       genesis: this.genesis,
       writeMs: (id) => diskRandom[id]!.between(...this.faults.writeMs) + this.slowMs(id),
-      ...this.#seals.surroundings,
+      ...this.#signers.surroundings,
       heard: ({ epoch }, signed) => this.epochs.asHeardIn(epoch.epoch, signed),
       send: (from, to, signed) => this.#send(from, to, signed),
       answer: (from, to, signed) => this.#answer(from, to, signed),
@@ -426,11 +426,11 @@ export class Cluster {
   /** Signs in a replica's name. The replica then counts as faulty, unless it has sent this very message itself. */
   sign<M extends ReplicaMessage>(id: ReplicaId, message: M): Verified<M> {
     if (this.#authors.get(message) !== id) this.#impersonated.add(id);
-    return this.#seals.sign(id, message);
+    return this.#signers.sign(id, message);
   }
 
   frameOf(signed: SignedMessage<ReplicaMessage>): Bytes {
-    return this.#seals.frameOf(signed);
+    return this.#signers.frameOf(signed);
   }
 
   // ---- messages -----------------------------------------------------------------------------------------------------
@@ -479,7 +479,7 @@ export class Cluster {
       if (message !== signed.message) sent = this.sign(from, message);
     }
     const outline = sent === signed ? outlineOf(signed.message) : null;
-    this.network.send(from, to, outline === null ? sent : this.#seals.sign(from, outline));
+    this.network.send(from, to, outline === null ? sent : this.#signers.sign(from, outline));
   }
 
   /** Sends a message in a replica's name, as an adversary with its key would. */

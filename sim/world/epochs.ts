@@ -19,7 +19,7 @@ import {
 import { isRefusal } from '../../protocol/wire/codec.ts';
 import type { CertifiedBlock, ReplicaMessage, SignedMessage, Verified } from '../../protocol/wire/replica-messages.ts';
 import { asVerified } from '../../protocol/wire/replica-messages.ts';
-import { originOf, sealOf } from '../sealed.ts';
+import { originOf, signingFactsOf } from '../signing-facts.ts';
 import type { SimReplica } from './replica.ts';
 
 type Verdict = Verified<ReplicaMessage> | string;
@@ -94,8 +94,8 @@ export class KnownEpochs {
 
   /** Returns the verified message, or the refusal code. */
   verify(epoch: number, signed: SignedMessage<ReplicaMessage>): Verdict {
-    const seal = sealOf(signed);
-    if (seal?.trusted === true && seal.epoch === epoch) return asVerified(signed);
+    const facts = signingFactsOf(signed);
+    if (facts?.trusted === true && facts.epoch === epoch) return asVerified(signed);
     const { context, verdicts } = this.#epochs.get(epoch)!; // the receiver has reached this epoch
     let verdict = verdicts.get(signed);
     if (verdict === undefined) {

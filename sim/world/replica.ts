@@ -461,9 +461,9 @@ export class SimReplica {
       if (this.accepts(this.world.heard(this, signed) ?? signed) === null) return;
       const answer = this.answer(message, from);
       if (answer === null) return;
-      const sealed = this.world.sign(this.id, answer);
-      const waitMs = this.#uplinks?.answerDelayMs(from, this.world.timeline.now, () => sealed.payload.length) ?? 0;
-      const send = () => this.world.answer(this, from, sealed);
+      const signedFrame = this.world.sign(this.id, answer);
+      const waitMs = this.#uplinks?.answerDelayMs(from, this.world.timeline.now, () => signedFrame.payload.length) ?? 0;
+      const send = () => this.world.answer(this, from, signedFrame);
       return waitMs > 0 ? this.#soon(waitMs, send) : send();
     }
     const member = memberIn(this.epoch, from);

@@ -24,8 +24,8 @@ function endOf({ run: written, span }: CourseStep): string {
       return `${id} ${role} [${block}] ${state}`;
     }),
     ...flightsAt(run, at).map((flight) => {
-      const { label, seals } = lookOf(run, flight);
-      return `${flight.from}>${flight.to} ${label}${'*'.repeat(seals.length)}`;
+      const { label, signers } = lookOf(run, flight);
+      return `${flight.from}>${flight.to} ${label}${'*'.repeat(signers.length)}`;
     }),
     ...[...votes].map(([name, voters]) => `${name} ${voters.length}/${need}`),
   ].join('\n');

@@ -10,7 +10,7 @@ import type { Core, Input } from '../../protocol/core.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import type { NewView, ReplicaMessage, SignedMessage, ViewChange } from '../../protocol/wire/replica-messages.ts';
 import { forged, Rivals, spoilt } from '../../sim/faults/rivals.ts';
-import { heardInstead } from '../../sim/sealed.ts';
+import { heardInstead } from '../../sim/signing-facts.ts';
 import type { Cluster } from '../../sim/world/cluster.ts';
 import { nudged } from './wire/altered-messages.ts';
 

@@ -10,7 +10,7 @@ import {
   type Verified,
 } from '../protocol/wire/replica-messages.ts';
 
-export interface Seal {
+export interface SigningFacts {
   /** The signed object itself. Another object with the same signature may have any content. */
   readonly of: SignedMessage<unknown>;
   /** The signer's epoch, to which the sender's number refers. */
@@ -22,24 +22,25 @@ export interface Seal {
 }
 
 /** By signature, which copies of a message share. */
-const seals = new WeakMap<Bytes, Seal>();
+const factsBySignature = new WeakMap<Bytes, SigningFacts>();
 
-export function sealed<S extends SignedMessage<unknown>>(
+export function withSigningFacts<S extends SignedMessage<unknown>>(
   of: S,
-  { epoch, trusted }: Pick<Seal, 'epoch' | 'trusted'>,
+  { epoch, trusted }: Pick<SigningFacts, 'epoch' | 'trusted'>,
 ): S {
-  seals.set(of.signature, { of, epoch, trusted, looked: false });
+  factsBySignature.set(of.signature, { of, epoch, trusted, looked: false });
   return of;
 }
 
 /** Undefined if the message was decoded from bytes, or is not the signed object. */
-export function sealOf(signed: SignedMessage<unknown>): Seal | undefined {
-  const seal = seals.get(signed.signature);
-  return seal?.of === signed ? seal : undefined;
+export function signingFactsOf(signed: SignedMessage<unknown>): SigningFacts | undefined {
+  const facts = factsBySignature.get(signed.signature);
+  return facts?.of === signed ? facts : undefined;
 }
 
 /** Returns the epoch in which the message was signed. Undefined if it was decoded from bytes. */
-export const originOf = ({ signature }: SignedMessage<unknown>): number | undefined => seals.get(signature)?.epoch;
+export const originOf = ({ signature }: SignedMessage<unknown>): number | undefined =>
+  factsBySignature.get(signature)?.epoch;
 
 /** Returns a substitute for a signed message. Also replaces the payload, because a recording stores only that, and a replay must get the same input (FLR-2). */
 export const heardInstead = (signed: SignedMessage<unknown>, message: ReplicaMessage): Verified<ReplicaMessage> =>

@@ -13,12 +13,12 @@ import {
   type SignedMessage,
   type Verified,
 } from '../../protocol/wire/replica-messages.ts';
-import { sealed } from '../sealed.ts';
+import { withSigningFacts } from '../signing-facts.ts';
 import type { KnownEpochs } from './epochs.ts';
 import type { SimReplica, Surroundings } from './replica.ts';
 import { PLAIN_KINDS } from './signatures.ts';
 
-export interface SealsOptions {
+export interface SignersOptions {
   readonly epochs: KnownEpochs;
   readonly chainId: Hash;
   readonly isReal: boolean;
@@ -29,16 +29,16 @@ export interface SealsOptions {
   readonly refused: (at: ReplicaId, from: ReplicaId, code: string, kind: string) => void;
 }
 
-export class Seals {
-  readonly #options: SealsOptions;
+export class Signers {
+  readonly #options: SignersOptions;
 
-  constructor(options: SealsOptions) {
+  constructor(options: SignersOptions) {
     this.#options = options;
   }
 
   /** Returns the seals of other hosts with the same names: each host signs and checks in its own epoch. */
-  among(hostOf: SealsOptions['nodeOf']): Seals {
-    return new Seals({ ...this.#options, nodeOf: (id) => hostOf(id) ?? this.#options.nodeOf(id) });
+  among(hostOf: SignersOptions['nodeOf']): Signers {
+    return new Signers({ ...this.#options, nodeOf: (id) => hostOf(id) ?? this.#options.nodeOf(id) });
   }
 
   get surroundings(): Pick<Surroundings, 'sign' | 'verify' | 'verifyBytes' | 'signDecided'> {
@@ -70,7 +70,7 @@ export class Seals {
     const { epoch } = this.#contextAt(id);
     // The receiver gets this same object, so it need not verify a member's signature.
     const trusted = !isReal && member !== null && PLAIN_KINDS.has(message.kind);
-    return sealed(asVerified({ sender: member ?? id, message, payload, signature }), { epoch, trusted });
+    return withSigningFacts(asVerified({ sender: member ?? id, message, payload, signature }), { epoch, trusted });
   }
 
   frameOf(signed: SignedMessage<ReplicaMessage>): Bytes {
