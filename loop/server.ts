@@ -51,7 +51,7 @@ export interface ServedLog {
   }): Eventually<{ readonly blocks: readonly StoredBlock[] }>;
   readCheckpoint(height?: Height): Eventually<(StoredCheckpoint & { readonly header: Bytes | null }) | undefined>;
   readStateChunk(checkpointHeight: Height, chunk: number): Eventually<Bytes | undefined>;
-  hold(owner: Asker, height: Height): void;
+  pin(owner: Asker, height: Height): void;
 }
 
 /** A member's number, or the address or key of a client. */
@@ -87,7 +87,7 @@ export class FetchServer {
       case 'fetch-checkpoint':
         return yield* this.#checkpoint(asker);
       case 'fetch-state':
-        if (asker !== undefined) this.#log.hold(asker, request.height);
+        if (asker !== undefined) this.#log.pin(asker, request.height);
         return yield* this.#chunk(request);
     }
   }
@@ -138,7 +138,7 @@ export class FetchServer {
   *#checkpoint(asker: Asker | undefined): Reading<CheckpointProof | null> {
     const stored = yield* now(this.#log.readCheckpoint());
     if (stored === undefined || stored.certificate === null || stored.header === null) return null;
-    if (asker !== undefined) this.#log.hold(asker, stored.height);
+    if (asker !== undefined) this.#log.pin(asker, stored.height);
     const checkpoint = decodeCheckpointCertificate(stored.certificate);
     if (isRefusal(checkpoint)) throw new Error(`the log holds a malformed checkpoint at ${stored.height}`);
     return { kind: 'checkpoint-proof', checkpoint, headerBytes: stored.header };

@@ -8,7 +8,6 @@ import { type BlockHeader, blockHash, decodeHeader } from '../protocol/chain/blo
 import { gapAt, lacks, withGap, without } from '../protocol/chain/gaps.ts';
 import type { LogRecord, StoredBlock } from '../protocol/chain/log-records.ts';
 import { Batch } from './batch.ts';
-import type { Holds } from './holds.ts';
 import type { KeyValueStore } from './kv.ts';
 import {
   bodyHashIn,
@@ -23,6 +22,7 @@ import {
 } from './layout.ts';
 import type { FilledBlock } from './port.ts';
 import { type ReaderContext, readDecidedRange } from './reader.ts';
+import type { RetentionPins } from './retention-pins.ts';
 import { addChunkVersion, type LogState, retireChunks } from './state.ts';
 
 export interface ApplyContext {
@@ -30,7 +30,7 @@ export interface ApplyContext {
   readonly sha256: Sha256;
   readonly chainId: Bytes;
   readonly state: LogState;
-  readonly holds: Holds;
+  readonly pins: RetentionPins;
 }
 
 /** The changes that readers see once the batch is durable. */
@@ -190,7 +190,7 @@ class Run {
     state.previousStableSequence = state.stableSequence;
     state.stable = height;
     state.stableSequence = state.position.sequence + 1;
-    retireChunks(state, this.#context.holds.heights(state.head));
+    retireChunks(state, this.#context.pins.heights(state.head));
   }
 
   /** [LOG-10] Moves the head up to a checkpoint of the peers. Every decided block stays, and the heights in between become a gap. */

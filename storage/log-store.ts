@@ -12,7 +12,6 @@ import type { BlockBytes, LogPosition, LogRecord, RecoveredLog, StoredBlock } fr
 import { type Applied, addFilled, applyRecords, isLinked } from './apply.ts';
 import { Batch } from './batch.ts';
 import { StorageError } from './errors.ts';
-import { type HoldOwner, Holds } from './holds.ts';
 import { encodeEntry, entryHash } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
 import { addChecksum, damaged, decodeCheckpoint, decodeHeight, keys, verifyChecksum } from './layout.ts';
@@ -30,6 +29,7 @@ import {
   planPurge,
   reclaimBytes,
 } from './retention.ts';
+import { type PinOwner, RetentionPins } from './retention-pins.ts';
 import type { LogState } from './state.ts';
 
 export type { CheckpointRead, LogOptions, LogStore } from './port.ts';
@@ -58,7 +58,7 @@ class Log implements LogStore {
   readonly #options: LogOptions;
   readonly #state: LogState;
   readonly #recent: RecentBlocks;
-  readonly #holds: Holds;
+  readonly #pins: RetentionPins;
   /** The state that readers see. It follows the writer's state when a batch is durable; `lowest` and the floors move earlier. */
   readonly #view: {
     lowest: number;
@@ -94,7 +94,7 @@ class Log implements LogStore {
     this.#options = options;
     this.#state = state;
     this.#recent = recent;
-    this.#holds = new Holds(options.now ?? (() => performance.now()));
+    this.#pins = new RetentionPins(options.now ?? (() => performance.now()));
     this.#position = state.position;
     // Sequence 0 means that no signature depends on this log, so no floor limits the trimming of the journal.
     this.#floor = options.floor?.sequence || Number.POSITIVE_INFINITY;
@@ -211,8 +211,8 @@ class Log implements LogStore {
     this.#retainFrom = height;
   }
 
-  hold(owner: HoldOwner, height: Height): void {
-    this.#holds.set(owner, height, this.#state);
+  pin(owner: PinOwner, height: Height): void {
+    this.#pins.set(owner, height, this.#state);
   }
 
   get wantedFrom(): number {
@@ -222,7 +222,7 @@ class Log implements LogStore {
   get #retainByLimits(): number {
     const { retainBlocks } = this.#options;
     const { head } = this.#state;
-    const held = head - Math.min(...this.#holds.heights(head));
+    const held = head - Math.min(...this.#pins.heights(head));
     return Math.max(
       this.#retainMin,
       retainBlocks === 'all' ? this.#retainMax : Math.min(Math.max(retainBlocks, held), this.#retainMax),
@@ -252,7 +252,7 @@ class Log implements LogStore {
   async readDecidedRange(query: DecidedRangeQuery): Promise<DecidedRange> {
     this.#assertUsable();
     const { retainBlocks } = this.#options;
-    if (retainBlocks !== 'all' && query.from <= this.#view.head - retainBlocks) this.#holds.read(query.from);
+    if (retainBlocks !== 'all' && query.from <= this.#view.head - retainBlocks) this.#pins.read(query.from);
     return await readDecidedRange(this.#reader(), query);
   }
 
@@ -297,7 +297,7 @@ class Log implements LogStore {
     this.#assertUsable();
     const { previousStable, chunkFloor } = this.#view;
     const isKept =
-      checkpointHeight >= previousStable || this.#holds.heights(this.#state.head).includes(checkpointHeight);
+      checkpointHeight >= previousStable || this.#pins.heights(this.#state.head).includes(checkpointHeight);
     if (!isKept || checkpointHeight < chunkFloor) return undefined;
     const range = { gte: keys.chunk(chunk, chunkFloor), lt: keys.chunk(chunk, checkpointHeight + 1) };
     for await (const { key, value } of this.#kv.range({ ...range, reverse: true, limit: 1 }))
@@ -320,7 +320,7 @@ class Log implements LogStore {
 
   async #write(records: readonly LogRecord[]): Promise<LogPosition> {
     const { sha256, chainId } = this.#options;
-    const context = { kv: this.#kv, sha256, chainId, state: this.#state, holds: this.#holds };
+    const context = { kv: this.#kv, sha256, chainId, state: this.#state, pins: this.#pins };
     const applied = await applyRecords(context, records);
     this.#addPurge(applied.batch);
     await this.#commit(applied.batch, applied);

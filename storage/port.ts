@@ -14,10 +14,10 @@ import type {
   StoredBlock,
   StoredCheckpoint,
 } from '../protocol/chain/log-records.ts';
-import type { HoldOwner } from './holds.ts';
 import type { Tile, TileRead } from './log-tree.ts';
 import type { DecidedRange, DecidedRangeQuery } from './reader.ts';
 import type { RetainBlocks } from './retention.ts';
+import type { PinOwner } from './retention-pins.ts';
 
 export interface FilledBlock extends StoredBlock {
   /** The digests of the block's bundles. */
@@ -69,7 +69,7 @@ export interface LogStore {
   /** Without `retainFrom`, the log would keep the blocks from this height on. */
   readonly wantedFrom: number;
   /** [LOG-20] Keeps the state of this stable checkpoint, and the blocks above it, while `owner` fetches them. `retainAtMost` still binds. */
-  hold(owner: HoldOwner, height: Height): void;
+  pin(owner: PinOwner, height: Height): void;
   /**
    * [LOG-18] Stores consecutive blocks of a gap, between two calls of `write`. Resolves to false, and stores nothing, if they do not link
    * to their stored neighbours.

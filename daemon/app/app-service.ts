@@ -15,7 +15,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import type { AppHold, AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
-import { holdWords } from '../../inspect/why/holds.ts';
+import { holdWords } from '../../inspect/why/pauses.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { APP_PART_BYTES, type QueryApp, type QueryProof } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
@@ -27,8 +27,8 @@ import { Agreement } from './agreement.ts';
 import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
 import { CERTIFIED_FILE, HighWaterMarks } from './certified.ts';
 import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
-import { AppHolds } from './holds.ts';
 import { OWN_READER, type OwnOffer } from './own-reader.ts';
+import { AppHolds } from './pauses.ts';
 import { Certifier, Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { areCodes } from './returns.ts';
@@ -37,7 +37,7 @@ import { Turns } from './turns.ts';
 
 const CATCH_UP_MS = 2_000;
 /** A backup opens the log's files within this time after its snapshot. */
-const BACKUP_HOLD_MS = 15_000;
+const BACKUP_PIN_MS = 15_000;
 /** Members may lag, restart or change their epoch, so a proof is tried again for this long. */
 const PROVE_MS_MAX = 3_000;
 const PROVE_PAUSE_MS = 100;
@@ -127,13 +127,13 @@ export class AppService implements AppGate {
   }
 
   get progress(): AppProgress {
-    const { holdsLog, height } = this.executor;
+    const { pinsLog, height } = this.executor;
     const { code, stateHold } = this.#holds;
     // [APP-32] A state that is worth keeping counts too, so that a repair does not undo it.
     const kept = (this.#agreement.difference ?? stateHold) ? 0 : height;
     const settled = Math.max(kept, ...this.#highWaterMarks.all.map((highWaterMark) => highWaterMark.height));
     const isNamed = this.#parts.epochs.last.app !== undefined;
-    return { ...this.#agreement.progress, holdsLog, code, isNamed, settled };
+    return { ...this.#agreement.progress, pinsLog, code, isNamed, settled };
   }
 
   get trouble(): AppTrouble | null {
@@ -299,10 +299,10 @@ export class AppService implements AppGate {
     if (!offers.app.has.snapshots) return 'no-snapshots';
     if (this.#agreement.difference !== null || this.#holds.stateHold) return 'diverged';
     if (executor.height === 0) return 'empty';
-    const release = executor.holdForBackup();
+    const release = executor.pinForBackup();
     const offer = await offers
       .atLeast(executor.height, () => {}, true)
-      .finally(() => setTimeout(release, BACKUP_HOLD_MS).unref());
+      .finally(() => setTimeout(release, BACKUP_PIN_MS).unref());
     if (offer === null) return null;
     const { document } = replica;
     const answers = await Promise.all([

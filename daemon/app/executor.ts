@@ -18,8 +18,8 @@ import { LogReader } from '../gateway/log-reader.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { AppError, type AppProcess } from './app-process.ts';
 import { checkChainBinding, ForeignState, noteChainBinding } from './chain-binding.ts';
-import type { AppHolds } from './holds.ts';
 import { type AppHost, factsOf, type StartOptions } from './host.ts';
+import type { AppHolds } from './pauses.ts';
 import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { adoptPending, dropPending } from './saved-state.ts';
@@ -142,7 +142,7 @@ export class Executor {
   }
 
   /** [APP-24] */
-  get holdsLog(): AppProgress['holdsLog'] {
+  get pinsLog(): AppProgress['pinsLog'] {
     const from = this.#needsWholeLog ? 0 : this.#durable;
     const { wantedFrom, lowest } = this.#parts.replica.log;
     const isBeyondLimits = Math.max(from, lowest) < wantedFrom;
@@ -157,7 +157,7 @@ export class Executor {
   }
 
   /** Keeps the blocks above the present state until the returned function is called. */
-  holdForBackup(): () => void {
+  pinForBackup(): () => void {
     const backup = { from: this.#durable };
     this.#backups.add(backup);
     return () => {

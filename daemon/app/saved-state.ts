@@ -10,8 +10,8 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import { certifiedSchema, isDropped } from './certified.ts';
 import { noteChainBinding } from './chain-binding.ts';
-import { writeEpochNote } from './holds.ts';
 import type { AppHost, Slot, StartOptions } from './host.ts';
+import { writeEpochNote } from './pauses.ts';
 import { offerSchema, restoreInto } from './snapshots.ts';
 
 const DESCRIPTION = 'snapshot.json';

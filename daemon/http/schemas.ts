@@ -231,7 +231,7 @@ export const status = z.object({
 const causeCodes = [
   ...notReadyCodes,
   'app-split',
-  'log-held',
+  'log-pinned',
   'disk-slow',
   'disk-low',
   'clock-off',

@@ -25,7 +25,7 @@ export interface AppCode {
 export interface AppTrouble {
   readonly stage: (typeof appStages)[number];
   readonly height: number;
-  /** With `behind`: why the application is not given its next block. holds.ts has the words. */
+  /** With `behind`: why the application is not given its next block. pauses.ts has the words. */
   readonly hold?: AppHold | undefined;
   /** [APP-20] With `failed`: the state is of another history, or the log lacks its last block so far. */
   readonly mismatch?: 'foreign' | 'ahead' | undefined;
@@ -50,7 +50,7 @@ export interface AppProgress {
   /** [APP-7] The first height at which this node's hash can get no quorum. */
   readonly differsAt?: number | undefined;
   /** [APP-24] The log keeps the blocks from this height on for the application. `isWhole`: it has no snapshots. */
-  readonly holdsLog?: { from: number; isWhole: boolean; isBeyondLimits: boolean } | undefined;
+  readonly pinsLog?: { from: number; isWhole: boolean; isBeyondLimits: boolean } | undefined;
   /** If the last verified statements differ: their signers by hash, and the first height with a difference. Others get only a claim. */
   readonly split?: { height: number; groups: number[][] } | undefined;
 }
@@ -88,7 +88,7 @@ export type ReplicaCause =
   | About<'uplink-full'>
   | (About<'application'> & AppTrouble)
   /** [APP-24] The log outgrows its limits, because the application needs all blocks, or those above its durable `height`. */
-  | (About<'log-held'> & { readonly stage: 'whole' | 'durable'; readonly height: number })
+  | (About<'log-pinned'> & { readonly stage: 'whole' | 'durable'; readonly height: number })
   /**
    * [APP-11] The application hashes differ, first seen at `height`. `groups`: the members with equal hashes, the largest first. `who`: the
    * members outside the largest group, or all if there is a tie. `without`: the members that run no application.
@@ -289,7 +289,7 @@ export function diagnose(report: Report): Diagnosis {
   const held = explanation.peers.flatMap(({ replica }) => (report.heldBack?.includes(replica) ? replica : []));
   if (held.length > 0) causes.push({ code: 'held-back', who: held, since: null });
   if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
-  causes.push(...splitOf(report), ...logHeldOf(report));
+  causes.push(...splitOf(report), ...logPinnedOf(report));
   if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
   const answering = explanation.peers.filter((peer) => answers(explanation, peer));
   return {
@@ -329,10 +329,12 @@ function stateOf({ phase }: Explanation, causes: readonly Cause[]): ReplicaState
 }
 
 /** [APP-24] If the whole log is kept, a low disk is reason enough, since no limit would free it. */
-function logHeldOf({ state, explanation: { self, disks } }: Report): ReplicaCause[] {
-  const held = state?.holdsLog;
+function logPinnedOf({ state, explanation: { self, disks } }: Report): ReplicaCause[] {
+  const held = state?.pinsLog;
   if (held === undefined || !(held.isBeyondLimits || disks.low.includes(self))) return [];
-  return [{ code: 'log-held', who: [self], since: null, stage: held.isWhole ? 'whole' : 'durable', height: held.from }];
+  return [
+    { code: 'log-pinned', who: [self], since: null, stage: held.isWhole ? 'whole' : 'durable', height: held.from },
+  ];
 }
 
 const drainingOf = ({ self }: Explanation): ReplicaCause => ({ code: 'draining', who: [self], since: null });
@@ -585,7 +587,7 @@ export function actionOf(causes: readonly Cause[]): Action | null {
   const [first, ...others] = causes;
   if (first === undefined) return null;
   // [APP-24] A lower limit would free nothing there.
-  const held = others.find(({ code, who }) => code === 'log-held' && who.some((id) => first.who.includes(id)));
+  const held = others.find(({ code, who }) => code === 'log-pinned' && who.some((id) => first.who.includes(id)));
   if (first.code === 'disk-low' && held !== undefined) return actionFor(held);
   const isWaiting = first.code === 'quarantine' && first.stage === 'standing';
   const away = others.find(({ code }) => code === 'no-quorum' || code === 'member-away');
@@ -650,7 +652,7 @@ function plainActionFor(cause: Cause): Action | null {
       return { code: 'code', who, count: who.length, about: 'unnamed' };
     case 'app-missing':
       return { code: 'run', who, count: cause.need - cause.have };
-    case 'log-held':
+    case 'log-pinned':
       return { code: cause.stage === 'whole' ? 'export' : 'store', who, count: who.length };
     case 'application':
       if (cause.hold !== undefined) return { code: 'code', who, count: who.length, about: cause.hold };

@@ -354,7 +354,8 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
       if (cause.code === 'app-split' || (cause.code === 'working-set' && isLed)) continue;
       if (isElection(cause) && isFollowing(cause, respondent, respondents, connections)) continue;
       if (cause.code === 'primary-slow' && hinderedBackups(cause.who, respondents) > connections.spare) continue;
-      const isOwn = selfCodes.includes(cause.code) || ['application', 'log-held', 'proven-faulty'].includes(cause.code);
+      const isOwn =
+        selfCodes.includes(cause.code) || ['application', 'log-pinned', 'proven-faulty'].includes(cause.code);
       if (!isOwn && (stopped || out.has(respondent.replica))) continue;
       const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set'; // these count members that are down or cut off, too
       // [WHY-8] Named only if most of the others say so: one alone may have missed its votes.
@@ -424,7 +425,7 @@ function keyOf(cause: Cause, who: readonly ReplicaId[]): string {
   if (unitedCodes.includes(cause.code)) return cause.code;
   if (cause.code === 'application')
     return `${cause.code} ${cause.stage} ${cause.mismatch} ${cause.hold} ${cause.ungranted}`;
-  if (cause.code === 'log-held') return `${cause.code} ${cause.stage}`;
+  if (cause.code === 'log-pinned') return `${cause.code} ${cause.stage}`;
   // Fields that only some of them have.
   const some: { code: string; view?: number; height?: number; to?: number; phase?: string; stage?: string } = cause;
   const view = some.stage === 'leader' ? undefined : some.view; // each replica may have a different last view

@@ -150,7 +150,7 @@ export const reportSchema = z.object({
       isNamed: z.boolean().optional(),
       settled: count.optional(),
       differsAt: count.optional(),
-      holdsLog: z.object({ from: count, isWhole: z.boolean(), isBeyondLimits: z.boolean() }).optional(),
+      pinsLog: z.object({ from: count, isWhole: z.boolean(), isBeyondLimits: z.boolean() }).optional(),
       split: z
         .object({
           height: count,

@@ -345,7 +345,7 @@ export const symptomCodes: readonly string[] = [
 ] satisfies CauseCode[];
 
 /** Nothing waits for these, so they explain no outage. */
-const asideCodes: readonly string[] = ['clock-off', 'accused', 'log-held'];
+const asideCodes: readonly string[] = ['clock-off', 'accused', 'log-pinned'];
 
 const ROOT = 1;
 

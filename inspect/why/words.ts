@@ -6,8 +6,8 @@ import { asReplicaId, type Millis, type ReplicaId } from '../../protocol/base/ty
 import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import type { Action, AppTrouble, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
 import { isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
-import { codeRemedy, holdWords } from './holds.ts';
 import type { Margin } from './margin.ts';
+import { codeRemedy, holdWords } from './pauses.ts';
 import type { Reason, ReasonCode } from './reasons.ts';
 
 /** The context for building sentences. */
@@ -176,7 +176,7 @@ function plainWords(cause: Cause, speech: Speech): string {
       const signed = cause.from.length === 0 ? '' : `; ${named(cause.from, speech)} signed for it`;
       return `${who()} lacks the certified block ${cause.height}${lasting}${signed}`;
     }
-    case 'log-held':
+    case 'log-pinned':
       return cause.stage === 'whole'
         ? `the whole log of ${who()} is kept, whatever its limits say, because the application has no snapshots and no export`
         : `the log of ${who()} exceeds its limits, because the application has not stored the blocks${cause.who.length === 1 ? ` above height ${cause.height}` : ''}`;

@@ -10,9 +10,9 @@ import { decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { LogPosition, LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
 import { isPlaced } from '../../protocol/verify/place.ts';
-import type { HoldOwner } from '../../storage/holds.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { MemoryStore } from '../../storage/memory.ts';
+import type { PinOwner } from '../../storage/retention-pins.ts';
 import { type RunResult, type SimulationOptions, simulate } from '../run.ts';
 import { SimDisk } from '../world/disk.ts';
 import type { Surroundings } from '../world/replica.ts';
@@ -159,11 +159,11 @@ class NotingDisk extends SimDisk {
     this.#note('floor', () => this.#real.moveFloor(floor.sequence));
   }
 
-  override hold(owner: HoldOwner, height: Height): void {
-    super.hold(owner, height);
+  override pin(owner: PinOwner, height: Height): void {
+    super.pin(owner, height);
     // The model refuses a hold whose state it has deleted, and its owner keeps the old one.
-    if (this.holds.heights(this.head).includes(height))
-      this.#note(`hold ${height}`, () => this.#real.store.hold(owner, height));
+    if (this.pins.heights(this.head).includes(height))
+      this.#note(`hold ${height}`, () => this.#real.store.pin(owner, height));
   }
 
   override recover(): RecoveredLog {

@@ -15,7 +15,7 @@ import type {
 } from '../../protocol/chain/log-records.ts';
 import { STATE_CHUNKS } from '../../protocol/engine/chain-state.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import { type HoldOwner, Holds } from '../../storage/holds.ts';
+import { type PinOwner, RetentionPins } from '../../storage/retention-pins.ts';
 
 interface StoredCheckpoint {
   readonly place: Bytes;
@@ -63,9 +63,9 @@ export class SimDisk {
   /** The latest epoch in the epochs file, which lies beside the log. Null if there is no file. */
   latestEpoch: EpochDocument | null = null;
   /** [LOG-20] Each process begins with new ones, on its own clock. */
-  holds = new Holds(() => 0);
+  pins = new RetentionPins(() => 0);
   /** The lowest checkpoint that was held at the last write. */
-  heldFrom = Number.POSITIVE_INFINITY;
+  pinnedFrom = Number.POSITIVE_INFINITY;
   #head = asHeight(0);
   /** Retention has deleted everything below this height. */
   #trimmed = 1;
@@ -94,7 +94,7 @@ export class SimDisk {
     this.#trimmed = other.#trimmed;
     this.writes = other.writes;
     this.floor = other.floor;
-    this.heldFrom = other.heldFrom;
+    this.pinnedFrom = other.pinnedFrom;
     this.latestEpoch = other.latestEpoch;
     this.#head = other.#head;
     this.#stable = other.#stable;
@@ -209,7 +209,7 @@ export class SimDisk {
     if (height <= this.#stable) return;
     this.#previousStable = this.#stable;
     this.#stable = height;
-    const held = this.holds.heights(this.#head);
+    const held = this.pins.heights(this.#head);
     for (const [chunk, versions] of this.chunks) {
       const [first, ...needed] = [this.#previousStable, ...held].map((at) =>
         versions.findLastIndex((version) => version.height <= at),
@@ -224,14 +224,14 @@ export class SimDisk {
       if (at < this.#previousStable && !held.includes(at)) this.checkpoints.delete(at);
   }
 
-  hold(owner: HoldOwner, height: Height): void {
-    this.holds.set(owner, height, { head: this.#head, stable: this.#stable, previousStable: this.#previousStable });
+  pin(owner: PinOwner, height: Height): void {
+    this.pins.set(owner, height, { head: this.#head, stable: this.#stable, previousStable: this.#previousStable });
   }
 
   /** LOG-8, all at once. */
   #trim(): void {
-    this.heldFrom = Math.min(...this.holds.heights(this.#head));
-    const below = Math.min(this.#stable, this.#head - this.retain + 1, this.heldFrom);
+    this.pinnedFrom = Math.min(...this.pins.heights(this.#head));
+    const below = Math.min(this.#stable, this.#head - this.retain + 1, this.pinnedFrom);
     for (; this.#trimmed < below; this.#trimmed++) {
       this.decided.delete(this.#trimmed);
       this.#blocks.delete(this.#trimmed);
@@ -253,7 +253,7 @@ export class SimDisk {
   readDecidedRange({ from, to, bytesMax, headersOnly, toCertificate }: Parameters<ServedLog['readDecidedRange']>[0]): {
     readonly blocks: readonly StoredBlock[];
   } {
-    if (from <= this.#head - this.retain) this.holds.read(from);
+    if (from <= this.#head - this.retain) this.pins.read(from);
     const blocks: StoredBlock[] = [];
     let size = 0;
     for (let at: number = from; at <= to; at++) {

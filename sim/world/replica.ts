@@ -48,7 +48,7 @@ import type {
   SignedMessage,
   Verified,
 } from '../../protocol/wire/replica-messages.ts';
-import { Holds } from '../../storage/holds.ts';
+import { RetentionPins } from '../../storage/retention-pins.ts';
 import { fail, type Held } from '../checks/checks.ts';
 import { memberIn } from '../membership.ts';
 import { SimClock } from './clock.ts';
@@ -209,7 +209,7 @@ export class SimReplica {
     this.stalledUntil = 0;
     this.#isObserving = false;
     this.#ending = null;
-    this.disk.holds = new Holds(() => this.world.timeline.now);
+    this.disk.pins = new RetentionPins(() => this.world.timeline.now);
     const log = this.disk.recover();
     this.#openEpoch(log);
     const lack = this.member === null ? null : this.disk.lacks(this.guard.durable.floor);
@@ -636,7 +636,7 @@ export class SimReplica {
       undecidedOnDisk: disk.blockCount - disk.decided.size,
       decidedOnDisk: disk.decided.size,
       // The retained blocks, or all blocks from the stable or a held checkpoint on (LOG-8, LOG-20).
-      decidedMax: Math.max(disk.retain, disk.head - Math.min(disk.stable, disk.heldFrom) + 1),
+      decidedMax: Math.max(disk.retain, disk.head - Math.min(disk.stable, disk.pinnedFrom) + 1),
       marks: this.guard.marks.votes.size,
       inbox: (this.#loop?.waiting ?? 0) + (this.#inbox?.size ?? 0),
       inboxMax: LOOP_LIMITS.framesPerPeerMax * this.world.genesis.initial.members.length * 2,

@@ -6,7 +6,7 @@ import t from 'tap';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import { CERTIFIED_FILE, HighWaterMarks, readCertified } from '../../daemon/app/certified.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
-import { AppHolds, codeHold } from '../../daemon/app/holds.ts';
+import { AppHolds, codeHold } from '../../daemon/app/pauses.ts';
 import { Recent } from '../../daemon/app/recent.ts';
 import { adoptPending, chunksOf, pendingFolder, writeSaved } from '../../daemon/app/saved-state.ts';
 import { testdir } from '../support/testdir.ts';

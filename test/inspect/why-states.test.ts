@@ -87,7 +87,7 @@ t.test('the same trouble of several applications is one cause', async (t) => {
 });
 
 t.test('APP-22 APP-24: what holds the log is named, and changes the remedy for a low disk', async (t) => {
-  const whole = (isBeyondLimits: boolean) => runs('x', { holdsLog: { from: 0, isWhole: true, isBeyondLimits } });
+  const whole = (isBeyondLimits: boolean) => runs('x', { pinsLog: { from: 0, isWhole: true, isBeyondLimits } });
   t.strictSame(told(whole(false), whole(false), whole(false), whole(false)), []);
   t.match(told(whole(true), whole(true), whole(false), whole(false)), [/^the whole log of a and b/, 'export 0,1']);
   const withLowDisks = (more: Partial<Report>) =>

@@ -298,7 +298,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
     "the messages of east cost more than a member's share, and are held back",
   ],
   [
-    { code: 'log-held', who: ids(2), since: null, stage: 'durable', height: 7 },
+    { code: 'log-pinned', who: ids(2), since: null, stage: 'durable', height: 7 },
     'the log of east exceeds its limits, because the application has not stored the blocks above height 7',
   ],
   [{ code: 'uplink-full', who: ids(2), since: null }, 'the uplink of east is full'],
@@ -387,7 +387,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'asks-alone': 'look',
     'disk-low': 'free',
     application: 'rebuild',
-    'log-held': 'store',
+    'log-pinned': 'store',
     'app-split': 'rebuild',
     'app-missing': 'run',
     'app-code': 'code',

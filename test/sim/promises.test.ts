@@ -193,7 +193,7 @@ t.test('[LOG-20] a distant member that fell below the retention catches up under
   const last = Object.assign(new Random(0), { next: () => 0.99 });
   t.doesNotThrow(() => holdReturn(busyCluster(150), [0, 1, 2, 3], last));
   const forgetful = busyCluster(150);
-  for (const { disk } of forgetful.nodes) disk.hold = () => {};
+  for (const { disk } of forgetful.nodes) disk.pin = () => {};
   t.throws(() => holdReturn(forgetful, [0, 1, 2, 3], last), /node-3 is at height/, 'only if its peers hold the state');
 });
 

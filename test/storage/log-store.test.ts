@@ -10,10 +10,10 @@ import { decodeHeader, logLeafData } from '../../protocol/chain/block.ts';
 import { contiguousFrom, lackInWords } from '../../protocol/chain/gaps.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
 import { isPlaced } from '../../protocol/verify/place.ts';
-import { HOLD_LIMITS, Holds } from '../../storage/holds.ts';
 import { addChecksum, decodeBounds, encodeBounds, keys } from '../../storage/layout.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { journalEntriesMin } from '../../storage/retention.ts';
+import { PIN_LIMITS, RetentionPins } from '../../storage/retention-pins.ts';
 import { MemoryDisk } from '../support/memory-disk.ts';
 import {
   accepted,
@@ -96,7 +96,7 @@ async function placed(log: LogStore, ...heights: number[]): Promise<number[]> {
 
 t.test('LOG-10: checkpoints leave gaps, and every decided block stays readable', async (t) => {
   const { disk, log: first } = await withGaps();
-  const holds = async (log: LogStore) => {
+  const pins = async (log: LogStore) => {
     t.equal(await stored(log), '1-70 201-210 301-330');
     t.same([log.lowest, contiguousFrom(log), log.head], [1, 301, 330]);
     t.same(log.gaps, [
@@ -106,15 +106,15 @@ t.test('LOG-10: checkpoints leave gaps, and every decided block stays readable',
     t.equal(await log.readBlock(asHeight(71), at(71).hash), undefined, 'an undecided block is gone');
     t.same(await placed(log, 5, 100, 301, 329), [301, 329]);
   };
-  await holds(first);
+  await pins(first);
   const { log, recovered } = await open(disk, { floor: first.position });
   await log.prune();
-  await holds(log);
+  await pins(log);
   t.equal(recovered.lowest, 301, 'peers are offered no block below a gap');
   t.equal(lackInWords(log, 80), 'blocks 71 to 200 are missing here');
   t.equal(lackInWords({ lowest: 9, gaps: [] }, 5), 'the lowest stored block is 9');
   await log.write([decided(at(100))]);
-  await holds(log);
+  await pins(log);
 });
 
 t.test('LOG-10 LOG-15: a short gap does not hide the frontier of its checkpoint', async (t) => {
@@ -303,8 +303,8 @@ t.test('LOG-20: a held checkpoint keeps its state and the blocks above it, while
   };
   const chunkAt = (height: number) => log.readStateChunk(asHeight(height), 1);
   await growTo(30);
-  log.hold(1, asHeight(10));
-  log.hold(2, asHeight(30));
+  log.pin(1, asHeight(10));
+  log.pin(2, asHeight(30));
   await growTo(80);
   t.same([await chunkAt(10), await chunkAt(30), await chunkAt(40)], [undefined, ascii('30'), undefined]);
   t.equal(log.lowest, 30, 'a state that is gone cannot be held');
@@ -323,10 +323,10 @@ t.test('LOG-20: a held checkpoint keeps its state and the blocks above it, while
 });
 
 t.test('LOG-20: holds are bounded in number and length', async (t) => {
-  const holds = new Holds(() => 0);
+  const pins = new RetentionPins(() => 0);
   const log = { head: 20, stable: 20, previousStable: 10 };
-  for (let client = 0; client < 20; client++) holds.set(`client ${client}`, 10, log);
-  for (const height of [10, 20]) holds.set(1, height, log);
-  t.same(holds.heights(20), [...Array(HOLD_LIMITS.holdsMax).fill(10), 20]);
-  t.same(holds.heights(20 + HOLD_LIMITS.blocksMax), [20]);
+  for (let client = 0; client < 20; client++) pins.set(`client ${client}`, 10, log);
+  for (const height of [10, 20]) pins.set(1, height, log);
+  t.same(pins.heights(20), [...Array(PIN_LIMITS.holdsMax).fill(10), 20]);
+  t.same(pins.heights(20 + PIN_LIMITS.blocksMax), [20]);
 });

@@ -54,7 +54,7 @@ t.test('a ledger comes back from its backups', async (t) => {
       return why?.appState?.certified >= ordered.at(-1)! && !why.app;
     });
   const held = async (name: string) =>
-    (await get(name, 'why')).causes.find(({ code }: { code: string }) => code === 'log-held');
+    (await get(name, 'why')).causes.find(({ code }: { code: string }) => code === 'log-pinned');
 
   await order(40);
   for (const name of names) await executed(name);

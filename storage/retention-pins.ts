@@ -2,9 +2,9 @@
 // Without this, a busy chain deletes a state faster than a distant node can fetch it. Holds are not durable.
 
 /** A member's number, or the address or key of a client. */
-export type HoldOwner = number | string;
+export type PinOwner = number | string;
 
-export const HOLD_LIMITS = {
+export const PIN_LIMITS = {
   /** A hold ends if nobody has used it for this long. */
   idleMsMax: 10_000,
   /** A hold ends when the head is this far above its checkpoint, so that a faulty reader cannot fill the disk. */
@@ -13,9 +13,9 @@ export const HOLD_LIMITS = {
   holdsMax: 8,
 } as const;
 
-export class Holds {
+export class RetentionPins {
   readonly #now: () => number;
-  readonly #holds = new Map<HoldOwner, { readonly height: number; usedAt: number }>();
+  readonly #pins = new Map<PinOwner, { readonly height: number; usedAt: number }>();
 
   /** @param now milliseconds of any clock */
   constructor(now: () => number) {
@@ -23,23 +23,22 @@ export class Holds {
   }
 
   /** Begins or renews the owner's only hold. Does nothing if the state is gone: `log` has the heights of its last two stable checkpoints. */
-  set(owner: HoldOwner, height: number, log: { head: number; stable: number; previousStable: number }): void {
+  set(owner: PinOwner, height: number, log: { head: number; stable: number; previousStable: number }): void {
     const held = this.heights(log.head);
     if (height !== log.stable && height !== log.previousStable && !held.includes(height)) return;
-    if (typeof owner === 'string' && !this.#holds.has(owner) && held.length >= HOLD_LIMITS.holdsMax) return;
-    if (height > 0) this.#holds.set(owner, { height, usedAt: this.#now() });
+    if (typeof owner === 'string' && !this.#pins.has(owner) && held.length >= PIN_LIMITS.holdsMax) return;
+    if (height > 0) this.#pins.set(owner, { height, usedAt: this.#now() });
   }
 
   /** Notes a read of a block that the retention alone would not keep. Renews the holds below that block. */
   read(height: number): void {
-    for (const hold of this.#holds.values()) if (hold.height < height) hold.usedAt = this.#now();
+    for (const pin of this.#pins.values()) if (pin.height < height) pin.usedAt = this.#now();
   }
 
   /** Returns the heights of the held checkpoints, and forgets the holds that have ended. */
   heights(head: number): number[] {
-    for (const [owner, { height, usedAt }] of this.#holds)
-      if (this.#now() - usedAt > HOLD_LIMITS.idleMsMax || head - height > HOLD_LIMITS.blocksMax)
-        this.#holds.delete(owner);
-    return [...this.#holds.values()].map(({ height }) => height);
+    for (const [owner, { height, usedAt }] of this.#pins)
+      if (this.#now() - usedAt > PIN_LIMITS.idleMsMax || head - height > PIN_LIMITS.blocksMax) this.#pins.delete(owner);
+    return [...this.#pins.values()].map(({ height }) => height);
   }
 }
