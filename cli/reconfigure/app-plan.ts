@@ -23,7 +23,7 @@ export function repairProblem(epoch: EpochDocument, changes: readonly Change[], 
   const from = Math.min(...changes.flatMap((change) => (change.change === 'set-app' ? (change.from ?? []) : [])));
   if (from === Number.POSITIVE_INFINITY) return null;
   const { n, quorum } = quorumsOf(epoch);
-  const isUndo = reported.filter(({ app }) => app?.hold === 'repair').length > n - quorum;
+  const isUndo = reported.filter(({ app }) => app?.pauseReason === 'repair').length > n - quorum;
   const lowest = repairHeight(epoch, reported);
   if (isUndo || (lowest !== null && from >= lowest)) return null;
   return lowest === null
@@ -40,7 +40,7 @@ export function appWarnings(epoch: EpochDocument, change: Change, reported: Repo
     return loaded?.hash === code && loaded.versions.includes(version) ? [] : name;
   });
   const ahead = reported.filter(
-    ({ app }) => change.from !== null && app && app.hold !== 'repair' && app.settled >= change.from,
+    ({ app }) => change.from !== null && app && app.pauseReason !== 'repair' && app.settled >= change.from,
   );
   return [
     late.length > 0 && `this code is not reported by ${late.join(', ')}: an application without it waits`,

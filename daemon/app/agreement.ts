@@ -16,7 +16,7 @@ const COMPARE_MS = 1_000;
 /** [APP-10] The mark lies with the state, so a copy of the state has it, and a replaced state does not. */
 export const DIVERGED_MARK = 'synod-diverged';
 
-interface Parts extends Pick<ExecutorParts, 'host' | 'holds' | 'replica' | 'peers' | 'logger' | 'signal'> {
+interface Parts extends Pick<ExecutorParts, 'host' | 'pauses' | 'replica' | 'peers' | 'logger' | 'signal'> {
   readonly executor: Executor;
   readonly highWaterMarks: HighWaterMarks;
   readonly statements: { sign(state: StateAtHeight): StateStatement | null };
@@ -86,11 +86,11 @@ export class Agreement {
   }
 
   async #run(): Promise<void> {
-    const { executor, replica, holds, signal, isLate } = this.#parts;
+    const { executor, replica, pauses, signal, isLate } = this.#parts;
     while (await pause(COMPARE_MS, true, { signal }).catch(() => false)) {
       this.#noteSplit();
       // [APP-33] If the others certify a later state, the one that this node has signed no longer counts.
-      if (holds.stateHold !== undefined && replica.head().height > executor.height)
+      if (pauses.statePause !== undefined && replica.head().height > executor.height)
         await this.#ask(replica.head().height);
       const { height } = executor;
       if (height === this.#agreed && this.#split === undefined) continue;

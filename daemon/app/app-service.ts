@@ -14,8 +14,8 @@ import {
 import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
-import type { AppHold, AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
-import { holdWords } from '../../inspect/why/pauses.ts';
+import type { AppProgress, AppTrouble, PauseReason } from '../../inspect/why/diagnosis.ts';
+import { pauseSentences } from '../../inspect/why/pauses.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { APP_PART_BYTES, type QueryApp, type QueryProof } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
@@ -28,7 +28,7 @@ import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
 import { CERTIFIED_FILE, HighWaterMarks } from './certified.ts';
 import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
 import { OWN_READER, type OwnOffer } from './own-reader.ts';
-import { AppHolds } from './pauses.ts';
+import { AppPauses } from './pauses.ts';
 import { Certifier, Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { areCodes } from './returns.ts';
@@ -47,7 +47,7 @@ const BACKLOG_MAX = 512;
 /** After this many submissions without a proof, the node assumes that its users want only receipts. */
 const UNPROVED_MAX = 64;
 
-type Parts = Omit<ExecutorParts, 'peers' | 'holds' | 'signal' | 'opened' | 'reached' | 'turns'> &
+type Parts = Omit<ExecutorParts, 'peers' | 'pauses' | 'signal' | 'opened' | 'reached' | 'turns'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
     readonly submitter: { readonly ungranted: string | undefined };
     readonly readingKey: () => SecretKey;
@@ -62,7 +62,7 @@ export class AppService implements AppGate {
   readonly #parts: Parts;
   readonly #agreement: Agreement;
   readonly #highWaterMarks: HighWaterMarks;
-  readonly #holds: AppHolds;
+  readonly #pauses: AppPauses;
   readonly #peers: Peers;
   readonly #certifier: Certifier;
   readonly #closing = new AbortController();
@@ -71,7 +71,7 @@ export class AppService implements AppGate {
   /** Submissions since a user last wanted a proof. */
   #unproved = 0;
   readonly #turns = new Turns();
-  #loggedHold: AppHold | undefined;
+  #loggedPause: PauseReason | undefined;
 
   constructor(parts: Parts) {
     const { signal } = this.#closing;
@@ -83,20 +83,20 @@ export class AppService implements AppGate {
     const highWaterMarks = new HighWaterMarks(parts.config.dataDir, parts.epochs);
     if (highWaterMarks.isDamaged)
       parts.logger.error({ file: CERTIFIED_FILE }, 'the record of certified states is damaged, and begins anew');
-    const holds = new AppHolds({
+    const pauses = new AppPauses({
       ...parts,
       highWaterMarks,
       executor: () => this.executor,
       isAnyCode: parts.config.dev === true,
     });
-    [this.#highWaterMarks, this.#holds] = [highWaterMarks, holds];
+    [this.#highWaterMarks, this.#pauses] = [highWaterMarks, pauses];
     const maySign = (state: StateAtHeight) =>
-      !this.#agreement.difference?.isWrong && holds.maySign(state, parts.replica.document.epoch);
+      !this.#agreement.difference?.isWrong && pauses.maySign(state, parts.replica.document.epoch);
     this.statements = new Statements({ ...parts, maySign });
     this.executor = new Executor({
       ...parts,
       peers,
-      holds,
+      pauses,
       signal,
       turns: this.#turns,
       opened: () => this.#agreement.readMark(),
@@ -108,7 +108,7 @@ export class AppService implements AppGate {
       peers,
       signal,
       highWaterMarks,
-      holds,
+      pauses,
       executor: this.executor,
       statements: this.statements,
       isLate,
@@ -128,9 +128,9 @@ export class AppService implements AppGate {
 
   get progress(): AppProgress {
     const { pinsLog, height } = this.executor;
-    const { code, stateHold } = this.#holds;
+    const { code, statePause } = this.#pauses;
     // [APP-32] A state that is worth keeping counts too, so that a repair does not undo it.
-    const kept = (this.#agreement.difference ?? stateHold) ? 0 : height;
+    const kept = (this.#agreement.difference ?? statePause) ? 0 : height;
     const settled = Math.max(kept, ...this.#highWaterMarks.all.map((highWaterMark) => highWaterMark.height));
     const isNamed = this.#parts.epochs.last.app !== undefined;
     return { ...this.#agreement.progress, pinsLog, code, isNamed, settled };
@@ -138,10 +138,10 @@ export class AppService implements AppGate {
 
   get trouble(): AppTrouble | null {
     const { difference } = this.#agreement;
-    const { hold } = this.#holds;
-    if (difference?.isWrong && hold !== 'repair') return { stage: 'diverged', height: difference.height };
+    const { pauseReason } = this.#pauses;
+    if (difference?.isWrong && pauseReason !== 'repair') return { stage: 'diverged', height: difference.height };
     const { trouble, height, isStuck, mismatch } = this.executor;
-    if (hold !== undefined && mismatch === undefined) return { stage: 'behind', height, hold };
+    if (pauseReason !== undefined && mismatch === undefined) return { stage: 'behind', height, pauseReason };
     const stage = trouble ?? (isStuck ? 'hung' : this.#isBehind ? 'behind' : null);
     if (stage !== null) return { stage, height, ...(mismatch && { mismatch }) };
     const { ungranted } = this.#parts.submitter;
@@ -163,7 +163,7 @@ export class AppService implements AppGate {
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict> {
     if (!transactions.some(isForApp)) return 'sound';
     const app = this.#available;
-    const isDown = app === null || this.executor.trouble !== null || this.trouble?.hold !== undefined;
+    const isDown = app === null || this.executor.trouble !== null || this.trouble?.pauseReason !== undefined;
     if (isDown || this.#isBehind) return this.#busy();
     // [APP-45] The SDK asks for an outcome only after the receipt. A subscription would then come too late.
     if (this.#unproved++ < UNPROVED_MAX) this.#peers.subscribe(this.height + 1);
@@ -233,7 +233,7 @@ export class AppService implements AppGate {
 
   #query(path: string, data: Bytes, account: Account) {
     const ask = async (bill: Bill) => {
-      const app = this.#agreement.difference?.isWrong || this.#holds.stateHold ? null : this.#available;
+      const app = this.#agreement.difference?.isWrong || this.#pauses.statePause ? null : this.#available;
       return (await app?.query(path, data, bill).catch(() => null)) ?? null;
     };
     return account.run(() => this.#turns.query(account, ask));
@@ -297,7 +297,7 @@ export class AppService implements AppGate {
     const { executor } = this;
     const { replica } = this.#parts;
     if (!offers.app.has.snapshots) return 'no-snapshots';
-    if (this.#agreement.difference !== null || this.#holds.stateHold) return 'diverged';
+    if (this.#agreement.difference !== null || this.#pauses.statePause) return 'diverged';
     if (executor.height === 0) return 'empty';
     const release = executor.pinForBackup();
     const offer = await offers
@@ -320,13 +320,13 @@ export class AppService implements AppGate {
   #tick(): void {
     this.#peers.keepLines();
     const { meter, logger } = this.#parts;
-    const { hold, code } = this.#holds;
-    if (hold !== undefined && hold !== this.#loggedHold)
+    const { pauseReason, code } = this.#pauses;
+    if (pauseReason !== undefined && pauseReason !== this.#loggedPause)
       logger.error(
-        { hold, height: this.executor.height, loaded: code },
-        `the application ${holdWords[hold]}: \`synod why\` names the remedy`,
+        { pauseReason, height: this.executor.height, loaded: code },
+        `the application ${pauseSentences[pauseReason]}: \`synod why\` names the remedy`,
       );
-    this.#loggedHold = hold;
+    this.#loggedPause = pauseReason;
     const { certified, waitingMs } = this.progress;
     meter.gauge('synod_app_up', Number(this.executor.process !== null && this.trouble === null));
     meter.gauge('synod_app_diverged', Number(this.#agreement.difference !== null));

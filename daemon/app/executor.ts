@@ -19,7 +19,7 @@ import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { AppError, type AppProcess } from './app-process.ts';
 import { checkChainBinding, ForeignState, noteChainBinding } from './chain-binding.ts';
 import { type AppHost, factsOf, type StartOptions } from './host.ts';
-import type { AppHolds } from './pauses.ts';
+import type { AppPauses } from './pauses.ts';
 import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { adoptPending, dropPending } from './saved-state.ts';
@@ -89,7 +89,7 @@ export interface ExecutorParts {
   readonly replica: ReplicaPort;
   readonly peers: Peers;
   readonly epochs: EpochChain;
-  readonly holds: AppHolds;
+  readonly pauses: AppPauses;
   readonly meter: Meter;
   readonly logger: Logger;
   readonly signal: AbortSignal;
@@ -240,7 +240,7 @@ export class Executor {
     this.#needsWholeLog = !app.has.snapshots && config.pruneWithoutSnapshots !== true;
     try {
       await this.#parts.opened();
-      await this.#parts.holds.opened(app);
+      await this.#parts.pauses.opened(app);
       await this.#feed(app);
     } finally {
       this.process = null;
@@ -262,7 +262,7 @@ export class Executor {
 
   /** Returns if the log lacks a block that the application needs. Throws when the process ends. */
   async #feed(app: AppProcess): Promise<void> {
-    const { host, replica, epochs, holds, meter } = this.#parts;
+    const { host, replica, epochs, pauses, meter } = this.#parts;
     const opened = app.position;
     let failure: AppError | null = null;
     void app.ended.then((error) => {
@@ -296,7 +296,7 @@ export class Executor {
         await this.#note();
       const hasRoom = this.process !== null && next - this.height <= BLOCKS_IN_FLIGHT_MAX;
       if (hasRoom && next <= replica.log.head) block ??= (await this.#reader.certifiedChain(asHeight(next)))?.block;
-      if (!hasRoom || block === undefined || !(await holds.mayExecute(block))) {
+      if (!hasRoom || block === undefined || !(await pauses.mayExecute(block))) {
         await new Promise<void>((resolve) => {
           this.#wake = resolve;
         });

@@ -1,7 +1,7 @@
 // Decides whether the application may execute its next block, and whether a state may be signed (ADR 33).
 
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
-import type { AppCode, AppHold } from '../../inspect/why/diagnosis.ts';
+import type { AppCode, PauseReason } from '../../inspect/why/diagnosis.ts';
 import { appAt, UNNAMED } from '../../protocol/chain/app.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { controlIn, type EpochChain } from '../../protocol/verify/epoch-chain.ts';
@@ -23,7 +23,11 @@ export const writeEpochNote = (host: Parts['host'], epoch: number, slot?: Slot) 
 type Documents = EpochChain['documents'];
 
 /** [APP-31] Returns what keeps this code from executing the block. */
-export function codeHold({ name, versions, hash }: AppCode, documents: Documents, height: number): AppHold | undefined {
+export function codePause(
+  { name, versions, hash }: AppCode,
+  documents: Documents,
+  height: number,
+): PauseReason | undefined {
   const [due, latest] = [appAt(documents, height), documents.at(-1)?.app];
   if (!versions.includes((due ?? UNNAMED).version)) return 'version';
   if (latest === undefined || hash === latest.code || hash === due?.code) return undefined;
@@ -49,7 +53,7 @@ interface Parts {
   readonly isAnyCode: boolean;
 }
 
-export class AppHolds {
+export class AppPauses {
   /** Of the last process that has opened. */
   code: AppCode | undefined;
   readonly #parts: Parts;
@@ -66,12 +70,12 @@ export class AppHolds {
   }
 
   /** Why the application does not go on. */
-  get hold(): AppHold | undefined {
-    return this.stateHold ?? this.#codeHold(this.#parts.executor().height + 1);
+  get pauseReason(): PauseReason | undefined {
+    return this.statePause ?? this.#codePause(this.#parts.executor().height + 1);
   }
 
   /** [APP-32] [APP-33] Why the present state is of no use. */
-  get stateHold(): AppHold | undefined {
+  get statePause(): PauseReason | undefined {
     const { all } = this.#parts.highWaterMarks;
     const { height, states } = this.#parts.executor();
     if (all.some((highWaterMark) => highWaterMark.height >= this.#changedSince(highWaterMark.epoch))) return 'repair';
@@ -88,7 +92,7 @@ export class AppHolds {
     const known = epochs.last.epoch;
     // [APP-29] A block's own control transaction may be a repair that applies to it.
     if (known < epoch + Number(controlIn(bundles) !== null)) return false;
-    if (this.stateHold ?? this.#codeHold(height)) return false;
+    if (this.statePause ?? this.#codePause(height)) return false;
     if (height > this.#changedSince(this.#noted)) return false;
     // The state stays at a high-water mark until it is compared, so no crash can skip that.
     if (
@@ -112,12 +116,12 @@ export class AppHolds {
       const own = highWaterMark.height <= height ? states.get(highWaterMark.height) : undefined;
       return own === undefined ? state.height > highWaterMark.height : own.hash === highWaterMark.hash;
     };
-    return isInRange && this.stateHold === undefined && highWaterMarks.all.every(descends);
+    return isInRange && this.statePause === undefined && highWaterMarks.all.every(descends);
   }
 
-  #codeHold(height: number): AppHold | undefined {
-    const hold = this.code && codeHold(this.code, this.#parts.epochs.documents, height);
-    return hold === 'code' && this.#parts.isAnyCode ? undefined : hold;
+  #codePause(height: number): PauseReason | undefined {
+    const pauseReason = this.code && codePause(this.code, this.#parts.epochs.documents, height);
+    return pauseReason === 'code' && this.#parts.isAnyCode ? undefined : pauseReason;
   }
 
   #changedSince(epoch: number | null): number {

@@ -38,7 +38,7 @@ const app = z.object({
   code: codeSchema.optional(),
   settled: int.describe('The member follows a repair that begins above this height.'),
   isWorking: z.boolean(),
-  hold: text.optional(),
+  pauseReason: text.optional(),
 });
 
 const seat = z

@@ -152,7 +152,7 @@ function ownOf(report: SelfReport, names: readonly string[]): Pick<Seat, 'words'
   const app =
     state?.settled === undefined
       ? {}
-      : { app: { code: state.code, settled: state.settled, isWorking, hold: trouble?.hold } };
+      : { app: { code: state.code, settled: state.settled, isWorking, pauseReason: trouble?.pauseReason } };
   const { primary, phase, stable, pool, peers, distance } = explanation;
   const diagnosis = diagnose(report);
   const speech = speechOf(explanation, names);

@@ -11,8 +11,8 @@ import { splitOf } from './states.ts';
 
 export const appStages = ['failed', 'hung', 'behind', 'restoring', 'stranded', 'diverged'] as const;
 
-export const appHolds = ['version', 'code', 'overtaken', 'repair', 'contradicts'] as const;
-export type AppHold = (typeof appHolds)[number];
+export const pauseReasons = ['version', 'code', 'overtaken', 'repair', 'contradicts'] as const;
+export type PauseReason = (typeof pauseReasons)[number];
 
 /** [APP-30] The code that a node has loaded. */
 export interface AppCode {
@@ -26,7 +26,7 @@ export interface AppTrouble {
   readonly stage: (typeof appStages)[number];
   readonly height: number;
   /** With `behind`: why the application is not given its next block. pauses.ts has the words. */
-  readonly hold?: AppHold | undefined;
+  readonly pauseReason?: PauseReason | undefined;
   /** [APP-20] With `failed`: the state is of another history, or the log lacks its last block so far. */
   readonly mismatch?: 'foreign' | 'ahead' | undefined;
   /** [APP-41] With `failed`: the application runs, but cannot submit, since this key has no grant. In hex. */
@@ -237,7 +237,7 @@ export interface Action {
   readonly count: number;
   readonly reason?: ReasonCode;
   /** With `code`. */
-  readonly about?: AppHold | 'stopped' | 'unnamed';
+  readonly about?: PauseReason | 'stopped' | 'unnamed';
 }
 
 export interface Diagnosis {
@@ -655,7 +655,7 @@ function plainActionFor(cause: Cause): Action | null {
     case 'log-pinned':
       return { code: cause.stage === 'whole' ? 'export' : 'store', who, count: who.length };
     case 'application':
-      if (cause.hold !== undefined) return { code: 'code', who, count: who.length, about: cause.hold };
+      if (cause.pauseReason !== undefined) return { code: 'code', who, count: who.length, about: cause.pauseReason };
       if (cause.mismatch !== undefined) return { code: 'set-aside', who, count: who.length };
       if (cause.ungranted !== undefined) return { code: 'grant', who, count: who.length };
       if (who.length > 1 && (cause.stage === 'failed' || cause.stage === 'hung'))

@@ -424,7 +424,7 @@ const unitedCodes: readonly CauseCode[] = [
 function keyOf(cause: Cause, who: readonly ReplicaId[]): string {
   if (unitedCodes.includes(cause.code)) return cause.code;
   if (cause.code === 'application')
-    return `${cause.code} ${cause.stage} ${cause.mismatch} ${cause.hold} ${cause.ungranted}`;
+    return `${cause.code} ${cause.stage} ${cause.mismatch} ${cause.pauseReason} ${cause.ungranted}`;
   if (cause.code === 'log-pinned') return `${cause.code} ${cause.stage}`;
   // Fields that only some of them have.
   const some: { code: string; view?: number; height?: number; to?: number; phase?: string; stage?: string } = cause;

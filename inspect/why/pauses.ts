@@ -1,8 +1,8 @@
 // Says why an application waits, and what its operators can do (ADR 33).
 
-import type { Action, AppHold } from './diagnosis.ts';
+import type { Action, PauseReason } from './diagnosis.ts';
 
-export const holdWords: Record<AppHold, string> = {
+export const pauseSentences: Record<PauseReason, string> = {
   version: 'waits, because its code lacks the version of the next block',
   code: 'waits, because the operators have not signed its code',
   overtaken: 'has executed blocks to which a repair has since given another version',

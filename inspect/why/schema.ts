@@ -3,7 +3,7 @@
 import { z } from 'zod';
 import { NAME_PATTERN } from '../../protocol/chain/genesis.ts';
 import { phases, waitKinds } from '../../protocol/explanation.ts';
-import { appHolds, appStages } from './diagnosis.ts';
+import { appStages, pauseReasons } from './diagnosis.ts';
 import { HASHES_MAX } from './states.ts';
 
 const count = z.int().min(0).max(Number.MAX_SAFE_INTEGER);
@@ -132,7 +132,7 @@ export const reportSchema = z.object({
     .object({
       stage: z.enum(appStages),
       height: count,
-      hold: z.enum(appHolds).optional(),
+      pauseReason: z.enum(pauseReasons).optional(),
       mismatch: z.enum(['foreign', 'ahead']).optional(),
       ungranted: hash.optional(),
     })

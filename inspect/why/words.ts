@@ -7,7 +7,7 @@ import type { Explanation, PeerView } from '../../protocol/explanation.ts';
 import type { Action, AppTrouble, Cause, Diagnosis, ReplicaState } from './diagnosis.ts';
 import { isDiskStop, isFault, waitBetweenViews } from './diagnosis.ts';
 import type { Margin } from './margin.ts';
-import { codeRemedy, holdWords } from './pauses.ts';
+import { codeRemedy, pauseSentences } from './pauses.ts';
 import type { Reason, ReasonCode } from './reasons.ts';
 
 /** The context for building sentences. */
@@ -181,7 +181,7 @@ function plainWords(cause: Cause, speech: Speech): string {
         ? `the whole log of ${who()} is kept, whatever its limits say, because the application has no snapshots and no export`
         : `the log of ${who()} exceeds its limits, because the application has not stored the blocks${cause.who.length === 1 ? ` above height ${cause.height}` : ''}`;
     case 'application':
-      if (cause.hold !== undefined) return `the application of ${who()} ${holdWords[cause.hold]}`;
+      if (cause.pauseReason !== undefined) return `the application of ${who()} ${pauseSentences[cause.pauseReason]}`;
       if (cause.ungranted !== undefined)
         return `the application of ${who()} cannot submit, because its key ${cause.ungranted} has no grant`;
       if (cause.mismatch !== undefined) return `the application's state at ${who()} ${mismatchWords[cause.mismatch]}`;

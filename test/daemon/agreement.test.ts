@@ -34,7 +34,7 @@ function start(t: Test, others: Member[], dataDir = testdir(t, { app: {} })) {
   const agreement = new Agreement({
     host: new ChildHost('', join(dataDir, 'app')),
     highWaterMarks,
-    holds: {},
+    pauses: {},
     statements: { sign: (state: object) => state },
     replica: { self: 0, document: { members: [0, ...others] } },
     peers: { urls: Object.keys(others), statement },

@@ -6,7 +6,7 @@ import t from 'tap';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import { CERTIFIED_FILE, HighWaterMarks, readCertified } from '../../daemon/app/certified.ts';
 import { codeHashOf } from '../../daemon/app/code.ts';
-import { AppHolds, codeHold } from '../../daemon/app/pauses.ts';
+import { AppPauses, codePause } from '../../daemon/app/pauses.ts';
 import { Recent } from '../../daemon/app/recent.ts';
 import { adoptPending, chunksOf, pendingFolder, writeSaved } from '../../daemon/app/saved-state.ts';
 import { testdir } from '../support/testdir.ts';
@@ -60,7 +60,7 @@ async function node(dataDir: string) {
   const documents: object[] = [{ epoch: 0 }];
   const executor = { height: 0, states: new Recent<StateAtHeight>(99) };
   const notes = new Map<string, Uint8Array>();
-  const holds = new AppHolds({
+  const pauses = new AppPauses({
     host: { readNote: async (name: string) => notes.get(name) ?? null, writeNote: notes.set.bind(notes) },
     epochs: {
       documents,
@@ -71,49 +71,49 @@ async function node(dataDir: string) {
     highWaterMarks,
     executor: () => executor,
   } as never);
-  const opened = () => holds.opened({ code: { name: 'app', versions: [1, 2], hash: 'code' } });
+  const opened = () => pauses.opened({ code: { name: 'app', versions: [1, 2], hash: 'code' } });
   await opened();
-  const mayExecute = (height: number) => holds.mayExecute({ header: { height, epoch: 0 }, bundles: [] } as never);
+  const mayExecute = (height: number) => pauses.mayExecute({ header: { height, epoch: 0 }, bundles: [] } as never);
   const run = async (to: number, hash = at(0).hash) => {
     while (executor.height < to && (await mayExecute(executor.height + 1)))
       executor.states.set(++executor.height, { ...at(executor.height), hash });
     return executor.height;
   };
   const signable = () =>
-    [4, 5, 6, 7].filter((height) => holds.maySign(executor.states.get(height) ?? at(height), documents.length - 1));
+    [4, 5, 6, 7].filter((height) => pauses.maySign(executor.states.get(height) ?? at(height), documents.length - 1));
   const repair = (from: number) =>
     documents.push({ epoch: documents.length, app: { name: 'app', version: 2, code: 'code', settings: '{}', from } });
-  return { highWaterMarks, holds, opened, mayExecute, run, signable, repair };
+  return { highWaterMarks, pauses, opened, mayExecute, run, signable, repair };
 }
 
 t.test('APP-33: a replay signs nothing until it has reached the signed state, and stops at another one', async (t) => {
   const same = await node(testdir(t));
   t.same([await same.run(4), same.signable()], [4, []]);
   t.notOk(await same.mayExecute(6), 'no block overtakes the comparison');
-  t.same([await same.run(7), same.signable(), same.holds.hold], [7, [5, 6, 7], undefined]);
+  t.same([await same.run(7), same.signable(), same.pauses.pauseReason], [7, [5, 6, 7], undefined]);
   const changed = await node(testdir(t));
-  t.same([await changed.run(7, 'other'), changed.signable(), changed.holds.hold], [5, [], 'contradicts']);
+  t.same([await changed.run(7, 'other'), changed.signable(), changed.pauses.pauseReason], [5, [], 'contradicts']);
 });
 
 t.test('APP-32: a repair ends a state that has run beyond it, and is refused below a signed one', async (t) => {
   const results = [];
   for (const from of [5, 7, 8]) {
-    const { run, repair, opened, holds, signable } = await node(testdir(t));
+    const { run, repair, opened, pauses, signable } = await node(testdir(t));
     await run(7);
     repair(from);
     await opened();
-    results.push([await run(9), holds.hold, signable().length]);
+    results.push([await run(9), pauses.pauseReason, signable().length]);
   }
   t.same(results, [
     [7, 'repair', 0],
     [7, 'overtaken', 0],
     [9, undefined, 3],
   ]);
-  const { run, repair, holds, highWaterMarks } = await node(testdir(t));
+  const { run, repair, pauses, highWaterMarks } = await node(testdir(t));
   await run(7);
   repair(5);
   await highWaterMarks.noteCertified({ ...at(9), epoch: 1, statements: [] });
-  t.equal(holds.hold, 'overtaken', 'the others have followed, so the signed state was never certified');
+  t.equal(pauses.pauseReason, 'overtaken', 'the others have followed, so the signed state was never certified');
 });
 
 t.test('APP-30: the hash covers imported files and the versions of packages, but not the place or synod', async (t) => {
@@ -151,7 +151,7 @@ t.test("APP-31: the named code runs, or the block's own, or the same application
     app: { name: 'app', version, code: `v${version}`, settings: '{}', from },
   });
   const at = (name: string, versions: number[], hash: string) =>
-    [9, 10].map((height) => codeHold({ name, versions, hash }, [named(1, 1), named(2, 10)] as never, height));
+    [9, 10].map((height) => codePause({ name, versions, hash }, [named(1, 1), named(2, 10)] as never, height));
   t.same(at('app', [1], 'v1'), [undefined, 'version']);
   t.same(at('app', [2], 'v2'), ['version', undefined]);
   t.same(at('app', [1, 2], 'edited'), ['code', 'code']);
