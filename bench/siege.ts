@@ -119,7 +119,7 @@ export const measureFaultyMember = (
             hasBegun = true;
             const [rate] = await Promise.all([rateOf(users, seconds), ...meanwhile]);
             const lines = honest.flatMap((each) => logSince(cluster, each, since));
-            const held = new Set(lines.flatMap(({ code, peer }) => (code === 'held-back' ? [peer] : [])));
+            const held = new Set(lines.flatMap(({ code, peer }) => (code === 'throttled' ? [peer] : [])));
             const costs = [(await cluster.lead()).view - view, Math.max(0, ...lines.map(({ turnMs }) => turnMs ?? 0))];
             rows.push([
               attack,

@@ -70,7 +70,7 @@ export interface ReplicaPort {
   /** [LINK-5] Absent at an observer. */
   uplink?(): UplinkLoad;
   /** [SHARE-5] Returns the peers that keep asking for more than their share. Absent at an observer. */
-  heldBack?(): ReplicaId[];
+  throttled?(): ReplicaId[];
   /** [CON-10] Returns the evidence for this replica's report. Absent at an observer. */
   evidence?(): Bytes[];
   /** [WHY-12] True if this replica's uplink stays full. Absent at an observer. */

@@ -129,7 +129,7 @@ export const seriesTable = {
 
   // Transport.
   synod_peer_duplicate: { type: 'gauge', help: '1 while two processes use the key of a peer.', labels: ['peer'] },
-  synod_peer_held_back: { type: 'gauge', help: '1 while a peer asks for more than its share.', labels: ['peer'] },
+  synod_peer_throttled: { type: 'gauge', help: '1 while a peer asks for more than its share.', labels: ['peer'] },
   synod_uplink_full: { type: 'gauge', help: "1 while this replica's uplink stays full." },
   synod_transport_connections: { type: 'gauge', help: 'Open sockets of the listener.' },
   synod_transport_connections_unauthenticated: { type: 'gauge', help: 'Sockets whose handshake is not finished.' },

@@ -96,7 +96,7 @@ groups:
 
       - alert: SynodPeerHeldBack
         expr: >-
-          (synod_peer_held_back == 1)
+          (synod_peer_throttled == 1)
           * on (job, instance) group_left (member) synod_member_info
         for: 10m
         labels:

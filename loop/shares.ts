@@ -116,7 +116,7 @@ export class PeerShares {
   }
 
   /** [SHARE-5] Returns the peers that keep asking for more than their share. */
-  heldBack(): ReplicaId[] {
+  throttled(): ReplicaId[] {
     const { reportMs } = SHARE_LIMITS;
     const now = this.#parts.now();
     return [...this.#held].flatMap(([peer, { since, at }]) =>

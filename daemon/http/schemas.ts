@@ -245,7 +245,7 @@ const causeCodes = [
   'two-proposals',
   'proven-faulty',
   'duplicate-process',
-  'held-back',
+  'throttled',
   'uplink-full',
   'not-voting',
   'member-away',

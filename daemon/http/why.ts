@@ -48,13 +48,13 @@ export class Why {
     const { genesis, document, self } = this.#parts.replica;
     const report = this.#parts.report();
     const members = document.members.map(({ name }) => name);
-    const { draining, writingMs, service, app, duplicates, failures, heldBack, isUplinkFull } = report;
+    const { draining, writingMs, service, app, duplicates, failures, throttled, isUplinkFull } = report;
     return {
       replica: this.#named(self),
       chain: { name: genesis.name, chainId: toHex(genesis.chainId), members },
       ...diagnosisForm(report, members, (id) => this.#named(id)),
       appState: report.state,
-      ...{ draining, writingMs, service, app: app ?? undefined, duplicates, failures, heldBack, isUplinkFull },
+      ...{ draining, writingMs, service, app: app ?? undefined, duplicates, failures, throttled, isUplinkFull },
     };
   }
 

@@ -146,8 +146,8 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   explainBundle(digest: Hash): BundleExplanation {
     return this.#now.view.core.explainBundle(digest);
   }
-  heldBack(): ReplicaId[] {
-    return this.#now.heldBack();
+  throttled(): ReplicaId[] {
+    return this.#now.throttled();
   }
   isUplinkFull(): boolean {
     return this.#now.isUplinkFull();

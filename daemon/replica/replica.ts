@@ -286,18 +286,18 @@ export class Replica implements PeerEvents {
   #reportLoad(): void {
     const { meter, logger, clock } = this.#parts;
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;
-    const peers = this.heldBack();
+    const peers = this.throttled();
     meter.gauge('synod_uplink_full', Number(this.isUplinkFull()));
     for (const { id, name } of this.document.members) {
-      if (id !== this.view.self) meter.gauge('synod_peer_held_back', Number(peers.includes(id)), { peer: name });
+      if (id !== this.view.self) meter.gauge('synod_peer_throttled', Number(peers.includes(id)), { peer: name });
       if (peers.includes(id) && !this.#reported.peers.includes(id))
-        logger.warn({ peer: name, code: 'held-back' }, 'a peer asks for more than its share, and is held back');
+        logger.warn({ peer: name, code: 'throttled' }, 'a peer asks for more than its share, and is throttled');
     }
     this.#reported = { peers, at: clock.now() };
   }
 
-  heldBack(): ReplicaId[] {
-    return this.#shares?.heldBack() ?? [];
+  throttled(): ReplicaId[] {
+    return this.#shares?.throttled() ?? [];
   }
 
   isUplinkFull(): boolean {

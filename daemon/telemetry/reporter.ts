@@ -194,7 +194,7 @@ export class Reporter {
       draining: this.draining,
       duplicates: duplicates?.(),
       failures: failures?.(),
-      heldBack: replica.heldBack?.(),
+      throttled: replica.throttled?.(),
       isUplinkFull: replica.isUplinkFull?.(),
       writingMs: Math.round(replica.writingMs()),
       app: app?.trouble ?? undefined,

@@ -68,7 +68,7 @@ export interface Report {
   readonly duplicates?: readonly Duplicate[] | undefined;
   /** [WHY-20] Why connections to peers fail. A later build may know more codes than reasons.ts. */
   readonly failures?: { replica: number; code: string; builds?: string[] | undefined }[] | undefined;
-  readonly heldBack?: readonly number[] | undefined;
+  readonly throttled?: readonly number[] | undefined;
   readonly isUplinkFull?: boolean | undefined;
 }
 
@@ -83,7 +83,7 @@ export type ReplicaCause =
   /** [OPS-1] */
   | (About<'duplicate-process'> & { readonly addresses: readonly string[] })
   /** [SHARE-5] These peers ask for more than their share of this replica's time. */
-  | About<'held-back'>
+  | About<'throttled'>
   /** [WHY-12] The uplinks of these members stay full. This limits the rate, and is no fault. */
   | About<'uplink-full'>
   | (About<'application'> & AppTrouble)
@@ -286,8 +286,8 @@ export function diagnose(report: Report): Diagnosis {
   const causes = draining
     ? [drainingOf(explanation)]
     : [...duplicatesOf(report), ...withFailures(report, causesOf(report))];
-  const held = explanation.peers.flatMap(({ replica }) => (report.heldBack?.includes(replica) ? replica : []));
-  if (held.length > 0) causes.push({ code: 'held-back', who: held, since: null });
+  const held = explanation.peers.flatMap(({ replica }) => (report.throttled?.includes(replica) ? replica : []));
+  if (held.length > 0) causes.push({ code: 'throttled', who: held, since: null });
   if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
   causes.push(...splitOf(report), ...logPinnedOf(report));
   if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
@@ -661,7 +661,7 @@ function plainActionFor(cause: Cause): Action | null {
       if (who.length > 1 && (cause.stage === 'failed' || cause.stage === 'hung'))
         return { code: 'code', who, count: who.length, about: 'stopped' };
       return { code: cause.stage === 'diverged' ? 'rebuild' : 'look', who, count: who.length };
-    case 'held-back':
+    case 'throttled':
     case 'not-voting':
     case 'asks-alone':
     case 'door-silent':

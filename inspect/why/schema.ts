@@ -178,7 +178,7 @@ export const reportSchema = z.object({
     .describe(
       "Why connections to members fail (docs/reference/causes.md). `builds`: the member's, then this replica's.",
     ),
-  heldBack: z
+  throttled: z
     .array(id)
     .max(127)
     .optional()

@@ -341,7 +341,7 @@ export const symptomCodes: readonly string[] = [
   'block-missing',
   'catching-up',
   'not-voting',
-  'held-back',
+  'throttled',
 ] satisfies CauseCode[];
 
 /** Nothing waits for these, so they explain no outage. */

@@ -232,7 +232,7 @@ function plainWords(cause: Cause, speech: Speech): string {
       const at = cause.addresses.map(printable).join(' and ') || 'addresses that the replicas see differently';
       return `two processes use the key of ${who()}, at ${at}`;
     }
-    case 'held-back':
+    case 'throttled':
       return `the messages of ${who()} cost more than a member's share, and are held back`;
     case 'uplink-full':
       return `the ${cause.who.length === 1 ? `uplink of ${who()} is` : `uplinks of ${who()} are`} full`;

@@ -294,7 +294,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
     'south was last heard 1.5 s ago; 3 of 4 answer, 3 are needed',
   ],
   [
-    { code: 'held-back', who: ids(2), since: null },
+    { code: 'throttled', who: ids(2), since: null },
     "the messages of east cost more than a member's share, and are held back",
   ],
   [
@@ -400,7 +400,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'primary-slow': 'wait',
     stalled: 'disk',
     'member-away': 'start',
-    'held-back': 'look',
+    throttled: 'look',
     'uplink-full': 'widen',
     'not-voting': 'look',
     'two-proposals': 'wait',

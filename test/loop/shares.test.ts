@@ -128,11 +128,11 @@ t.test('[SHARE-1] [SHARE-2] [SHARE-5] a member that floods gets its share, whate
     const frame = busy.frame(1, make(busy));
     const part = busy.flood(1, () => frame);
     t.ok(part > 0 && part <= SHARE_LIMITS.share.bulk, `${name}: ${part}`);
-    t.strictSame([busy.shares.heldBack(), busy.refusals], [[one], []]);
+    t.strictSame([busy.shares.throttled(), busy.refusals], [[one], []]);
     t.equal(busy.inbox.oldestAt, null, 'its backlog is no stall of this replica');
     t.notOk(busy.inbox.isBlocked(two, 'bulk'));
     t.ok(quiet.flood(1, () => frame, { votes: false }) > 0.9, 'no share binds without contention');
-    t.strictSame(quiet.shares.heldBack(), []);
+    t.strictSame(quiet.shares.throttled(), []);
   }
 });
 

@@ -1029,10 +1029,10 @@ t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new c
     explanation: replica.view.core.explain(),
     draining: false,
     writingMs: 0,
-    heldBack: replica.heldBack(),
+    throttled: replica.throttled(),
   };
   t.match(
-    diagnose(report).causes.find(({ code }) => code === 'held-back'),
+    diagnose(report).causes.find(({ code }) => code === 'throttled'),
     { who: [2] },
     'SHARE-5: it is named',
   );

@@ -71,7 +71,7 @@ const coherent = {
   accuses: (r, { targets }) => {
     r.explanation.proven = targets;
     r.duplicates = targets.map((replica) => ({ replica, addresses: ['10.0.0.1', '10.0.0.2'] }));
-    Object.assign(r, { heldBack: targets, fullUplinks: targets });
+    Object.assign(r, { throttled: targets, fullUplinks: targets });
   },
   'bad primary': ({ explanation: e }) => {
     e.pace = { percent: 1, lateMs: HOUR, lateMsMax: 1, allowedMs: 1, roundMs: 1, owedSince: e.at - HOUR };
