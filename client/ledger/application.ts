@@ -24,7 +24,7 @@ export interface Application {
    */
   execute(block: OrderedBlock): Eventually<Executed>;
   /** Judges a submitted transaction without any state. This only saves work: `execute` may still get transactions that `admit` refuses. */
-  admit?(transaction: Uint8Array): Eventually<'sound' | Refusal>;
+  admit?(transaction: Uint8Array): Eventually<'valid' | Refusal>;
   /** Answers `GET /v1/query/PATH` from the current state. `path` has no leading slash. */
   query?(path: string, data: Uint8Array): Eventually<Answer | Refusal>;
   /** Runs last in a clean stop, for up to 15 seconds. Then synod kills every process that the application has started. A crash skips this. */

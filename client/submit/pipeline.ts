@@ -203,7 +203,7 @@ export class Pipeline {
     const control = transactions.find(isControl);
     if (control === undefined) return asHeight(Number.MAX_SAFE_INTEGER);
     const { crypto, chain } = this.#world;
-    if (controlVerdict({ transactions }, crypto, chain.document, plus.height(chain.height, 1)) !== 'sound') return null;
+    if (controlVerdict({ transactions }, crypto, chain.document, plus.height(chain.height, 1)) !== 'valid') return null;
     const decoded = decodeControl(crypto.sha256, control);
     return 'refused' in decoded ? null : decoded.body.validUntil;
   }

@@ -152,7 +152,7 @@ export class AppProcess {
   }
 
   /** Returns the first refusal, if there is one. */
-  admit(transactions: readonly Bytes[], bill?: Bill): Promise<'sound' | (Refusal & { readonly index?: number })> {
+  admit(transactions: readonly Bytes[], bill?: Bill): Promise<'valid' | (Refusal & { readonly index?: number })> {
     return this.#call({ method: 'admit', packed: pack(transactions) }, bill);
   }
 

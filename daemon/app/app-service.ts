@@ -161,7 +161,7 @@ export class AppService implements AppGate {
 
   /** [APP-3] Operators must be able to change the network while no application runs, so control transactions always pass. */
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict> {
-    if (!transactions.some(isForApp)) return 'sound';
+    if (!transactions.some(isForApp)) return 'valid';
     const app = this.#available;
     const isDown = app === null || this.executor.trouble !== null || this.trouble?.pauseReason !== undefined;
     if (isDown || this.#isBehind) return this.#busy();

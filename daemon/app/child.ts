@@ -130,11 +130,11 @@ async function execute(call: CallOf<'execute'>) {
 
 async function admit({ packed }: CallOf<'admit'>) {
   for (const [index, transaction] of unpack(packed).entries()) {
-    const pending = app.admit?.(transaction) ?? 'sound';
-    const verdict = pending === 'sound' ? pending : await pending;
-    if (verdict !== 'sound') return { refused: codeOf(verdict), index };
+    const pending = app.admit?.(transaction) ?? 'valid';
+    const verdict = pending === 'valid' ? pending : await pending;
+    if (verdict !== 'valid') return { refused: codeOf(verdict), index };
   }
-  return 'sound';
+  return 'valid';
 }
 
 async function query({ path, data }: CallOf<'query'>) {

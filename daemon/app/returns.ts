@@ -38,7 +38,7 @@ export const returns = {
     has: z.object({ admit: z.boolean(), query: z.boolean(), snapshots: z.boolean() }),
   }),
   execute: position.extend({ codes: z.string().optional(), durable: count }),
-  admit: z.union([z.literal('sound'), refusal]),
+  admit: z.union([z.literal('valid'), refusal]),
   query: z.union([refusal, position.extend({ value: small.nullable(), proof: small.optional() })]),
   take: position.extend({ chunks: count.max(1 << 20) }),
   chunk: small.nullable(),

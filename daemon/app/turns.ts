@@ -80,8 +80,8 @@ export class Turns {
   submit<Refusal>(
     account: Payer,
     submitted: readonly Bytes[],
-    call: Call<'sound' | Refusal> | null,
-  ): 'sound' | 'busy' | Promise<'sound' | Refusal> {
+    call: Call<'valid' | Refusal> | null,
+  ): 'valid' | 'busy' | Promise<'valid' | Refusal> {
     const { length: transactions } = submitted;
     const queue = this.#queueOf(account, false);
     const { accountBytesMax, bytesMax } = TURN_LIMITS;
@@ -89,7 +89,7 @@ export class Turns {
     const pass = () => {
       this.#passed += transactions;
       queue.served += (transactions * this.#transactionMicros) / account.share.weight;
-      return 'sound' as const;
+      return 'valid' as const;
     };
     if (call === null && this.#bytes === 0 && this.#hasRoom()) {
       this.#passedAt = this.#now();
@@ -97,8 +97,8 @@ export class Turns {
     }
     const bytes = submitted.reduce((sum, { length }) => sum + length, 0);
     return this.#enqueue(queue, account, transactions, bytes, async (bill) => {
-      const verdict = call === null ? 'sound' : await call(bill);
-      return verdict === 'sound' ? pass() : verdict;
+      const verdict = call === null ? 'valid' : await call(bill);
+      return verdict === 'valid' ? pass() : verdict;
     });
   }
 

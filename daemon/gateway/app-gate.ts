@@ -6,7 +6,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { QueryApp, QueryProof } from '../../protocol/wire/client-messages.ts';
 import type { Account } from '../access/budget.ts';
 
-export type AppVerdict = 'sound' | 'busy' | Refusal;
+export type AppVerdict = 'valid' | 'busy' | Refusal;
 
 /** No method rejects. */
 export interface AppGate {

@@ -293,9 +293,9 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (forbidden !== null) return this.#answer(bundle.digest, forbidden);
     this.#chargeForOthers(bundle);
     const control = controlVerdict(bundle, replica.crypto, replica.document);
-    if (control !== 'sound')
+    if (control !== 'valid')
       return this.#answer(bundle.digest, control === 'invalid' ? 'bundle-invalid' : 'control-refused');
-    const verdict = this.#gateway.app?.admit(bundle.transactions, this.account) ?? 'sound';
+    const verdict = this.#gateway.app?.admit(bundle.transactions, this.account) ?? 'valid';
     if (!(verdict instanceof Promise)) return this.#judged(bundle, key, verdict);
     this.#judging += 1;
     this.#gateway.shares.hold(this.#holder, roomOf(bundle));
@@ -308,7 +308,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
   /** [APP-4] */
   #judged(bundle: SignedBundle, key: string, verdict: AppVerdict): void {
-    if (verdict === 'sound') this.#hand(bundle, key);
+    if (verdict === 'valid') this.#hand(bundle, key);
     else this.#answer(bundle.digest, verdict === 'busy' ? 'busy' : 'app-refused');
   }
 

@@ -2,7 +2,7 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Bundle } from '../../protocol/chain/bundle.ts';
-import { grantIn, isGrant, isGrantSound } from '../../protocol/chain/grant.ts';
+import { grantIn, isGrant, isGrantValid } from '../../protocol/chain/grant.ts';
 import { type AccessProblem, isSelfAuthorised } from '../../protocol/engine/grants.ts';
 import type { ReplicaPort } from '../ports.ts';
 
@@ -15,7 +15,7 @@ export function writeProblem(
   if (bundle.transactions.some(isGrant)) {
     const change = grantIn(bundle);
     const isKnown = change !== null && issuers?.some((key) => equalBytes(key, change.issuer)) === true;
-    return isKnown && isGrantSound(bundle, replica.crypto, chainId) ? null : 'grant-refused';
+    return isKnown && isGrantValid(bundle, replica.crypto, chainId) ? null : 'grant-refused';
   }
   return issuers === undefined || isSelfAuthorised(bundle) || replica.grantOf(bundle.client) !== null
     ? null

@@ -18,7 +18,7 @@ import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { asHash, asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
 import { type AccessProblem, isSelfAuthorised } from '../../protocol/engine/grants.ts';
-import { isControlSound } from '../../protocol/verify/verify.ts';
+import { isControlValid } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import { deferred } from '../deferred.ts';
 import type { Delivered } from '../gateway/block-source.ts';
@@ -165,7 +165,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     if (excessMs > 0) return { refused: 'busy', retryAfterSeconds: Math.ceil(excessMs / 1000) };
     if (!this.#parts.shares.hasRoom(address)) return { refused: 'busy' };
     // Peers would punish this replica for an invalid control transaction, as for a bad signature.
-    if (!isControlSound({ transactions }, this.#replica.crypto, this.#replica.document))
+    if (!isControlValid({ transactions }, this.#replica.crypto, this.#replica.document))
       return { refused: 'control-refused' };
     const forbidden = this.forbids({ transactions });
     if (forbidden !== null) return { refused: forbidden };

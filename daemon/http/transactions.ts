@@ -101,7 +101,7 @@ export class Transactions {
     const forbidden = submitter.forbids(submission);
     if (forbidden !== null) return inVain(refusal({ refused: forbidden }));
     if (query.get('wait') === 'outcome') this.#options.app?.expectProof();
-    let verdict = this.#options.app?.admit(submission.transactions, account) ?? 'sound';
+    let verdict = this.#options.app?.admit(submission.transactions, account) ?? 'valid';
     if (verdict instanceof Promise) {
       // Charge before the wait, or the account would let its next request through for free.
       account.charge(micros);
@@ -114,7 +114,7 @@ export class Transactions {
       return inVain(
         problem('app-unavailable', 'the application is down or behind; try another replica', { retryAfterSeconds: 1 }),
       );
-    if (verdict !== 'sound') return inVain(problem('app-refused', verdict.refused));
+    if (verdict !== 'valid') return inVain(problem('app-refused', verdict.refused));
     const job = submitter.submit(submission, address, waitMs);
     if ('refused' in job) return inVain(refusal(job));
     account.charge(micros);

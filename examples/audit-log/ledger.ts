@@ -14,7 +14,7 @@ export default class AuditLog extends Ledger<Revision> {
   /** Keeps forgeries out of the log, for a second check of each signature. */
   admit(transaction: Uint8Array) {
     const signed = this.read(transaction);
-    return 'refused' in signed ? signed : 'sound';
+    return 'refused' in signed ? signed : 'valid';
   }
 
   apply({ signer, body: { document, revision, text } }: Signed, block: OrderedBlock): Effect {

@@ -64,7 +64,7 @@ export function grantIn({ transactions }: Pick<Bundle, 'transactions'>): GrantCh
 }
 
 /** [GRANT-2] True if the bundle has no grant transaction, or a single signed one. The verdict is the same in every epoch. */
-export function isGrantSound(bundle: Pick<Bundle, 'transactions'>, crypto: Crypto, chainId: Hash): boolean {
+export function isGrantValid(bundle: Pick<Bundle, 'transactions'>, crypto: Crypto, chainId: Hash): boolean {
   const transaction = bundle.transactions.find(isGrant);
   if (transaction === undefined) return true;
   const change = grantIn(bundle);

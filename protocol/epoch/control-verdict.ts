@@ -10,12 +10,12 @@ import type { EpochDocument } from './document.ts';
 import { judgeAuthority, judgeControl } from './successor.ts';
 
 /**
- * `sound`: the bundle has no control transaction, or one that may end this epoch at some height, with valid signatures.
+ * `valid`: the bundle has no control transaction, or one that may end this epoch at some height, with valid signatures.
  * `unfit`: this epoch's chain state refuses the transaction at every height, or at the given one, so not every signature was checked. The
  * transaction may be valid in another epoch.
  * `invalid`: no honest replica forwards the bundle, in any epoch.
  */
-export type ControlVerdict = 'sound' | 'unfit' | 'invalid';
+export type ControlVerdict = 'valid' | 'unfit' | 'invalid';
 
 /**
  * [EPO-4] [EPO-7] [EPO-8] Returns the verdict on a bundle's control transaction. A stranger's transaction costs at most one signature
@@ -28,14 +28,14 @@ export function controlVerdict(
   height: Height | null = null,
 ): ControlVerdict {
   const transaction = transactions.find(isControl);
-  if (transaction === undefined) return 'sound';
+  if (transaction === undefined) return 'valid';
   if (transactions.length > 1) return 'invalid';
   const control = decodeControl(crypto.sha256, transaction);
   if ('refused' in control || judgeAuthority(epoch, control, height) !== null) return 'unfit';
   const remembering = withMemory(crypto, epoch);
   if (operatorFlaw(remembering, epoch.chainId, control) !== null) return 'invalid';
   if ('refused' in judgeControl(epoch, control, height)) return 'unfit';
-  return newKeyFlaw(remembering, epoch.chainId, control) === null ? 'sound' : 'invalid';
+  return newKeyFlaw(remembering, epoch.chainId, control) === null ? 'valid' : 'invalid';
 }
 
 /** More than the signatures of one control transaction: 128 of operators, and 32 joins or 128 rules statements. */
@@ -54,8 +54,8 @@ function withMemory(crypto: Crypto, epoch: EpochDocument): Crypto {
 }
 
 /** True if a client's transactions may go to the core. Unfit ones may not, because the next epoch's core might receive them. */
-export const isControlSound = (
+export const isControlValid = (
   bundle: Pick<SignedBundle, 'transactions'>,
   crypto: Crypto,
   epoch: EpochDocument,
-): boolean => controlVerdict(bundle, crypto, epoch) === 'sound';
+): boolean => controlVerdict(bundle, crypto, epoch) === 'valid';

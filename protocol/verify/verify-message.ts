@@ -9,7 +9,7 @@ import type { Epoch, Hash, Member, ReplicaId } from '../base/types.ts';
 import { blockHash, decodeHeader } from '../chain/block.ts';
 import { bundleSigningBytes, type SignedBundle } from '../chain/bundle.ts';
 import { storedParameters } from '../chain/genesis.ts';
-import { isGrantSound } from '../chain/grant.ts';
+import { isGrantValid } from '../chain/grant.ts';
 import { controlVerdict } from '../epoch/control-verdict.ts';
 import type { EpochDocument } from '../epoch/document.ts';
 import { own } from '../wire/bytes.ts';
@@ -167,7 +167,7 @@ export function verifyBundle(
   const message = bundleSigningBytes(chainId, bundle.digest);
   return (
     verifyOnce(crypto, seen, bundle.client, message, bundle.signature) &&
-    isGrantSound(bundle, crypto, chainId) &&
+    isGrantValid(bundle, crypto, chainId) &&
     controlVerdict(bundle, crypto, document) !== 'invalid'
   );
 }

@@ -19,7 +19,7 @@ export {
   joinSigningBytes,
   recoveryIn,
 } from '../epoch/control.ts';
-export { type ControlVerdict, controlVerdict, isControlSound } from '../epoch/control-verdict.ts';
+export { type ControlVerdict, controlVerdict, isControlValid } from '../epoch/control-verdict.ts';
 export {
   decodeEpoch,
   type EpochDocument,

@@ -45,7 +45,7 @@ class Member implements AppGate {
   pushed: number[] = [];
   mayRead = true;
   push = (height: number): StateStatement | null => statementOf(this.id, height);
-  admit = () => 'sound' as const;
+  admit = () => 'valid' as const;
 
   constructor(id: number) {
     this.id = id;

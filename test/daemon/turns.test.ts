@@ -85,5 +85,5 @@ t.test('[APP-38] submissions wait for execution, and the larger share goes first
   turns.decided({ transactionTotal: 1e6, transactionCount: 1 });
   t.strictSame(await after(TURN_LIMITS.waitMsMax), ['small'], 'other members keep the application busy');
   t.strictSame(await after(TURN_LIMITS.waitMsMax), ['small']);
-  t.equal(model().turns.submit(small, bundle(1), null), 'sound', 'an idle application costs no wait');
+  t.equal(model().turns.submit(small, bundle(1), null), 'valid', 'an idle application costs no wait');
 });

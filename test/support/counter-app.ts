@@ -32,7 +32,7 @@ export default class Counter implements Application {
   }
 
   admit(transaction: Uint8Array) {
-    return text(transaction) === 'bad' ? { refused: 'bad' } : ('sound' as const);
+    return text(transaction) === 'bad' ? { refused: 'bad' } : ('valid' as const);
   }
 
   query(path: string) {

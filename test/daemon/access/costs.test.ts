@@ -80,13 +80,13 @@ t.test('[EPO-4] [EPO-8] a stranger cannot make a replica check what a control tr
     ['unfit', 1],
     'one operator has signed for its own member, and for keys that are not new',
   );
-  t.strictSame(verdict(sound), ['sound', by.length + newcomers.length + 2 * newcomers.length]);
+  t.strictSame(verdict(sound), ['valid', by.length + newcomers.length + 2 * newcomers.length]);
   // Keys are remembered below this, in crypto/.
-  t.strictSame(verdict(sound), ['sound', 2 * newcomers.length], 'a stranger sends the operators’ own one again');
+  t.strictSame(verdict(sound), ['valid', 2 * newcomers.length], 'a stranger sends the operators’ own one again');
   const control = opened(sound);
   const joined = control.joins.map((join, i) => (i === 31 ? { ...join, signature: new Uint8Array(64).fill(1) } : join));
   t.strictSame(verdict(encodeControl({ ...control, joins: joined })), ['invalid', 1], 'and with a flaw at its end');
-  t.strictSame(verdict(Buffer.from('a payment')), ['sound', 0]);
+  t.strictSame(verdict(Buffer.from('a payment')), ['valid', 0]);
 });
 
 t.test('[EPO-7] a change that is refused without a height is refused at every height', async (t) => {

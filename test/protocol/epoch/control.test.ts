@@ -25,7 +25,7 @@ import {
   encodeControl,
   genesisEpoch,
   isControl,
-  isControlSound,
+  isControlValid,
   JOIN_INTERVALS_MAX,
   judgeControl,
   judgeRecovery,
@@ -229,8 +229,8 @@ t.test('[EPO-4] new replica keys must sign the change, and must have nearly caug
 t.test('[EPO-4] [EPO-7] [EPO-8] only a sound control transaction goes to the core', async (t) => {
   const joining = controlFor(epoch0, { changes: [adding('e')], by: abc, joins: { e: 0 } });
   const cases: [string, Bytes[], string][] = [
-    ['an ordinary transaction', [text('x')], 'sound'],
-    ['a new member', [joining], 'sound'],
+    ['an ordinary transaction', [text('x')], 'valid'],
+    ['a new member', [joining], 'valid'],
     ['not alone', [ending, text('x')], 'invalid'],
     ['forged operators', [forged(ending)], 'invalid'],
     ['a forged join', [forged(joining, 'joins')], 'invalid'],
@@ -242,7 +242,7 @@ t.test('[EPO-4] [EPO-7] [EPO-8] only a sound control transaction goes to the cor
   const epoch = { ...epoch0 };
   for (const [name, transactions, verdict] of cases) {
     t.equal(controlVerdict({ transactions }, native, epoch), verdict, name);
-    t.equal(isControlSound({ transactions }, native, epoch), verdict === 'sound', name);
+    t.equal(isControlValid({ transactions }, native, epoch), verdict === 'valid', name);
   }
 });
 
@@ -252,7 +252,7 @@ t.test('[EPO-4] the signatures in a copy of a control transaction are not checke
   const verdicts = [refusing, native, refusing].map((crypto) =>
     controlVerdict({ transactions: [ending] }, crypto, epoch),
   );
-  t.strictSame(verdicts, ['invalid', 'sound', 'sound']);
+  t.strictSame(verdicts, ['invalid', 'valid', 'valid']);
 });
 
 t.test('[EPO-4] each new replica key signs for itself', async (t) => {

@@ -47,7 +47,7 @@ t.test('VER-6 VER-7: every member states that it knows the rules, or is left beh
     const transaction = controlFor(epoch, { changes, by });
     const control = opened(transaction);
     const next = controlFlaw(native, epoch.chainId, control) ?? judgeControl(epoch, control, null);
-    t.equal(controlVerdict({ transactions: [transaction] }, native, epoch) !== 'sound', 'refused' in next);
+    t.equal(controlVerdict({ transactions: [transaction] }, native, epoch) !== 'valid', 'refused' in next);
     return 'refused' in next ? next.refused : next.rules;
   };
   t.equal(verdict(raise([c, d])), later);
