@@ -7,8 +7,8 @@ import { json, publicRoute, type Reply } from '../../daemon/http/exchange.ts';
 import { type Problem, problem } from '../../daemon/http/problem.ts';
 import { epochsReply, genesisReply } from '../../daemon/http/routes.ts';
 import { POLL_MS } from '../../daemon/telemetry/poller.ts';
-import { episodeListSchema, tellEpisodes } from '../../inspect/reports/episodes.ts';
 import type { Picture } from '../../inspect/reports/feed.ts';
+import { incidentListSchema, tellIncidents } from '../../inspect/reports/incidents.ts';
 import { changeOf } from '../../inspect/reports/picture.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
@@ -53,9 +53,9 @@ async function serve(options: ReaderOptions & { readonly port: number; readonly 
   const url = await servePage(options.port, [
     publicRoute('/v1/events', (exchange) => events.answer(exchange)),
     publicRoute('/v1/explain/{place}', ({ path }) => explain(path.get('place') ?? '', network, key)),
-    publicRoute('/v1/episodes', async () => {
-      const lists = await askMembers(network, key, 'episodes', episodeListSchema);
-      return json(200, tellEpisodes(lists, quorumsOf(epochs.last).oneHonest, Date.now()));
+    publicRoute('/v1/incidents', async () => {
+      const lists = await askMembers(network, key, 'incidents', incidentListSchema);
+      return json(200, tellIncidents(lists, quorumsOf(epochs.last).oneHonest, Date.now()));
     }),
     ...EXPLORED.map((path) => publicRoute(path, ({ request }) => relay(request.url ?? '', network))),
     publicRoute('/v1/genesis', () => genesisReply(document)),

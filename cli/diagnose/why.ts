@@ -1,7 +1,7 @@
 // `synod why`: says whether users are served, and if not, the cause and the smallest fix.
 
-import { type EpisodeList, episodeListSchema, tellEpisodes } from '../../inspect/reports/episodes.ts';
 import type { Picture } from '../../inspect/reports/feed.ts';
+import { type IncidentList, incidentListSchema, tellIncidents } from '../../inspect/reports/incidents.ts';
 import type { SelfReport } from '../../inspect/reports/self-report.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';
 import { age, counted, peerWords, speechOf, standingWords, waitWords } from '../../inspect/why/words.ts';
@@ -49,30 +49,31 @@ async function why(options: OptionsOf<typeof define>): Promise<void> {
     await writeLine(line);
 }
 
-/** Returns the episodes of the last `sinceMs`, oldest first. An HTTP API signs nothing, so its list confirms nothing. */
+/** Returns the incidents of the last `sinceMs`, oldest first. An HTTP API signs nothing, so its list confirms nothing. */
 async function pastOf({ reader, endpoints }: Examined, sinceMs: number, timeoutMs: number) {
-  const signed = reader && (await askMembers(reader.network, reader.key, 'episodes', episodeListSchema, { timeoutMs }));
-  const lists = signed ?? new Map<string, EpisodeList>();
+  const signed =
+    reader && (await askMembers(reader.network, reader.key, 'incidents', incidentListSchema, { timeoutMs }));
+  const lists = signed ?? new Map<string, IncidentList>();
   const oneHonest = reader && lists.size > 0 ? quorumsOf(reader.network.epochs.last).oneHonest : Infinity;
   const unsigned = (lists.size > 0 ? [] : endpoints).map(async ({ name, http }) => {
-    const answer = http === null ? {} : await fetchAnswer(`${http}/v1/episodes`, timeoutMs);
-    const list = 'json' in answer && episodeListSchema.safeParse(answer.json).data;
+    const answer = http === null ? {} : await fetchAnswer(`${http}/v1/incidents`, timeoutMs);
+    const list = 'json' in answer && incidentListSchema.safeParse(answer.json).data;
     if (list) lists.set(name ?? http!, list);
   });
   await Promise.all(unsigned);
-  const { at, episodes } = tellEpisodes(lists, oneHonest, Date.now());
-  const recent = episodes.filter(({ ended }) => at - ended <= sinceMs);
-  return { episodesFrom: [...lists.keys()], episodes: recent.sort((a, b) => a.began - b.began) };
+  const { at, incidents } = tellIncidents(lists, oneHonest, Date.now());
+  const recent = incidents.filter(({ ended }) => at - ended <= sinceMs);
+  return { incidentsFrom: [...lists.keys()], incidents: recent.sort((a, b) => a.began - b.began) };
 }
 
-function pastLines({ episodesFrom, episodes }: Awaited<ReturnType<typeof pastOf>>): string[] {
-  if (episodesFrom.length === 0) return ['the past is unknown: no member gives its episodes'];
-  const lines = episodes.map(({ began, ended, isOpen, felt, words, code, accordingTo }) => {
+function pastLines({ incidentsFrom, incidents }: Awaited<ReturnType<typeof pastOf>>): string[] {
+  if (incidentsFrom.length === 0) return ['the past is unknown: no member gives its incidents'];
+  const lines = incidents.map(({ began, ended, isOpen, felt, words, code, accordingTo }) => {
     const when = `${new Date(began).toISOString().slice(0, 19)}Z, ${age(ended - began)}${isOpen ? ' so far' : ''}`;
     const source = accordingTo.length > 0 ? `, according to ${accordingTo.join(', ')}` : '';
     return `  ${when}${source}: ${felt}; ${words} [${code}]`;
   });
-  return [`${counted(episodes.length, 'episode')}, from the lists of ${episodesFrom.join(', ')}`, ...lines];
+  return [`${counted(incidents.length, 'incident')}, from the lists of ${incidentsFrom.join(', ')}`, ...lines];
 }
 
 /** Returns the headline, the other causes and the remedy. */

@@ -3,7 +3,7 @@
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
-import { tellEpisodes, toldEpisodesSchema } from '../../inspect/reports/episodes.ts';
+import { tellIncidents, toldIncidentsSchema } from '../../inspect/reports/incidents.ts';
 import { notReadyCodes, type Report } from '../../inspect/why/diagnosis.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -48,7 +48,7 @@ export interface RouteParts {
   /** The document's bytes, as the chain id hashes them. */
   readonly genesisDocument: Bytes;
   readonly epochs: EpochChain;
-  readonly reporter: Pick<Reporter, 'verdict' | 'episodes' | 'othersServe'>;
+  readonly reporter: Pick<Reporter, 'verdict' | 'incidents' | 'othersServe'>;
   report(): Report;
 }
 
@@ -248,10 +248,10 @@ const replica = [
     answer: schemas.picture,
     handle: async ({ reporter }) => json(200, await reporter.verdict()),
   }),
-  route('getEpisodes', 'read', '/v1/episodes', {
+  route('getIncidents', 'read', '/v1/incidents', {
     summary: 'The troubles that this node has seen in the last days: when, what users got, and the cause.',
-    answer: toldEpisodesSchema,
-    handle: ({ reporter }) => json(200, tellEpisodes(new Map([['', reporter.episodes]]), 1, Date.now())),
+    answer: toldIncidentsSchema,
+    handle: ({ reporter }) => json(200, tellIncidents(new Map([['', reporter.incidents]]), 1, Date.now())),
   }),
   route('getExplanation', 'read', '/v1/explain/{place}', {
     summary: 'The progress of a block, a bundle or a transaction at this replica, and what delays it.',

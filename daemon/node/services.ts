@@ -23,7 +23,7 @@ import { HttpApi, type HttpApiOptions } from '../http/http-api.ts';
 import type { RulesStatus } from '../http/status.ts';
 import { Why } from '../http/why.ts';
 import type { Logger, ReplicaPort } from '../ports.ts';
-import { openEpisodes } from '../telemetry/episode-file.ts';
+import { openIncidents } from '../telemetry/incident-file.ts';
 import { Metrics } from '../telemetry/metrics.ts';
 import { Reporter } from '../telemetry/reporter.ts';
 import { Transport, type TransportConfig, type TransportEpoch } from '../transport/peers.ts';
@@ -142,7 +142,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   const access = new Access(config, replica, epochs);
   const duplicates = (): Duplicate[] => transport.duplicates();
   const failures = (): Report['failures'] => transport.failures();
-  const { episodes } = resources.use(await openEpisodes(config.dataDir, config.member, logger));
+  const { incidents } = resources.use(await openIncidents(config.dataDir, config.member, logger));
   const reporter: Reporter = resources.use(
     new Reporter({
       replica,
@@ -153,7 +153,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       failures,
       name: config.member,
       version: version(),
-      episodes,
+      incidents,
       key: role.readingKey,
       urlOf: ({ name, address }) => addressOf(address, givenByConfig(epochs, name, config.peers.get(name))),
       meter: metrics,
@@ -168,7 +168,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
       meter: metrics,
       epochs,
       report: () => reporter.encoded(),
-      detail: async (topic, account) => (topic === 'episodes' ? episodes.list : why.progress(topic, account)),
+      detail: async (topic, account) => (topic === 'incidents' ? incidents.list : why.progress(topic, account)),
       mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),
       limits: limits.gateway,

@@ -1,8 +1,8 @@
 // A node's report about itself, and its verdict on the network.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import type { EpisodeList, Episodes } from '../../inspect/reports/episodes.ts';
 import type { Picture } from '../../inspect/reports/feed.ts';
+import type { IncidentList, Incidents } from '../../inspect/reports/incidents.ts';
 import { blockEntry } from '../../inspect/reports/picture.ts';
 import { Ring } from '../../inspect/reports/ring.ts';
 import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from '../../inspect/reports/self-report.ts';
@@ -33,7 +33,7 @@ const lackOfRoom: readonly string[] = ['disk-low', 'pool-full', 'sessions-full']
 export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly meter: Meter;
   readonly logger: Logger;
-  readonly episodes: Episodes;
+  readonly incidents: Incidents;
   readonly replica: ReplicaPort;
   readonly epochs: EpochChain;
   readonly name: string;
@@ -112,7 +112,7 @@ export class Reporter {
     return this.#encoded.bytes;
   }
 
-  /** Begins to judge the network once a second, for the metrics and the episodes. */
+  /** Begins to judge the network once a second, for the metrics and the incidents. */
   start(): void {
     this.#timer = setInterval(() => this.#tick(), TICK_MS).unref();
   }
@@ -135,8 +135,8 @@ export class Reporter {
     return this.#examining;
   }
 
-  get episodes(): EpisodeList {
-    return this.#parts.episodes.list;
+  get incidents(): IncidentList {
+    return this.#parts.incidents.list;
   }
 
   /** True if another member is known to serve its users in full. */
@@ -171,11 +171,11 @@ export class Reporter {
   }
 
   #tick(): void {
-    const { meter, logger, episodes } = this.#parts;
+    const { meter, logger, incidents } = this.#parts;
     try {
       const picture = this.#look();
       const { service } = picture;
-      episodes.note(this.#isMember ? picture : null, Date.now(), performance.now());
+      incidents.note(this.#isMember ? picture : null, Date.now(), performance.now());
       if (!this.#isMember) return;
       for (const code of serviceCodes) meter.gauge('synod_service', Number(code === service.code), { code });
       meter.gauge('synod_submission_wait_ms', service.waitingMs);

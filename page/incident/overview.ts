@@ -5,10 +5,10 @@ import type { Track } from './load.ts';
 import { Player, type TrackPosition, timeOf } from './player.ts';
 import { namesOf, type Survey, type Trouble } from './survey.ts';
 
-const EPISODES_MAX = 50;
+const TROUBLE_SPANS_MAX = 50;
 
 /** Troubles of one kind that overlap in time. */
-export interface Episode extends Pick<Trouble, 'at' | 'end' | 'kind'> {
+export interface TroubleSpan extends Pick<Trouble, 'at' | 'end' | 'kind'> {
   /** The cause that lasted longest at any replica, for how long, and the middle of that time. */
   settled: { readonly words: string; readonly ms: number; readonly place: TrackPosition };
   readonly members: Set<string>;
@@ -21,9 +21,9 @@ export interface IncidentOverview {
   readonly to: number;
   readonly timeline: Timeline;
   /** In order of time. */
-  readonly episodes: readonly Episode[];
+  readonly troubleSpans: readonly TroubleSpan[];
   /** The longest of the outages that the most replicas had. */
-  readonly outage: Episode | null;
+  readonly outage: TroubleSpan | null;
 }
 
 const byTime = (a: { at: number }, b: { at: number }): number => a.at - b.at;
@@ -56,24 +56,24 @@ export function overviewOf(tracks: readonly Track[]): IncidentOverview {
     ({ tookMs, track }) => tookMs !== null || endOf(track) >= (blocks.at(-1)?.at ?? 0),
   );
 
-  const episodes: Episode[] = [];
-  const latest = new Map<Trouble['kind'], Episode>();
+  const troubleSpans: TroubleSpan[] = [];
+  const latest = new Map<Trouble['kind'], TroubleSpan>();
   const player = new Player(tracks);
   for (const { track, ...trouble } of all((survey) => survey.troubles)) {
     const { at, ms, words } = trouble.settled;
     const settled = () => ({ words, ms, place: player.placeAt(at + ms / 2 + track.survey.shiftMs) });
-    let episode = latest.get(trouble.kind);
-    if (episode === undefined || episode.end < trouble.at) {
-      episode = { at: trouble.at, end: trouble.at, kind: trouble.kind, settled: settled(), members: new Set() };
-      episodes.push(episode);
-      latest.set(trouble.kind, episode);
+    let troubleSpan = latest.get(trouble.kind);
+    if (troubleSpan === undefined || troubleSpan.end < trouble.at) {
+      troubleSpan = { at: trouble.at, end: trouble.at, kind: trouble.kind, settled: settled(), members: new Set() };
+      troubleSpans.push(troubleSpan);
+      latest.set(trouble.kind, troubleSpan);
     }
-    episode.end = Math.max(episode.end, trouble.end + track.survey.shiftMs);
-    if (ms > episode.settled.ms) episode.settled = settled();
-    episode.members.add(track.origin.head.member);
+    troubleSpan.end = Math.max(troubleSpan.end, trouble.end + track.survey.shiftMs);
+    if (ms > troubleSpan.settled.ms) troubleSpan.settled = settled();
+    troubleSpan.members.add(track.origin.head.member);
   }
-  const rank = ({ kind, members }: Episode) => (kind === 'outage' ? members.size : 0);
-  const [worst] = episodes.sort((a, b) => rank(b) - rank(a) || b.end - b.at - (a.end - a.at));
+  const rank = ({ kind, members }: TroubleSpan) => (kind === 'outage' ? members.size : 0);
+  const [worst] = troubleSpans.sort((a, b) => rank(b) - rank(a) || b.end - b.at - (a.end - a.at));
   return {
     names,
     from: 1000 * Math.floor(Math.min(...tracks.map((track) => timeOf(track, 1))) / 1000),
@@ -84,7 +84,7 @@ export function overviewOf(tracks: readonly Track[]): IncidentOverview {
       transactions,
       notes: tracks.flatMap((track) => notesOf(track, to)).sort(byTime),
     },
-    episodes: episodes.slice(0, EPISODES_MAX).sort(byTime),
+    troubleSpans: troubleSpans.slice(0, TROUBLE_SPANS_MAX).sort(byTime),
     outage: worst?.kind === 'outage' ? worst : null,
   };
 }

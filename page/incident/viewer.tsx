@@ -8,13 +8,13 @@ import { Seats, Who } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
 import { paced } from './browser.ts';
 import { type FileProblem, problemOf, type Track } from './load.ts';
-import { type Episode, endOf, overviewOf } from './overview.ts';
+import { endOf, overviewOf, type TroubleSpan } from './overview.ts';
 import { DRAWN_MAX, Picture } from './picture.tsx';
 import { type Moment, Player, type TrackPosition, timeOf } from './player.ts';
 
 const SPAN_MS_MIN = 100;
 const LONG_MS = 10_000;
-/** The time that is shown before and after an episode, at least. */
+/** The time that is shown before and after an span, at least. */
 const CONTEXT_MS = 15_000;
 const kinds = { outage: 'Outage', degraded: 'Degraded', start: 'Start' };
 const endings = { closed: 'complete', open: 'no end: killed, or copied while it ran', broken: 'replayed in part' };
@@ -25,7 +25,7 @@ const clockOf = (at: number): string => dateOf(at).slice(-12);
 
 export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   const player = useMemo(() => new Player(tracks), [tracks]);
-  const { names, from, to, timeline, episodes, outage } = useMemo(() => overviewOf(tracks), [tracks]);
+  const { names, from, to, timeline, troubleSpans, outage } = useMemo(() => overviewOf(tracks), [tracks]);
   const [place, setPlace] = useState(() => outage?.settled.place ?? player.placeAt(to));
   // The slider has its own time, or a key could not move it across a gap between steps.
   const [sought, setSought] = useState<number | null>(null);
@@ -52,9 +52,9 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
     setPlace(player.placeAt(time));
     setSought(time);
   };
-  const jump = (episode: Episode) => {
-    go(episode.settled.place);
-    zoom((episode.at + episode.end) / 2, 1.5 * (episode.end - episode.at) + 2 * CONTEXT_MS);
+  const jump = (troubleSpan: TroubleSpan) => {
+    go(troubleSpan.settled.place);
+    zoom((troubleSpan.at + troubleSpan.end) / 2, 1.5 * (troubleSpan.end - troubleSpan.at) + 2 * CONTEXT_MS);
   };
   const [previous, next] = [player.beside(place, -1, skipQuiet), player.beside(place, 1, skipQuiet)];
   const who = (name: string) => <Who id={names.indexOf(name)} name={name} />;
@@ -176,23 +176,23 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
       <div class="incident-pair">
         <section class="sheet" aria-label="Troubles">
           <h2>Troubles</h2>
-          {episodes.length === 0 && <p class="soft">No recorded replica had any.</p>}
+          {troubleSpans.length === 0 && <p class="soft">No recorded replica had any.</p>}
           <div class="incident-troubles">
-            {episodes.map((episode) => (
+            {troubleSpans.map((troubleSpan) => (
               <button
-                key={`${episode.kind} ${episode.at}`}
+                key={`${troubleSpan.kind} ${troubleSpan.at}`}
                 type="button"
-                aria-current={episode.at <= at && at <= episode.end}
-                onClick={() => jump(episode)}
+                aria-current={troubleSpan.at <= at && at <= troubleSpan.end}
+                onClick={() => jump(troubleSpan)}
               >
                 <b>
-                  {kinds[episode.kind]}, {duration(episode.end - episode.at)}
+                  {kinds[troubleSpan.kind]}, {duration(troubleSpan.end - troubleSpan.at)}
                 </b>{' '}
                 <span class="soft">
-                  from {clockOf(episode.at)} at {list([...episode.members].sort())}
+                  from {clockOf(troubleSpan.at)} at {list([...troubleSpan.members].sort())}
                 </span>
                 <br />
-                {episode.settled.words}
+                {troubleSpan.settled.words}
               </button>
             ))}
           </div>

@@ -226,7 +226,7 @@ export interface QueryExplain {
 export interface QueryDetail {
   readonly kind: 'query-detail';
   readonly nonce: Bytes;
-  /** In ASCII: a height, a digest in hex, or `episodes`. */
+  /** In ASCII: a height, a digest in hex, or `incidents`. */
   readonly topic: Bytes;
 }
 

@@ -2,8 +2,8 @@
 // Suite: long, 30 s.
 
 import t from 'tap';
-import type { ToldEpisodes } from '../../inspect/reports/episodes.ts';
 import type { Picture, Update } from '../../inspect/reports/feed.ts';
+import type { ToldIncidents } from '../../inspect/reports/incidents.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { Program, synod } from '../support/program.ts';
 import { described } from '../support/sockets/openapi.ts';
@@ -71,17 +71,17 @@ t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is 
   signal(primary!, 'SIGKILL');
   await shows(new RegExp(`^degraded.*${primary}`), (picture) => picture.primary !== primary);
 
-  // [CON-15] [CON-16] The members agree on the episode. An HTTP API alone gives a claim.
-  const isConfirmed = ({ who, accordingTo }: ToldEpisodes['episodes'][number]) =>
+  // [CON-15] [CON-16] The members agree on the incident. An HTTP API alone gives a claim.
+  const isConfirmed = ({ who, accordingTo }: ToldIncidents['incidents'][number]) =>
     `${who}` === primary && accordingTo.length === 0;
-  await net.eventually('an episode', async () =>
-    (await described(`${url}/v1/episodes`)).body.episodes.some(isConfirmed),
+  await net.eventually('an incident', async () =>
+    (await described(`${url}/v1/incidents`)).body.incidents.some(isConfirmed),
   );
   const why = async (...args: string[]) => (await synod(['why', '--since', '8h', ...args], { cwd: net.dir })).stdout;
   t.match(await why('--network', 'net'), new RegExp(`\\n  \\S+Z, [^,:]+: .*; .*${primary}`));
   const api = net.api(names.find((name) => name !== primary)!);
   t.match(JSON.parse(await why('--replica', api, '--json')), {
-    episodesFrom: [api],
-    episodes: [{ accordingTo: [api] }],
+    incidentsFrom: [api],
+    incidents: [{ accordingTo: [api] }],
   });
 });

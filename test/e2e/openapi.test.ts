@@ -34,7 +34,7 @@ const answers = (bundle: string): Record<string, number> => ({
   '/v1/why': 200,
   '/v1/verdict': 200,
   '/v1/events': 200,
-  '/v1/episodes': 200,
+  '/v1/incidents': 200,
   '/v1/explain/1': 200,
   '/v1/explain/999': 200,
   [`/v1/explain/${bundle}`]: 200,

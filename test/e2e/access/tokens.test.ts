@@ -213,7 +213,7 @@ t.test('[AUTH-8] commands, certifiedQuery and the page give each node its own to
     running.map((name) => ({ name, answers: true })),
   );
   const past = JSON.parse((await net.synod('why', '--network', 'net', '--since', '8h', '--json')).stdout);
-  t.same(past.episodesFrom.toSorted(), running.toSorted());
+  t.same(past.incidentsFrom.toSorted(), running.toSorted());
   const query = { genesis: document, path: 'count' };
   await t.rejects(certifiedQuery({ ...query, urls: [base] }), /token-missing/);
   await t.resolves(certifiedQuery({ ...query, urls }));

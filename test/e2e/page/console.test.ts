@@ -114,7 +114,7 @@ t.test('the console of a network', async (t) => {
   await inspect('dark');
   net.start('node-2');
   await shows('Follow a transaction', /Decided in block \d/);
-  await shows('Episodes at node-0', /node-3/);
+  await shows('Incidents at node-0', /node-3/);
 
   // The source hangs, returns and dies.
   const update = await page.evaluate<Update>(`new Promise((resolve) => {

@@ -16,7 +16,7 @@ import { Metrics } from '../../../daemon/telemetry/metrics.ts';
 import { Reporter } from '../../../daemon/telemetry/reporter.ts';
 import type { ClientSocket } from '../../../daemon/transport/client.ts';
 import { Transport } from '../../../daemon/transport/peers.ts';
-import { Episodes } from '../../../inspect/reports/episodes.ts';
+import { Incidents } from '../../../inspect/reports/incidents.ts';
 import type { ClientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
@@ -447,7 +447,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
   const epochs = new EpochChain({ genesis, crypto: native });
   const silent = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
   const feed = new Reporter({
-    episodes: new Episodes('node-1', { at: Date.now(), episodes: [] }, () => {}),
+    incidents: new Incidents('node-1', { at: Date.now(), incidents: [] }, () => {}),
     replica,
     epochs,
     name: 'node-1',

@@ -1,26 +1,26 @@
-// A node's episodes: how they are made, kept in a file, and compared with those of the other members.
+// A node's incidents: how they are made, kept in a file, and compared with those of the other members.
 
 import { mkdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { openEpisodes } from '../../daemon/telemetry/episode-file.ts';
+import { openIncidents } from '../../daemon/telemetry/incident-file.ts';
 import {
-  EPISODE_AGE_MS_MAX,
-  EPISODES_MAX,
-  type EpisodeList,
-  Episodes,
-  episodeListSchema,
-  type KeptEpisode,
+  INCIDENT_AGE_MS_MAX,
+  INCIDENTS_MAX,
+  type IncidentList,
+  Incidents,
+  incidentListSchema,
+  type KeptIncident,
   QUIET_MS,
-  tellEpisodes,
-} from '../../inspect/reports/episodes.ts';
+  tellIncidents,
+} from '../../inspect/reports/incidents.ts';
 import type { ServiceCode } from '../../inspect/why/verdict.ts';
 import { testdir } from '../support/testdir.ts';
 
 const START = 1_800_000_000_000;
 const QUIET_S = QUIET_MS / 1000 + 1;
 
-type Look = NonNullable<Parameters<Episodes['note']>[0]>;
+type Look = NonNullable<Parameters<Incidents['note']>[0]>;
 
 function look(code: ServiceCode, cause?: string, figures = {}): Look {
   const causes =
@@ -38,23 +38,23 @@ function look(code: ServiceCode, cause?: string, figures = {}): Look {
 const well = look('served');
 
 /** A node that looks once a second. */
-function nodeOf(stored: EpisodeList = { at: START, episodes: [] }, wall = stored.at) {
+function nodeOf(stored: IncidentList = { at: START, incidents: [] }, wall = stored.at) {
   const logged: string[] = [];
-  const episodes = new Episodes('a', stored, (event, { code }) => logged.push(`${event} ${code}`));
+  const incidents = new Incidents('a', stored, (event, { code }) => logged.push(`${event} ${code}`));
   const clock = { wall, mono: 0 };
-  episodes.note(well, clock.wall, clock.mono);
+  incidents.note(well, clock.wall, clock.mono);
   const see = (picture: Look, seconds: number) => {
     for (let i = 0; i < seconds; i++) {
       clock.wall += 1000;
       clock.mono += 1000;
-      episodes.note(picture, clock.wall, clock.mono);
+      incidents.note(picture, clock.wall, clock.mono);
     }
   };
-  const told = () => tellEpisodes(new Map([['a', episodes.list]]), 1, clock.wall).episodes;
-  return { episodes, clock, logged, see, told };
+  const told = () => tellIncidents(new Map([['a', incidents.list]]), 1, clock.wall).incidents;
+  return { incidents, clock, logged, see, told };
 }
 
-t.test('[CON-15] a flapping trouble is one episode, with its worst figures and its settled cause', async (t) => {
+t.test('[CON-15] a flapping trouble is one incident, with its worst figures and its settled cause', async (t) => {
   const { see, told, logged } = nodeOf();
   see(look('stopped', 'blip'), 2);
   see(well, QUIET_S);
@@ -81,7 +81,7 @@ t.test('[CON-15] a flapping trouble is one episode, with its worst figures and i
 });
 
 t.test('[CON-15] a long warning hides no outage, and many warnings push none out', async (t) => {
-  const { see, told, episodes, clock } = nodeOf();
+  const { see, told, incidents, clock } = nodeOf();
   for (const [picture, seconds] of [
     [look('served', 'member-away'), 600],
     [look('stopped', 'no-quorum'), 30],
@@ -92,11 +92,11 @@ t.test('[CON-15] a long warning hides no outage, and many warnings push none out
     told().map(({ code, began, ended }) => `${code} ${(ended - began) / 1000}`),
     ['member-away 1230', 'no-quorum 30'],
   );
-  for (let i = 0; i < 2 * EPISODES_MAX; i++) see(look('served', `claim-${i}`), 3);
-  t.equal(episodeListSchema.parse(episodes.list).episodes.length, EPISODES_MAX);
+  for (let i = 0; i < 2 * INCIDENTS_MAX; i++) see(look('served', `claim-${i}`), 3);
+  t.equal(incidentListSchema.parse(incidents.list).incidents.length, INCIDENTS_MAX);
   t.ok(told().some(({ code }) => code === 'no-quorum'));
-  const later = nodeOf(episodes.list, clock.wall + EPISODE_AGE_MS_MAX + 1);
-  t.match(later.episodes.list.episodes, { length: 1, 0: { code: 'not-running' } }, 'old ones expire');
+  const later = nodeOf(incidents.list, clock.wall + INCIDENT_AGE_MS_MAX + 1);
+  t.match(later.incidents.list.incidents, { length: 1, 0: { code: 'not-running' } }, 'old ones expire');
 });
 
 t.test('[CON-15] a death, a pause and a clock that is set', async (t) => {
@@ -104,7 +104,7 @@ t.test('[CON-15] a death, a pause and a clock that is set', async (t) => {
   first.see(look('stopped', 'no-quorum'), 10);
   const spans = ({ told, clock }: typeof first) =>
     told().map(({ code, began, ended }) => `${code} ${(clock.wall - began) / 1000} ${(clock.wall - ended) / 1000}`);
-  const stored = () => structuredClone(first.episodes.list);
+  const stored = () => structuredClone(first.incidents.list);
   const late = nodeOf(stored(), first.clock.wall + 3_600_000);
   t.same(spans(late), ['not-running 3600 0', 'no-quorum 3610 3600']);
   t.same(late.logged, ['began not-running', 'ended no-quorum']);
@@ -112,7 +112,7 @@ t.test('[CON-15] a death, a pause and a clock that is set', async (t) => {
   soon.see(look('stopped', 'no-quorum'), 5);
   t.same(spans(soon), ['no-quorum 23 0', 'not-running 13 5'], 'the trouble outlasts the restart');
   t.same(spans(nodeOf(stored(), START - 3_600_000)), ['no-quorum 10 0'], 'a start in the past');
-  for (const step of [2 * EPISODE_AGE_MS_MAX, -3 * EPISODE_AGE_MS_MAX]) {
+  for (const step of [2 * INCIDENT_AGE_MS_MAX, -3 * INCIDENT_AGE_MS_MAX]) {
     first.clock.wall += step;
     first.see(well, 1);
   }
@@ -123,19 +123,19 @@ t.test('[CON-15] a death, a pause and a clock that is set', async (t) => {
   t.same(spans(first), ['not-running 30 0', 'no-quorum 42 32']);
 });
 
-t.test('[CON-16] an episode is confirmed by f+1 members, and a liar changes nothing in it', async (t) => {
+t.test('[CON-16] an incident is confirmed by f+1 members, and a liar changes nothing in it', async (t) => {
   const now = START + 3_600_000;
-  const real: KeptEpisode = {
+  const real: KeptIncident = {
     ...{ began: START, ended: START + 30_000, level: 'stopped', code: 'member-away', who: ['node-1'] },
     ...{ words: 'node-1 is away for 30.0 s', service: 'stopped', waitedMs: 30_000, refused: 2 },
   };
-  const list = (change: Partial<KeptEpisode>, at = now) => ({ at, episodes: [{ ...real, ...change }] });
+  const list = (change: Partial<KeptIncident>, at = now) => ({ at, incidents: [{ ...real, ...change }] });
   const hour = 3_600_000;
   const honest = {
     a: list({}),
     b: list({ began: real.began + hour, ended: real.ended + hour, words: 'node-1 is away for 2 min' }, now + hour),
   };
-  const tell = (lists: Record<string, EpisodeList>) => tellEpisodes(new Map(Object.entries(lists)), 2, now).episodes;
+  const tell = (lists: Record<string, IncidentList>) => tellIncidents(new Map(Object.entries(lists)), 2, now).incidents;
   const { words, ...figures } = real;
   const confirmed = { ...figures, isOpen: false, accordingTo: { length: 0 } };
   t.match(tell(honest), { length: 1, 0: confirmed }, 'also with a wrong clock');
@@ -152,7 +152,7 @@ t.test('[CON-16] an episode is confirmed by f+1 members, and a liar changes noth
   const slander = list({ ended: now, words: 'node-2 is away for 30.0 s\u001b' });
   t.match(tell({ liar: slander, ...honest }), [confirmed, { words: /^node-2.*s\?$/, accordingTo: ['liar'] }]);
   t.same(
-    tell({ liar: { at: now, episodes: [real, real] } }).map(({ accordingTo }) => accordingTo),
+    tell({ liar: { at: now, incidents: [real, real] } }).map(({ accordingTo }) => accordingTo),
     [['liar'], ['liar']],
     'a member is no witness for itself',
   );
@@ -160,29 +160,29 @@ t.test('[CON-16] an episode is confirmed by f+1 members, and a liar changes noth
 
 t.test('[CON-17] the file outlasts a restart, and its failures stop nothing', async (t) => {
   const folder = testdir(t);
-  const path = join(folder, 'episodes.json');
+  const path = join(folder, 'incidents.json');
   const warnings: string[] = [];
   const logger = { debug() {}, info() {}, error() {}, warn: (_: object, words: string) => void warnings.push(words) };
   const run = async (picture: Look) => {
     warnings.length = 0;
-    const { episodes, close } = await openEpisodes(folder, 'a', logger);
-    const { at } = episodes.list;
-    for (let ms = 0; ms <= 4000; ms += 1000) episodes.note(picture, at + ms, ms);
+    const { incidents, close } = await openIncidents(folder, 'a', logger);
+    const { at } = incidents.list;
+    for (let ms = 0; ms <= 4000; ms += 1000) incidents.note(picture, at + ms, ms);
     await close();
-    return episodes.list;
+    return incidents.list;
   };
   const before = await run(look('stopped', 'no-quorum'));
-  t.same(warnings, ['an episode began']);
+  t.same(warnings, ['an incident began']);
   const after = await run(well);
-  t.same([after.episodes, after.at], [before.episodes, before.at + 4000]);
+  t.same([after.incidents, after.at], [before.incidents, before.at + 4000]);
   t.equal(Math.round(statSync(path).mtimeMs), after.at);
   for (const damage of ['[{"began":', '[{"began":1}]', `[${' '.repeat(1 << 20)}]`]) {
     writeFileSync(path, damage);
-    t.same((await run(well)).episodes, []);
+    t.same((await run(well)).incidents, []);
     t.match(warnings, [/unreadable/]);
   }
   rmSync(path);
   mkdirSync(`${path}.partial`);
-  t.equal((await run(look('stopped', 'no-quorum'))).episodes.length, 1);
-  t.match(warnings, ['an episode began', /cannot be saved/]);
+  t.equal((await run(look('stopped', 'no-quorum'))).incidents.length, 1);
+  t.match(warnings, ['an incident began', /cannot be saved/]);
 });

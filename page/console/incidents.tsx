@@ -1,8 +1,8 @@
 // The troubles of the last days, for somebody who was not watching.
 
 import { useEffect, useState } from 'preact/hooks';
-import type { ToldEpisodes } from '../../inspect/reports/episodes.ts';
 import type { Picture } from '../../inspect/reports/feed.ts';
+import type { ToldIncidents } from '../../inspect/reports/incidents.ts';
 import { duration, list, sentence } from '../format.ts';
 import { Card } from './cards.tsx';
 import { askJson } from './source.ts';
@@ -11,16 +11,16 @@ const POLL_MS = 15_000;
 const SHOWN = 4;
 
 export function PastTroubles({ level, source }: Picture) {
-  const [episodes, setEpisodes] = useState<ToldEpisodes['episodes']>([]);
+  const [incidents, setIncidents] = useState<ToldIncidents['incidents']>([]);
   useEffect(() => {
-    const poll = () => askJson<ToldEpisodes>('v1/episodes').then((told) => told && setEpisodes(told.episodes));
+    const poll = () => askJson<ToldIncidents>('v1/incidents').then((told) => told && setIncidents(told.incidents));
     const timer = setInterval(poll, POLL_MS);
     void poll();
     return () => clearInterval(timer);
   }, [level]);
-  if (episodes.length === 0) return null;
-  const rows = episodes.map(({ began, ended, isOpen, level, felt, words, accordingTo }) => (
-    <p key={`${began} ${words} ${accordingTo}`} class="episode">
+  if (incidents.length === 0) return null;
+  const rows = incidents.map(({ began, ended, isOpen, level, felt, words, accordingTo }) => (
+    <p key={`${began} ${words} ${accordingTo}`} class="incident">
       <span class="soft">
         {new Date(began).toLocaleString('en-GB', {
           weekday: 'short',
@@ -38,7 +38,7 @@ export function PastTroubles({ level, source }: Picture) {
     </p>
   ));
   return (
-    <Card title={source.kind === 'replica' ? `Episodes at ${source.name}` : 'Episodes'}>
+    <Card title={source.kind === 'replica' ? `Incidents at ${source.name}` : 'Incidents'}>
       {rows.slice(0, SHOWN)}
       {rows.length > SHOWN && (
         <details>

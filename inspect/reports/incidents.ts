@@ -6,11 +6,11 @@ import { type ServiceCode, serviceCodes } from '../why/verdict.ts';
 import { age } from '../why/words.ts';
 import type { Picture } from './feed.ts';
 
-export const EPISODES_MAX = 100;
-export const EPISODE_AGE_MS_MAX = 7 * 86_400_000;
-/** A shorter trouble is no episode. Every start has one, while the node connects. */
+export const INCIDENTS_MAX = 100;
+export const INCIDENT_AGE_MS_MAX = 7 * 86_400_000;
+/** A shorter trouble is no incident. Every start has one, while the node connects. */
 const TROUBLE_MS_MIN = 3_000;
-/** A trouble that returns within this time continues its episode. */
+/** A trouble that returns within this time continues its incident. */
 export const QUIET_MS = 60_000;
 /** A node that has not looked for this long did not run. */
 const GAP_MS = 5_000;
@@ -23,7 +23,7 @@ const WORDS_MAX = 400;
 const count = z.int().min(0);
 const time = count.max(2 ** 48).describe('Milliseconds since 1970.');
 
-const episodeSchema = z.object({
+const incidentSchema = z.object({
   began: time,
   ended: time.describe('The last time at which the trouble was seen.'),
   level: z.enum(['warning', 'stopped']),
@@ -36,61 +36,61 @@ const episodeSchema = z.object({
 });
 
 /** The list of one node, on disk and on the wire. `at` is that node's present time. */
-export const episodeListSchema = z.object({ at: time, episodes: z.array(episodeSchema).max(EPISODES_MAX) });
+export const incidentListSchema = z.object({ at: time, incidents: z.array(incidentSchema).max(INCIDENTS_MAX) });
 
-const told = episodeSchema.extend({
+const told = incidentSchema.extend({
   isOpen: z.boolean(),
   felt: z.string().describe('What users got, in words.'),
-  accordingTo: z.array(z.string()).describe('The members that report the episode, if they are too few to confirm it.'),
+  accordingTo: z.array(z.string()).describe('The members that report the incident, if they are too few to confirm it.'),
 });
-export const toldEpisodesSchema = episodeListSchema.extend({ episodes: z.array(told) });
+export const toldIncidentsSchema = incidentListSchema.extend({ incidents: z.array(told) });
 
-export type KeptEpisode = z.output<typeof episodeSchema>;
-export type EpisodeList = z.output<typeof episodeListSchema>;
-export type ToldEpisodes = z.output<typeof toldEpisodesSchema>;
+export type KeptIncident = z.output<typeof incidentSchema>;
+export type IncidentList = z.output<typeof incidentListSchema>;
+export type ToldIncidents = z.output<typeof toldIncidentsSchema>;
 
 const rankOf = (service: ServiceCode | null): number => (service === null ? -1 : serviceCodes.indexOf(service));
 
 /** 2: an outage. 1: users noticed. 0: they were served, or this node does not know. */
-const gravityOf = ({ level, service }: KeptEpisode): number =>
+const gravityOf = ({ level, service }: KeptIncident): number =>
   level === 'stopped' ? 2 : Number(rankOf(service) > rankOf('served'));
 
-/** A trouble that users notice is one episode, whatever its causes. A warning that lasts for days must not hide it. */
-const kindOf = (episode: KeptEpisode): string => String(gravityOf(episode) || `${episode.code} ${episode.who}`);
+/** A trouble that users notice is one incident, whatever its causes. A warning that lasts for days must not hide it. */
+const kindOf = (incident: KeptIncident): string => String(gravityOf(incident) || `${incident.code} ${incident.who}`);
 
-const lengthOf = ({ began, ended }: KeptEpisode): number => ended - began;
+const lengthOf = ({ began, ended }: KeptIncident): number => ended - began;
 
 interface Open {
-  readonly episode: KeptEpisode;
+  readonly incident: KeptIncident;
   /** For how long each cause has led. */
   readonly causes: Map<string, number>;
   troubleMs: number;
 }
 
 /** [CON-15] */
-export class Episodes {
+export class Incidents {
   readonly #name: string;
-  readonly #log: (event: 'began' | 'ended', episode: KeptEpisode) => void;
+  readonly #log: (event: 'began' | 'ended', incident: KeptIncident) => void;
   readonly #open = new Map<string, Open>();
-  #kept: KeptEpisode[];
+  #kept: KeptIncident[];
   /** The last look, by the wall clock and by the monotonic one. */
   #at: number;
   #mono: number | null = null;
 
   /** `stored.at` is the last time at which the node is known to have run. */
-  constructor(name: string, stored: EpisodeList, log: (event: 'began' | 'ended', episode: KeptEpisode) => void) {
+  constructor(name: string, stored: IncidentList, log: (event: 'began' | 'ended', incident: KeptIncident) => void) {
     this.#name = name;
     this.#log = log;
-    this.#kept = stored.episodes;
+    this.#kept = stored.incidents;
     this.#at = stored.at;
-    for (const episode of this.#kept.filter(({ ended }) => stored.at - ended <= QUIET_MS)) {
-      const causes = new Map([[`${episode.code} ${episode.who}`, lengthOf(episode)]]);
-      this.#open.set(kindOf(episode), { episode, causes, troubleMs: TROUBLE_MS_MIN });
+    for (const incident of this.#kept.filter(({ ended }) => stored.at - ended <= QUIET_MS)) {
+      const causes = new Map([[`${incident.code} ${incident.who}`, lengthOf(incident)]]);
+      this.#open.set(kindOf(incident), { incident, causes, troubleMs: TROUBLE_MS_MIN });
     }
   }
 
-  get list(): EpisodeList {
-    return { at: this.#at, episodes: this.#kept };
+  get list(): IncidentList {
+    return { at: this.#at, incidents: this.#kept };
   }
 
   /** Call this about once a second, with the wall clock and the monotonic one. Without a picture, only absences are noted. */
@@ -103,8 +103,8 @@ export class Episodes {
     // If the clock was set, the past moves with it, so that ages and durations stay right.
     const step = at - this.#at - ms;
     if (Math.abs(step) > 1_000)
-      for (const episode of new Set([...this.#kept, ...[...this.#open.values()].map((open) => open.episode)]))
-        [episode.began, episode.ended] = [Math.max(0, episode.began + step), Math.max(0, episode.ended + step)];
+      for (const incident of new Set([...this.#kept, ...[...this.#open.values()].map((open) => open.incident)]))
+        [incident.began, incident.ended] = [Math.max(0, incident.began + step), Math.max(0, incident.ended + step)];
     [this.#at, this.#mono] = [at, mono];
     const span = { began: Math.max(0, at - ms), ended: at };
     if (ms > GAP_MS) {
@@ -123,63 +123,63 @@ export class Episodes {
       const felt = { service: service.code, waitedMs: Math.round(Math.max(...waits)), refused: service.refused };
       this.#extend({ ...span, level, ...named, ...felt }, ms);
     }
-    for (const [kind, { episode }] of this.#open) if (at - episode.ended > QUIET_MS) this.#close(kind, episode);
+    for (const [kind, { incident }] of this.#open) if (at - incident.ended > QUIET_MS) this.#close(kind, incident);
   }
 
-  #extend(seen: KeptEpisode, ms: number): void {
+  #extend(seen: KeptIncident, ms: number): void {
     const kind = kindOf(seen);
     const before = this.#open.get(kind);
-    if (before && seen.began - before.episode.ended > QUIET_MS) this.#close(kind, before.episode);
-    const open = this.#open.get(kind) ?? { episode: seen, causes: new Map<string, number>(), troubleMs: 0 };
+    if (before && seen.began - before.incident.ended > QUIET_MS) this.#close(kind, before.incident);
+    const open = this.#open.get(kind) ?? { incident: seen, causes: new Map<string, number>(), troubleMs: 0 };
     this.#open.set(kind, open);
-    const { episode, causes } = open;
-    // A blip long before, such as at the start of the node, must not date the episode.
-    if (open.troubleMs < TROUBLE_MS_MIN && seen.began - episode.ended > GAP_MS) episode.began = seen.began;
+    const { incident, causes } = open;
+    // A blip long before, such as at the start of the node, must not date the incident.
+    if (open.troubleMs < TROUBLE_MS_MIN && seen.began - incident.ended > GAP_MS) incident.began = seen.began;
     const { code, who, words } = seen;
     const key = `${code} ${who}`;
     if (code !== 'cause-unknown' && (causes.has(key) || causes.size < CAUSES_MAX))
       causes.set(key, (causes.get(key) ?? 0) + ms);
-    const isSettled = key === `${episode.code} ${episode.who}` && (causes.get(key) ?? 0) > WORDS_MS;
-    if (!isSettled && causes.get(key) === Math.max(...causes.values())) Object.assign(episode, { code, who, words });
-    if (rankOf(seen.service) > rankOf(episode.service)) episode.service = seen.service;
-    episode.ended = seen.ended;
-    episode.waitedMs = Math.max(episode.waitedMs, seen.waitedMs);
-    episode.refused = Math.max(episode.refused, seen.refused);
+    const isSettled = key === `${incident.code} ${incident.who}` && (causes.get(key) ?? 0) > WORDS_MS;
+    if (!isSettled && causes.get(key) === Math.max(...causes.values())) Object.assign(incident, { code, who, words });
+    if (rankOf(seen.service) > rankOf(incident.service)) incident.service = seen.service;
+    incident.ended = seen.ended;
+    incident.waitedMs = Math.max(incident.waitedMs, seen.waitedMs);
+    incident.refused = Math.max(incident.refused, seen.refused);
     open.troubleMs += ms;
-    if (open.troubleMs >= TROUBLE_MS_MIN && open.troubleMs - ms < TROUBLE_MS_MIN) this.#begin(episode);
+    if (open.troubleMs >= TROUBLE_MS_MIN && open.troubleMs - ms < TROUBLE_MS_MIN) this.#begin(incident);
   }
 
-  /** Makes room first. Only a new episode deletes old ones, so a clock that is wrong at a calm start deletes none. */
-  #begin(episode: KeptEpisode): void {
-    const kept = this.#kept.filter(({ ended }) => this.#at - ended <= EPISODE_AGE_MS_MAX);
+  /** Makes room first. Only a new incident deletes old ones, so a clock that is wrong at a calm start deletes none. */
+  #begin(incident: KeptIncident): void {
+    const kept = this.#kept.filter(({ ended }) => this.#at - ended <= INCIDENT_AGE_MS_MAX);
     const [least] = kept.toSorted((a, b) => gravityOf(a) - gravityOf(b) || a.ended - b.ended);
-    this.#kept = [...kept.filter((each) => kept.length < EPISODES_MAX || each !== least), episode];
-    this.#log('began', episode);
+    this.#kept = [...kept.filter((each) => kept.length < INCIDENTS_MAX || each !== least), incident];
+    this.#log('began', incident);
   }
 
-  #close(kind: string, episode: KeptEpisode): void {
+  #close(kind: string, incident: KeptIncident): void {
     this.#open.delete(kind);
-    if (this.#kept.includes(episode)) this.#log('ended', episode);
+    if (this.#kept.includes(incident)) this.#log('ended', incident);
   }
 }
 
-/** True if the episode is only the beginning or the end of a graver one. */
-function isPartOf(episode: KeptEpisode, graver: KeptEpisode): boolean {
-  const isWithin = episode.began >= graver.began - 2 * GAP_MS && episode.ended <= graver.ended + 2 * GAP_MS;
-  return isWithin && episode.service !== null && gravityOf(episode) < gravityOf(graver);
+/** True if the incident is only the beginning or the end of a graver one. */
+function isPartOf(incident: KeptIncident, graver: KeptIncident): boolean {
+  const isWithin = incident.began >= graver.began - 2 * GAP_MS && incident.ended <= graver.ended + 2 * GAP_MS;
+  return isWithin && incident.service !== null && gravityOf(incident) < gravityOf(graver);
 }
 
 const clausesOf = (words: string): string[] => words.split('; ', 8);
 const FIGURES = /(^| )\d[\d.,]*( (ms|s|min|h|days)\b)?/g;
 
-/** [CON-16] Joins the members' lists, by name. Confirmed episodes come first, and among them the newest. */
-export function tellEpisodes(lists: ReadonlyMap<string, EpisodeList>, oneHonest: number, now: number): ToldEpisodes {
-  const all = [...lists].flatMap(([by, { at, episodes }]) => {
+/** [CON-16] Joins the members' lists, by name. Confirmed incidents come first, and among them the newest. */
+export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHonest: number, now: number): ToldIncidents {
+  const all = [...lists].flatMap(([by, { at, incidents }]) => {
     // A small difference is the age of the answer, and no wrong clock.
     const shift = (time: number) =>
       Math.min(now, Math.max(0, Math.abs(now - at) > 2 * GAP_MS ? time + now - at : time));
-    return episodes
-      .filter((each) => at - each.ended <= EPISODE_AGE_MS_MAX && !episodes.some((other) => isPartOf(each, other)))
+    return incidents
+      .filter((each) => at - each.ended <= INCIDENT_AGE_MS_MAX && !incidents.some((other) => isPartOf(each, other)))
       .map((each) => ({
         ...each,
         by,
@@ -199,15 +199,15 @@ export function tellEpisodes(lists: ReadonlyMap<string, EpisodeList>, oneHonest:
     group?.push(each);
     alike.set(key, group ? groups : [...groups, [each]]);
   }
-  const episodes = [...alike.values()].flat().map((group) => {
+  const incidents = [...alike.values()].flat().map((group) => {
     /** Returns a figure that at least one honest member reaches. */
     const most = (figure: (each: (typeof all)[number]) => number) =>
       group.map(figure).sort((a, b) => b - a)[Math.min(oneHonest, group.length) - 1]!;
     const { level, code, who, words, shapes } = group[group.length >> 1]!;
-    // A liar must not add words to a confirmed episode.
+    // A liar must not add words to a confirmed incident.
     const agreed = clausesOf(words).filter((_, i) => most((each) => Number(each.shapes.includes(shapes[i]!))) === 1);
     const began = -most((each) => -each.began);
-    const episode = {
+    const incident = {
       began,
       ended: Math.max(
         began,
@@ -222,10 +222,10 @@ export function tellEpisodes(lists: ReadonlyMap<string, EpisodeList>, oneHonest:
       refused: most((each) => each.refused),
     };
     const accordingTo = group.length < oneHonest ? group.map(({ by }) => by) : [];
-    return { ...episode, isOpen: most((each) => Number(each.isOpen)) === 1, felt: feltWords(episode), accordingTo };
+    return { ...incident, isOpen: most((each) => Number(each.isOpen)) === 1, felt: feltWords(incident), accordingTo };
   });
-  const isClaim = ({ accordingTo }: (typeof episodes)[number]) => Number(accordingTo.length > 0);
-  return { at: now, episodes: episodes.sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended) };
+  const isClaim = ({ accordingTo }: (typeof incidents)[number]) => Number(accordingTo.length > 0);
+  return { at: now, incidents: incidents.sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended) };
 }
 
 const FELT: Record<ServiceCode, string> = {
@@ -238,9 +238,9 @@ const FELT: Record<ServiceCode, string> = {
   stopped: 'nothing was ordered',
 };
 
-function feltWords(episode: KeptEpisode): string {
-  const { service, waitedMs, refused } = episode;
+function feltWords(incident: KeptIncident): string {
+  const { service, waitedMs, refused } = incident;
   if (service === null) return 'its users were not served';
-  const waited = gravityOf(episode) > 0 && waitedMs >= 1_000 ? `, a submission waited at least ${age(waitedMs)}` : '';
+  const waited = gravityOf(incident) > 0 && waitedMs >= 1_000 ? `, a submission waited at least ${age(waitedMs)}` : '';
   return `${FELT[service]}${waited}${refused > 0 ? `, at least ${refused} refused` : ''}`;
 }

@@ -1,0 +1,51 @@
+// Keeps a node's incidents in a file. Nothing waits for the file, and no failure of it stops the node.
+
+import { readFile, stat, utimes } from 'node:fs/promises';
+import { join } from 'node:path';
+import { type IncidentList, Incidents, incidentListSchema } from '../../inspect/reports/incidents.ts';
+import { writeWhole } from '../../storage/files.ts';
+import type { Logger } from '../ports.ts';
+
+const SAVE_MS = 10_000;
+const FILE_BYTES_MAX = 1 << 20;
+
+/** [CON-17] The file's time says when the node last ran. Setting it needs neither a sync nor free space. */
+export async function openIncidents(dataDir: string, name: string, logger: Logger) {
+  const path = join(dataDir, 'incidents.json');
+  const stored = await read(path).catch((error): IncidentList => {
+    if (error.code !== 'ENOENT') logger.warn({ path }, 'the file of incidents is unreadable; the list starts again');
+    return { at: Date.now(), incidents: [] };
+  });
+  const incidents = new Incidents(name, stored, (event, incident) =>
+    logger[event === 'began' ? 'warn' : 'info']({ ...incident }, `an incident ${event}`),
+  );
+  let saved = '';
+  let failed = false;
+  let saving: Promise<void> | null = null;
+  const save = async () => {
+    const { at, incidents: kept } = incidents.list;
+    const [text, time] = [JSON.stringify(kept), new Date(at)];
+    try {
+      await utimes(path, time, time).catch(() => (saved = ''));
+      if (text !== saved) await writeWhole(path, Buffer.from(text), time);
+      [saved, failed] = [text, false];
+    } catch (error) {
+      if (!failed) logger.warn({ path, error: String(error) }, 'the incidents cannot be saved');
+      failed = true;
+    }
+    saving = null;
+  };
+  const timer = setInterval(() => (saving ??= save()), SAVE_MS).unref();
+  const close = async () => {
+    clearInterval(timer);
+    await saving;
+    await save();
+  };
+  return { incidents, close };
+}
+
+async function read(path: string): Promise<IncidentList> {
+  const { size, mtimeMs } = await stat(path);
+  if (size > FILE_BYTES_MAX) throw new Error('too large');
+  return incidentListSchema.parse({ at: Math.round(mtimeMs), incidents: JSON.parse(await readFile(path, 'utf8')) });
+}
