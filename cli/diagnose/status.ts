@@ -4,9 +4,9 @@ import { buildInWords } from '../../daemon/version.ts';
 import type { Seat } from '../../inspect/reports/feed.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { gapsInWords } from '../../protocol/chain/gaps.ts';
+import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
-import { type Examined, examine } from '../shared/examine.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { fetchStatus } from '../shared/replica-http.ts';
@@ -32,10 +32,10 @@ Examples:
 export const statusCommand = () => define().action(status);
 
 async function status(options: OptionsOf<typeof define>): Promise<void> {
-  const examined = await examine(options);
-  if (typeof examined === 'string') throw unanswered(examined);
-  const { members, level, headline, service, chain } = examined.picture;
-  const others = examined.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
+  const checked = await checkHealth(options);
+  if (typeof checked === 'string') throw unanswered(checked);
+  const { members, level, headline, service, chain } = checked.picture;
+  const others = checked.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
   const told = await Promise.all(others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))));
   const observers = told.flatMap((each, index) =>
     each?.node.observer &&
@@ -47,7 +47,7 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
   if (options.json === true) {
     const replicas = members.map(({ own, ...seat }) => ({
       ...seat,
-      address: examined.answers.get(seat.name)?.url ?? null,
+      address: checked.answers.get(seat.name)?.url ?? null,
       answers: own !== null,
       ...own,
       height: own ? seat.height : undefined,
@@ -55,7 +55,7 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
     await writeLine(JSON.stringify({ healthy: level === 'well', words: headline, service, replicas, observers }));
   } else {
     const watching = observers.map(({ name, height }) => `${name} observes, at height ${height}`);
-    for (const line of [...statusLines(examined), ...watching]) await writeLine(line);
+    for (const line of [...statusLines(checked), ...watching]) await writeLine(line);
   }
   if (observers.length === 0 && members.every(({ own }) => own === null))
     throw unanswered(`none of ${members.length} members gave a report`);
@@ -76,7 +76,7 @@ function codeLines(members: readonly Seat[]): string[] {
   return [...groups].map(([words, names]) => `${words}: ${names.join(', ')}`);
 }
 
-function statusLines({ picture, answers }: Examined): string[] {
+function statusLines({ picture, answers }: HealthCheck): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const { members, chain } = picture;
   const rowOf = ({ name, own, view, height, hears, votes, version }: Seat) => {

@@ -6,9 +6,9 @@ import type { SelfReport } from '../../inspect/reports/self-report.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';
 import { age, counted, peerWords, speechOf, standingWords, waitWords } from '../../inspect/why/words.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
+import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { EXIT } from '../shared/errors.ts';
-import { type Examined, examine } from '../shared/examine.ts';
 import { duration, type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { fetchAnswer } from '../shared/replica-http.ts';
@@ -37,20 +37,20 @@ export const whyCommand = () => define().action(why);
 
 /** [WHY-10] */
 async function why(options: OptionsOf<typeof define>): Promise<void> {
-  const examined = await examine(options);
-  if (typeof examined === 'string' || examined.picture.level !== 'well') process.exitCode = EXIT.failure;
-  if (typeof examined === 'string') {
-    const words = `nothing is known of the network: ${examined}`;
+  const checked = await checkHealth(options);
+  if (typeof checked === 'string' || checked.picture.level !== 'well') process.exitCode = EXIT.failure;
+  if (typeof checked === 'string') {
+    const words = `nothing is known of the network: ${checked}`;
     return writeLine(options.json ? JSON.stringify({ healthy: false, state: 'unreachable', words }) : words);
   }
-  const past = options.since === undefined ? null : await pastOf(examined, options.since, options.timeout);
-  if (options.json === true) return writeLine(JSON.stringify({ ...whyForm(examined), ...past }));
-  for (const line of [...verdictLines(examined.picture), ...memberLines(examined), ...(past ? pastLines(past) : [])])
+  const past = options.since === undefined ? null : await pastOf(checked, options.since, options.timeout);
+  if (options.json === true) return writeLine(JSON.stringify({ ...whyForm(checked), ...past }));
+  for (const line of [...verdictLines(checked.picture), ...memberLines(checked), ...(past ? pastLines(past) : [])])
     await writeLine(line);
 }
 
 /** Returns the incidents of the last `sinceMs`, oldest first. An HTTP API signs nothing, so its list confirms nothing. */
-async function pastOf({ reader, endpoints }: Examined, sinceMs: number, timeoutMs: number) {
+async function pastOf({ reader, endpoints }: HealthCheck, sinceMs: number, timeoutMs: number) {
   const signed =
     reader && (await askMembers(reader.network, reader.key, 'incidents', incidentListSchema, { timeoutMs }));
   const lists = signed ?? new Map<string, IncidentList>();
@@ -90,7 +90,7 @@ export function verdictLines({ level, headline, causes, action, source }: Pictur
 }
 
 /** Returns the members without a report, and what the user's own node waits for. */
-function memberLines({ picture: { level, members }, answers, seat }: Examined): string[] {
+function memberLines({ picture: { level, members }, answers, seat }: HealthCheck): string[] {
   if (level === 'well') return [];
   const silent = members.flatMap(({ name, problem }) =>
     problem === null ? [] : `  ${name} gives no report: ${problem}`,
@@ -113,7 +113,7 @@ function memberLines({ picture: { level, members }, answers, seat }: Examined): 
 }
 
 /** docs/reference/causes.md */
-function whyForm({ picture, answers }: Examined) {
+function whyForm({ picture, answers }: HealthCheck) {
   const { level, service, state, phase, headline, causes, members, mayFail, source } = picture;
   const names = members.map(({ name }) => name);
   const ownForm = (report: SelfReport) => diagnosisForm(report, names, (id) => names[id]);

@@ -20,6 +20,7 @@ import {
   type EpochDocument,
   encodeControl,
 } from '../../protocol/verify/verify.ts';
+import { checkNetworkHealth } from '../shared/check-health.ts';
 import {
   type ControlFile,
   combineControls,
@@ -29,7 +30,6 @@ import {
 } from '../shared/control-file.ts';
 import { learnFrom, loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint, EXIT, usageError } from '../shared/errors.ts';
-import { examineNetwork } from '../shared/examine.ts';
 import { bytesOf } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import {
@@ -297,7 +297,7 @@ const APART_MS = 1_000;
  * Omits those without any address, because they may not be down.
  */
 async function askStandings(network: Network): Promise<readonly ReportedHeight[]> {
-  const { members, head } = (await examineNetwork(network, SecretKey.generate(), askMs, true)).picture;
+  const { members, head } = (await checkNetworkHealth(network, SecretKey.generate(), askMs, true)).picture;
   // A liar's height would make the change expire at once, or never begin.
   const heightMax = isByzantine(network.epochs.last.protocol) ? head.height : Number.POSITIVE_INFINITY;
   const signed = (members.some(({ own }) => own !== null) ? members : [])

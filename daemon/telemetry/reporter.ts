@@ -129,9 +129,9 @@ export class Reporter {
     return this.#look();
   }
 
-  /** Returns the picture once all members have answered or failed. All callers share one examination. */
+  /** Returns the picture once all members have answered or failed. All callers share one health check. */
   verdict(): Promise<Picture> {
-    this.#examining ??= this.#watch.examine({ look: () => this.picture() }).finally(() => (this.#examining = null));
+    this.#examining ??= this.#watch.checkHealth({ look: () => this.picture() }).finally(() => (this.#examining = null));
     return this.#examining;
   }
 

@@ -1,11 +1,11 @@
-// The one examiner: asks all members for signed reports, and makes the picture. The commands and each node use it.
+// The one health checker: asks all members for signed reports, and makes the picture. The commands and each node use it.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { DISPUTE_MS } from '../../inspect/reports/examiner.ts';
 import type { Picture } from '../../inspect/reports/feed.ts';
+import { DISPUTE_MS } from '../../inspect/reports/health-checker.ts';
 import { type MemberAnswer, Overview, type OverviewParts } from '../../inspect/reports/overview.ts';
 import type { SelfReport } from '../../inspect/reports/self-report.ts';
 import { clientSigner } from '../../keys/client-key.ts';
@@ -52,7 +52,7 @@ export class NetworkWatch {
   }
 
   /** [CON-7] Waits until each member has answered or failed. If something is wrong and unless `isBrief`, watches a moment longer, to expose false reports. */
-  async examine({ isBrief = false, look = () => this.look() }): Promise<Picture> {
+  async checkHealth({ isBrief = false, look = () => this.look() }): Promise<Picture> {
     const { timeoutMs } = this.#parts;
     const isGathered = () => [...this.pollers.values()].every(({ isSettled }) => isSettled);
     look();

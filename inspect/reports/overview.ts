@@ -14,8 +14,8 @@ import { reasonOf } from '../why/reasons.ts';
 import { median } from '../why/service.ts';
 import { type Judgement, judge, type ToldCause, verdictOf } from '../why/verdict.ts';
 import { Convictions } from './convictions.ts';
-import { Examiner } from './examiner.ts';
 import type { Finding, Picture } from './feed.ts';
+import { HealthChecker } from './health-checker.ts';
 import { blockEntry, factsOf } from './picture.ts';
 import { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
@@ -34,7 +34,7 @@ type Answers = ReadonlyMap<string, MemberAnswer>;
 export interface OverviewParts {
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
-  /** The name of the examiner's own node, if it has one. */
+  /** The name of the health checker's own node, if it has one. */
   readonly seat?: string | undefined;
   /** Set inside a node, which fills the ring itself. */
   readonly ring?: Ring;
@@ -48,7 +48,7 @@ export class Overview {
   /** For each member, the height of its last commit time in the ring. */
   readonly #timed = new Map<ReplicaId, number>();
   readonly #convictions: Convictions;
-  #examiner: Examiner;
+  #healthChecker: HealthChecker;
   readonly #steady = new Steady();
   #last: Picture | null = null;
 
@@ -56,7 +56,7 @@ export class Overview {
     this.ring = parts.ring ?? new Ring();
     this.#parts = parts;
     this.#convictions = new Convictions({ crypto: native, ...parts });
-    this.#examiner = new Examiner(parts.epochs.last, this.#convictions, parts.crypto ?? native);
+    this.#healthChecker = new HealthChecker(parts.epochs.last, this.#convictions, parts.crypto ?? native);
   }
 
   /** True if the last picture held back a change that has only just begun. */
@@ -68,8 +68,8 @@ export class Overview {
   update(answers: Answers, now: number): Picture {
     const { genesis, epochs, seat, ring, crypto = native } = this.#parts;
     const document = epochs.last;
-    if (document.epoch !== this.#examiner.document.epoch) {
-      this.#examiner = new Examiner(document, this.#convictions, crypto);
+    if (document.epoch !== this.#healthChecker.document.epoch) {
+      this.#healthChecker = new HealthChecker(document, this.#convictions, crypto);
       this.#timed.clear();
       if (!ring) this.ring.add({ type: 'epoch', at: Date.now(), epoch: document.epoch });
     }
@@ -80,7 +80,12 @@ export class Overview {
       }),
     );
     const ageMs = Math.max(0, ...[...answers.values()].map((answer) => (answer.report && answer.ageMs) || 0));
-    const { reports, findings } = this.#examiner.examine(all, now, ageMs, idsOf(document.members, answers, isDown));
+    const { reports, findings } = this.#healthChecker.checkHealth(
+      all,
+      now,
+      ageMs,
+      idsOf(document.members, answers, isDown),
+    );
     const liars = document.members.flatMap(({ id, name }) =>
       findings.some(({ code, who }) => code !== 'accused' && who.includes(name)) ? id : [],
     );
@@ -89,7 +94,16 @@ export class Overview {
     const lead = median(reports, ({ explanation }) => explanation.view + explanation.primary / document.members.length);
     const proven = reports.flatMap(({ explanation }) => explanation.proven);
     const problemOf = (name: string) => (answers.has(name) ? problemIn(answers.get(name)!) : null);
-    const known = { problemOf, genesis, epochs, document, ring: this.ring, reports, head: this.#examiner.head, margin };
+    const known = {
+      problemOf,
+      genesis,
+      epochs,
+      document,
+      ring: this.ring,
+      reports,
+      head: this.#healthChecker.head,
+      margin,
+    };
     const picture: Picture = {
       ...factsOf({ ...known, lead: lead?.explanation ?? null, faulty: [...liars, ...proven] }),
       ...verdictOf(judgement),
@@ -113,7 +127,7 @@ export class Overview {
     liars: readonly ReplicaId[],
     now: number,
   ): Judgement {
-    const { document, provenAt } = this.#examiner;
+    const { document, provenAt } = this.#healthChecker;
     const { members, protocol, parameters } = document;
     const asked = idsOf(members, answers, () => true)
       .filter((id) => !liars.includes(id))
@@ -140,7 +154,7 @@ export class Overview {
       const causes = [toldOf({ code: 'read-refused', who: refusing, words })];
       return { ...found, code: 'unknown', words: 'nothing is known of the network', isOutage: false, causes };
     }
-    // A member that only this examiner cannot use comes last, because the network is not affected.
+    // A member that only this health checker cannot use comes last, because the network is not affected.
     const unheard = found.causes.filter(({ code }) => code === 'door-silent');
     const said = found.causes.filter((each) => !unheard.includes(each));
     const isFirst = ({ code }: Finding) => code === 'fork' || (code !== 'accused' && !found.isOutage);
@@ -156,7 +170,7 @@ export class Overview {
 
   #record(picture: Picture, reports: readonly SelfReport[]): void {
     const { at, view, primary, causes } = picture;
-    const { head, document } = this.#examiner;
+    const { head, document } = this.#healthChecker;
     const last = this.#last;
     this.#last = picture;
     if (view !== last?.view || primary !== last.primary)

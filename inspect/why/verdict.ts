@@ -22,9 +22,9 @@ export interface Hearing {
   readonly asked: readonly Asked[];
   /** Absent if no report can be false, and each missing one means a stopped replica: in a simulation or a recording. */
   readonly doubt?: {
-    /** The examiner's own node, whose measurements count without a second witness. */
+    /** The health checker's own node, whose measurements count without a second witness. */
     readonly seat: ReplicaId | null;
-    /** Members whose hosts refuse the examiner's connection. */
+    /** Members whose hosts refuse the health checker's connection. */
     readonly down: readonly ReplicaId[];
     /** The time since a new certificate was verified; null if none was. */
     readonly provenMsAgo: number | null;

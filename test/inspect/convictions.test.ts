@@ -1,10 +1,10 @@
-// "Proven" means that the examiner has verified the evidence in a report.
+// "Proven" means that the health checker has verified the evidence in a report.
 
 import t from 'tap';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { Convictions, EVIDENCE_PAUSE_MS } from '../../inspect/reports/convictions.ts';
-import { Examiner } from '../../inspect/reports/examiner.ts';
+import { HealthChecker } from '../../inspect/reports/health-checker.ts';
 import { decodeReport, encodeReport, REPORTED_EVIDENCE_BYTES_MAX } from '../../inspect/reports/self-report.ts';
 import { asHeight, asReplicaId, asView, type ReplicaId } from '../../protocol/base/types.ts';
 import { encodeEvidence, evidenceOf } from '../../protocol/verify/verify.ts';
@@ -34,30 +34,30 @@ function examining() {
     return native.verify(...given);
   };
   const convictions = new Convictions({ genesis: fx.genesisWith(), crypto: { ...native, verify } });
-  /** Returns what each report calls proven after the examination, and the findings. */
-  const examine = (claims: Record<number, [number[], Bytes[]?]>, now = 0, document = fx.document) => {
+  /** Returns what each report calls proven after the health check, and the findings. */
+  const checkHealth = (claims: Record<number, [number[], Bytes[]?]>, now = 0, document = fx.document) => {
     const all = new Map(fx.members.map(({ id }) => [id, report(id, claims[id]?.[0], claims[id]?.[1])!]));
-    const { reports, findings } = new Examiner(document, convictions, native).examine(all, now);
+    const { reports, findings } = new HealthChecker(document, convictions, native).checkHealth(all, now);
     return [
       ...new Set(reports.map(({ explanation }) => `${explanation.proven}`)),
       ...findings.map(({ words }) => words),
     ];
   };
-  return { checks, examine };
+  return { checks, checkHealth };
 }
 
 t.test('[CON-10] one valid piece convicts a key, and stays on record without its reporter', async (t) => {
-  const { examine } = examining();
-  t.strictSame(examine({}), ['']);
-  t.strictSame(examine({ 3: [[0], [piece(0)]] }), ['0']);
-  t.strictSame(examine({}), ['0']);
+  const { checkHealth } = examining();
+  t.strictSame(checkHealth({}), ['']);
+  t.strictSame(checkHealth({ 3: [[0], [piece(0)]] }), ['0']);
+  t.strictSame(checkHealth({}), ['0']);
   const members = fx.members.map((each) => (each.id === 0 ? { ...each, publicKey: fx.filled(7) } : each));
-  t.strictSame(examine({ 3: [[], [piece(0)]] }, 0, { ...fx.document, members }), [''], 'the member has a new key');
+  t.strictSame(checkHealth({ 3: [[], [piece(0)]] }, 0, { ...fx.document, members }), [''], 'the member has a new key');
 });
 
 t.test('[CON-12] accusations without valid evidence stay accusations, however many make them', async (t) => {
   const [a, b, c, d] = fx.members.map(({ name }) => name);
-  t.strictSame(examining().examine({ 1: [[0]], 2: [[0], [piece(0, 2)]], 3: [[0, 1, 2], [fx.filled(1)]] }), [
+  t.strictSame(examining().checkHealth({ 1: [[0]], 2: [[0], [piece(0, 2)]], 3: [[0, 1, 2], [fx.filled(1)]] }), [
     '',
     `3 of 4 members (${b}, ${c}, ${d}) accuse ${a} without evidence that could be verified`,
     `1 of 4 members (${d}) accuses ${b}, ${c} without evidence that could be verified`,
@@ -65,10 +65,10 @@ t.test('[CON-12] accusations without valid evidence stay accusations, however ma
 });
 
 t.test('[CON-11] new garbage and new copies in every report cost few checks', async (t) => {
-  const { examine, checks } = examining();
-  for (let at = 1; at <= 20; at++) examine({ 2: [[0], [piece(0, 0, at)]], 3: [[1], [piece(1, 3, at)]] }, at * 250);
+  const { checkHealth, checks } = examining();
+  for (let at = 1; at <= 20; at++) checkHealth({ 2: [[0], [piece(0, 0, at)]], 3: [[1], [piece(1, 3, at)]] }, at * 250);
   t.equal(checks.count, 3, 'two valid signatures, and one forged');
-  t.strictSame(examine({ 3: [[1], [piece(1)]] }, 250 + EVIDENCE_PAUSE_MS), ['0,1']);
+  t.strictSame(checkHealth({ 3: [[1], [piece(1)]] }, 250 + EVIDENCE_PAUSE_MS), ['0,1']);
   const half = new Uint8Array(REPORTED_EVIDENCE_BYTES_MAX / 2);
   t.ok(report(asReplicaId(0), [], [half, half]));
   t.equal(report(asReplicaId(0), [], [half, half, Uint8Array.of(1)]), null);

@@ -41,7 +41,7 @@ const LOST_MS = outageMs(T) + 750;
 const HEADINGS_MAX = 5;
 const LIES_PER_RUN = Number(process.env.LIES ?? 2);
 
-/** The causes that must head the picture for an examiner that reaches all members. */
+/** The causes that must head the picture for a health checker that reaches all members. */
 const CAUSES: Partial<Record<Trouble, readonly string[]>> = {
   crash: ['member-away', 'no-quorum', 'working-set'],
   hang: ['member-away', 'no-quorum', 'working-set'],
@@ -216,7 +216,7 @@ function checkLie(setting: Omit<Watch, 'pictures'>, lie: Lie, seed: number, trut
   return told(watch, `, "${lie}" by [${liars}]`, [...wrongService(watch), ...wrongBlame(watch, truth)]);
 }
 
-/** A seat is a member's host. Its examiner goes on while the node is down. */
+/** A seat is a member's host. Its health checker goes on while the node is down. */
 const seatOf = (random: Random, ids: readonly number[]) => (random.chance(0.35) ? null : random.pick(ids));
 
 t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients got', async (t) => {

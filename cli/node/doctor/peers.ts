@@ -11,7 +11,7 @@ import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { printable } from '../../../protocol/base/printable.ts';
 import { type Build, commonWire } from '../../../protocol/base/versions.ts';
 import type { EpochDocument } from '../../../protocol/verify/verify.ts';
-import { examineNetwork } from '../../shared/examine.ts';
+import { checkNetworkHealth } from '../../shared/check-health.ts';
 import { httpOf, readNetwork } from '../../shared/network.ts';
 import { fetchStatus } from '../../shared/replica-http.ts';
 import { type DoctorFinding, fail, ok, warn } from './finding.ts';
@@ -27,7 +27,7 @@ export interface PeerAnswer {
 
 export async function askMembers(config: NodeConfig, key: SecretKey, timeoutMs: number) {
   const network = readNetwork({ network: config.file });
-  const { picture, answers } = await examineNetwork(network, key, timeoutMs);
+  const { picture, answers } = await checkNetworkHealth(network, key, timeoutMs);
   const all = [...answers].map(([name, { report, problem, aheadMs, build, url }]): PeerAnswer => {
     const isRefused = problem === 'read-refused';
     const reason = url === undefined ? 'no address' : `${url}: ${/\bE[A-Z_]{4,}/.exec(problem)?.[0] ?? problem}`;

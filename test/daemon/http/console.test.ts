@@ -1,4 +1,4 @@
-// The server side of the console: the page's files, the event feed, signed reports, and their examination.
+// The server side of the console: the page's files, the event feed, signed reports, and their health check.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
@@ -10,8 +10,8 @@ import { EVENT_LIMITS, Events } from '../../../daemon/http/events.ts';
 import type { Reply } from '../../../daemon/http/exchange.ts';
 import { pageRoutes } from '../../../daemon/http/page.ts';
 import { Poller } from '../../../daemon/telemetry/poller.ts';
-import { DISPUTE_MS } from '../../../inspect/reports/examiner.ts';
 import type { Picture } from '../../../inspect/reports/feed.ts';
+import { DISPUTE_MS } from '../../../inspect/reports/health-checker.ts';
 import { Overview } from '../../../inspect/reports/overview.ts';
 import { changeOf } from '../../../inspect/reports/picture.ts';
 import { RING_ENTRIES_MAX, Ring } from '../../../inspect/reports/ring.ts';
@@ -177,7 +177,7 @@ t.test('[CON-14] one liar decides neither the stage, nor the height, nor the wor
   t.equal(agreed(), undefined);
 });
 
-t.test('[CON-18] a member cannot keep its examiner busy with frames that nobody asked for', async (t) => {
+t.test('[CON-18] a member cannot keep its health checker busy with frames that nobody asked for', async (t) => {
   const { gateway, transport } = await world(t);
   const poller = new Poller(names[1]!, {
     url: `ws://127.0.0.1:${transport.port}`,

@@ -68,7 +68,7 @@ export function own(cluster: Cluster, id: number) {
   return { ...diagnosis, words: diagnosis.causes.map((cause) => causeWords(cause, speech)) };
 }
 
-/** Returns a report as an examiner decodes it. */
+/** Returns a report as a health checker decodes it. */
 export function selfReport(explanation: Explanation, more: Partial<SelfReport> = {}): SelfReport | null {
   const empty = { disk: null, oldestMs: null, header: null, certificate: null, controls: [], commits: [] };
   return decodeReport(encodeReport({ ...empty, draining: false, writingMs: 0, version: '1', explanation, ...more }));

@@ -23,7 +23,7 @@ const hears = (one: Explanation, id: ReplicaId): boolean =>
   one.peers.some((peer) => peer.replica === id && answers(one, peer));
 
 /** Examines the reports of one epoch. */
-export class Examiner {
+export class HealthChecker {
   readonly document: EpochDocument;
   /** The highest proven block. */
   head: EpochDocument['start'];
@@ -47,7 +47,7 @@ export class Examiner {
   }
 
   /** Returns the credible reports of this epoch, and the findings. `now` is monotonic; `ageMs` is the age of the oldest report; `down` refuse connections. */
-  examine(
+  checkHealth(
     all: ReadonlyMap<ReplicaId, SelfReport>,
     now: number,
     ageMs = 0,
@@ -67,7 +67,7 @@ export class Examiner {
     const find = (code: string, id: ReplicaId, words: string) =>
       findings.push({ code, who: [members[id]!.name], words: `${members[id]!.name} ${words}` });
     for (const [id, lie] of this.#lies) find('false-picture', id, `lies about its state: it ${lie}`);
-    // If an honest member is in a later epoch, the examiner is the one that is behind.
+    // If an honest member is in a later epoch, the health checker is the one that is behind.
     const isLate =
       [...all.values()].filter((each) => each.explanation.epoch > epoch).length > quorumsOf(this.document).f;
     const before = this.#disputedSince;

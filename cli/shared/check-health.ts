@@ -14,7 +14,7 @@ import { latestEpochs, type ReaderOptions, readerKey, urlOf } from './clients.ts
 import { type Endpoint, findEndpoints, findNetwork, isByAddress, type Network } from './network.ts';
 import { fetchAnswer, problemWords } from './replica-http.ts';
 
-export interface Examined extends Pick<Network, 'seat' | 'endpoints'> {
+export interface HealthCheck extends Pick<Network, 'seat' | 'endpoints'> {
   readonly picture: Picture;
   /** The members' answers, by name. Empty if only HTTP addresses were given. */
   readonly answers: ReadonlyMap<string, Pick<Poller, 'report' | 'problem' | 'aheadMs' | 'build' | 'url'>>;
@@ -22,7 +22,7 @@ export interface Examined extends Pick<Network, 'seat' | 'endpoints'> {
   readonly reader?: { readonly network: Network; readonly key: SecretKey };
 }
 
-/** A node may take this long for its own examination. */
+/** A node may take this long for its own health check. */
 const NODE_MS = 8_000;
 const ASK_MS = 1_000;
 
@@ -37,11 +37,13 @@ export const watchOf = ({ genesis, epochs, replicas, seat }: Network, key: Secre
   });
 
 /** [CON-7] If only addresses are given and no node there gives a verdict, returns the reasons. */
-export async function examine(options: ReaderOptions & { readonly timeout: number }): Promise<Examined | string> {
+export async function checkHealth(
+  options: ReaderOptions & { readonly timeout: number },
+): Promise<HealthCheck | string> {
   if (!isByAddress(options)) {
     const found = findNetwork(options);
     const network = { ...found, epochs: await latestEpochs(found) };
-    return examineNetwork(network, await readerKey(options, network), options.timeout);
+    return checkNetworkHealth(network, await readerKey(options, network), options.timeout);
   }
   const { endpoints } = findEndpoints(options);
   const picture = await askNodes(endpoints, null, options.timeout);
@@ -49,20 +51,20 @@ export async function examine(options: ReaderOptions & { readonly timeout: numbe
 }
 
 /** If the members refuse the key, or none answers, asks the known HTTP APIs. `network.epochs` learns the members' later epochs. */
-export async function examineNetwork(
+export async function checkNetworkHealth(
   network: Network,
   key: SecretKey,
   timeoutMs: number,
   isBrief = false,
-): Promise<Examined> {
+): Promise<HealthCheck> {
   const watch = watchOf(network, key, timeoutMs);
-  const picture = await watch.examine({ isBrief });
+  const picture = await watch.checkHealth({ isBrief });
   // A closed poller forgets its report.
   const answers = [...watch.pollers].map(
     ([name, { report, problem, aheadMs, build, url }]) => [name, { report, problem, aheadMs, build, url }] as const,
   );
   const { seat, endpoints } = network;
-  const examined = { picture, answers: new Map(answers), seat, endpoints, reader: { network, key } };
+  const checked = { picture, answers: new Map(answers), seat, endpoints, reader: { network, key } };
   watch.close();
   // [REC-36] Members with new keys give no report that this host believes.
   if (picture.level !== 'well') {
@@ -73,12 +75,12 @@ export async function examineNetwork(
       throw new ClientError('recovery-unknown');
   }
   const isClosed = picture.causes[0]?.code === 'read-refused';
-  if (!isClosed && picture.phase !== 'unreachable') return examined;
+  if (!isClosed && picture.phase !== 'unreachable') return checked;
   const told = await askNodes(network.endpoints, toHex(network.genesis.chainId), timeoutMs);
-  if (typeof told !== 'string') return { ...examined, picture: told };
+  if (typeof told !== 'string') return { ...checked, picture: told };
   return isClosed && told !== ''
-    ? { ...examined, picture: { ...picture, action: `${picture.action}; ${told}` } }
-    : examined;
+    ? { ...checked, picture: { ...picture, action: `${picture.action}; ${told}` } }
+    : checked;
 }
 
 /** Returns the picture on which most nodes agree, or else the reasons why there is none. */
