@@ -1,13 +1,13 @@
 // The data that the shared views draw. A live network, a simulation and a recording each fill these types.
 // Times are milliseconds on the source's clock. A replica's id is its index in `names`.
 
-import { type Judgement, verdictOf } from '../inspect/why/verdict.ts';
+import { healthStatusOf, type Judgement } from '../inspect/why/health.ts';
 
 /** `bad` means that somebody must act now. */
 export type Tone = 'good' | 'warn' | 'bad';
 
 /** The sentence of `synod why`, and its remedy. */
-export interface Verdict {
+export interface HealthStatus {
   readonly tone: Tone;
   readonly words: string;
   readonly action: string | null;
@@ -15,8 +15,8 @@ export interface Verdict {
 
 export const TONES = { well: 'good', warning: 'warn', stopped: 'bad' } as const;
 
-export function toned(judgement: Judgement): Verdict {
-  const { level, headline, action } = verdictOf(judgement);
+export function toned(judgement: Judgement): HealthStatus {
+  const { level, headline, action } = healthStatusOf(judgement);
   return { tone: TONES[level], words: headline, action };
 }
 

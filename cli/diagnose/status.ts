@@ -10,7 +10,7 @@ import { Complaint } from '../shared/errors.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, table, writeLine } from '../shared/output.ts';
 import { fetchStatus } from '../shared/replica-http.ts';
-import { verdictLines } from './why.ts';
+import { healthStatusLines } from './why.ts';
 
 const define = () =>
   readerCommand('status')
@@ -95,7 +95,7 @@ function statusLines({ picture, answers }: HealthCheck): string[] {
     dim(head),
     ...members.map(({ own }, index) => (own === null ? red : own.ready ? green : yellow)(rows[index]!)),
     ...codeLines(members).map(dim),
-    ...verdictLines(picture),
+    ...healthStatusLines(picture),
     ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),
     ...members.flatMap(({ name, own }) =>
       own?.gaps.length ? `${name}: ${gapsInWords(own.gaps)}; the node asks the others for them` : [],

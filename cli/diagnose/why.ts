@@ -45,7 +45,7 @@ async function why(options: OptionsOf<typeof define>): Promise<void> {
   }
   const past = options.since === undefined ? null : await pastOf(checked, options.since, options.timeout);
   if (options.json === true) return writeLine(JSON.stringify({ ...whyForm(checked), ...past }));
-  for (const line of [...verdictLines(checked.picture), ...memberLines(checked), ...(past ? pastLines(past) : [])])
+  for (const line of [...healthStatusLines(checked.picture), ...memberLines(checked), ...(past ? pastLines(past) : [])])
     await writeLine(line);
 }
 
@@ -77,7 +77,7 @@ function pastLines({ incidentsFrom, incidents }: Awaited<ReturnType<typeof pastO
 }
 
 /** Returns the headline, the other causes and the remedy. */
-export function verdictLines({ level, headline, causes, action, source }: Picture): string[] {
+export function healthStatusLines({ level, headline, causes, action, source }: Picture): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const paint = { well: green, warning: yellow, stopped: red }[level];
   const first = causes.find(({ words }) => headline.includes(words));

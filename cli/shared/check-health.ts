@@ -91,7 +91,7 @@ async function askNodes(
 ): Promise<Picture | string> {
   const known = endpoints.filter(({ http }) => http !== null);
   const asked = known.map(async ({ name, http }) => {
-    const answer = await fetchAnswer(`${http}/v1/verdict`, timeoutMs + NODE_MS);
+    const answer = await fetchAnswer(`${http}/v1/health-status`, timeoutMs + NODE_MS);
     const picture = 'json' in answer ? pictureSchema.safeParse(answer.json).data : undefined;
     let problem = 'problem' in answer ? answer.problem : 'not-synod';
     if (picture && chainId !== null && picture.chain.chainId !== chainId) problem = 'other-chain';

@@ -48,7 +48,7 @@ export interface RouteParts {
   /** The document's bytes, as the chain id hashes them. */
   readonly genesisDocument: Bytes;
   readonly epochs: EpochChain;
-  readonly reporter: Pick<Reporter, 'verdict' | 'incidents' | 'othersServe'>;
+  readonly reporter: Pick<Reporter, 'healthStatus' | 'incidents' | 'othersServe'>;
   report(): Report;
 }
 
@@ -242,11 +242,11 @@ const replica = [
     answer: schemas.why,
     handle: ({ why }) => json(200, why.why()),
   }),
-  route('getVerdict', 'read', '/v1/verdict', {
+  route('getHealthStatus', 'read', '/v1/health-status', {
     summary:
       'Are the users of the network served? This node asks all members for signed reports, which can take seconds.',
     answer: schemas.picture,
-    handle: async ({ reporter }) => json(200, await reporter.verdict()),
+    handle: async ({ reporter }) => json(200, await reporter.healthStatus()),
   }),
   route('getIncidents', 'read', '/v1/incidents', {
     summary: 'The troubles that this node has seen in the last days: when, what users got, and the cause.',

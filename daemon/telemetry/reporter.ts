@@ -9,8 +9,8 @@ import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from 
 import type { AppProgress, AppTrouble, Report } from '../../inspect/why/diagnosis.ts';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
 import type { Duplicate } from '../../inspect/why/duplicates.ts';
+import { serviceCodes } from '../../inspect/why/health.ts';
 import { type ServiceFigures, ServiceMeter } from '../../inspect/why/service.ts';
-import { serviceCodes } from '../../inspect/why/verdict.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import type { CoreEvent } from '../../protocol/core.ts';
@@ -130,7 +130,7 @@ export class Reporter {
   }
 
   /** Returns the picture once all members have answered or failed. All callers share one health check. */
-  verdict(): Promise<Picture> {
+  healthStatus(): Promise<Picture> {
     this.#examining ??= this.#watch.checkHealth({ look: () => this.picture() }).finally(() => (this.#examining = null));
     return this.#examining;
   }

@@ -5,9 +5,9 @@
 import { z } from 'zod';
 import type { JsonOf } from '../../protocol/base/types.ts';
 import { actionCodes } from '../why/diagnosis.ts';
+import { serviceCodes } from '../why/health.ts';
 import { networkStates } from '../why/network.ts';
 import { codeSchema } from '../why/schema.ts';
-import { serviceCodes } from '../why/verdict.ts';
 import { gapsSchema } from './self-report.ts';
 
 const int = z.int();

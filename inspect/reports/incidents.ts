@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';
-import { type ServiceCode, serviceCodes } from '../why/verdict.ts';
+import { type ServiceCode, serviceCodes } from '../why/health.ts';
 import { age } from '../why/words.ts';
 import type { Picture } from './feed.ts';
 

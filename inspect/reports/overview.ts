@@ -9,10 +9,10 @@ import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { healthStatusOf, type Judgement, judge, type ToldCause } from '../why/health.ts';
 import { marginFor } from '../why/margin.ts';
 import { reasonOf } from '../why/reasons.ts';
 import { median } from '../why/service.ts';
-import { type Judgement, judge, type ToldCause, verdictOf } from '../why/verdict.ts';
 import { Convictions } from './convictions.ts';
 import type { Finding, Picture } from './feed.ts';
 import { HealthChecker } from './health-checker.ts';
@@ -106,7 +106,7 @@ export class Overview {
     };
     const picture: Picture = {
       ...factsOf({ ...known, lead: lead?.explanation ?? null, faulty: [...liars, ...proven] }),
-      ...verdictOf(judgement),
+      ...healthStatusOf(judgement),
       source: ring ? { kind: 'replica', name: seat ?? '' } : { kind: 'console', name: 'synod console' },
       service: { code, ...figures },
       phase: network.state,

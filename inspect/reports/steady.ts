@@ -1,6 +1,6 @@
 // Keeps a heading still, so that a person can read it. No I/O.
 
-import { type Judgement, symptomCodes, type ToldCause } from '../why/verdict.ts';
+import { type Judgement, symptomCodes, type ToldCause } from '../why/health.ts';
 
 /** A change must last this long, unless it is proven, an outage begins or ends, or nothing was known. A clean handover is over sooner. */
 export const SETTLE_MS = 1_000;

@@ -4,7 +4,7 @@ import './console.css';
 import { useEffect, useState } from 'preact/hooks';
 import type { Picture } from '../../inspect/reports/feed.ts';
 import { duration, explorerAddress } from '../format.ts';
-import { TONES, type Verdict } from '../model.ts';
+import { type HealthStatus, TONES } from '../model.ts';
 import { Headline } from '../views/headline.tsx';
 import { Seats } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
@@ -23,15 +23,15 @@ const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
 export function Console() {
   const { history, lost, heardAt, refusal, signIn } = useFeed();
   const picture = history?.picture;
-  const verdict = refusal ? closedVerdict(refusal) : verdictOf(picture, lost, heardAt);
-  const title = `${history || lost ? TITLES[verdict.tone] : ''}${picture?.chain.name ?? 'synod'} console`;
+  const healthStatus = refusal ? closedHealthStatus(refusal) : healthStatusOf(picture, lost, heardAt);
+  const title = `${history || lost ? TITLES[healthStatus.tone] : ''}${picture?.chain.name ?? 'synod'} console`;
   useEffect(() => {
     document.title = title;
   }, [title]);
   return (
     <div class={lost ? 'console lost' : 'console'}>
       {picture && <Origin {...picture} />}
-      <Headline {...verdict} />
+      <Headline {...healthStatus} />
       {refusal && <TokenForm give={signIn} />}
       {history && <Network history={history} lost={lost} />}
       {!history && lost && (
@@ -49,13 +49,13 @@ export function Console() {
   );
 }
 
-const closedVerdict = (code: string): Verdict => ({
+const closedHealthStatus = (code: string): HealthStatus => ({
   tone: 'warn',
   words: code === 'token-missing' ? 'this console needs a token' : `this node refuses the token (${code})`,
   action: 'ask its operator for a token with the role "read", from "synod token create"',
 });
 
-function verdictOf(picture: Picture | undefined, lost: boolean, heardAt: number): Verdict {
+function healthStatusOf(picture: Picture | undefined, lost: boolean, heardAt: number): HealthStatus {
   if (picture === undefined)
     return lost
       ? {

@@ -4,11 +4,11 @@ import { openSegment, ReplayCursor, Unplayable } from '../../inspect/replay/curs
 import { type ReplayedStep, stepText } from '../../inspect/replay/replay.ts';
 import { effectsTold, inputTold, type Told } from '../../inspect/replay/words.ts';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
-import { judge } from '../../inspect/why/verdict.ts';
+import { judge } from '../../inspect/why/health.ts';
 import { headline, speechOf } from '../../inspect/why/words.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
-import { type SeatView, toned, type Verdict } from '../model.ts';
+import { type HealthStatus, type SeatView, toned } from '../model.ts';
 import { isSameProcess, type LoadProgress, type Track } from './load.ts';
 import { heardBy, namesOf, reportOf } from './survey.ts';
 
@@ -48,7 +48,7 @@ export interface Moment {
   readonly seats: readonly SeatView[];
   /** By name, for the members whose recordings cover this moment. */
   readonly frames: ReadonlyMap<string, IncidentFrame>;
-  readonly verdict: Verdict;
+  readonly healthStatus: HealthStatus;
 }
 
 export const timeOf = ({ survey }: Track, step: number): number => survey.times[step - 1]! + survey.shiftMs;
@@ -221,14 +221,14 @@ function judged(
   { explanation: own }: IncidentFrame,
   explanations: readonly Explanation[],
   origin: Track['origin'],
-): Pick<Moment, 'verdict' | 'seats'> {
+): Pick<Moment, 'healthStatus' | 'seats'> {
   const names = namesOf(origin);
   const known = explanations.filter(({ epoch }) => epoch === own.epoch);
   const asked = known.map((explanation) => ({ replica: explanation.self, report: reportOf(explanation) }));
   const judgement = judge({ protocol: origin.document.protocol, names, timeoutMs: own.baseTimeoutMs, asked });
   const { margin } = judgement;
   return {
-    verdict: toned(judgement),
+    healthStatus: toned(judgement),
     seats: names.map((name, id) => ({ id, name, counts: margin.voting.some((voter) => voter === id) })),
   };
 }

@@ -64,12 +64,12 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
       <Headline tone="bad" words={`${problem.file} cannot be replayed; ${problem.words}`} action={problem.remedy} />
     );
   if (moment === null) return <progress aria-label="Replaying to this moment" value={share ?? 0} />;
-  const { frame, frames, verdict } = moment;
+  const { frame, frames, healthStatus } = moment;
   const seats = moment.seats.map((seat) => ({ ...seat, id: names.indexOf(seat.name) }));
   return (
     <>
       <div class="incident-verdict">
-        <Headline {...verdict} />
+        <Headline {...healthStatus} />
         <Seats seats={seats} quorum={frame.explanation.quorum} />
       </div>
       <section class="sheet" aria-label="Time">

@@ -8,7 +8,7 @@ import { type Act, act, type Script, scriptOf, scriptText, type Verb } from '../
 import { Who } from '../views/seats.tsx';
 import { useClock } from './clock.tsx';
 import { LEVELS, TOOL_WORDS } from './levels.ts';
-import { verdictOf } from './reading.ts';
+import { healthStatusOf } from './reading.ts';
 import { Theatre } from './theatre.tsx';
 import { type PlaygroundVisit, useRun, variantOf, withActs } from './visit.ts';
 
@@ -84,7 +84,7 @@ export function Scenes({ visit }: { visit: PlaygroundVisit }) {
   const plays = visit.plays || visit.at === null;
   const clock = useClock(useMemo(() => ({ from: 0, to: run.ms, at: visit.at ?? 0, plays, slowdown: 20 }), [visit]));
   const frame = frameAt(run, clock.at);
-  const { isBad, words } = useMemo(() => verdictOf(run, frame), [frame]);
+  const { isBad, words } = useMemo(() => healthStatusOf(run, frame), [frame]);
   const current = SCENE_NAMES.find((name) => scriptText(sceneOf(name, protocol).script) === scriptText(script));
   const show = (shown: Script) => visit.load(shown, 0, true);
   const switchTo = (other: Protocol) => {

@@ -6,7 +6,7 @@ import { isBrokenAt, narrationAt } from '../../sim/play/narration.ts';
 import { FRAME_MS, type PlayFrame, type Run } from '../../sim/play/play.ts';
 
 /** Returns what happens in this frame. */
-export function verdictOf(run: Run, frame: PlayFrame): { readonly isBad: boolean; readonly words: string } {
+export function healthStatusOf(run: Run, frame: PlayFrame): { readonly isBad: boolean; readonly words: string } {
   const at = run.frames.indexOf(frame) * FRAME_MS;
   return { isBad: isBrokenAt(run, at), words: narrationAt(run, at) };
 }

@@ -2,9 +2,9 @@
 
 import { useMemo } from 'preact/hooks';
 import { sentence } from '../format.ts';
-import type { Verdict } from '../model.ts';
+import type { HealthStatus } from '../model.ts';
 
-export function Headline({ tone, words, action }: Verdict) {
+export function Headline({ tone, words, action }: HealthStatus) {
   const [first = '', ...rest] = words.split('; ');
   // A screen reader hears a new cause, but not each new height or age.
   const spoken = useMemo(() => sentence(first), [tone, first.replace(/\d[\d.,]*( m?s\b)?/g, '')]);

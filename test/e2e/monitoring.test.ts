@@ -174,12 +174,12 @@ t.test('[OPS-1] a backup is started beside its original, and then the quorum is 
   ]);
   // A node makes its verdict from the reports of its last poll, which may be older than the metrics.
   const replicas = names.flatMap((name) => ['--replica', net.api(name)]);
-  let verdict = '';
+  let healthStatus = '';
   await net.eventually('a verdict with the duplicate', async () => {
-    verdict = (await net.synod('why', '--timeout', '60s', ...replicas)).stdout;
-    return verdict.includes('[duplicate-process]');
+    healthStatus = (await net.synod('why', '--timeout', '60s', ...replicas)).stdout;
+    return healthStatus.includes('[duplicate-process]');
   });
-  t.match(verdict, /two processes use the key of node-4, at 127.0.0.1/);
+  t.match(healthStatus, /two processes use the key of node-4, at 127.0.0.1/);
   await kill('copy');
   await kill('node-4');
   await postTransaction(net.api('node-1'), Uint8Array.of(1), 30_000);
@@ -235,17 +235,17 @@ t.test('[OPS-7] [OPS-9] [OPS-10] the alerts fire with the name, and only then', 
     [states.healthy[0] + Object.values(faults).join('\n')],
     ...Object.keys(faults).map((alert) => firing(alert, 'member', ['node-1'], alert === 'ViewChanges' ? 10 : 70)),
   );
-  const verdict = (values: Record<string, string>) =>
+  const healthStatus = (values: Record<string, string>) =>
     Object.entries({ idle: '0', served: '0', ...values }).map(
       ([code, value]) => `synod_service{code="${code}"} ${value}`,
     );
   const refused = 'synod_submissions_refused_total{code="pool-full"}';
   for (const [alerts, ...lines] of [
-    ['ServiceUnknown', ...verdict({ unknown: '1' })],
-    ['StateNotCertified', ...verdict({ uncertified: '1' })],
-    ['ServiceDegraded', ...verdict({ slow: '1' })],
-    ['ServiceDegraded', ...verdict({ partial: '1,0', stopped: '0,1' })],
-    ['', ...verdict({ slow: '1' }), 'synod_uplink_full 1'],
+    ['ServiceUnknown', ...healthStatus({ unknown: '1' })],
+    ['StateNotCertified', ...healthStatus({ uncertified: '1' })],
+    ['ServiceDegraded', ...healthStatus({ slow: '1' })],
+    ['ServiceDegraded', ...healthStatus({ partial: '1,0', stopped: '0,1' })],
+    ['', ...healthStatus({ slow: '1' }), 'synod_uplink_full 1'],
     ['SubmissionsRefused', `${refused} 0+5x10`],
     ['ApplicationDown', 'synod_app_up 0'],
     ['ApplicationDown', 'synod_app_up 1', 'synod_app_restarts_total 0+2x10'],
@@ -253,7 +253,7 @@ t.test('[OPS-7] [OPS-9] [OPS-10] the alerts fire with the name, and only then', 
     // A rolling restart of seven members, each the primary in its turn.
     [
       '',
-      ...verdict({ slow: '1,0', served: '0,1' }),
+      ...healthStatus({ slow: '1,0', served: '0,1' }),
       `${refused} 0,9,9,9,9,9,9,9,9`,
       'synod_view_changes_total 7',
       'synod_transport_shutdowns_total 6',

@@ -32,7 +32,7 @@ const answers = (bundle: string): Record<string, number> => ({
   '/v1/evidence': 200,
   '/v1/evidence/new-view-99': 404,
   '/v1/why': 200,
-  '/v1/verdict': 200,
+  '/v1/health-status': 200,
   '/v1/events': 200,
   '/v1/incidents': 200,
   '/v1/explain/1': 200,

@@ -14,7 +14,7 @@ import {
   QUIET_MS,
   tellIncidents,
 } from '../../inspect/reports/incidents.ts';
-import type { ServiceCode } from '../../inspect/why/verdict.ts';
+import type { ServiceCode } from '../../inspect/why/health.ts';
 import { testdir } from '../support/testdir.ts';
 
 const START = 1_800_000_000_000;

@@ -2,8 +2,8 @@
 
 import t from 'tap';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
+import { healthStatusOf, judge } from '../../inspect/why/health.ts';
 import { diagnoseNetwork } from '../../inspect/why/network.ts';
-import { judge, verdictOf } from '../../inspect/why/verdict.ts';
 import { UplinkWatch } from '../../loop/uplink-watch.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
 import type { UplinkLoad } from '../../protocol/explanation.ts';
@@ -67,7 +67,7 @@ t.test('[WHY-12] `synod why` names every full uplink last, and every replica sta
   const asked = ask();
   const { action } = diagnoseNetwork({ members: 4, quorum: 3, asked });
   const names = asked.map(({ replica }) => `node-${replica}`);
-  t.match(verdictOf(judge({ protocol: 'pbft', names, timeoutMs: T, asked })), {
+  t.match(healthStatusOf(judge({ protocol: 'pbft', names, timeoutMs: T, asked })), {
     level: 'well',
     headline: 'at capacity: users are served, and the uplinks of node-0 and node-1 are full',
   });

@@ -30,7 +30,7 @@ t.test('the outage is found, and names the killed primary', async (t) => {
   const { outage, timeline } = overview;
   t.strictSame([...outage!.members].sort(), ['node-1', 'node-2', 'node-3']);
   const moment = (await new Player(tracks).moment(outage!.settled.place, go))!;
-  t.match(moment.verdict, { tone: 'warn', words: /node-0/ });
+  t.match(moment.healthStatus, { tone: 'warn', words: /node-0/ });
   t.strictSame([...moment.frames.keys()].sort(), ['node-1', 'node-2', 'node-3']);
   t.strictSame(timeline.views.map(({ primary }) => primary).slice(-3), [0, null, 1]);
   t.ok(timeline.blocks.length > 3 && timeline.blocks.every(({ height }, index) => height === index + 1));
@@ -43,13 +43,17 @@ t.test('two replicas are killed: no moment blames a survivor, and the page opens
     const { tracks } = (await load(chosen.map(fileAt), go))!;
     const { outage } = overviewOf(tracks);
     const player = new Player(tracks);
-    const { verdict, at } = (await player.moment(outage!.settled.place, go))!;
-    t.match(verdict, { tone: 'bad', words: /nothing .* ordered.*node-0.*node-1/, action: /start.*node-0.*node-1/ });
+    const { healthStatus, at } = (await player.moment(outage!.settled.place, go))!;
+    t.match(healthStatus, {
+      tone: 'bad',
+      words: /nothing .* ordered.*node-0.*node-1/,
+      action: /start.*node-0.*node-1/,
+    });
     t.ok(at > outage!.at + 500);
     const said = new Set<string>();
     let place: TrackPosition | null = player.placeAt(outage!.at - 100);
     for (; place !== null && timeOf(tracks[place.track]!, place.step) < at; place = player.beside(place, 1, false))
-      said.add(`${(await player.moment(place, go))!.verdict.action}`);
+      said.add(`${(await player.moment(place, go))!.healthStatus.action}`);
     t.strictSame(
       [...said].filter((action) => /repair|node-[23]/.test(action)),
       [],

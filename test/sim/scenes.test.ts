@@ -2,7 +2,7 @@
 // Suite: long, 20 s.
 
 import t, { type Test } from 'tap';
-import { safetyOf, verdictOf } from '../../page/playground/reading.ts';
+import { healthStatusOf, safetyOf } from '../../page/playground/reading.ts';
 import { protocols } from '../../protocol/base/modes.ts';
 import { frameAt, walletsAt } from '../../sim/play/moment.ts';
 import { play, type Run } from '../../sim/play/play.ts';
@@ -39,7 +39,7 @@ function breaks(t: Test, run: Run): void {
 const claims: Record<SceneName, (t: Test, run: Run) => void> = {
   well(t, run) {
     orders(t, run);
-    const told = run.frames.map((frame) => verdictOf(run, frame).words).join(' ');
+    const told = run.frames.map((frame) => healthStatusOf(run, frame).words).join(' ');
     const { protocol } = run.script;
     t.match(
       told,
@@ -61,7 +61,7 @@ const claims: Record<SceneName, (t: Test, run: Run) => void> = {
       run.decisions.filter(({ at }) => at > 1_200 && at < 3_400),
       [],
     );
-    t.match(verdictOf(run, frameAt(run, 3_000)).words, /waits|silent|passes/);
+    t.match(healthStatusOf(run, frameAt(run, 3_000)).words, /waits|silent|passes/);
   },
   forgets(t, run) {
     orders(t, run);
@@ -90,7 +90,7 @@ for (const protocol of protocols)
     t.test(`${protocol}: ${name}`, async (t) => {
       const run = play(sceneOf(name, protocol).script);
       t.equal(run.failure, null);
-      const told = run.frames.flatMap((frame) => [verdictOf(run, frame).words, safetyOf(run, frame).words]);
+      const told = run.frames.flatMap((frame) => [healthStatusOf(run, frame).words, safetyOf(run, frame).words]);
       const foreign = { pbft: /ballot|acceptor|term /, raft: /ballot|acceptor|primary|view/ }[protocol as string];
       for (const wrong of [/undefined|NaN/, foreign ?? /primary|view|certificate|term /])
         t.notMatch([sceneOf(name, protocol).claim, ...new Set(told)].join('\n'), wrong);

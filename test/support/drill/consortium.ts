@@ -151,10 +151,10 @@ export class Consortium {
     });
   }
 
-  /** Waits until `synod why` names such a cause at a member, or none. The cheaper `/v1/verdict` is asked first. */
+  /** Waits until `synod why` names such a cause at a member, or none. The cheaper `/v1/health-status` is asked first. */
   async hearsWhy(at: Party, cause: RegExp | 'healthy'): Promise<void> {
     const look = async () => {
-      const verdict = `${await at.get('/v1/verdict')}`;
+      const verdict = `${await at.get('/v1/health-status')}`;
       if (!(cause === 'healthy' ? /"level":"well"/ : cause).test(verdict)) return false;
       const { ok, text } = await at.shell.attempt(pages.repair('synod why'));
       return cause === 'healthy' ? ok : !ok && cause.test(text);

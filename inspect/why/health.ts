@@ -15,7 +15,7 @@ export const serviceCodes = ['idle', 'served', 'slow', 'partial', 'unknown', 'un
 export type ServiceCode = (typeof serviceCodes)[number];
 
 /** The input of a verdict. */
-export interface Hearing {
+export interface HealthInput {
   readonly protocol: Protocol;
   readonly names: readonly string[];
   readonly timeoutMs: number;
@@ -71,8 +71,8 @@ const UNCERTIFIED_MS_MIN = 10_000;
 const SLOW_WRITE_MS = 100;
 
 /** [WHY-14] */
-export function judge(hearing: Hearing): Judgement {
-  const { protocol, names, asked, doubt } = hearing;
+export function judge(input: HealthInput): Judgement {
+  const { protocol, names, asked, doubt } = input;
   const { quorum, oneHonest } = quorumsAmong(protocol, names.length);
   const network = diagnoseNetwork({ members: names.length, quorum, asked, witnesses: doubt ? oneHonest : 1 });
   const speech = networkSpeech(asked, names);
@@ -81,16 +81,19 @@ export function judge(hearing: Hearing): Judgement {
     if (!report || !diagnosis) return [];
     return [{ id, report, diagnosis, service: report.service ?? estimatedService(report.explanation) }];
   });
-  const panel = new Panel(hearing, witnesses, network, speech);
-  const slowDisks = panel.slowDisks();
+  const reports = new Reports(input, witnesses, network, speech);
+  const slowDisks = reports.slowDisks();
   const voting = network.margin.voting.filter((id) => !slowDisks.some(({ cause }) => cause.who.includes(id)));
   const margin = slowDisks.length === 0 ? network.margin : marginFor(voting, { ...network.margin, quorum });
-  const service = panel.outage() ?? panel.trouble() ?? panel.served(margin);
-  const causes = panel.ranked([...network.causes.filter(({ cause }) => !isOfDisk(cause)), ...slowDisks], service.code);
+  const service = reports.outage() ?? reports.trouble() ?? reports.served(margin);
+  const causes = reports.ranked(
+    [...network.causes.filter(({ cause }) => !isOfDisk(cause)), ...slowDisks],
+    service.code,
+  );
   return {
     isOutage: false,
     ...service,
-    figures: panel.figures(),
+    figures: reports.figures(),
     causes: causes.map((said) => toldOf(said, causes, speech)),
     margin,
     network,
@@ -102,8 +105,8 @@ type Outcome = Pick<Judgement, 'code' | 'words'> & { readonly isOutage?: boolean
 const outage = (code: ServiceCode, words: string): Outcome => ({ code, words, isOutage: true });
 
 /** Weighs the witnesses. [WHY-15] A statement is a fact if the seat makes it, or so many members that one is honest. */
-class Panel {
-  readonly #hearing: Hearing;
+class Reports {
+  readonly #input: HealthInput;
   readonly #all: readonly Witness[];
   readonly #network: NetworkDiagnosis;
   readonly #speech: Speech;
@@ -113,22 +116,22 @@ class Panel {
   /** The time since the network is known to have ordered anything. */
   readonly #quietMs: number;
 
-  constructor(hearing: Hearing, all: readonly Witness[], network: NetworkDiagnosis, speech: Speech) {
-    const { quorum, oneHonest } = quorumsAmong(hearing.protocol, hearing.names.length);
-    this.#hearing = hearing;
+  constructor(input: HealthInput, all: readonly Witness[], network: NetworkDiagnosis, speech: Speech) {
+    const { quorum, oneHonest } = quorumsAmong(input.protocol, input.names.length);
+    this.#input = input;
     this.#all = all;
     this.#network = network;
     this.#speech = speech;
     this.#quorum = quorum;
-    this.#oneHonest = hearing.doubt ? oneHonest : 1;
-    this.#outageMs = outageMs(hearing.timeoutMs);
+    this.#oneHonest = input.doubt ? oneHonest : 1;
+    this.#outageMs = outageMs(input.timeoutMs);
     const reported = -this.#most((each) => -quietMsOf(each), Number.NEGATIVE_INFINITY);
-    this.#quietMs = Math.min(reported, hearing.doubt?.provenMsAgo ?? reported);
+    this.#quietMs = Math.min(reported, input.doubt?.provenMsAgo ?? reported);
   }
 
   /** Returns the outcome if users get nothing, or nothing is known. Otherwise null. */
   outage(): Outcome | null {
-    const { names, doubt, timeoutMs } = this.#hearing;
+    const { names, doubt, timeoutMs } = this.#input;
     if (this.#all.length === 0) return outage('unknown', 'nothing is known of the network');
     const able = this.#all.filter((each) => this.#isAble(each));
     const unable = this.#all.filter((each) => !able.includes(each));
@@ -159,9 +162,9 @@ class Panel {
 
   /** Returns the outcome if some users get nothing, or users wait. Otherwise null. */
   trouble(): Outcome | null {
-    const { protocol, timeoutMs } = this.#hearing;
+    const { protocol, timeoutMs } = this.#input;
     const { state, causes } = this.#network;
-    const isOrdering = this.#hearing.doubt !== undefined && this.#quietMs < ORDERING_MS;
+    const isOrdering = this.#input.doubt !== undefined && this.#quietMs < ORDERING_MS;
     if (!this.#isFact(this.#all))
       return { code: 'unknown', words: `too few members answer to know whether users are served` };
     if (state === 'stopped' && !isOrdering) return { code: 'unknown', words: 'users may not be served' };
@@ -201,7 +204,7 @@ class Panel {
   }
 
   served(margin: Margin): Outcome {
-    const isOrdering = this.#network.state !== 'idle' || (this.#hearing.doubt && this.#quietMs < ORDERING_MS);
+    const isOrdering = this.#network.state !== 'idle' || (this.#input.doubt && this.#quietMs < ORDERING_MS);
     const clocks = this.#all.map(({ report }) => report.explanation.clock);
     const lead = { ...this.#lead()!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null }; // `outage` found a witness
     const words = healthyWords(isOrdering ? 'ordering' : 'idle', lead, this.#speech, margin);
@@ -250,7 +253,7 @@ class Panel {
     const delays = this.#all.flatMap(({ service: { commitMs, usualMs } }) =>
       isSlow(commitMs ?? 0, usualMs) ? commitMs! : [],
     );
-    const limitMs = Math.min(this.#hearing.timeoutMs / 2, Math.max(SLOW_WRITE_MS, Math.min(...delays) / 8));
+    const limitMs = Math.min(this.#input.timeoutMs / 2, Math.max(SLOW_WRITE_MS, Math.min(...delays) / 8));
     const slow = this.#all.filter(
       (each) => each.service.writeMs > Math.max(SLOW_WRITE_MS, limitMs) || diagnosedMs(each) > 0,
     );
@@ -272,7 +275,7 @@ class Panel {
   }
 
   #isSeat(id: ReplicaId): boolean {
-    return id === this.#hearing.doubt?.seat;
+    return id === this.#input.doubt?.seat;
   }
 
   /** True if the member says that it is part of a quorum that can order. */
@@ -288,7 +291,7 @@ class Panel {
 
   #usersOf(some: readonly Witness[]): string {
     const ids = some.map(({ id }) => id);
-    return ids.length === this.#hearing.names.length ? 'users' : `users of ${named(ids, this.#speech)}`;
+    return ids.length === this.#input.names.length ? 'users' : `users of ${named(ids, this.#speech)}`;
   }
 
   #lead(): Explanation | undefined {
@@ -383,7 +386,7 @@ function toldOf(said: NamedCause, all: readonly NamedCause[], speech: Speech): T
 }
 
 /** [WHY-16] Returns the sentence, and its colour. With a warning there is a cause, but no outage. */
-export function verdictOf({ code, words, isOutage, causes, margin }: Judgement) {
+export function healthStatusOf({ code, words, isOutage, causes, margin }: Judgement) {
   const [first] = causes;
   const action = first?.action?.words ?? null;
   const told = (level: 'well' | 'warning' | 'stopped', headline: string) => ({ level, headline, action });
