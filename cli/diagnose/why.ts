@@ -4,7 +4,7 @@ import type { Picture } from '../../inspect/reports/feed.ts';
 import { type IncidentList, incidentListSchema, tellIncidents } from '../../inspect/reports/incidents.ts';
 import type { SelfReport } from '../../inspect/reports/self-report.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';
-import { age, counted, peerWords, speechOf, standingWords, waitWords } from '../../inspect/why/words.ts';
+import { age, counted, formatterOf, peerWords, standingWords, waitWords } from '../../inspect/why/words.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
@@ -99,16 +99,16 @@ function memberLines({ picture: { level, members }, answers, seat }: HealthCheck
   if (!report) return silent;
   const { explanation } = report;
   const { self, pool, inFlight, waits, peers } = explanation;
-  const speech = speechOf(
+  const formatter = formatterOf(
     explanation,
     members.map(({ name }) => name),
   );
   const work = `${counted(pool.bundles, 'bundle')} in the pool, ${counted(inFlight, 'block')} in flight`;
   return [
     ...silent,
-    `  ${speech.nameOf(self)} stands ${standingWords(explanation, speech)}, ${work}`,
-    ...waits.map((wait) => `  waits: ${waitWords(wait, speech)}`),
-    ...peers.map((peer) => paletteFor(process.stdout).dim(`  heard: ${peerWords(peer, speech)}`)),
+    `  ${formatter.nameOf(self)} stands ${standingWords(explanation, formatter)}, ${work}`,
+    ...waits.map((wait) => `  waits: ${waitWords(wait, formatter)}`),
+    ...peers.map((peer) => paletteFor(process.stdout).dim(`  heard: ${peerWords(peer, formatter)}`)),
   ];
 }
 

@@ -6,7 +6,7 @@ import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../ins
 import { diagnosisForm } from '../../inspect/why/form.ts';
 import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../../inspect/why/place.ts';
 import { bundleWords, heightWords } from '../../inspect/why/place.ts';
-import { causeWords, speechOf } from '../../inspect/why/words.ts';
+import { causeWords, formatterOf } from '../../inspect/why/words.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
@@ -116,7 +116,7 @@ export class Why {
       head,
       lowest,
       quorum,
-      words: heightWords(facts, this.#speech()),
+      words: heightWords(facts, this.#formatter()),
       decided:
         decided === null
           ? null
@@ -154,7 +154,7 @@ export class Why {
       bundle: digest === null ? null : toHex(digest),
       transaction,
       stage,
-      words: bundleWords(facts, this.#speech()),
+      words: bundleWords(facts, this.#formatter()),
       height,
       index,
       result,
@@ -254,13 +254,13 @@ export class Why {
   }
 
   #causes({ causes }: Diagnosis) {
-    const speech = this.#speech();
-    return causes.map((cause) => ({ code: cause.code, words: causeWords(cause, speech) }));
+    const formatter = this.#formatter();
+    return causes.map((cause) => ({ code: cause.code, words: causeWords(cause, formatter) }));
   }
 
-  #speech() {
+  #formatter() {
     const { replica } = this.#parts;
-    return speechOf(
+    return formatterOf(
       replica.explain(),
       replica.document.members.map(({ name }) => name),
     );

@@ -21,7 +21,7 @@ import { changeInWords } from '../why/change.ts';
 import { answers, diagnose, isBetweenViews } from '../why/diagnosis.ts';
 import type { Margin } from '../why/margin.ts';
 import { median } from '../why/service.ts';
-import { age, counted, headline, speechOf } from '../why/words.ts';
+import { age, counted, formatterOf, headline } from '../why/words.ts';
 import type { ChangeUnderWay, FeedEntry, Finding, Seat } from './feed.ts';
 import type { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
@@ -155,11 +155,19 @@ function ownOf(report: SelfReport, names: readonly string[]): Pick<Seat, 'words'
       : { app: { code: state.code, settled: state.settled, isWorking, pauseReason: trouble?.pauseReason } };
   const { primary, phase, stable, pool, peers, distance } = explanation;
   const diagnosis = diagnose(report);
-  const speech = speechOf(explanation, names);
+  const formatter = formatterOf(explanation, names);
   return {
-    words: headline(diagnosis, explanation, speech),
-    own: { ready: diagnosis.ready, primary: speech.nameOf(primary), phase, stable, pool: pool.bundles, gaps, ...app },
-    hears: peers.filter((peer) => answers(explanation, peer)).map(({ replica }) => speech.nameOf(replica)),
+    words: headline(diagnosis, explanation, formatter),
+    own: {
+      ready: diagnosis.ready,
+      primary: formatter.nameOf(primary),
+      phase,
+      stable,
+      pool: pool.bundles,
+      gaps,
+      ...app,
+    },
+    hears: peers.filter((peer) => answers(explanation, peer)).map(({ replica }) => formatter.nameOf(replica)),
     ...(distance && {
       distance: {
         ...distance,

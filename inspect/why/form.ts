@@ -4,24 +4,24 @@ import { toHex } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { diagnose, isFault, type Report } from './diagnosis.ts';
 import { marginForm } from './margin.ts';
-import { actionWords, causeWords, headline, peerWords, speechOf, waitWords } from './words.ts';
+import { actionWords, causeWords, formatterOf, headline, peerWords, waitWords } from './words.ts';
 
 /** `named` gives the form of a member. */
 export function diagnosisForm<Name>(report: Report, names: readonly string[], named: (id: ReplicaId) => Name) {
   const { explanation } = report;
   const diagnosis = diagnose(report);
   const { state, causes, ready, action, margin } = diagnosis;
-  const speech = speechOf(explanation, names);
+  const formatter = formatterOf(explanation, names);
   return {
     healthy: !causes.some(isFault),
     ready,
     state,
-    words: headline(diagnosis, explanation, speech),
-    causes: causes.map((cause) => ({ ...cause, who: cause.who.map(named), words: causeWords(cause, speech) })),
-    action: action === null ? null : { ...action, who: action.who.map(named), words: actionWords(action, speech) },
+    words: headline(diagnosis, explanation, formatter),
+    causes: causes.map((cause) => ({ ...cause, who: cause.who.map(named), words: causeWords(cause, formatter) })),
+    action: action === null ? null : { ...action, who: action.who.map(named), words: actionWords(action, formatter) },
     margin: marginForm(margin, named),
-    waits: explanation.waits.map((wait) => waitWords(wait, speech)),
-    heard: explanation.peers.map((peer) => peerWords(peer, speech)),
+    waits: explanation.waits.map((wait) => waitWords(wait, formatter)),
+    heard: explanation.peers.map((peer) => peerWords(peer, formatter)),
     explanation: { ...explanation, hash: toHex(explanation.hash) },
   };
 }

@@ -6,9 +6,9 @@ import type { Explanation } from '../../protocol/explanation.ts';
 import type { Action, Cause, CauseCode, Diagnosis, Report } from './diagnosis.ts';
 import { actionOf, isBetweenViews, isDiskStop, isFault } from './diagnosis.ts';
 import { type Margin, marginFor } from './margin.ts';
-import { type Asked, diagnoseNetwork, type NamedCause, type NetworkDiagnosis, networkSpeech } from './network.ts';
+import { type Asked, diagnoseNetwork, type NamedCause, type NetworkDiagnosis, networkFormatter } from './network.ts';
 import { estimatedService, isSlow, median, outageMs, type ServiceFigures } from './service.ts';
-import { actionWords, age, causeWords, healthyWords, mayFailWords, named, type Speech } from './words.ts';
+import { actionWords, age, causeWords, type Formatter, healthyWords, mayFailWords, named } from './words.ts';
 
 /** From the best to the worst. docs/reference/causes.md gives their meanings. */
 export const serviceCodes = ['idle', 'served', 'slow', 'partial', 'unknown', 'uncertified', 'stopped'] as const;
@@ -75,13 +75,13 @@ export function judge(input: HealthInput): Judgement {
   const { protocol, names, asked, doubt } = input;
   const { quorum, oneHonest } = quorumsAmong(protocol, names.length);
   const network = diagnoseNetwork({ members: names.length, quorum, asked, witnesses: doubt ? oneHonest : 1 });
-  const speech = networkSpeech(asked, names);
+  const formatter = networkFormatter(asked, names);
   const witnesses = asked.flatMap(({ replica: id, report }, index): Witness[] => {
     const diagnosis = network.replicas[index]?.diagnosis;
     if (!report || !diagnosis) return [];
     return [{ id, report, diagnosis, service: report.service ?? estimatedService(report.explanation) }];
   });
-  const reports = new Reports(input, witnesses, network, speech);
+  const reports = new Reports(input, witnesses, network, formatter);
   const slowDisks = reports.slowDisks();
   const voting = network.margin.voting.filter((id) => !slowDisks.some(({ cause }) => cause.who.includes(id)));
   const margin = slowDisks.length === 0 ? network.margin : marginFor(voting, { ...network.margin, quorum });
@@ -94,7 +94,7 @@ export function judge(input: HealthInput): Judgement {
     isOutage: false,
     ...service,
     figures: reports.figures(),
-    causes: causes.map((said) => toldOf(said, causes, speech)),
+    causes: causes.map((said) => toldOf(said, causes, formatter)),
     margin,
     network,
   };
@@ -109,19 +109,19 @@ class Reports {
   readonly #input: HealthInput;
   readonly #all: readonly Witness[];
   readonly #network: NetworkDiagnosis;
-  readonly #speech: Speech;
+  readonly #formatter: Formatter;
   readonly #quorum: number;
   readonly #oneHonest: number;
   readonly #outageMs: number;
   /** The time since the network is known to have ordered anything. */
   readonly #quietMs: number;
 
-  constructor(input: HealthInput, all: readonly Witness[], network: NetworkDiagnosis, speech: Speech) {
+  constructor(input: HealthInput, all: readonly Witness[], network: NetworkDiagnosis, formatter: Formatter) {
     const { quorum, oneHonest } = quorumsAmong(input.protocol, input.names.length);
     this.#input = input;
     this.#all = all;
     this.#network = network;
-    this.#speech = speech;
+    this.#formatter = formatter;
     this.#quorum = quorum;
     this.#oneHonest = input.doubt ? oneHonest : 1;
     this.#outageMs = outageMs(input.timeoutMs);
@@ -207,7 +207,7 @@ class Reports {
     const isOrdering = this.#network.state !== 'idle' || (this.#input.doubt && this.#quietMs < ORDERING_MS);
     const clocks = this.#all.map(({ report }) => report.explanation.clock);
     const lead = { ...this.#lead()!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null }; // `outage` found a witness
-    const words = healthyWords(isOrdering ? 'ordering' : 'idle', lead, this.#speech, margin);
+    const words = healthyWords(isOrdering ? 'ordering' : 'idle', lead, this.#formatter, margin);
     return { code: isOrdering ? 'served' : 'idle', words };
   }
 
@@ -291,7 +291,7 @@ class Reports {
 
   #usersOf(some: readonly Witness[]): string {
     const ids = some.map(({ id }) => id);
-    return ids.length === this.#input.names.length ? 'users' : `users of ${named(ids, this.#speech)}`;
+    return ids.length === this.#input.names.length ? 'users' : `users of ${named(ids, this.#formatter)}`;
   }
 
   #lead(): Explanation | undefined {
@@ -362,7 +362,7 @@ function rankOf({ cause, isClaim }: NamedCause, service: ServiceCode): number {
 }
 
 /** [WHY-15] No action is aimed at a member on one member's word. */
-function toldOf(said: NamedCause, all: readonly NamedCause[], speech: Speech): ToldCause {
+function toldOf(said: NamedCause, all: readonly NamedCause[], formatter: Formatter): ToldCause {
   const { cause, by, isClaim = false } = said;
   const facts = all.flatMap((each) => (each.isClaim ? [] : [each.cause]));
   const proposed = actionOf([cause, ...facts]);
@@ -373,15 +373,15 @@ function toldOf(said: NamedCause, all: readonly NamedCause[], speech: Speech): T
   // A path has two ends, so the source can check the MTU at its own.
   const remedy = proposed?.reason === 'small-frames' ? proposed : ({ code: 'look' } as const);
   const action: Action | null = isFounded ? proposed : { ...remedy, who, count: who.length };
-  const claim = isClaim ? `${named(by, speech)} ${by.length === 1 ? 'claims' : 'claim'} that ` : '';
+  const claim = isClaim ? `${named(by, formatter)} ${by.length === 1 ? 'claims' : 'claim'} that ` : '';
   return {
     ...cause,
-    who: cause.who.map(speech.nameOf),
-    words: claim + causeWords(cause, speech),
+    who: cause.who.map(formatter.nameOf),
+    words: claim + causeWords(cause, formatter),
     since: cause.since,
-    by: by.map(speech.nameOf),
+    by: by.map(formatter.nameOf),
     isClaim,
-    action: action && { ...action, who: action.who.map(speech.nameOf), words: actionWords(action, speech) },
+    action: action && { ...action, who: action.who.map(formatter.nameOf), words: actionWords(action, formatter) },
   };
 }
 

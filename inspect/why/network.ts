@@ -20,7 +20,7 @@ import { confirmedDuplicates } from './duplicates.ts';
 import { countsVotes, type Margin, marginFor } from './margin.ts';
 import { claimsOf, type Reason } from './reasons.ts';
 import { isToldBy, stateCauses } from './states.ts';
-import { nameIn, type Speech } from './words.ts';
+import { type Formatter, nameIn } from './words.ts';
 
 /** A replica that was asked; null: it gave no answer. */
 export interface Asked {
@@ -483,8 +483,8 @@ function stateOf(main: readonly Respondent[], { spare }: Connectivity): 'idle' |
   return states.includes('ordering') ? 'ordering' : 'idle';
 }
 
-/** Returns the Speech for a network. Ages count from the common moment, and use the latest contact that any replica had. */
-export function networkSpeech(asked: readonly Asked[], names: readonly string[]): Speech {
+/** Returns the Formatter for a network. Ages count from the common moment, and use the latest contact that any replica had. */
+export function networkFormatter(asked: readonly Asked[], names: readonly string[]): Formatter {
   const respondents = respondentsOf(asked);
   const at = respondents[0]?.explanation.at;
   return {

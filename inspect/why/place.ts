@@ -6,7 +6,7 @@ import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import { type Gap, lackInWords } from '../../protocol/chain/gaps.ts';
 import type { Candidate, HeightExplanation, Pooled } from '../../protocol/explanation.ts';
 import type { Diagnosis } from './diagnosis.ts';
-import { age, causeWords, counted, named, type Speech } from './words.ts';
+import { age, causeWords, counted, type Formatter, named } from './words.ts';
 
 /** A decided block, as read from the log. */
 export interface DecidedFacts {
@@ -65,24 +65,24 @@ export type BundleStage =
   | 'committed'
   | 'decided';
 
-export function heightWords(facts: HeightFacts, speech: Speech): string {
+export function heightWords(facts: HeightFacts, formatter: Formatter): string {
   const { explanation, decided, head, lowest, gaps = [], trusted } = facts;
   const { height, stage, candidates, view } = explanation;
   switch (stage) {
     case 'pruned':
       return `block ${height} is decided, but no longer stored: ${lackInWords({ lowest, gaps }, height)}`;
     case 'decided':
-      return decided === null ? `block ${height} is decided` : decidedWords(height, decided, speech);
+      return decided === null ? `block ${height} is decided` : decidedWords(height, decided, formatter);
     case 'committed':
-      return `block ${height} ${trusted ? 'is accepted by a majority' : 'has a commit certificate'}, and is not decided here: it, or a block below it, has not come; the last decided one is ${head}${because(facts, speech)}`;
+      return `block ${height} ${trusted ? 'is accepted by a majority' : 'has a commit certificate'}, and is not decided here: it, or a block below it, has not come; the last decided one is ${head}${because(facts, formatter)}`;
     case 'unknown':
-      return `block ${height} is not proposed in view ${view}: the last decided one is ${head}${because(facts, speech)}`;
+      return `block ${height} is not proposed in view ${view}: the last decided one is ${head}${because(facts, formatter)}`;
     case 'proposed':
     case 'prepared': {
-      const each = candidates.map((candidate) => candidateWords(facts, candidate, speech));
+      const each = candidates.map((candidate) => candidateWords(facts, candidate, formatter));
       const faulty = trusted ? '' : ', a replica is faulty';
       const rivals = candidates.length > 1 ? `${candidates.length} rival blocks were seen${faulty}: ` : '';
-      return `block ${height} is ${stage}, not decided: ${rivals}${each.join('; ')}${because(facts, speech)}`;
+      return `block ${height} is ${stage}, not decided: ${rivals}${each.join('; ')}${because(facts, formatter)}`;
     }
   }
 }
@@ -90,25 +90,25 @@ export function heightWords(facts: HeightFacts, speech: Speech): string {
 function decidedWords(
   height: Height,
   { bundles, transactions, time, proposer, certified }: DecidedFacts,
-  speech: Speech,
+  formatter: Formatter,
 ) {
   const own = certified.height === height ? '' : `, by the certificate of block ${certified.height}`;
   const contents = `${counted(transactions, 'transaction')} in ${counted(bundles, 'bundle')}`;
-  return `block ${height} is decided${own}: ${named(certified.signers, speech)} signed in view ${certified.view}; ${contents}, proposed by ${speech.nameOf(proposer)} at ${new Date(time).toISOString()}`;
+  return `block ${height} is decided${own}: ${named(certified.signers, formatter)} signed in view ${certified.view}; ${contents}, proposed by ${formatter.nameOf(proposer)} at ${new Date(time).toISOString()}`;
 }
 
 function candidateWords(
   { quorum, members, explanation, trusted }: HeightFacts,
   candidate: Candidate,
-  speech: Speech,
+  formatter: Formatter,
 ): string {
   const { prepares, commits, acceptedAt, preparedAt, block } = candidate;
   const all = Array.from({ length: members }, (_, id) => id as ReplicaId); // members are numbered from 0
   const votes = (phase: string, voted: readonly ReplicaId[], since: Millis | null) => {
     const missing = all.filter((id) => !voted.includes(id));
-    const lasting = since === null ? '' : ` for ${age(speech.at - since)}`;
-    const who = voted.length === 0 ? '' : ` (${named(voted, speech)})`;
-    return `${voted.length} of ${members} ${phase}s${who}, ${quorum} are needed, missing ${named(missing, speech)}${lasting}`;
+    const lasting = since === null ? '' : ` for ${age(formatter.at - since)}`;
+    const who = voted.length === 0 ? '' : ` (${named(voted, formatter)})`;
+    return `${voted.length} of ${members} ${phase}s${who}, ${quorum} are needed, missing ${named(missing, formatter)}${lasting}`;
   };
   const here = block === null ? 'the block itself is not here, ' : '';
   if (trusted) return `${here}${votes('acceptance', commits, acceptedAt)}`;
@@ -117,22 +117,22 @@ function candidateWords(
     : `${here}${votes('prepare', prepares, acceptedAt)}`;
 }
 
-export function bundleWords(facts: BundleFacts, speech: Speech): string {
+export function bundleWords(facts: BundleFacts, formatter: Formatter): string {
   const { stage, transaction, height, index, pool, refused, block } = facts;
   const it = transaction === null ? 'this bundle' : `this transaction, number ${transaction} of its bundle,`;
   switch (stage) {
     case 'unknown':
       return 'neither a bundle nor a transaction of this digest waits here, is in an undecided block or among the searched blocks, or was refused recently';
     case 'expired':
-      return `${it} has expired${ago(refused, speech)}: its last height has passed, and no block that is kept here holds it`;
+      return `${it} has expired${ago(refused, formatter)}: its last height has passed, and no block that is kept here holds it`;
     case 'refused':
-      return `${it} was refused${ago(refused, speech)}: ${refused === null ? '' : refusals[refused.code]}`;
+      return `${it} was refused${ago(refused, formatter)}: ${refused === null ? '' : refusals[refused.code]}`;
     case 'decided':
       return `${it} is decided: block ${height}, index ${index}${resultWords(facts)}`;
     case 'pooled':
-      return pool === null ? `${it} waits` : `${it} ${pooledWords(facts, pool, speech)}`;
+      return pool === null ? `${it} waits` : `${it} ${pooledWords(facts, pool, formatter)}`;
     default:
-      return `${it} is in a block that is not decided yet: ${block === null ? `block ${height}` : heightWords(block, speech)}`;
+      return `${it} is in a block that is not decided yet: ${block === null ? `block ${height}` : heightWords(block, formatter)}`;
   }
 }
 
@@ -141,9 +141,9 @@ const resultWords = ({ result }: BundleFacts): string =>
     ? ''
     : `; the application has ${result === 'applied' ? 'applied it' : `refused it: ${printable(result.refused)}`}`;
 
-function pooledWords(facts: BundleFacts, pool: Pooled, speech: Speech): string {
+function pooledWords(facts: BundleFacts, pool: Pooled, formatter: Formatter): string {
   const { primary, self } = facts;
-  const waits = `waits in the pool for ${age(speech.at - pool.since)}, behind ${counted(pool.ahead, 'bundle')}, valid until block ${pool.validUntil}`;
+  const waits = `waits in the pool for ${age(formatter.at - pool.since)}, behind ${counted(pool.ahead, 'bundle')}, valid until block ${pool.validUntil}`;
   const first =
     pool.sequence > pool.nextSequence
       ? `; its session needs number ${pool.nextSequence} first, this is ${pool.sequence}`
@@ -152,20 +152,20 @@ function pooledWords(facts: BundleFacts, pool: Pooled, speech: Speech): string {
     primary === null
       ? '; no view is active, so there is no primary'
       : primary === self
-        ? `; ${speech.nameOf(self)} is the primary and has not proposed it`
+        ? `; ${formatter.nameOf(self)} is the primary and has not proposed it`
         : pool.forwardedAt === null
-          ? `; not forwarded to ${speech.nameOf(primary)}, the primary`
-          : `; forwarded to ${speech.nameOf(primary)}, the primary, ${age(speech.at - pool.forwardedAt)} ago`;
-  return `${waits}${first}${handed}${because(facts, speech)}`;
+          ? `; not forwarded to ${formatter.nameOf(primary)}, the primary`
+          : `; forwarded to ${formatter.nameOf(primary)}, the primary, ${age(formatter.at - pool.forwardedAt)} ago`;
+  return `${waits}${first}${handed}${because(facts, formatter)}`;
 }
 
-const ago = (refused: BundleFacts['refused'], speech: Speech): string =>
-  refused === null ? '' : ` ${age(speech.at - refused.at)} ago`;
+const ago = (refused: BundleFacts['refused'], formatter: Formatter): string =>
+  refused === null ? '' : ` ${age(formatter.at - refused.at)} ago`;
 
 /** Returns the cause that blocks this replica, if any. */
-function because({ diagnosis }: { readonly diagnosis: Diagnosis }, speech: Speech): string {
+function because({ diagnosis }: { readonly diagnosis: Diagnosis }, formatter: Formatter): string {
   const cause = diagnosis.causes.find(({ code }) => code !== 'member-away');
-  return cause === undefined ? '' : `. Why not yet: ${causeWords(cause, speech)} [${printable(cause.code)}]`;
+  return cause === undefined ? '' : `. Why not yet: ${causeWords(cause, formatter)} [${printable(cause.code)}]`;
 }
 
 /** Verdicts in words. Those that are not refusals are listed only for completeness. */

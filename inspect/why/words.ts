@@ -11,7 +11,7 @@ import { codeRemedy, pauseSentences } from './pauses.ts';
 import type { Reason, ReasonCode } from './reasons.ts';
 
 /** The context for building sentences. */
-export interface Speech {
+export interface Formatter {
   nameOf(replica: ReplicaId): string;
   /** Ages are counted from here. */
   readonly at: Millis;
@@ -20,11 +20,11 @@ export interface Speech {
 }
 
 export const nameIn =
-  (names: readonly string[]): Speech['nameOf'] =>
+  (names: readonly string[]): Formatter['nameOf'] =>
   (replica) =>
     printable(names[replica] ?? `replica ${replica}`);
 
-export function speechOf(explanation: Explanation, names: readonly string[]): Speech {
+export function formatterOf(explanation: Explanation, names: readonly string[]): Formatter {
   const { at, self, peers } = explanation;
   return {
     at,
@@ -44,19 +44,24 @@ const states: Record<ReplicaState, string> = {
 };
 
 /** The one line that says how a replica is: `healthy`, or its first cause and what to do. */
-export function headline(diagnosis: Diagnosis, explanation: Explanation, speech: Speech): string {
+export function headline(diagnosis: Diagnosis, explanation: Explanation, formatter: Formatter): string {
   const { state, causes, margin } = diagnosis;
   const first = causes[0];
   const isAtWork = state === 'idle' || state === 'ordering';
-  if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${causeWords(first, speech)}`;
-  if (first !== undefined && !isFault(first)) return `at capacity: ${causeWords(first, speech)}`;
-  if (first !== undefined) return `${isAtWork ? 'degraded' : states[state]}: ${causeWords(first, speech)}`;
-  return `healthy: ${healthyWords(state, explanation, speech, margin)}`;
+  if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${causeWords(first, formatter)}`;
+  if (first !== undefined && !isFault(first)) return `at capacity: ${causeWords(first, formatter)}`;
+  if (first !== undefined) return `${isAtWork ? 'degraded' : states[state]}: ${causeWords(first, formatter)}`;
+  return `healthy: ${healthyWords(state, explanation, formatter, margin)}`;
 }
 
-export function healthyWords(state: ReplicaState, explanation: Explanation, speech: Speech, margin: Margin): string {
+export function healthyWords(
+  state: ReplicaState,
+  explanation: Explanation,
+  formatter: Formatter,
+  margin: Margin,
+): string {
   const votes = explanation.peers.length === 0 ? '' : `${marginWords(margin)}; `; // empty for a non-member
-  return `${votes}${states[state]} ${standingWords(explanation, speech)}${aheadWords(explanation)}`;
+  return `${votes}${states[state]} ${standingWords(explanation, formatter)}${aheadWords(explanation)}`;
 }
 
 /** [WHY-8] `4 of 4 vote; 1 more may fail`. */
@@ -75,10 +80,10 @@ function aheadWords(explanation: Explanation): string {
 }
 
 /** Returns the replica's position: `at height 9 in view 2 under east`. */
-export function standingWords(explanation: Explanation, speech: Speech): string {
+export function standingWords(explanation: Explanation, formatter: Formatter): string {
   const { height, view, primary } = explanation;
   const between = waitBetweenViews(explanation);
-  if (between === undefined) return `at height ${height} in view ${view} under ${speech.nameOf(primary)}`;
+  if (between === undefined) return `at height ${height} in view ${view} under ${formatter.nameOf(primary)}`;
   return between.what === 'leader'
     ? `at height ${height}, without a leader`
     : `at height ${height}, asking for view ${between.view}`;
@@ -87,15 +92,15 @@ export function standingWords(explanation: Explanation, speech: Speech): string 
 /** A sentence gives at most this many reasons. */
 const REASONS_MAX = 3;
 
-export function causeWords(cause: Cause, speech: Speech): string {
-  const reasons = (cause.reasons ?? []).slice(0, REASONS_MAX).map((reason) => reasonWords(reason, speech));
-  return [plainWords(cause, speech), ...reasons].join('; ');
+export function causeWords(cause: Cause, formatter: Formatter): string {
+  const reasons = (cause.reasons ?? []).slice(0, REASONS_MAX).map((reason) => reasonWords(reason, formatter));
+  return [plainWords(cause, formatter), ...reasons].join('; ');
 }
 
 /** [WHY-21] */
-function reasonWords({ code, who, by, isConfirmed, builds }: Reason, speech: Speech): string {
-  const [them, sayers] = [named(who, speech), named(by, speech)];
-  const versions = builds?.map((build, i) => `${speech.nameOf((i === 0 ? who : by)[0]!)} runs ${printable(build)}`);
+function reasonWords({ code, who, by, isConfirmed, builds }: Reason, formatter: Formatter): string {
+  const [them, sayers] = [named(who, formatter), named(by, formatter)];
+  const versions = builds?.map((build, i) => `${formatter.nameOf((i === 0 ? who : by)[0]!)} runs ${printable(build)}`);
   const words = {
     'unknown-recovery': `a recovery that the operators signed is not accepted at ${sayers}`,
     'wire-format': `no wire format is shared with ${them}${versions ? `: ${versions.join(', ')}` : ''}`,
@@ -129,9 +134,9 @@ const remedyWords = (reason: ReasonCode, who: string): string =>
     'no-address': `add the address of ${who} to \`peers\``,
   })[reason];
 
-function plainWords(cause: Cause, speech: Speech): string {
-  const who = () => named(cause.who, speech);
-  const lasting = cause.since === null ? '' : ` for ${age(speech.at - cause.since)}`;
+function plainWords(cause: Cause, formatter: Formatter): string {
+  const who = () => named(cause.who, formatter);
+  const lasting = cause.since === null ? '' : ` for ${age(formatter.at - cause.since)}`;
   switch (cause.code) {
     case 'draining':
       return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} shutting down`;
@@ -140,29 +145,29 @@ function plainWords(cause: Cause, speech: Speech): string {
       if (cause.stage === 'view') return `${lost}; it votes again when the others have entered view ${cause.view}`;
       return cause.stage === 'readmission'
         ? `${lost}; it votes again when block ${cause.height} is decided`
-        : `${lost}; ${cause.have} of the ${cause.need} required replicas have reported their progress, missing ${named(cause.from, speech)}`;
+        : `${lost}; ${cause.have} of the ${cause.need} required replicas have reported their progress, missing ${named(cause.from, formatter)}`;
     }
     case 'no-quorum':
-      return `${cause.have} of ${cause.of} replicas answer, ${cause.need} are needed; ${lastHeard(cause.who, speech)}`;
+      return `${cause.have} of ${cause.of} replicas answer, ${cause.need} are needed; ${lastHeard(cause.who, formatter)}`;
     case 'working-set': {
-      const any = named(cause.who, speech, 'or');
+      const any = named(cause.who, formatter, 'or');
       const why = 'only the latest working set knows what was chosen';
       return cause.from.length === 0
         ? `nothing can be ordered${lasting} until ${any} is back: ${why}`
-        : `nothing can be ordered${lasting} until ${any} promises: ${why}; ${named(cause.from, speech)} ${answer(cause.from)} and ${has(cause.from)} not promised`;
+        : `nothing can be ordered${lasting} until ${any} promises: ${why}; ${named(cause.from, formatter)} ${answer(cause.from)} and ${has(cause.from)} not promised`;
     }
     case 'view-change': {
       if (cause.stage === 'opening')
         return cause.who.length === 0
           ? `no view is active: view ${cause.view} is being opened${lasting}`
           : `no view is active: ${who()} has not opened view ${cause.view}${lasting}`;
-      if (cause.stage !== 'asked') return electionWords(cause, lasting, speech);
+      if (cause.stage !== 'asked') return electionWords(cause, lasting, formatter);
       const short = `no view is active${lasting}: ${cause.have} of ${cause.of} replicas ask for view ${cause.view}, ${cause.need} are needed`;
       return cause.who.length === 0 ? short : `${short}; ${who()} ${answer(cause.who)} and ${has(cause.who)} not asked`;
     }
     case 'catching-up': {
-      const asks = cause.from.length === 0 ? '' : `, asks ${named(cause.from, speech)}`;
-      const gained = cause.since === null ? '' : `, last made progress ${age(speech.at - cause.since)} ago`;
+      const asks = cause.from.length === 0 ? '' : `, asks ${named(cause.from, formatter)}`;
+      const gained = cause.since === null ? '' : `, last made progress ${age(formatter.at - cause.since)} ago`;
       return `${who()} is catching up: at height ${cause.height} of ${cause.to}${chunksOf(cause)}${asks}${gained}`;
     }
     case 'behind': {
@@ -170,10 +175,10 @@ function plainWords(cause: Cause, speech: Speech): string {
       const ahead = `${answer(cause.from)} and ${cause.from.length === 1 ? 'is' : 'are'} ahead`;
       return cause.from.length === 0
         ? `${stuck}; no replica that is ahead answers`
-        : `${stuck}; ${named(cause.from, speech)} ${ahead}`;
+        : `${stuck}; ${named(cause.from, formatter)} ${ahead}`;
     }
     case 'block-missing': {
-      const signed = cause.from.length === 0 ? '' : `; ${named(cause.from, speech)} signed for it`;
+      const signed = cause.from.length === 0 ? '' : `; ${named(cause.from, formatter)} signed for it`;
       return `${who()} lacks the certified block ${cause.height}${lasting}${signed}`;
     }
     case 'log-pinned':
@@ -189,11 +194,11 @@ function plainWords(cause: Cause, speech: Speech): string {
         ? `the application of ${who()} ${troubleWords(cause)}`
         : `the applications of ${who()} ${sharedTroubles[cause.stage]}`;
     case 'app-split':
-      return splitWords(cause, speech);
+      return splitWords(cause, formatter);
     case 'app-code':
       return `the application's code at ${who()} differs from that of the others, and the chain names no application`;
     case 'app-missing':
-      return `no state can ever be certified: ${withoutWords(cause.who, speech)}, and ${cause.need} of ${cause.of} members must run one`;
+      return `no state can ever be certified: ${withoutWords(cause.who, formatter)}, and ${cause.need} of ${cause.of} members must run one`;
     case 'disk-slow':
       return `the ${cause.who.length === 1 ? `disk of ${who()} is` : `disks of ${who()} are`} slow: a synced write takes ${age(cause.ms)}`;
     case 'disk-low': {
@@ -222,10 +227,10 @@ function plainWords(cause: Cause, speech: Speech): string {
       return `${who()}, the primary of view ${cause.view}, lets bundles wait too long: it was late for ${age(cause.lateMs)}, and at ${age(cause.lateMsMax)} it is suspected`;
     case 'stalled':
       return cause.what === 'disk'
-        ? `the disk of ${who()} itself took ${age(cause.ms)}${ago(cause.since, speech)}: it blames nobody for that time`
-        : `${who()} itself stalled for ${age(cause.ms)}${ago(cause.since, speech)} (event loop): it blames nobody for that time`;
+        ? `the disk of ${who()} itself took ${age(cause.ms)}${ago(cause.since, formatter)}: it blames nobody for that time`
+        : `${who()} itself stalled for ${age(cause.ms)}${ago(cause.since, formatter)} (event loop): it blames nobody for that time`;
     case 'two-proposals':
-      return `${who()}, the primary, has proposed two blocks for height ${cause.height}: ${named(cause.from, speech)} ${cause.from.length === 1 ? 'votes' : 'vote'} for another one`;
+      return `${who()}, the primary, has proposed two blocks for height ${cause.height}: ${named(cause.from, formatter)} ${cause.from.length === 1 ? 'votes' : 'vote'} for another one`;
     case 'proven-faulty':
       return `${who()} ${cause.who.length === 1 ? 'is' : 'are'} proven faulty: the proof is two signed statements that contradict each other (\`synod evidence\`)`;
     case 'duplicate-process': {
@@ -241,16 +246,16 @@ function plainWords(cause: Cause, speech: Speech): string {
     case 'asks-alone':
       return `only ${who()} ${cause.who.length === 1 ? 'asks' : 'ask'} for view ${cause.view}, and ${cause.who.length === 1 ? 'does' : 'do'} not vote meanwhile`;
     case 'member-away':
-      return `${lastHeard(cause.who, speech)}; ${cause.have} of ${cause.of} answer, ${cause.need} are needed`;
+      return `${lastHeard(cause.who, formatter)}; ${cause.have} of ${cause.of} answer, ${cause.need} are needed`;
     case 'door-silent':
       return `no report comes from ${who()}, and the peers hear ${cause.who.length === 1 ? 'it' : 'them'}`;
     case 'cut-off':
       return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not hear a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
     case 'split':
-      return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them hear each other${lasting}: ${groupWords(cause.groups, speech)}`;
+      return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them hear each other${lasting}: ${groupWords(cause.groups, formatter)}`;
     case 'link-down':
       return cause.pairs
-        .map(([a, b]) => `${speech.nameOf(a)} and ${speech.nameOf(b)} do not hear each other`)
+        .map(([a, b]) => `${formatter.nameOf(a)} and ${formatter.nameOf(b)} do not hear each other`)
         .join(', ');
     case 'unreachable':
       return `${who()} cannot be reached`;
@@ -261,17 +266,17 @@ function plainWords(cause: Cause, speech: Speech): string {
 function electionWords(
   { stage, who, view, have, need, of }: Extract<Cause, { code: 'view-change' }>,
   lasting: string,
-  speech: Speech,
+  formatter: Formatter,
 ): string {
   const lack = (done: string) =>
-    who.length === 0 ? '' : `; ${named(who, speech)} ${answer(who)} and ${has(who)} not ${done}`;
-  const owner = speech.nameOf(asReplicaId(view % of)); // in crash-fault mode, member 0 owns view 0 of every epoch
+    who.length === 0 ? '' : `; ${named(who, formatter)} ${answer(who)} and ${has(who)} not ${done}`;
+  const owner = formatter.nameOf(asReplicaId(view % of)); // in crash-fault mode, member 0 owns view 0 of every epoch
   if (stage === 'noted')
     return `nothing new is ordered before the working set of view ${view} is noted by all its members, and by ${need} of ${of} replicas${lasting}: ${have} ${have === 1 ? 'has' : 'have'} done so${lack('noted it')}`;
   if (stage === 'leader') {
     const said = `${have} of ${of} replicas ${have === 1 ? 'says' : 'say'}`;
     if (who.length > 0)
-      return `${named(who, speech)} hears no leader${lasting}, and others do: ${said} so, ${need} must for another to be elected`;
+      return `${named(who, formatter)} hears no leader${lasting}, and others do: ${said} so, ${need} must for another to be elected`;
     const next = have >= need ? 'enough to start an election' : `${need} must for one to be elected`;
     return `no leader is heard${lasting}: ${said} so, ${next}`;
   }
@@ -282,9 +287,9 @@ function electionWords(
 const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>): string =>
   chunks === null ? '' : ` (${chunks.have} of ${chunks.need} chunks of a checkpoint)`;
 
-export function actionWords({ code, who, count, reason, about }: Action, speech: Speech): string {
-  const all = named(who, speech);
-  const anyOf = count >= who.length ? all : count === 1 ? named(who, speech, 'or') : `any ${count} of ${all}`;
+export function actionWords({ code, who, count, reason, about }: Action, formatter: Formatter): string {
+  const all = named(who, formatter);
+  const anyOf = count >= who.length ? all : count === 1 ? named(who, formatter, 'or') : `any ${count} of ${all}`;
   switch (code) {
     case 'start':
       return `start ${anyOf}; if one is already running, ${reason ? 'check its address and port' : 'it hangs or its network is broken'}`;
@@ -328,29 +333,29 @@ export function actionWords({ code, who, count, reason, about }: Action, speech:
 }
 
 /** Describes a peer's last message, and [WHY-8] how many of its recent votes arrived. */
-export function peerWords(peer: PeerView, speech: Speech): string {
+export function peerWords(peer: PeerView, formatter: Formatter): string {
   const { replica, connected, heardAt, heard, height, view, votes } = peer;
   const share = votes === null || votes.of === 0 ? '' : `, ${votes.heard} of ${votes.of} votes heard`;
   const connection = connected ? share : ', not connected';
-  if (heardAt === null) return `${speech.nameOf(replica)}: nothing was ever heard${connection}`;
+  if (heardAt === null) return `${formatter.nameOf(replica)}: nothing was ever heard${connection}`;
   const kind = printable(heard ?? 'a message');
-  return `${speech.nameOf(replica)}: ${kind} ${age(speech.at - heardAt)} ago, at height ${height} in view ${view}${connection}`;
+  return `${formatter.nameOf(replica)}: ${kind} ${age(formatter.at - heardAt)} ago, at height ${height} in view ${view}${connection}`;
 }
 
 const ofView: readonly string[] = ['view-change', 'new-view', 'lead', 'promise', 'vote', 'noted'];
 
 export function waitWords(
   { what, height, view, have, need, missing, since }: Explanation['waits'][number],
-  speech: Speech,
+  formatter: Formatter,
 ): string {
-  const lasting = `for ${age(speech.at - since)}`;
+  const lasting = `for ${age(formatter.at - since)}`;
   if (what === 'readmission') return `readmission: until block ${height} is decided, ${lasting}`;
   if (what === 'standing')
-    return `standing: ${have} of ${need} answers needed, missing ${named(missing, speech)}, ${lasting}`;
+    return `standing: ${have} of ${need} answers needed, missing ${named(missing, formatter)}, ${lasting}`;
   if (what === 'leader')
-    return `leader: none is heard, as ${have} say and ${need} must, missing ${named(missing, speech)}, ${lasting}`;
+    return `leader: none is heard, as ${have} say and ${need} must, missing ${named(missing, formatter)}, ${lasting}`;
   const where = ofView.includes(what) ? `view ${view}` : `block ${height}`;
-  return `${what} for ${where}: ${have} of ${need} needed, missing ${named(missing, speech)}, ${lasting}`;
+  return `${what} for ${where}: ${have} of ${need} needed, missing ${named(missing, formatter)}, ${lasting}`;
 }
 
 /** At most this many names are listed. */
@@ -358,7 +363,7 @@ const NAMES_MAX = 12;
 
 export function named(
   who: readonly ReplicaId[],
-  { nameOf }: Pick<Speech, 'nameOf'>,
+  { nameOf }: Pick<Formatter, 'nameOf'>,
   last: 'and' | 'or' = 'and',
 ): string {
   const names = who.slice(0, NAMES_MAX).map(nameOf);
@@ -367,12 +372,12 @@ export function named(
   return names.length === 0 ? end : `${names.join(', ')} ${last} ${end}`;
 }
 
-function lastHeard(who: readonly ReplicaId[], speech: Speech): string {
+function lastHeard(who: readonly ReplicaId[], formatter: Formatter): string {
   const texts = who.slice(0, NAMES_MAX).map((id) => {
-    const at = speech.heardAt(id);
+    const at = formatter.heardAt(id);
     return at === null
-      ? `${speech.nameOf(id)} was never heard`
-      : `${speech.nameOf(id)} was last heard ${age(speech.at - at)} ago`;
+      ? `${formatter.nameOf(id)} was never heard`
+      : `${formatter.nameOf(id)} was last heard ${age(formatter.at - at)} ago`;
   });
   if (who.length > NAMES_MAX) texts.push(`${who.length - NAMES_MAX} more are away`);
   return texts.join(', ');
@@ -387,27 +392,30 @@ export function age(ms: number): string {
   return `${Math.round(ms / 86_400_000)} days`;
 }
 
-const ago = (at: Millis | null, speech: Speech): string => (at === null ? '' : `, ${age(speech.at - at)} ago`);
+const ago = (at: Millis | null, formatter: Formatter): string => (at === null ? '' : `, ${age(formatter.at - at)} ago`);
 const apart = (offMs: number): string => `${age(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'}`;
 const answer = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'answers' : 'answer');
 const has = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : 'have');
 export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;
 
 /** [APP-11] */
-function splitWords({ who, groups, height, without }: Extract<Cause, { code: 'app-split' }>, speech: Speech): string {
+function splitWords(
+  { who, groups, height, without }: Extract<Cause, { code: 'app-split' }>,
+  formatter: Formatter,
+): string {
   const first = `first seen at height ${height}`;
-  const idle = without.length === 0 ? '' : `; ${withoutWords(without, speech)}`;
+  const idle = without.length === 0 ? '' : `; ${withoutWords(without, formatter)}`;
   const others = groups.find((group) => !group.some((id) => who.includes(id)));
   return who.length === 1 && groups.length === 2 && others !== undefined
-    ? `the application of ${named(who, speech)} differs from ${others.length === 1 ? 'that' : 'those'} of ${named(others, speech)}, ${first}${idle}`
-    : `the applications differ, ${first}; their hashes form the groups ${groupWords(groups, speech)}${idle}`;
+    ? `the application of ${named(who, formatter)} differs from ${others.length === 1 ? 'that' : 'those'} of ${named(others, formatter)}, ${first}${idle}`
+    : `the applications differ, ${first}; their hashes form the groups ${groupWords(groups, formatter)}${idle}`;
 }
 
-const groupWords = (groups: readonly (readonly ReplicaId[])[], speech: Speech): string =>
-  groups.map((group) => `{${named(group, speech)}}`).join(' ');
+const groupWords = (groups: readonly (readonly ReplicaId[])[], formatter: Formatter): string =>
+  groups.map((group) => `{${named(group, formatter)}}`).join(' ');
 
-const withoutWords = (who: readonly ReplicaId[], speech: Speech): string =>
-  `${named(who, speech)} ${who.length === 1 ? 'runs' : 'run'} no application`;
+const withoutWords = (who: readonly ReplicaId[], formatter: Formatter): string =>
+  `${named(who, formatter)} ${who.length === 1 ? 'runs' : 'run'} no application`;
 
 const mismatchWords = {
   foreign: 'is of another chain or history, so it is refused (`app-state-foreign`)',

@@ -5,7 +5,7 @@ import { type ReplayedStep, stepText } from '../../inspect/replay/replay.ts';
 import { effectsTold, inputTold, type Told } from '../../inspect/replay/words.ts';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
 import { judge } from '../../inspect/why/health.ts';
-import { headline, speechOf } from '../../inspect/why/words.ts';
+import { formatterOf, headline } from '../../inspect/why/words.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Explanation, HeightExplanation } from '../../protocol/explanation.ts';
 import { type HealthStatus, type SeatView, toned } from '../model.ts';
@@ -198,16 +198,16 @@ function frameOf(
   { explanation, next }: ReturnType<typeof stateOf>,
   names: readonly string[],
 ): IncidentFrame {
-  const speech = speechOf(explanation, names);
+  const formatter = formatterOf(explanation, names);
   const messages = inputs.flatMap((input) => (input.type === 'message' ? [input.signed] : []));
   return {
     name: stepText(name),
-    inputs: linesOf(inputs.map((input) => inputTold(input, speech.nameOf))),
-    effects: ready === null ? [`the core throws: ${threw}`] : linesOf(effectsTold(ready, speech.nameOf)),
+    inputs: linesOf(inputs.map((input) => inputTold(input, formatter.nameOf))),
+    effects: ready === null ? [`the core throws: ${threw}`] : linesOf(effectsTold(ready, formatter.nameOf)),
     received: messages.slice(0, LINES_MAX).map(({ sender, message }) => ({ from: sender, kind: message.kind })),
     explanation,
     next,
-    why: headline(diagnose(reportOf(explanation)), explanation, speech),
+    why: headline(diagnose(reportOf(explanation)), explanation, formatter),
   };
 }
 

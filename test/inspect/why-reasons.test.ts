@@ -4,10 +4,10 @@ import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
 import { diagnose, type Report } from '../../inspect/why/diagnosis.ts';
-import { diagnoseNetwork, networkSpeech } from '../../inspect/why/network.ts';
+import { diagnoseNetwork, networkFormatter } from '../../inspect/why/network.ts';
 import { reasonCodes, reasonOf } from '../../inspect/why/reasons.ts';
 import { reportSchema } from '../../inspect/why/schema.ts';
-import { actionWords, causeWords, speechOf } from '../../inspect/why/words.ts';
+import { actionWords, causeWords, formatterOf } from '../../inspect/why/words.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import * as fx from '../support/wire/fixtures.ts';
 
@@ -28,15 +28,15 @@ function report(self: number, failed: Failures): Report {
 function network(...all: (Failures | null)[]) {
   const asked = all.map((failed, id) => ({ replica: asReplicaId(id), report: failed && report(id, failed) }));
   const { causes, action, state } = diagnoseNetwork({ members: 4, quorum: 3, asked });
-  const speech = networkSpeech(asked, names);
-  return { state, action, words: `${causeWords(causes[0]!.cause, speech)} | ${actionWords(action!, speech)}` };
+  const formatter = networkFormatter(asked, names);
+  return { state, action, words: `${causeWords(causes[0]!.cause, formatter)} | ${actionWords(action!, formatter)}` };
 }
 
 function own(failed: Failures) {
   const mine = report(0, failed);
   const { causes, action, ready } = diagnose(mine);
-  const speech = speechOf(mine.explanation, names);
-  return { ready, words: `${causeWords(causes[0]!, speech)} | ${actionWords(action!, speech)}` };
+  const formatter = formatterOf(mine.explanation, names);
+  return { ready, words: `${causeWords(causes[0]!, formatter)} | ${actionWords(action!, formatter)}` };
 }
 
 t.test('[WHY-20] errors and close codes have their reasons', async (t) => {

@@ -4,12 +4,12 @@ import t from 'tap';
 import { type AppProgress, diagnose, type Report } from '../../inspect/why/diagnosis.ts';
 import { diagnoseNetwork } from '../../inspect/why/network.ts';
 import { sampledHeights } from '../../inspect/why/states.ts';
-import { causeWords, speechOf } from '../../inspect/why/words.ts';
+import { causeWords, formatterOf } from '../../inspect/why/words.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import { calm } from '../support/wire/fixtures.ts';
 
 const at = asMillis(1_000_000);
-const speech = speechOf(calm(asReplicaId(0), at), [...'abcd']);
+const formatter = formatterOf(calm(asReplicaId(0), at), [...'abcd']);
 const reportOf = (id: number, more: Partial<Report>): Report => ({
   explanation: calm(asReplicaId(id), at),
   draining: false,
@@ -36,7 +36,10 @@ const network = (...members: Partial<Report>[]) =>
   });
 function told(...members: Partial<Report>[]) {
   const { causes, action } = network(...members);
-  return [...causes.map(({ cause }) => causeWords(cause, speech)), ...(action ? [`${action.code} ${action.who}`] : [])];
+  return [
+    ...causes.map(({ cause }) => causeWords(cause, formatter)),
+    ...(action ? [`${action.code} ${action.who}`] : []),
+  ];
 }
 const groups = 'the applications differ, first seen at height 70; their hashes form the groups';
 const alone = 'the application of d differs from those of a, b and c, first seen at height 70';

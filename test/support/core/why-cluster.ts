@@ -2,8 +2,8 @@
 
 import { decodeReport, encodeReport, type SelfReport } from '../../../inspect/reports/self-report.ts';
 import { type Cause, diagnose } from '../../../inspect/why/diagnosis.ts';
-import { type Asked, diagnoseNetwork, networkSpeech } from '../../../inspect/why/network.ts';
-import { causeWords, speechOf } from '../../../inspect/why/words.ts';
+import { type Asked, diagnoseNetwork, networkFormatter } from '../../../inspect/why/network.ts';
+import { causeWords, formatterOf } from '../../../inspect/why/words.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
@@ -51,11 +51,11 @@ export function network(cluster: Cluster) {
   const members = cluster.nodes.length;
   const quorum = cluster.nodes.find(({ core }) => core !== null)!.core!.explain().quorum;
   const diagnosis = diagnoseNetwork({ members, quorum, asked });
-  const speech = networkSpeech(asked, namesOf(cluster));
+  const formatter = networkFormatter(asked, namesOf(cluster));
   return {
     ...diagnosis,
     codes: codesOf(diagnosis.causes.map(({ cause }) => cause)),
-    words: diagnosis.causes.map(({ cause }) => causeWords(cause, speech)),
+    words: diagnosis.causes.map(({ cause }) => causeWords(cause, formatter)),
   };
 }
 
@@ -64,8 +64,8 @@ export function own(cluster: Cluster, id: number) {
   const { core, writingMs } = cluster.nodes[id]!;
   const explanation = core!.explain();
   const diagnosis = diagnose({ explanation, draining: false, writingMs });
-  const speech = speechOf(explanation, namesOf(cluster));
-  return { ...diagnosis, words: diagnosis.causes.map((cause) => causeWords(cause, speech)) };
+  const formatter = formatterOf(explanation, namesOf(cluster));
+  return { ...diagnosis, words: diagnosis.causes.map((cause) => causeWords(cause, formatter)) };
 }
 
 /** Returns a report as a health checker decodes it. */
