@@ -1,7 +1,7 @@
 // `synod status`: shows each member's position, and the verdict of `synod why`.
 
 import { buildInWords } from '../../daemon/version.ts';
-import type { Seat } from '../../inspect/reports/feed.ts';
+import type { MemberStatus } from '../../inspect/reports/feed.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { gapsInWords } from '../../protocol/chain/gaps.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
@@ -45,12 +45,12 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
       : [],
   );
   if (options.json === true) {
-    const replicas = members.map(({ own, ...seat }) => ({
-      ...seat,
-      address: checked.answers.get(seat.name)?.url ?? null,
+    const replicas = members.map(({ own, ...status }) => ({
+      ...status,
+      address: checked.answers.get(status.name)?.url ?? null,
       answers: own !== null,
       ...own,
-      height: own ? seat.height : undefined,
+      height: own ? status.height : undefined,
     }));
     await writeLine(JSON.stringify({ healthy: level === 'well', words: headline, service, replicas, observers }));
   } else {
@@ -65,7 +65,7 @@ const unanswered = (sentence: string) =>
   new Complaint({ code: 'no-replica-answers', sentence, remedy: 'Are they running, and is this the right network?' });
 
 /** [APP-30] */
-function codeLines(members: readonly Seat[]): string[] {
+function codeLines(members: readonly MemberStatus[]): string[] {
   const groups = new Map<string, string[]>();
   for (const { name, own } of members) {
     const code = own?.app?.code;
@@ -79,7 +79,7 @@ function codeLines(members: readonly Seat[]): string[] {
 function statusLines({ picture, answers }: HealthCheck): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const { members, chain } = picture;
-  const rowOf = ({ name, own, view, height, hears, votes, version }: Seat) => {
+  const rowOf = ({ name, own, view, height, hears, votes, version }: MemberStatus) => {
     const { build, url = '-' } = answers.get(name) ?? {};
     const runs = build ? printable(buildInWords(build)) : (version ?? '-');
     if (own === null) return [name, '-', '-', 'no report', '-', '-', '-', '-', '-', url, runs];

@@ -90,12 +90,12 @@ export function healthStatusLines({ level, headline, causes, action, source }: P
 }
 
 /** Returns the members without a report, and what the user's own node waits for. */
-function memberLines({ picture: { level, members }, answers, seat }: HealthCheck): string[] {
+function memberLines({ picture: { level, members }, answers, localNode }: HealthCheck): string[] {
   if (level === 'well') return [];
   const silent = members.flatMap(({ name, problem }) =>
     problem === null ? [] : `  ${name} gives no report: ${problem}`,
   );
-  const report = answers.get(seat ?? '')?.report;
+  const report = answers.get(localNode ?? '')?.report;
   if (!report) return silent;
   const { explanation } = report;
   const { self, pool, inFlight, waits, peers } = explanation;

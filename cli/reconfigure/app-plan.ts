@@ -1,12 +1,12 @@
 // Compares a switch of the application with what the members report of their applications. Pure.
 
-import type { Seat } from '../../inspect/reports/feed.ts';
+import type { MemberStatus } from '../../inspect/reports/feed.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Change, EpochDocument } from '../../protocol/verify/verify.ts';
 
 export interface ReportedApp {
   readonly name: string;
-  readonly app?: NonNullable<Seat['own']>['app'];
+  readonly app?: NonNullable<MemberStatus['own']>['app'];
 }
 
 type ReportedApps = readonly ReportedApp[];

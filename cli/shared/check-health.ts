@@ -14,7 +14,7 @@ import { latestEpochs, type ReaderOptions, readerKey, urlOf } from './clients.ts
 import { type Endpoint, findEndpoints, findNetwork, isByAddress, type Network } from './network.ts';
 import { fetchAnswer, problemWords } from './replica-http.ts';
 
-export interface HealthCheck extends Pick<Network, 'seat' | 'endpoints'> {
+export interface HealthCheck extends Pick<Network, 'localNode' | 'endpoints'> {
   readonly picture: Picture;
   /** The members' answers, by name. Empty if only HTTP addresses were given. */
   readonly answers: ReadonlyMap<string, Pick<Poller, 'report' | 'problem' | 'aheadMs' | 'build' | 'url'>>;
@@ -26,11 +26,11 @@ export interface HealthCheck extends Pick<Network, 'seat' | 'endpoints'> {
 const NODE_MS = 8_000;
 const ASK_MS = 1_000;
 
-export const watchOf = ({ genesis, epochs, replicas, seat }: Network, key: SecretKey, timeoutMs = 5_000) =>
+export const watchOf = ({ genesis, epochs, replicas, localNode }: Network, key: SecretKey, timeoutMs = 5_000) =>
   new NetworkWatch({
     genesis,
     epochs,
-    seat,
+    localNode,
     timeoutMs,
     key: () => key,
     urlOf: (member) => urlOf(member, replicas, epochs) ?? member.address,
@@ -47,7 +47,7 @@ export async function checkHealth(
   }
   const { endpoints } = findEndpoints(options);
   const picture = await askNodes(endpoints, null, options.timeout);
-  return typeof picture === 'string' ? picture : { picture, answers: new Map(), endpoints, seat: undefined };
+  return typeof picture === 'string' ? picture : { picture, answers: new Map(), endpoints, localNode: undefined };
 }
 
 /** If the members refuse the key, or none answers, asks the known HTTP APIs. `network.epochs` learns the members' later epochs. */
@@ -63,8 +63,8 @@ export async function checkNetworkHealth(
   const answers = [...watch.pollers].map(
     ([name, { report, problem, aheadMs, build, url }]) => [name, { report, problem, aheadMs, build, url }] as const,
   );
-  const { seat, endpoints } = network;
-  const checked = { picture, answers: new Map(answers), seat, endpoints, reader: { network, key } };
+  const { localNode, endpoints } = network;
+  const checked = { picture, answers: new Map(answers), localNode, endpoints, reader: { network, key } };
   watch.close();
   // [REC-36] Members with new keys give no report that this host believes.
   if (picture.level !== 'well') {

@@ -203,7 +203,7 @@ export interface Network extends LoadedGenesis {
   /** Empty for a genesis file alone, because an operator's machine may be offline. */
   readonly endpoints: readonly Endpoint[];
   /** The name of the node, if the place is one node. */
-  readonly seat: string | undefined;
+  readonly localNode: string | undefined;
   /** The directory's client key, if any. */
   readonly clientKey: string | null;
 }
@@ -234,7 +234,7 @@ export function readNetwork(where: Where): Network {
     epochsFile,
     replicas: [...given, ...found.filter(({ name }) => !given.some((other) => other.name === name))],
     endpoints: endpointsOf(where, location, genesis),
-    seat: config?.member,
+    localNode: config?.member,
     clientKey: clientKey !== null && existsSync(clientKey) ? clientKey : null,
   };
 }

@@ -80,11 +80,11 @@ export class Reporter {
   constructor(parts: ReporterParts) {
     this.#parts = parts;
     this.#epoch = parts.replica.document.epoch;
-    const { replica, name: seat } = parts;
+    const { replica, name: localNode } = parts;
     this.#watch = new NetworkWatch({
       ...parts,
       genesis: replica.genesis,
-      seat,
+      localNode,
       ring: this.ring,
       own: () => this.#whole(),
       timeoutMs: STEP_MS,

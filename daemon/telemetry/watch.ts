@@ -41,13 +41,13 @@ export class NetworkWatch {
 
   /** Returns the picture of the latest answers. From now on, asks each member every `pauseMs`; null ends all connections. */
   look(pauseMs: number | null = POLL_MS): Picture {
-    const { epochs, own, seat } = this.#parts;
+    const { epochs, own, localNode } = this.#parts;
     const { members } = epochs.last;
     this.#pauseMs = (pauseMs ?? POLL_MS) * Math.max(1, members.length / MEMBERS_AT_FULL_RATE);
-    this.#connect(pauseMs === null || this.#isClosed ? [] : members.filter(({ name }) => !own || name !== seat));
+    this.#connect(pauseMs === null || this.#isClosed ? [] : members.filter(({ name }) => !own || name !== localNode));
     const answers = new Map<string, MemberAnswer>([...this.pollers].filter(([, { isSettled }]) => isSettled));
     const report = own?.();
-    if (seat && report?.explanation.peers.length) answers.set(seat, { report, problem: '' });
+    if (localNode && report?.explanation.peers.length) answers.set(localNode, { report, problem: '' });
     return this.overview.update(answers, performance.now());
   }
 

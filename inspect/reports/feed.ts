@@ -41,7 +41,7 @@ const app = z.object({
   pauseReason: text.optional(),
 });
 
-const seat = z
+const member = z
   .object({
     name: text,
     publicKey: text,
@@ -110,7 +110,7 @@ export const pictureSchema = z.object({
   causes: z.array(cause),
   quorum: int,
   mayFail: int,
-  members: z.array(seat).describe('In the order of their ids.'),
+  members: z.array(member).describe('In the order of their ids.'),
   epoch: int,
   view: int,
   primary: text.nullable().describe('Null between views.'),
@@ -141,5 +141,5 @@ export type Update = JsonOf<typeof updateSchema>;
 export type Picture = Update['picture'];
 export type FeedEntry = Update['entries'][number];
 export type Finding = Picture['warnings'][number];
-export type Seat = Picture['members'][number];
+export type MemberStatus = Picture['members'][number];
 export type ChangeUnderWay = Picture['changes'][number];

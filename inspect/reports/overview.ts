@@ -35,7 +35,7 @@ export interface OverviewParts {
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
   /** The name of the health checker's own node, if it has one. */
-  readonly seat?: string | undefined;
+  readonly localNode?: string | undefined;
   /** Set inside a node, which fills the ring itself. */
   readonly ring?: Ring;
   /** The simulator has its own signatures. */
@@ -66,7 +66,7 @@ export class Overview {
 
   /** Returns the picture for the latest answers. Adds the changes to the ring. `now` is monotonic. */
   update(answers: Answers, now: number): Picture {
-    const { genesis, epochs, seat, ring, crypto = native } = this.#parts;
+    const { genesis, epochs, localNode, ring, crypto = native } = this.#parts;
     const document = epochs.last;
     if (document.epoch !== this.#healthChecker.document.epoch) {
       this.#healthChecker = new HealthChecker(document, this.#convictions, crypto);
@@ -107,7 +107,7 @@ export class Overview {
     const picture: Picture = {
       ...factsOf({ ...known, lead: lead?.explanation ?? null, faulty: [...liars, ...proven] }),
       ...healthStatusOf(judgement),
-      source: ring ? { kind: 'replica', name: seat ?? '' } : { kind: 'console', name: 'synod console' },
+      source: ring ? { kind: 'replica', name: localNode ?? '' } : { kind: 'console', name: 'synod console' },
       service: { code, ...figures },
       phase: network.state,
       causes,
@@ -138,7 +138,7 @@ export class Overview {
       timeoutMs: parameters.viewTimeoutMs,
       asked,
       doubt: {
-        seat: members.find(({ name }) => name === this.#parts.seat)?.id ?? null,
+        localNode: members.find(({ name }) => name === this.#parts.localNode)?.id ?? null,
         down: idsOf(members, answers, isDown),
         provenMsAgo: provenAt === null ? null : now - provenAt,
       },

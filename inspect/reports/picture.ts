@@ -22,7 +22,7 @@ import { answers, diagnose, isBetweenViews } from '../why/diagnosis.ts';
 import type { Margin } from '../why/margin.ts';
 import { median } from '../why/service.ts';
 import { age, counted, formatterOf, headline } from '../why/words.ts';
-import type { ChangeUnderWay, FeedEntry, Finding, Seat } from './feed.ts';
+import type { ChangeUnderWay, FeedEntry, Finding, MemberStatus } from './feed.ts';
 import type { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
 
@@ -46,7 +46,7 @@ interface Known {
 
 export function factsOf(known: Known) {
   const { genesis, document, reports, lead, head, margin } = known;
-  const members = document.members.map((member) => seatOf(member, known));
+  const members = document.members.map((member) => memberStatusOf(member, known));
   // The middle figure cannot be a liar's, unless it lies between honest ones.
   const pool = median(reports, ({ explanation }) => explanation.pool.bundles);
   const state = median(reports, (each) => (each.state ? (each.state.certified ?? -1) : -2))?.state;
@@ -108,7 +108,7 @@ export function changeOf(
   return { from, epoch: document.epoch + 1, words: body.changes.map(changeInWords), signed, unsigned, need };
 }
 
-function seatOf({ id, name, publicKey }: Member, known: Known): Seat {
+function memberStatusOf({ id, name, publicKey }: Member, known: Known): MemberStatus {
   const { epochs, document, ring, reports, head, margin, faulty } = known;
   const own = reports.find(({ explanation }) => explanation.self === id);
   const views = reports.flatMap(({ explanation }) =>
@@ -146,7 +146,10 @@ function seatOf({ id, name, publicKey }: Member, known: Known): Seat {
   };
 }
 
-function ownOf(report: SelfReport, names: readonly string[]): Pick<Seat, 'words' | 'own' | 'hears' | 'distance'> {
+function ownOf(
+  report: SelfReport,
+  names: readonly string[],
+): Pick<MemberStatus, 'words' | 'own' | 'hears' | 'distance'> {
   const { explanation, gaps = [], state, app: trouble } = report;
   const isWorking = !trouble && state?.differsAt === undefined;
   const app =
@@ -178,8 +181,8 @@ function ownOf(report: SelfReport, names: readonly string[]): Pick<Seat, 'words'
   };
 }
 
-function* warningsOf(seats: readonly Seat[], { reports, document }: Known): Generator<Finding> {
-  for (const [id, { name, diskLow, clockOffMs }] of seats.entries()) {
+function* warningsOf(statuses: readonly MemberStatus[], { reports, document }: Known): Generator<Finding> {
+  for (const [id, { name, diskLow, clockOffMs }] of statuses.entries()) {
     const own = reports.find(({ explanation }) => explanation.self === id && explanation.peers.length > 0);
     const days = own?.disk?.daysToFull ?? Number.POSITIVE_INFINITY;
     const outlook = diskLow ? 'is nearly full' : `will be full within ${counted(days, 'day')} at this rate`;
@@ -193,7 +196,7 @@ function* warningsOf(seats: readonly Seat[], { reports, document }: Known): Gene
         words: `the clock of ${name} is ${age(off)} off, and the limit is ${age(allowed)}`,
       };
   }
-  const versions = new Set(seats.flatMap(({ version }) => version ?? []));
+  const versions = new Set(statuses.flatMap(({ version }) => version ?? []));
   if (versions.size > 1)
     yield { code: 'versions', who: [], words: `the members run different versions: ${[...versions].join(', ')}` };
   const { need, operators } = signaturesNeeded(document);

@@ -23,7 +23,7 @@ export interface HealthInput {
   /** Absent if no report can be false, and each missing one means a stopped replica: in a simulation or a recording. */
   readonly doubt?: {
     /** The health checker's own node, whose measurements count without a second witness. */
-    readonly seat: ReplicaId | null;
+    readonly localNode: ReplicaId | null;
     /** Members whose hosts refuse the health checker's connection. */
     readonly down: readonly ReplicaId[];
     /** The time since a new certificate was verified; null if none was. */
@@ -214,7 +214,7 @@ class Reports {
   figures(): Judgement['figures'] {
     const timed = this.#all.filter(({ service }) => service.commitMs !== null);
     // Among fewer, the median may be a liar's.
-    const fair = timed.length >= 2 * this.#oneHonest - 1 ? timed : timed.filter(({ id }) => this.#isSeat(id));
+    const fair = timed.length >= 2 * this.#oneHonest - 1 ? timed : timed.filter(({ id }) => this.#isLocalNode(id));
     const middle = (key: 'commitMs' | 'usualMs') =>
       median(fair, ({ service }) => service[key] ?? 0)?.service[key] ?? null;
     return {
@@ -266,16 +266,16 @@ class Reports {
   /** Returns the highest figure that is a fact, or `none`. */
   #most(figure: (witness: Witness) => number, none = 0): number {
     const figures = this.#all.map(figure).sort((a, b) => b - a);
-    const seat = this.#all.filter(({ id }) => this.#isSeat(id)).map(figure);
-    return Math.max(figures[this.#oneHonest - 1] ?? none, ...seat);
+    const localNode = this.#all.filter(({ id }) => this.#isLocalNode(id)).map(figure);
+    return Math.max(figures[this.#oneHonest - 1] ?? none, ...localNode);
   }
 
   #isFact(some: readonly Pick<Witness, 'id'>[]): boolean {
-    return some.length >= this.#oneHonest || some.some(({ id }) => this.#isSeat(id));
+    return some.length >= this.#oneHonest || some.some(({ id }) => this.#isLocalNode(id));
   }
 
-  #isSeat(id: ReplicaId): boolean {
-    return id === this.#input.doubt?.seat;
+  #isLocalNode(id: ReplicaId): boolean {
+    return id === this.#input.doubt?.localNode;
   }
 
   /** True if the member says that it is part of a quorum that can order. */

@@ -1,6 +1,6 @@
 // A column for each member. The columns wrap on a phone and in a large network.
 
-import type { Picture, Seat } from '../../inspect/reports/feed.ts';
+import type { MemberStatus, Picture } from '../../inspect/reports/feed.ts';
 import { duration, hue } from '../format.ts';
 import { Who } from '../views/seats.tsx';
 
@@ -14,7 +14,7 @@ const STATES = {
 const LATE_MS = 1000;
 
 /** A row appears only if it sets the member apart. The card "Trouble ahead" warns of disks and clocks. */
-const ROWS: Record<string, (seat: Seat, picture: Picture) => string | number | false | null> = {
+const ROWS: Record<string, (member: MemberStatus, picture: Picture) => string | number | false | null> = {
   Votes: ({ votes }) => votes !== null && votes.heard < votes.of / 2 && `${votes.heard} of ${votes.of}`,
   Height: ({ height, behindMs, state }, { head }) =>
     height !== head.height && (state !== 'voting' || (behindMs ?? 0) >= LATE_MS) && height,
@@ -31,16 +31,16 @@ export function Members({ noQuorum, ...picture }: Picture & { noQuorum: boolean 
   const { members, primary } = picture;
   return (
     <div class="members">
-      {members.map((seat, id) => {
-        const { name, state, votes } = seat;
-        const rows = Object.entries(ROWS).map(([row, cell]) => [row, cell(seat, picture) ?? false] as const);
+      {members.map((member, id) => {
+        const { name, state, votes } = member;
+        const rows = Object.entries(ROWS).map(([row, cell]) => [row, cell(member, picture) ?? false] as const);
         const waits = noQuorum && state === 'not-voting';
         const isWell = state === 'voting' || waits;
         const share = votes?.of ? votes.heard / votes.of : Number(isWell);
         return (
           <section key={name} class="sheet" aria-label={name} style={{ '--c': hue(id) }}>
             <div class="title">
-              <h2 title={`Public key ${seat.publicKey}`}>
+              <h2 title={`Public key ${member.publicKey}`}>
                 <Who id={id} name={name} down={!isWell} />
               </h2>
               <p class={isWell ? 'soft' : 'alarm'}>

@@ -50,7 +50,7 @@ const CAUSES: Partial<Record<Trouble, readonly string[]>> = {
 
 interface Watch {
   readonly run: WatchedRun;
-  readonly seat: number | null;
+  readonly localNode: number | null;
   readonly liars: readonly number[];
   readonly pictures: readonly Picture[];
 }
@@ -62,7 +62,7 @@ const headingOf = ({ service: { code }, causes: [first] }: Picture) =>
 
 /** Yields the looks at which the first sentence contradicts the clients. */
 function* wrongService(watch: Watch): Generator<[number, string]> {
-  const { run, seat, liars, pictures } = watch;
+  const { run, localNode, liars, pictures } = watch;
   const { submissions, looks } = run;
   const { oneHonest, quorum, f } = quorumsOf(run.cluster.genesis.initial);
   for (const [i, look] of looks.entries()) {
@@ -82,7 +82,7 @@ function* wrongService(watch: Watch): Generator<[number, string]> {
     });
     if (isDry && unserved.length > 0 && (saysServed(picture) || picture.level === 'well'))
       yield [i, 'nobody is served, and the heading denies it'];
-    if (isDry && (unserved.length >= oneHonest || unserved.includes(seat!)) && picture.level !== 'stopped')
+    if (isDry && (unserved.length >= oneHonest || unserved.includes(localNode!)) && picture.level !== 'stopped')
       yield [i, 'nobody is served, and the heading is not red'];
     const running = reports.filter((report) => report !== null && report !== 'hangs').length;
     if (running < quorum && at > TROUBLE_AT + 2 * T + SETTLE_MS + 500 && saysServed(picture))
@@ -97,7 +97,7 @@ function* wrongService(watch: Watch): Generator<[number, string]> {
   }
 }
 
-function* wrongCourse({ run, seat, pictures }: Watch): Generator<[number, string]> {
+function* wrongCourse({ run, localNode, pictures }: Watch): Generator<[number, string]> {
   const { looks } = run;
   for (const [i, { at }] of looks.entries()) {
     const { level, service } = pictures[i]!;
@@ -108,13 +108,17 @@ function* wrongCourse({ run, seat, pictures }: Watch): Generator<[number, string
   const settled = looks.findLastIndex(({ at }) => at < HEALED_AT);
   const [first] = pictures[settled]!.causes;
   const codes = CAUSES[run.trouble];
-  if (codes && seat === null && !(codes.includes(first?.code ?? '') && `${first?.who.map(idOf)}` === `${run.victims}`))
+  if (
+    codes &&
+    localNode === null &&
+    !(codes.includes(first?.code ?? '') && `${first?.who.map(idOf)}` === `${run.victims}`)
+  )
     yield [settled, 'the cause is not named'];
   const blamesDisk = pictures.findIndex(({ causes }) => causes.some(({ code }) => code === 'disk-slow'));
   if (blamesDisk >= 0 && !/disks|hang/.test(run.trouble)) yield [blamesDisk, 'a sound disk is blamed'];
   const during = pictures.filter((_, i) => looks[i]!.at >= TROUBLE_AT && looks[i]!.at < HEALED_AT).map(headingOf);
   const changes = during.filter((heading, i) => i > 0 && heading !== during[i - 1]);
-  if (changes.length > HEADINGS_MAX) yield [0, `the heading changes too often: ${changes.join(' | ')} (${seat})`];
+  if (changes.length > HEADINGS_MAX) yield [0, `the heading changes too often: ${changes.join(' | ')} (${localNode})`];
 }
 
 /** Returns the members that a picture blames as a fact, or against which it advises an action. A claim may lead to its source. */
@@ -129,9 +133,9 @@ const blamedIn = ({ causes, members }: Picture): number[] =>
   ].map(idOf);
 
 /** Returns the true reports of the honest members that the seat reaches. */
-const honestIn = (look: Look, { seat, liars }: Watch): SelfReport[] =>
+const honestIn = (look: Look, { localNode, liars }: Watch): SelfReport[] =>
   look.reports.flatMap((report, id) =>
-    report !== null && report !== 'hangs' && reaches(look, seat, id) && !liars.includes(id) ? report : [],
+    report !== null && report !== 'hangs' && reaches(look, localNode, id) && !liars.includes(id) ? report : [],
   );
 
 /** Compares the pictures with those that the same seat gets from true reports. */
@@ -190,13 +194,13 @@ function* wrongBlame(watch: Watch, truth: readonly Picture[]): Generator<[number
 }
 
 /** Returns the first finding of each kind. */
-function told({ run, seat, pictures }: Watch, about: string, wrongs: Iterable<[number, string]>): string[] {
+function told({ run, localNode, pictures }: Watch, about: string, wrongs: Iterable<[number, string]>): string[] {
   const line = (i: number) => `${run.looks[i]!.at} ms: ${pictures[i]!.headline}`;
   const first = new Map([...wrongs].reverse().map(([i, wrong]) => [wrong, i]));
   const causes = (i: number) => pictures[i]!.causes.map(({ words, action }) => `${words} => ${action?.words}`);
   if (VERBOSE && first.size > 0) console.error(pictures.map((_, i) => line(i)).join('\n'));
   return [...first].map(
-    ([wrong, i]) => `${wrong}; ${run.title}, seat ${seat}${about}; ${line(i)} [${causes(i).join(' | ')}]`,
+    ([wrong, i]) => `${wrong}; ${run.title}, seat ${localNode}${about}; ${line(i)} [${causes(i).join(' | ')}]`,
   );
 }
 
@@ -205,19 +209,19 @@ function check(t: { same(a: unknown, b: unknown, title: string): void }, run: Wa
   t.same(wrongs, [], run.title);
 }
 
-function checkTruth(run: WatchedRun, seat: number | null): { pictures: Picture[]; wrongs: string[] } {
-  const watch = { run, seat, liars: [], pictures: run.pictures(seat) };
+function checkTruth(run: WatchedRun, localNode: number | null): { pictures: Picture[]; wrongs: string[] } {
+  const watch = { run, localNode, liars: [], pictures: run.pictures(localNode) };
   return { ...watch, wrongs: told(watch, '', [...wrongService(watch), ...wrongCourse(watch)]) };
 }
 
 function checkLie(setting: Omit<Watch, 'pictures'>, lie: Lie, seed: number, truth: readonly Picture[]): string[] {
-  const { run, seat, liars } = setting;
-  const watch = { ...setting, pictures: run.pictures(seat, forgery(run, lie, liars, seed)) };
+  const { run, localNode, liars } = setting;
+  const watch = { ...setting, pictures: run.pictures(localNode, forgery(run, lie, liars, seed)) };
   return told(watch, `, "${lie}" by [${liars}]`, [...wrongService(watch), ...wrongBlame(watch, truth)]);
 }
 
 /** A seat is a member's host. Its health checker goes on while the node is down. */
-const seatOf = (random: Random, ids: readonly number[]) => (random.chance(0.35) ? null : random.pick(ids));
+const localNodeOf = (random: Random, ids: readonly number[]) => (random.chance(0.35) ? null : random.pick(ids));
 
 t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients got', async (t) => {
   const family = protocols.filter((protocol) => protocol !== 'pbft');
@@ -227,7 +231,7 @@ t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients
     const kinds = troubleKinds.filter((kind) => kind !== 'wiped'); // CFT-R-1
     const trouble = kinds[seed % kinds.length]!;
     const run = new WatchedRun(family[seed % family.length]!, random.pick([3, 5]), trouble, seed);
-    check(t, run, checkTruth(run, seatOf(random, run.cluster.live())).wrongs);
+    check(t, run, checkTruth(run, localNodeOf(random, run.cluster.live())).wrongs);
   }
 });
 
@@ -242,14 +246,14 @@ t.test('[WHY-14] [WHY-15] in PBFT it does so too, and f false reports blame nobo
     const liars = ids
       .filter((id) => run.victims.includes(id) === (isOwn && run.victims.length > 0))
       .slice(0, quorumsOf(run.cluster.genesis.initial).f);
-    const seat = seatOf(
+    const localNode = localNodeOf(
       random,
       ids.filter((id) => !liars.includes(id)),
     );
-    const { pictures: truth, wrongs } = checkTruth(run, seat);
+    const { pictures: truth, wrongs } = checkTruth(run, localNode);
     for (let i = 0; i < LIES_PER_RUN; i++) {
       const lie = lieKinds[(seed * LIES_PER_RUN + i) % lieKinds.length]!;
-      wrongs.push(...checkLie({ run, seat, liars }, lie, seedOf(seed, i), truth));
+      wrongs.push(...checkLie({ run, localNode, liars }, lie, seedOf(seed, i), truth));
     }
     check(t, run, wrongs);
   }

@@ -921,7 +921,7 @@ function verdictText(change: Partial<Picture> = {}): string {
     ({ id, name }) =>
       [name, { problem: '', report: selfReport({ ...calm(id), hash: epochs.last.start.hash }) }] as const,
   );
-  const overview = new Overview({ genesis: context.genesis, epochs, seat: 'replica-0', ring: new Ring() });
+  const overview = new Overview({ genesis: context.genesis, epochs, localNode: 'replica-0', ring: new Ring() });
   return JSON.stringify({ ...overview.update(new Map(answers), 0), ...change });
 }
 

@@ -132,15 +132,21 @@ export class WatchedRun {
   }
 
   /** Returns a picture for each look. A seat gets no answer over a cut path. `forge` may replace each answer. */
-  pictures(seat: number | null, forge = (answer: MemberAnswer, _id: number, _look: Look) => answer): Picture[] {
+  pictures(localNode: number | null, forge = (answer: MemberAnswer, _id: number, _look: Look) => answer): Picture[] {
     const { genesis } = this.cluster;
     const { members } = genesis.initial;
     const epochs = new EpochChain({ genesis, crypto: native });
-    const overview = new Overview({ genesis, epochs, seat: members[seat ?? -1]?.name, crypto: standInCrypto });
+    const overview = new Overview({
+      genesis,
+      epochs,
+      localNode: members[localNode ?? -1]?.name,
+      crypto: standInCrypto,
+    });
     return this.looks.map((look) => {
       const answers = members.map(({ id, name }) => {
         const report = look.reports[id]!;
-        if (!reaches(look, seat, id) || report === 'hangs') return [name, { report: null, problem: 'silent' }] as const;
+        if (!reaches(look, localNode, id) || report === 'hangs')
+          return [name, { report: null, problem: 'silent' }] as const;
         return [name, forge({ report, problem: report ? 'silent' : 'ECONNREFUSED' }, id, look)] as const;
       });
       return overview.update(new Map(answers), look.at);
@@ -226,5 +232,5 @@ export class WatchedRun {
   }
 }
 
-export const reaches = ({ isCut }: Look, seat: number | null, id: number): boolean =>
-  seat === null || !isCut[seat]![id];
+export const reaches = ({ isCut }: Look, localNode: number | null, id: number): boolean =>
+  localNode === null || !isCut[localNode]![id];
