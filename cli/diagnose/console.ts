@@ -1,4 +1,4 @@
-// `synod console`: serves the page from the operator's machine, with a picture made from the signed reports of all members.
+// `synod console`: serves the page from the operator's machine, with a snapshot made from the signed reports of all members.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { equalBytes } from '../../crypto/bytes.ts';
@@ -7,9 +7,9 @@ import { json, publicRoute, type Reply } from '../../daemon/http/exchange.ts';
 import { type Problem, problem } from '../../daemon/http/problem.ts';
 import { epochsReply, genesisReply } from '../../daemon/http/routes.ts';
 import { POLL_MS } from '../../daemon/telemetry/poller.ts';
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { incidentListSchema, tellIncidents } from '../../inspect/reports/incidents.ts';
-import { changeOf } from '../../inspect/reports/picture.ts';
+import { changeOf } from '../../inspect/reports/network-snapshot.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { Control } from '../../protocol/verify/verify.ts';
@@ -45,11 +45,11 @@ async function serve(options: ReaderOptions & { readonly port: number; readonly 
   const key = await readerKey(options, network);
   const watch = watchOf(network, key);
   let latest = watch.look(null);
-  const picture = (): Picture => {
+  const snapshot = (): NetworkSnapshot => {
     const planned = change && changeOf('file', change(), epochs.last);
     return planned ? { ...latest, changes: [...latest.changes, planned] } : latest;
   };
-  const events = new Events({ ring: watch.overview.ring, picture }, (error) => note(String(error)));
+  const events = new Events({ ring: watch.overview.ring, snapshot }, (error) => note(String(error)));
   const url = await servePage(options.port, [
     publicRoute('/v1/events', (exchange) => events.answer(exchange)),
     publicRoute('/v1/explain/{place}', ({ path }) => explain(path.get('place') ?? '', network, key)),

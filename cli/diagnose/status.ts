@@ -34,7 +34,7 @@ export const statusCommand = () => define().action(status);
 async function status(options: OptionsOf<typeof define>): Promise<void> {
   const checked = await checkHealth(options);
   if (typeof checked === 'string') throw unanswered(checked);
-  const { members, level, headline, service, chain } = checked.picture;
+  const { members, level, headline, service, chain } = checked.snapshot;
   const others = checked.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
   const told = await Promise.all(others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))));
   const observers = told.flatMap((each, index) =>
@@ -76,9 +76,9 @@ function codeLines(members: readonly MemberStatus[]): string[] {
   return [...groups].map(([words, names]) => `${words}: ${names.join(', ')}`);
 }
 
-function statusLines({ picture, answers }: HealthCheck): string[] {
+function statusLines({ snapshot, answers }: HealthCheck): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
-  const { members, chain } = picture;
+  const { members, chain } = snapshot;
   const rowOf = ({ name, own, view, height, hears, votes, version }: MemberStatus) => {
     const { build, url = '-' } = answers.get(name) ?? {};
     const runs = build ? printable(buildInWords(build)) : (version ?? '-');
@@ -95,7 +95,7 @@ function statusLines({ picture, answers }: HealthCheck): string[] {
     dim(head),
     ...members.map(({ own }, index) => (own === null ? red : own.ready ? green : yellow)(rows[index]!)),
     ...codeLines(members).map(dim),
-    ...healthStatusLines(picture),
+    ...healthStatusLines(snapshot),
     ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),
     ...members.flatMap(({ name, own }) =>
       own?.gaps.length ? `${name}: ${gapsInWords(own.gaps)}; the node asks the others for them` : [],

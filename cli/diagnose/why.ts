@@ -1,6 +1,6 @@
 // `synod why`: says whether users are served, and if not, the cause and the smallest fix.
 
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { type IncidentList, incidentListSchema, tellIncidents } from '../../inspect/reports/incidents.ts';
 import type { SelfReport } from '../../inspect/reports/self-report.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';
@@ -38,14 +38,18 @@ export const whyCommand = () => define().action(why);
 /** [WHY-10] */
 async function why(options: OptionsOf<typeof define>): Promise<void> {
   const checked = await checkHealth(options);
-  if (typeof checked === 'string' || checked.picture.level !== 'well') process.exitCode = EXIT.failure;
+  if (typeof checked === 'string' || checked.snapshot.level !== 'well') process.exitCode = EXIT.failure;
   if (typeof checked === 'string') {
     const words = `nothing is known of the network: ${checked}`;
     return writeLine(options.json ? JSON.stringify({ healthy: false, state: 'unreachable', words }) : words);
   }
   const past = options.since === undefined ? null : await pastOf(checked, options.since, options.timeout);
   if (options.json === true) return writeLine(JSON.stringify({ ...whyForm(checked), ...past }));
-  for (const line of [...healthStatusLines(checked.picture), ...memberLines(checked), ...(past ? pastLines(past) : [])])
+  for (const line of [
+    ...healthStatusLines(checked.snapshot),
+    ...memberLines(checked),
+    ...(past ? pastLines(past) : []),
+  ])
     await writeLine(line);
 }
 
@@ -77,7 +81,7 @@ function pastLines({ incidentsFrom, incidents }: Awaited<ReturnType<typeof pastO
 }
 
 /** Returns the headline, the other causes and the remedy. */
-export function healthStatusLines({ level, headline, causes, action, source }: Picture): string[] {
+export function healthStatusLines({ level, headline, causes, action, source }: NetworkSnapshot): string[] {
   const { red, yellow, green, dim } = paletteFor(process.stdout);
   const paint = { well: green, warning: yellow, stopped: red }[level];
   const first = causes.find(({ words }) => headline.includes(words));
@@ -90,7 +94,7 @@ export function healthStatusLines({ level, headline, causes, action, source }: P
 }
 
 /** Returns the members without a report, and what the user's own node waits for. */
-function memberLines({ picture: { level, members }, answers, localNode }: HealthCheck): string[] {
+function memberLines({ snapshot: { level, members }, answers, localNode }: HealthCheck): string[] {
   if (level === 'well') return [];
   const silent = members.flatMap(({ name, problem }) =>
     problem === null ? [] : `  ${name} gives no report: ${problem}`,
@@ -113,8 +117,8 @@ function memberLines({ picture: { level, members }, answers, localNode }: Health
 }
 
 /** docs/reference/causes.md */
-function whyForm({ picture, answers }: HealthCheck) {
-  const { level, service, state, phase, headline, causes, members, mayFail, source } = picture;
+function whyForm({ snapshot, answers }: HealthCheck) {
+  const { level, service, state, phase, headline, causes, members, mayFail, source } = snapshot;
   const names = members.map(({ name }) => name);
   const ownForm = (report: SelfReport) => diagnosisForm(report, names, (id) => names[id]);
   return {

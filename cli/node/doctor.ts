@@ -51,11 +51,11 @@ async function doctor(node: string | undefined, { timeout, key, json }: Options)
   const { genesis } = orComplain(loadGenesis(native, config.genesis));
   const epochs = loadEpochs(genesis, ownEpochsFile(config));
   const reader = key === undefined ? SecretKey.generate() : await openKeyFile(key, undefined);
-  const { isRunning, peers, picture } = await askMembers(config, reader, timeout);
+  const { isRunning, peers, snapshot } = await askMembers(config, reader, timeout);
   const { parameters, members } = epochs.last;
   const address = members.find(({ name }) => name === config.member)?.address;
   const checks = [
-    await attempt('service', () => checkService(picture, isRunning)),
+    await attempt('service', () => checkService(snapshot, isRunning)),
     await attempt('clock', () => checkClock(peers, parameters.timeDriftMsMax)),
     await attempt('disk-sync', () => checkSync(measureSync(config.dataDir), parameters.viewTimeoutMs)),
     await attempt('disk-space', () => checkSpace(config)),

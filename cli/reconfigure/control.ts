@@ -297,7 +297,7 @@ const APART_MS = 1_000;
  * Omits those without any address, because they may not be down.
  */
 async function askStandings(network: Network): Promise<readonly ReportedHeight[]> {
-  const { members, head } = (await checkNetworkHealth(network, SecretKey.generate(), askMs, true)).picture;
+  const { members, head } = (await checkNetworkHealth(network, SecretKey.generate(), askMs, true)).snapshot;
   // A liar's height would make the change expire at once, or never begin.
   const heightMax = isByzantine(network.epochs.last.protocol) ? head.height : Number.POSITIVE_INFINITY;
   const signed = (members.some(({ own }) => own !== null) ? members : [])

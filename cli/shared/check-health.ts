@@ -7,7 +7,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Poller } from '../../daemon/telemetry/poller.ts';
 import { NetworkWatch } from '../../daemon/telemetry/watch.ts';
-import { type Picture, pictureSchema } from '../../inspect/reports/feed.ts';
+import { type NetworkSnapshot, networkSnapshotSchema } from '../../inspect/reports/feed.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { latestEpochs, type ReaderOptions, readerKey, urlOf } from './clients.ts';
@@ -15,7 +15,7 @@ import { type Endpoint, findEndpoints, findNetwork, isByAddress, type Network } 
 import { fetchAnswer, problemWords } from './replica-http.ts';
 
 export interface HealthCheck extends Pick<Network, 'localNode' | 'endpoints'> {
-  readonly picture: Picture;
+  readonly snapshot: NetworkSnapshot;
   /** The members' answers, by name. Empty if only HTTP addresses were given. */
   readonly answers: ReadonlyMap<string, Pick<Poller, 'report' | 'problem' | 'aheadMs' | 'build' | 'url'>>;
   /** For further questions to the members. Absent if only HTTP addresses were given. */
@@ -46,8 +46,8 @@ export async function checkHealth(
     return checkNetworkHealth(network, await readerKey(options, network), options.timeout);
   }
   const { endpoints } = findEndpoints(options);
-  const picture = await askNodes(endpoints, null, options.timeout);
-  return typeof picture === 'string' ? picture : { picture, answers: new Map(), endpoints, localNode: undefined };
+  const snapshot = await askNodes(endpoints, null, options.timeout);
+  return typeof snapshot === 'string' ? snapshot : { snapshot, answers: new Map(), endpoints, localNode: undefined };
 }
 
 /** If the members refuse the key, or none answers, asks the known HTTP APIs. `network.epochs` learns the members' later epochs. */
@@ -58,50 +58,50 @@ export async function checkNetworkHealth(
   isBrief = false,
 ): Promise<HealthCheck> {
   const watch = watchOf(network, key, timeoutMs);
-  const picture = await watch.checkHealth({ isBrief });
+  const snapshot = await watch.checkHealth({ isBrief });
   // A closed poller forgets its report.
   const answers = [...watch.pollers].map(
     ([name, { report, problem, aheadMs, build, url }]) => [name, { report, problem, aheadMs, build, url }] as const,
   );
   const { localNode, endpoints } = network;
-  const checked = { picture, answers: new Map(answers), localNode, endpoints, reader: { network, key } };
+  const checked = { snapshot, answers: new Map(answers), localNode, endpoints, reader: { network, key } };
   watch.close();
   // [REC-36] Members with new keys give no report that this host believes.
-  if (picture.level !== 'well') {
+  if (snapshot.level !== 'well') {
     const urls = answers.flatMap(([, { report, url }]) => (report === null && url) || []);
     if (
       await isRecovered(urls, { epochs: network.epochs, crypto: native, openSocket: openWebSocket, timeoutMs: ASK_MS })
     )
       throw new ClientError('recovery-unknown');
   }
-  const isClosed = picture.causes[0]?.code === 'read-refused';
-  if (!isClosed && picture.phase !== 'unreachable') return checked;
+  const isClosed = snapshot.causes[0]?.code === 'read-refused';
+  if (!isClosed && snapshot.phase !== 'unreachable') return checked;
   const told = await askNodes(network.endpoints, toHex(network.genesis.chainId), timeoutMs);
-  if (typeof told !== 'string') return { ...checked, picture: told };
+  if (typeof told !== 'string') return { ...checked, snapshot: told };
   return isClosed && told !== ''
-    ? { ...checked, picture: { ...picture, action: `${picture.action}; ${told}` } }
+    ? { ...checked, snapshot: { ...snapshot, action: `${snapshot.action}; ${told}` } }
     : checked;
 }
 
-/** Returns the picture on which most nodes agree, or else the reasons why there is none. */
+/** Returns the snapshot on which most nodes agree, or else the reasons why there is none. */
 async function askNodes(
   endpoints: readonly Endpoint[],
   chainId: string | null,
   timeoutMs: number,
-): Promise<Picture | string> {
+): Promise<NetworkSnapshot | string> {
   const known = endpoints.filter(({ http }) => http !== null);
   const asked = known.map(async ({ name, http }) => {
     const answer = await fetchAnswer(`${http}/v1/health-status`, timeoutMs + NODE_MS);
-    const picture = 'json' in answer ? pictureSchema.safeParse(answer.json).data : undefined;
+    const snapshot = 'json' in answer ? networkSnapshotSchema.safeParse(answer.json).data : undefined;
     let problem = 'problem' in answer ? answer.problem : 'not-synod';
-    if (picture && chainId !== null && picture.chain.chainId !== chainId) problem = 'other-chain';
-    else if (picture && name !== null && picture.source.name !== name) problem = 'other-replica';
-    else if (picture) return picture;
+    if (snapshot && chainId !== null && snapshot.chain.chainId !== chainId) problem = 'other-chain';
+    else if (snapshot && name !== null && snapshot.source.name !== name) problem = 'other-replica';
+    else if (snapshot) return snapshot;
     return `${printable(http!)} gives no verdict: ${problemWords(problem)} [${problem}]`;
   });
   const answers = await Promise.all(asked);
-  const pictures = answers.filter((each) => typeof each !== 'string');
-  const gist = ({ service, causes: [first] }: Picture) => `${service.code} ${first?.code} ${first?.who}`;
-  const votes = (picture: Picture) => pictures.filter((other) => gist(other) === gist(picture)).length;
-  return pictures.toSorted((a, b) => votes(b) - votes(a))[0] ?? answers.join('; ');
+  const snapshots = answers.filter((each) => typeof each !== 'string');
+  const gist = ({ service, causes: [first] }: NetworkSnapshot) => `${service.code} ${first?.code} ${first?.who}`;
+  const votes = (snapshot: NetworkSnapshot) => snapshots.filter((other) => gist(other) === gist(snapshot)).length;
+  return snapshots.toSorted((a, b) => votes(b) - votes(a))[0] ?? answers.join('; ');
 }

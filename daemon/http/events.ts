@@ -1,7 +1,7 @@
 // GET /v1/events: server-sent updates for the console. No timer runs while there is no reader.
 
 import type { ServerResponse } from 'node:http';
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import type { Ring } from '../../inspect/reports/ring.ts';
 import { UPDATE_MS } from '../../inspect/reports/ring.ts';
 import type { Exchange, Reply } from './exchange.ts';
@@ -11,7 +11,7 @@ export const EVENT_LIMITS = { readersMax: 32, readersPerAddressMax: 8, stalledUp
 
 export interface Feed {
   readonly ring: Ring;
-  picture(): Picture;
+  snapshot(): NetworkSnapshot;
 }
 
 interface Reader {
@@ -29,8 +29,8 @@ export class Events {
   readonly #onError: (error: unknown) => void;
   readonly #readers = new Set<Reader>();
   #timer: NodeJS.Timeout | undefined;
-  /** The picture in JSON, which all readers share until the next tick. */
-  #picture: string | null = null;
+  /** The snapshot in JSON, which all readers share until the next tick. */
+  #snapshot: string | null = null;
 
   constructor(feed: Feed, onError: (error: unknown) => void) {
     this.#feed = feed;
@@ -60,7 +60,7 @@ export class Events {
   }
 
   tick(): void {
-    this.#picture = null;
+    this.#snapshot = null;
     if (this.#readers.size === 0) this.close();
     for (const reader of this.#readers) {
       if (reader.missed++ >= EVENT_LIMITS.stalledUpdatesMax) this.#end(reader);
@@ -90,7 +90,7 @@ export class Events {
     try {
       // [AUTH-3]
       if (reader.exchange.isRevoked?.()) return this.#end(reader);
-      this.#picture ??= JSON.stringify(this.#feed.picture());
+      this.#snapshot ??= JSON.stringify(this.#feed.snapshot());
     } catch (error) {
       // A bug in the console must not stop a replica.
       this.#onError(error);
@@ -98,7 +98,7 @@ export class Events {
       return;
     }
     const entries = JSON.stringify(this.#feed.ring.since(position ?? 0));
-    const text = `data: {"first":${position === null},"picture":${this.#picture},"entries":${entries}}\n\n`;
+    const text = `data: {"first":${position === null},"snapshot":${this.#snapshot},"entries":${entries}}\n\n`;
     reader.position = this.#feed.ring.end;
     reader.missed = 0;
     account.surcharge(account.prices.lookup + 4 * text.length * account.prices.byte);

@@ -245,7 +245,7 @@ const replica = [
   route('getHealthStatus', 'read', '/v1/health-status', {
     summary:
       'Are the users of the network served? This node asks all members for signed reports, which can take seconds.',
-    answer: schemas.picture,
+    answer: schemas.snapshot,
     handle: async ({ reporter }) => json(200, await reporter.healthStatus()),
   }),
   route('getIncidents', 'read', '/v1/incidents', {

@@ -13,7 +13,7 @@ import { type ProblemCode, problems } from './problem.ts';
 
 export {
   findingSchema as finding,
-  pictureSchema as picture,
+  networkSnapshotSchema as snapshot,
   updateSchema as update,
 } from '../../inspect/reports/feed.ts';
 

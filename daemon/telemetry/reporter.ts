@@ -1,9 +1,9 @@
 // A node's report about itself, and its verdict on the network.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import type { IncidentList, Incidents } from '../../inspect/reports/incidents.ts';
-import { blockEntry } from '../../inspect/reports/picture.ts';
+import { blockEntry } from '../../inspect/reports/network-snapshot.ts';
 import { Ring } from '../../inspect/reports/ring.ts';
 import { COMMITS_MAX, encodeReport, GAPS_MAX, REPORT_MS, type SelfReport } from '../../inspect/reports/self-report.ts';
 import type { AppProgress, AppTrouble, Report } from '../../inspect/why/diagnosis.ts';
@@ -74,7 +74,7 @@ export class Reporter {
   #timer: NodeJS.Timeout | undefined;
   #readAt = Number.NEGATIVE_INFINITY;
   #troubleAt = Number.NEGATIVE_INFINITY;
-  #examining: Promise<Picture> | null = null;
+  #examining: Promise<NetworkSnapshot> | null = null;
   #encoded: { readonly at: number; readonly bytes: Bytes } | null = null;
 
   constructor(parts: ReporterParts) {
@@ -124,14 +124,16 @@ export class Reporter {
   }
 
   /** For a reader, who is expected to ask again soon. */
-  picture(): Picture {
+  snapshot(): NetworkSnapshot {
     this.#readAt = performance.now();
     return this.#look();
   }
 
-  /** Returns the picture once all members have answered or failed. All callers share one health check. */
-  healthStatus(): Promise<Picture> {
-    this.#examining ??= this.#watch.checkHealth({ look: () => this.picture() }).finally(() => (this.#examining = null));
+  /** Returns the snapshot once all members have answered or failed. All callers share one health check. */
+  healthStatus(): Promise<NetworkSnapshot> {
+    this.#examining ??= this.#watch
+      .checkHealth({ look: () => this.snapshot() })
+      .finally(() => (this.#examining = null));
     return this.#examining;
   }
 
@@ -158,24 +160,24 @@ export class Reporter {
   }
 
   /** [CON-9] Asks the other members only for a reader, or while something is wrong. */
-  #look(): Picture {
+  #look(): NetworkSnapshot {
     const now = performance.now();
     const isRecent = (at: number) => now - at < WATCH_MS;
     this.#noteEpoch();
-    const picture = this.#watch.look(
+    const snapshot = this.#watch.look(
       isRecent(this.#readAt) ? POLL_MS : isRecent(this.#troubleAt) ? TROUBLE_POLL_MS : null,
     );
     // An observer hears no members, so without their reports it knows nothing.
-    if (this.#isMember && (picture.level !== 'well' || this.#watch.overview.isSettling)) this.#troubleAt = now;
-    return picture;
+    if (this.#isMember && (snapshot.level !== 'well' || this.#watch.overview.isSettling)) this.#troubleAt = now;
+    return snapshot;
   }
 
   #tick(): void {
     const { meter, logger, incidents } = this.#parts;
     try {
-      const picture = this.#look();
-      const { service } = picture;
-      incidents.note(this.#isMember ? picture : null, Date.now(), performance.now());
+      const snapshot = this.#look();
+      const { service } = snapshot;
+      incidents.note(this.#isMember ? snapshot : null, Date.now(), performance.now());
       if (!this.#isMember) return;
       for (const code of serviceCodes) meter.gauge('synod_service', Number(code === service.code), { code });
       meter.gauge('synod_submission_wait_ms', service.waitingMs);

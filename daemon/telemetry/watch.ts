@@ -1,10 +1,10 @@
-// The one health checker: asks all members for signed reports, and makes the picture. The commands and each node use it.
+// The one health checker: asks all members for signed reports, and makes the snapshot. The commands and each node use it.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { DISPUTE_MS } from '../../inspect/reports/health-checker.ts';
 import { type MemberAnswer, Overview, type OverviewParts } from '../../inspect/reports/overview.ts';
 import type { SelfReport } from '../../inspect/reports/self-report.ts';
@@ -39,8 +39,8 @@ export class NetworkWatch {
     this.overview = new Overview(parts);
   }
 
-  /** Returns the picture of the latest answers. From now on, asks each member every `pauseMs`; null ends all connections. */
-  look(pauseMs: number | null = POLL_MS): Picture {
+  /** Returns the snapshot of the latest answers. From now on, asks each member every `pauseMs`; null ends all connections. */
+  look(pauseMs: number | null = POLL_MS): NetworkSnapshot {
     const { epochs, own, localNode } = this.#parts;
     const { members } = epochs.last;
     this.#pauseMs = (pauseMs ?? POLL_MS) * Math.max(1, members.length / MEMBERS_AT_FULL_RATE);
@@ -52,15 +52,15 @@ export class NetworkWatch {
   }
 
   /** [CON-7] Waits until each member has answered or failed. If something is wrong and unless `isBrief`, watches a moment longer, to expose false reports. */
-  async checkHealth({ isBrief = false, look = () => this.look() }): Promise<Picture> {
+  async checkHealth({ isBrief = false, look = () => this.look() }): Promise<NetworkSnapshot> {
     const { timeoutMs } = this.#parts;
     const isGathered = () => [...this.pollers.values()].every(({ isSettled }) => isSettled);
     look();
     for (const end = performance.now() + 2 * timeoutMs; !isGathered() && performance.now() < end; ) await sleep(20);
     for (const end = performance.now() + DISPUTE_MS + 3 * POLL_MS; ; await sleep(POLL_MS / 2)) {
-      const picture = look();
-      const isClear = picture.phase === 'unreachable' || (picture.level === 'well' && !this.overview.isSettling);
-      if (isBrief || isClear || performance.now() > end) return picture;
+      const snapshot = look();
+      const isClear = snapshot.phase === 'unreachable' || (snapshot.level === 'well' && !this.overview.isSettling);
+      if (isBrief || isClear || performance.now() > end) return snapshot;
     }
   }
 

@@ -92,7 +92,7 @@ const change = z.object({
   need: int.describe('The number of signatures that are required.'),
 });
 
-export const pictureSchema = z.object({
+export const networkSnapshotSchema = z.object({
   at,
   source: z
     .object({ kind: z.enum(['replica', 'console']), name: text })
@@ -116,7 +116,7 @@ export const pictureSchema = z.object({
   primary: text.nullable().describe('Null between views.'),
   head: z.object({ height: int, hash: text }),
   waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the pool.'),
-  accusations: findings.describe('Codes: proven-faulty, accused, false-picture, disputed-picture, fork.'),
+  accusations: findings.describe('Codes: proven-faulty, accused, false-snapshot, disputed-snapshot, fork.'),
   warnings: findings.describe('Future trouble. Codes: disk, clock, versions, keys.'),
   changes: z.array(change),
 });
@@ -132,14 +132,14 @@ const entry = z.discriminatedUnion('type', [
 export const updateSchema = z
   .object({
     first: z.boolean().describe('True for the first update of a connection: forget all earlier entries.'),
-    picture: pictureSchema.describe('The present state, which replaces the previous picture.'),
+    snapshot: networkSnapshotSchema.describe('The present state, which replaces the previous snapshot.'),
     entries: z.array(entry).describe('Since the last update, oldest first. Under load, blocks are sampled.'),
   })
   .describe('The JSON data of each event of an endless stream.');
 
 export type Update = JsonOf<typeof updateSchema>;
-export type Picture = Update['picture'];
+export type NetworkSnapshot = Update['snapshot'];
 export type FeedEntry = Update['entries'][number];
-export type Finding = Picture['warnings'][number];
-export type MemberStatus = Picture['members'][number];
-export type ChangeUnderWay = Picture['changes'][number];
+export type Finding = NetworkSnapshot['warnings'][number];
+export type MemberStatus = NetworkSnapshot['members'][number];
+export type ChangeUnderWay = NetworkSnapshot['changes'][number];

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';
 import { type ServiceCode, serviceCodes } from '../why/health.ts';
 import { age } from '../why/words.ts';
-import type { Picture } from './feed.ts';
+import type { NetworkSnapshot } from './feed.ts';
 
 export const INCIDENTS_MAX = 100;
 export const INCIDENT_AGE_MS_MAX = 7 * 86_400_000;
@@ -93,9 +93,9 @@ export class Incidents {
     return { at: this.#at, incidents: this.#kept };
   }
 
-  /** Call this about once a second, with the wall clock and the monotonic one. Without a picture, only absences are noted. */
+  /** Call this about once a second, with the wall clock and the monotonic one. Without a snapshot, only absences are noted. */
   note(
-    picture: Pick<Picture, 'level' | 'headline' | 'causes' | 'service' | 'state'> | null,
+    snapshot: Pick<NetworkSnapshot, 'level' | 'headline' | 'causes' | 'service' | 'state'> | null,
     at: number,
     mono: number,
   ): void {
@@ -110,8 +110,8 @@ export class Incidents {
     if (ms > GAP_MS) {
       const cause = { code: 'not-running', who: [this.#name], words: `${this.#name} did not run` };
       this.#extend({ ...span, level: 'warning', ...cause, service: null, waitedMs: 0, refused: 0 }, ms);
-    } else if (picture !== null && picture.level !== 'well') {
-      const { level, headline, causes, service, state } = picture;
+    } else if (snapshot !== null && snapshot.level !== 'well') {
+      const { level, headline, causes, service, state } = snapshot;
       const cause = causes.find(({ words }) => headline.includes(words));
       const { code, who, words } = cause ?? { code: 'cause-unknown', who: [], words: 'the cause is unknown' };
       const named = { code, who: who.slice(0, WHO_MAX), words: words.slice(0, WORDS_MAX) };

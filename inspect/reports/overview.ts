@@ -1,4 +1,4 @@
-// The picture of a network, made from the signed reports of its members.
+// The snapshot of a network, made from the signed reports of its members.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -14,9 +14,9 @@ import { marginFor } from '../why/margin.ts';
 import { reasonOf } from '../why/reasons.ts';
 import { median } from '../why/service.ts';
 import { Convictions } from './convictions.ts';
-import type { Finding, Picture } from './feed.ts';
+import type { Finding, NetworkSnapshot } from './feed.ts';
 import { HealthChecker } from './health-checker.ts';
-import { blockEntry, factsOf } from './picture.ts';
+import { blockEntry, factsOf } from './network-snapshot.ts';
 import { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
 import { Steady } from './steady.ts';
@@ -50,7 +50,7 @@ export class Overview {
   readonly #convictions: Convictions;
   #healthChecker: HealthChecker;
   readonly #steady = new Steady();
-  #last: Picture | null = null;
+  #last: NetworkSnapshot | null = null;
 
   constructor(parts: OverviewParts) {
     this.ring = parts.ring ?? new Ring();
@@ -59,13 +59,13 @@ export class Overview {
     this.#healthChecker = new HealthChecker(parts.epochs.last, this.#convictions, parts.crypto ?? native);
   }
 
-  /** True if the last picture held back a change that has only just begun. */
+  /** True if the last snapshot held back a change that has only just begun. */
   get isSettling(): boolean {
     return this.#steady.isSettling;
   }
 
-  /** Returns the picture for the latest answers. Adds the changes to the ring. `now` is monotonic. */
-  update(answers: Answers, now: number): Picture {
+  /** Returns the snapshot for the latest answers. Adds the changes to the ring. `now` is monotonic. */
+  update(answers: Answers, now: number): NetworkSnapshot {
     const { genesis, epochs, localNode, ring, crypto = native } = this.#parts;
     const document = epochs.last;
     if (document.epoch !== this.#healthChecker.document.epoch) {
@@ -104,7 +104,7 @@ export class Overview {
       head: this.#healthChecker.head,
       margin,
     };
-    const picture: Picture = {
+    const snapshot: NetworkSnapshot = {
       ...factsOf({ ...known, lead: lead?.explanation ?? null, faulty: [...liars, ...proven] }),
       ...healthStatusOf(judgement),
       source: ring ? { kind: 'replica', name: localNode ?? '' } : { kind: 'console', name: 'synod console' },
@@ -116,8 +116,8 @@ export class Overview {
         ...causes.flatMap(({ code, who, words }) => (code === 'proven-faulty' ? { code, who, words } : [])),
       ],
     };
-    if (!ring && reports.length > 0) this.#record(picture, reports);
-    return picture;
+    if (!ring && reports.length > 0) this.#record(snapshot, reports);
+    return snapshot;
   }
 
   #judge(
@@ -168,11 +168,11 @@ export class Overview {
     return { ...found, margin, causes };
   }
 
-  #record(picture: Picture, reports: readonly SelfReport[]): void {
-    const { at, view, primary, causes } = picture;
+  #record(snapshot: NetworkSnapshot, reports: readonly SelfReport[]): void {
+    const { at, view, primary, causes } = snapshot;
     const { head, document } = this.#healthChecker;
     const last = this.#last;
-    this.#last = picture;
+    this.#last = snapshot;
     if (view !== last?.view || primary !== last.primary)
       this.ring.add(
         primary === null

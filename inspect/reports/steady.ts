@@ -7,7 +7,7 @@ export const SETTLE_MS = 1_000;
 /** A cause that returns twice, each time within this time, stays until it has been absent as long. */
 const FLAP_MS = 15_000;
 
-const provenCodes: readonly string[] = ['fork', 'false-picture', 'proven-faulty'];
+const provenCodes: readonly string[] = ['fork', 'false-snapshot', 'proven-faulty'];
 
 const keyOf = ({ code, who, isClaim }: ToldCause): string => `${code} ${who} ${isClaim}`;
 

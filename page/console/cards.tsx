@@ -1,7 +1,7 @@
 // The small cards of the console: the figures that a user feels, findings, and the epoch.
 
 import type { ComponentChildren } from 'preact';
-import type { Finding, Picture } from '../../inspect/reports/feed.ts';
+import type { Finding, NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { duration, explorerAddress, list, sentence } from '../format.ts';
 import type { Tone } from '../model.ts';
 import type { History } from './history.ts';
@@ -15,7 +15,7 @@ export function Card({ title, tone = 'good', children }: { title: string; tone?:
   );
 }
 
-const SERVICE: Record<Picture['service']['code'], string> = {
+const SERVICE: Record<NetworkSnapshot['service']['code'], string> = {
   idle: 'Idle',
   served: 'Served',
   slow: 'Slow',
@@ -28,8 +28,8 @@ const SERVICE: Record<Picture['service']['code'], string> = {
 /** A shorter wait is normal. */
 const WAIT_MS = 1000;
 
-export function Figures({ picture, blocks }: History) {
-  const { at, head, level, service, state } = picture;
+export function Figures({ snapshot, blocks }: History) {
+  const { at, head, level, service, state } = snapshot;
   const { code, waitingMs, commitMs, usualMs, refused } = service;
   const last = blocks.at(-1);
   const felt = [
@@ -105,7 +105,7 @@ export function Findings({
   );
 }
 
-export function Epoch({ epoch, changes }: Picture) {
+export function Epoch({ epoch, changes }: NetworkSnapshot) {
   if (changes.length === 0) return null;
   return (
     <Card title={`Epoch ${epoch}`}>

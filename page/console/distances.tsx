@@ -1,6 +1,6 @@
 // The round trips between the members, and how long a receipt should take at each. Each row is the report of its member.
 
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { duration } from '../format.ts';
 import { Card } from './cards.tsx';
 
@@ -8,7 +8,7 @@ import { Card } from './cards.tsx';
 const FAR_MS = 10;
 const cell = (ms: number | null | undefined) => (ms == null ? '?' : duration(ms));
 
-export function Distances({ members, primary }: Picture) {
+export function Distances({ members, primary }: NetworkSnapshot) {
   if (!members.some(({ distance }) => (distance?.receiptMs ?? 0) >= FAR_MS)) return null;
   const better = members.find(({ name }) => name === primary)?.distance?.betterPrimary;
   return (

@@ -1,13 +1,13 @@
 // Draws who hears whom, if running members do not all hear each other.
 
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { hue, list } from '../format.ts';
 import { Card } from './cards.tsx';
 
 /** Above this, the drawing is a tangle, and only the sentences remain. */
 const DRAWN_MAX = 13;
 
-export function Hearing({ members, causes }: Picture) {
+export function Hearing({ members, causes }: NetworkSnapshot) {
   if (!causes.some(({ code }) => ['split', 'cut-off', 'link-down'].includes(code))) return null;
   const heard = members.map(
     ({ name, hears }) => hears && members.filter((to) => to.name === name || hears.includes(to.name)),

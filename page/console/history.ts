@@ -1,6 +1,6 @@
 // The recent past of a live network. Its size is bounded, however many events arrive and whatever their times are.
 
-import type { FeedEntry, Picture, Update } from '../../inspect/reports/feed.ts';
+import type { FeedEntry, NetworkSnapshot, Update } from '../../inspect/reports/feed.ts';
 import type { Timeline, ViewSpan } from '../model.ts';
 
 export const HISTORY_MS = 600_000;
@@ -14,7 +14,7 @@ const LONG_WAIT_MS = 500;
 type Of<Type> = Extract<FeedEntry, { type: Type }>;
 
 export interface History {
-  readonly picture: Picture;
+  readonly snapshot: NetworkSnapshot;
   /** The time from which events are known. */
   readonly since: number;
   readonly blocks: readonly Of<'block'>[];
@@ -22,7 +22,7 @@ export interface History {
   readonly turns: readonly Of<'view' | 'view-change' | 'epoch'>[];
 }
 
-export function advance(before: History | null, { first, picture, entries }: Update): History {
+export function advance(before: History | null, { first, snapshot, entries }: Update): History {
   const kept = first ? null : before;
   const blocks = [...(kept?.blocks ?? [])];
   const commits = [...(kept?.commits ?? [])];
@@ -32,12 +32,12 @@ export function advance(before: History | null, { first, picture, entries }: Upd
     else if (entry.type === 'commit') mark(commits, entry, ({ ms }) => ms);
     else turns.push(entry);
   }
-  const since = kept?.since ?? entries[0]?.at ?? picture.at;
+  const since = kept?.since ?? entries[0]?.at ?? snapshot.at;
   // The view may be older than all entries of the server's ring.
-  if (picture.primary !== null && turns.every(({ type }) => type === 'epoch'))
-    turns.push({ type: 'view', at: turns.at(-1)?.at ?? since, view: picture.view, primary: picture.primary });
+  if (snapshot.primary !== null && turns.every(({ type }) => type === 'epoch'))
+    turns.push({ type: 'view', at: turns.at(-1)?.at ?? since, view: snapshot.view, primary: snapshot.primary });
   return {
-    picture,
+    snapshot,
     since,
     blocks: blocks.slice(-MARKS_MAX),
     commits: commits.slice(-MARKS_MAX),
@@ -55,10 +55,10 @@ function mark<Mark extends FeedEntry>(marks: Mark[], entry: Mark, rank: (mark: M
 }
 
 /** Returns the history for the time axis. Former members follow the present ones in `names`. */
-export function timelineOf({ picture, blocks, commits, turns }: History): { timeline: Timeline; names: string[] } {
-  const names = picture.members.map(({ name }) => name);
+export function timelineOf({ snapshot, blocks, commits, turns }: History): { timeline: Timeline; names: string[] } {
+  const names = snapshot.members.map(({ name }) => name);
   const idOf = (name: string) => (names.includes(name) ? names.indexOf(name) : names.push(name) - 1);
-  const { oldestMs } = picture.waiting;
+  const { oldestMs } = snapshot.waiting;
   const timeline = {
     views: turns.flatMap((turn): ViewSpan[] =>
       turn.type === 'epoch'
@@ -68,7 +68,7 @@ export function timelineOf({ picture, blocks, commits, turns }: History): { time
     blocks: blocks.map((block) => ({ ...block, proposer: idOf(block.proposer) })),
     transactions: [
       ...commits.map(({ at, ms }) => ({ at: at - ms, tookMs: ms })),
-      ...(oldestMs === null || oldestMs < LONG_WAIT_MS ? [] : [{ at: picture.at - oldestMs, tookMs: null }]),
+      ...(oldestMs === null || oldestMs < LONG_WAIT_MS ? [] : [{ at: snapshot.at - oldestMs, tookMs: null }]),
     ],
     notes: turns.flatMap((turn) =>
       turn.type === 'view' ? [] : [{ at: turn.at, words: turn.type === 'epoch' ? `epoch ${turn.epoch}` : turn.reason }],

@@ -1,7 +1,7 @@
 // The troubles of the last days, for somebody who was not watching.
 
 import { useEffect, useState } from 'preact/hooks';
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import type { ToldIncidents } from '../../inspect/reports/incidents.ts';
 import { duration, list, sentence } from '../format.ts';
 import { Card } from './cards.tsx';
@@ -10,7 +10,7 @@ import { askJson } from './source.ts';
 const POLL_MS = 15_000;
 const SHOWN = 4;
 
-export function PastTroubles({ level, source }: Picture) {
+export function PastTroubles({ level, source }: NetworkSnapshot) {
   const [incidents, setIncidents] = useState<ToldIncidents['incidents']>([]);
   useEffect(() => {
     const poll = () => askJson<ToldIncidents>('v1/incidents').then((told) => told && setIncidents(told.incidents));

@@ -2,7 +2,7 @@
 
 import './console.css';
 import { useEffect, useState } from 'preact/hooks';
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { duration, explorerAddress } from '../format.ts';
 import { type HealthStatus, TONES } from '../model.ts';
 import { Headline } from '../views/headline.tsx';
@@ -22,15 +22,15 @@ const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
 
 export function Console() {
   const { history, lost, heardAt, refusal, signIn } = useFeed();
-  const picture = history?.picture;
-  const healthStatus = refusal ? closedHealthStatus(refusal) : healthStatusOf(picture, lost, heardAt);
-  const title = `${history || lost ? TITLES[healthStatus.tone] : ''}${picture?.chain.name ?? 'synod'} console`;
+  const snapshot = history?.snapshot;
+  const healthStatus = refusal ? closedHealthStatus(refusal) : healthStatusOf(snapshot, lost, heardAt);
+  const title = `${history || lost ? TITLES[healthStatus.tone] : ''}${snapshot?.chain.name ?? 'synod'} console`;
   useEffect(() => {
     document.title = title;
   }, [title]);
   return (
     <div class={lost ? 'console lost' : 'console'}>
-      {picture && <Origin {...picture} />}
+      {snapshot && <Origin {...snapshot} />}
       <Headline {...healthStatus} />
       {refusal && <TokenForm give={signIn} />}
       {history && <Network history={history} lost={lost} />}
@@ -41,7 +41,7 @@ export function Console() {
       )}
       {(history || lost) && (
         <div class="cards tools">
-          {picture && <Way picture={picture} />}
+          {snapshot && <Way snapshot={snapshot} />}
           <Receipt />
         </div>
       )}
@@ -55,8 +55,8 @@ const closedHealthStatus = (code: string): HealthStatus => ({
   action: 'ask its operator for a token with the role "read", from "synod token create"',
 });
 
-function healthStatusOf(picture: Picture | undefined, lost: boolean, heardAt: number): HealthStatus {
-  if (picture === undefined)
+function healthStatusOf(snapshot: NetworkSnapshot | undefined, lost: boolean, heardAt: number): HealthStatus {
+  if (snapshot === undefined)
     return lost
       ? {
           tone: 'warn',
@@ -64,16 +64,16 @@ function healthStatusOf(picture: Picture | undefined, lost: boolean, heardAt: nu
           action: 'open the HTTP address of a running replica, or run "synod console"',
         }
       : { tone: 'warn', words: 'connecting', action: null };
-  if (!lost) return { tone: TONES[picture.level], words: picture.headline, action: picture.action };
-  const isReplica = picture.source.kind === 'replica';
+  if (!lost) return { tone: TONES[snapshot.level], words: snapshot.headline, action: snapshot.action };
+  const isReplica = snapshot.source.kind === 'replica';
   return {
     tone: 'bad',
-    words: `no answer from ${isReplica ? picture.source.name : '"synod console"'}, the source of this page; the picture below is from ${new Date(heardAt).toLocaleString()}. The network may still be ordering`,
+    words: `no answer from ${isReplica ? snapshot.source.name : '"synod console"'}, the source of this page; the snapshot below is from ${new Date(heardAt).toLocaleString()}. The network may still be ordering`,
     action: `${isReplica ? 'open the console of another replica' : 'check that the command still runs'}. This page reconnects by itself`,
   };
 }
 
-function Origin({ chain, source, epoch }: Picture) {
+function Origin({ chain, source, epoch }: NetworkSnapshot) {
   return (
     <p class="origin soft">
       <b>{chain.name}</b>
@@ -92,10 +92,10 @@ function Origin({ chain, source, epoch }: Picture) {
 }
 
 function Network({ history, lost }: { history: History; lost: boolean }) {
-  const { picture } = history;
-  const { members, quorum, mayFail, accusations, warnings } = picture;
+  const { snapshot } = history;
+  const { members, quorum, mayFail, accusations, warnings } = snapshot;
   // Without a quorum nobody's vote counts. The seats then show who answers, and so how many must return.
-  const noQuorum = picture.causes.some(({ code }) => code === 'no-quorum');
+  const noQuorum = snapshot.causes.some(({ code }) => code === 'no-quorum');
   const seats = members.map(({ name, state }, id) => ({
     id,
     name,
@@ -103,13 +103,13 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
   }));
   const voting = seats.filter(({ counts }) => counts).length;
   const margin = voting < quorum ? `${quorum - voting} too few` : `${mayFail || 'no'} more may fail`;
-  const causes = picture.causes.filter(
-    ({ words }) => !picture.headline.includes(words) && !accusations.some((each) => each.words === words),
+  const causes = snapshot.causes.filter(
+    ({ words }) => !snapshot.headline.includes(words) && !accusations.some((each) => each.words === words),
   );
   const caption = `${voting} of ${seats.length} ${noQuorum ? 'answer' : 'vote'}, a decision takes ${quorum}: ${margin}`;
   return (
     <div class="network">
-      <Seats seats={seats} quorum={quorum} words={picture.level === 'well' ? `a decision takes ${quorum}` : caption} />
+      <Seats seats={seats} quorum={quorum} words={snapshot.level === 'well' ? `a decision takes ${quorum}` : caption} />
       {/* A screen reader announces an accusation only if the region existed before. */}
       <section aria-label="Accusations" aria-live="assertive">
         <Findings title="Accused members" tone="bad" findings={accusations}>
@@ -117,13 +117,13 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
         </Findings>
       </section>
       <Figures {...history} />
-      <Hearing {...picture} />
-      <Members {...picture} noQuorum={noQuorum} />
-      <Distances {...picture} />
+      <Hearing {...snapshot} />
+      <Members {...snapshot} noQuorum={noQuorum} />
+      <Distances {...snapshot} />
       <Findings title="Other causes" tone="warn" findings={causes} />
       <Findings title="Trouble ahead" tone="warn" findings={warnings} />
-      <Epoch {...picture} />
-      <PastTroubles {...picture} />
+      <Epoch {...snapshot} />
+      <PastTroubles {...snapshot} />
       <Past history={history} lost={lost} />
     </div>
   );
@@ -133,7 +133,7 @@ function Past({ history, lost }: { history: History; lost: boolean }) {
   const [span, setSpan] = useState(60_000);
   const [paused, setPaused] = useState<History | null>(null);
   const shown = paused ?? history;
-  const to = shown.picture.at;
+  const to = shown.snapshot.at;
   const clock = paused || lost ? { label: (at: number) => new Date(at).toLocaleTimeString('en-GB') } : {};
   return (
     <Card title="Timeline">

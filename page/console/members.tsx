@@ -1,6 +1,6 @@
 // A column for each member. The columns wrap on a phone and in a large network.
 
-import type { MemberStatus, Picture } from '../../inspect/reports/feed.ts';
+import type { MemberStatus, NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { duration, hue } from '../format.ts';
 import { Who } from '../views/seats.tsx';
 
@@ -14,26 +14,26 @@ const STATES = {
 const LATE_MS = 1000;
 
 /** A row appears only if it sets the member apart. The card "Trouble ahead" warns of disks and clocks. */
-const ROWS: Record<string, (member: MemberStatus, picture: Picture) => string | number | false | null> = {
+const ROWS: Record<string, (member: MemberStatus, snapshot: NetworkSnapshot) => string | number | false | null> = {
   Votes: ({ votes }) => votes !== null && votes.heard < votes.of / 2 && `${votes.heard} of ${votes.of}`,
   Height: ({ height, behindMs, state }, { head }) =>
     height !== head.height && (state !== 'voting' || (behindMs ?? 0) >= LATE_MS) && height,
   Head: ({ height, hash }, { members }) =>
     members.some((other) => other.height === height && (other.hash ?? hash) !== hash) && (hash?.slice(0, 8) ?? null),
   Behind: ({ behindMs: ms }) => ms !== null && ms >= LATE_MS && duration(ms),
-  View: ({ view }, picture) => view !== picture.view && view,
+  View: ({ view }, snapshot) => view !== snapshot.view && view,
   Heard: ({ heardMsAgo: ms, state }) => ms !== null && state === 'away' && `${duration(ms)} ago`,
   Version: ({ version }, { warnings }) => warnings.some(({ code }) => code === 'versions') && version,
   'Key of': ({ keyEpoch }) => keyEpoch > 0 && `epoch ${keyEpoch}`,
 };
 
-export function Members({ noQuorum, ...picture }: Picture & { noQuorum: boolean }) {
-  const { members, primary } = picture;
+export function Members({ noQuorum, ...snapshot }: NetworkSnapshot & { noQuorum: boolean }) {
+  const { members, primary } = snapshot;
   return (
     <div class="members">
       {members.map((member, id) => {
         const { name, state, votes } = member;
-        const rows = Object.entries(ROWS).map(([row, cell]) => [row, cell(member, picture) ?? false] as const);
+        const rows = Object.entries(ROWS).map(([row, cell]) => [row, cell(member, snapshot) ?? false] as const);
         const waits = noQuorum && state === 'not-voting';
         const isWell = state === 'voting' || waits;
         const share = votes?.of ? votes.heard / votes.of : Number(isWell);

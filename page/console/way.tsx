@@ -1,7 +1,7 @@
 // Follows one transaction by its digest until it is decided, and says why it gets no further.
 
 import { useEffect, useState } from 'preact/hooks';
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import type { BundleStage } from '../../inspect/why/place.ts';
 import { capital, explorerAddress, list, sentence } from '../format.ts';
 import { Card } from './cards.tsx';
@@ -36,7 +36,7 @@ interface Answer {
   readonly claims?: Answer[];
 }
 
-export function Way({ picture }: { picture: Picture }) {
+export function Way({ snapshot }: { snapshot: NetworkSnapshot }) {
   const [typed, setTyped] = useState('');
   const digest = typed.trim().toLowerCase();
   return (
@@ -52,7 +52,7 @@ export function Way({ picture }: { picture: Picture }) {
         />
       </label>
       {/^[0-9a-f]{64}$/.test(digest) ? (
-        <Followed key={digest} digest={digest} picture={picture} />
+        <Followed key={digest} digest={digest} snapshot={snapshot} />
       ) : (
         digest !== '' && <p role="status">A digest has 64 hexadecimal digits.</p>
       )}
@@ -60,7 +60,7 @@ export function Way({ picture }: { picture: Picture }) {
   );
 }
 
-function Followed({ digest, picture }: { digest: string; picture: Picture }) {
+function Followed({ digest, snapshot }: { digest: string; snapshot: NetworkSnapshot }) {
   const [answer, setAnswer] = useState<Answer | null>(null);
   const [failed, setFailed] = useState(false);
   useEffect(() => {
@@ -81,7 +81,7 @@ function Followed({ digest, picture }: { digest: string; picture: Picture }) {
   }, [digest]);
   return (
     <>
-      {answer && <Stations answer={answer} picture={picture} />}
+      {answer && <Stations answer={answer} snapshot={snapshot} />}
       {[answer ?? [], answer?.claims ?? []].flat().map(({ replica, words, confirmedBy = [] }) => (
         <p key={replica.name}>
           <span class="soft">
@@ -106,7 +106,7 @@ function Followed({ digest, picture }: { digest: string; picture: Picture }) {
   );
 }
 
-function Stations({ answer, picture }: { answer: Answer; picture: Picture }) {
+function Stations({ answer, snapshot }: { answer: Answer; snapshot: NetworkSnapshot }) {
   const rank = (stage: string) => (STAGES as readonly unknown[]).indexOf(stage);
   const { decided, candidates = [] } = answer.block ?? {};
   // The answer does not say which of several rival blocks holds the transaction.
@@ -123,7 +123,7 @@ function Stations({ answer, picture }: { answer: Answer; picture: Picture }) {
   };
   return (
     <ol class={isClaim ? 'way claimed' : 'way'}>
-      {STAGES.filter((stage) => stage !== 'prepared' || picture.chain.protocol === 'pbft').map((stage) => (
+      {STAGES.filter((stage) => stage !== 'prepared' || snapshot.chain.protocol === 'pbft').map((stage) => (
         <li
           key={stage}
           class={rank(stage) <= rank(answer.stage) ? 'reached' : ''}

@@ -2,7 +2,7 @@
 // Suite: long, 30 s.
 
 import t from 'tap';
-import type { Picture, Update } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot, Update } from '../../inspect/reports/feed.ts';
 import type { ToldIncidents } from '../../inspect/reports/incidents.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { Program, synod } from '../support/program.ts';
@@ -28,15 +28,15 @@ t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is 
   await net.eventually('a URL', async () => program.stdout + program.stderr !== '');
   const url = /http:[^#]+(?=\/#)/.exec(program.stdout)?.[0] ?? program.stderr;
   const read = async (base = url): Promise<Update> => (await described(`${base}/v1/events`)).body;
-  const shows = async (words: RegExp, also = (_: Picture) => true) => {
-    let picture!: Picture;
+  const shows = async (words: RegExp, also = (_: NetworkSnapshot) => true) => {
+    let snapshot!: NetworkSnapshot;
     const matches = async () => {
-      ({ picture } = await read());
-      return words.test(picture.headline) && also(picture);
+      ({ snapshot } = await read());
+      return words.test(snapshot.headline) && also(snapshot);
     };
-    await net.eventually(String(words), matches).finally(() => t.comment(picture?.headline));
-    t.same(picture.accusations, []);
-    return picture;
+    await net.eventually(String(words), matches).finally(() => t.comment(snapshot?.headline));
+    t.same(snapshot.accusations, []);
+    return snapshot;
   };
   const signal = (name: string, which: NodeJS.Signals) => net.nodes.get(name)?.child.kill(which);
 
@@ -69,7 +69,7 @@ t.test('[CON-3] [CON-6] the headline names each outage, and no honest member is 
   t.same(changes, []);
 
   signal(primary!, 'SIGKILL');
-  await shows(new RegExp(`^degraded.*${primary}`), (picture) => picture.primary !== primary);
+  await shows(new RegExp(`^degraded.*${primary}`), (snapshot) => snapshot.primary !== primary);
 
   // [CON-15] [CON-16] The members agree on the incident. An HTTP API alone gives a claim.
   const isConfirmed = ({ who, accordingTo }: ToldIncidents['incidents'][number]) =>

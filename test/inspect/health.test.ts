@@ -4,7 +4,7 @@
 // Suite: long, background, 10 s.
 
 import t from 'tap';
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import type { SelfReport } from '../../inspect/reports/self-report.ts';
 import { SETTLE_MS, Steady } from '../../inspect/reports/steady.ts';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
@@ -41,7 +41,7 @@ const LOST_MS = outageMs(T) + 750;
 const HEADINGS_MAX = 5;
 const LIES_PER_RUN = Number(process.env.LIES ?? 2);
 
-/** The causes that must head the picture for a health checker that reaches all members. */
+/** The causes that must head the snapshot for a health checker that reaches all members. */
 const CAUSES: Partial<Record<Trouble, readonly string[]>> = {
   crash: ['member-away', 'no-quorum', 'working-set'],
   hang: ['member-away', 'no-quorum', 'working-set'],
@@ -52,22 +52,22 @@ interface Watch {
   readonly run: WatchedRun;
   readonly localNode: number | null;
   readonly liars: readonly number[];
-  readonly pictures: readonly Picture[];
+  readonly snapshots: readonly NetworkSnapshot[];
 }
 
 const idOf = (name: string) => Number(name.slice('node-'.length));
-const saysServed = ({ service: { code } }: Picture) => code === 'idle' || code === 'served';
-const headingOf = ({ service: { code }, causes: [first] }: Picture) =>
+const saysServed = ({ service: { code } }: NetworkSnapshot) => code === 'idle' || code === 'served';
+const headingOf = ({ service: { code }, causes: [first] }: NetworkSnapshot) =>
   `${code === 'idle' ? 'served' : code} ${first?.code} ${first?.who}`;
 
 /** Yields the looks at which the first sentence contradicts the clients. */
 function* wrongService(watch: Watch): Generator<[number, string]> {
-  const { run, localNode, liars, pictures } = watch;
+  const { run, localNode, liars, snapshots } = watch;
   const { submissions, looks } = run;
   const { oneHonest, quorum, f } = quorumsOf(run.cluster.genesis.initial);
   for (const [i, look] of looks.entries()) {
     const { at, reports } = look;
-    const picture = pictures[i]!;
+    const snapshot = snapshots[i]!;
     const idsIn = (each: Look) => honestIn(each, watch).map(({ explanation }) => Number(explanation.self));
     const honest = idsIn(look);
     // A member that has only just come within reach has not changed the heading yet.
@@ -80,33 +80,33 @@ function* wrongService(watch: Watch): Generator<[number, string]> {
       const isRefused = at < HEALED_AT && Math.max(...refusals) - Math.min(...refusals) > LOST_MS;
       return isRefused || own.some((each) => each.at < at - LOST_MS && each.endedAt > at && each.servedAt > at);
     });
-    if (isDry && unserved.length > 0 && (saysServed(picture) || picture.level === 'well'))
+    if (isDry && unserved.length > 0 && (saysServed(snapshot) || snapshot.level === 'well'))
       yield [i, 'nobody is served, and the heading denies it'];
-    if (isDry && (unserved.length >= oneHonest || unserved.includes(localNode!)) && picture.level !== 'stopped')
+    if (isDry && (unserved.length >= oneHonest || unserved.includes(localNode!)) && snapshot.level !== 'stopped')
       yield [i, 'nobody is served, and the heading is not red'];
     const running = reports.filter((report) => report !== null && report !== 'hangs').length;
-    if (running < quorum && at > TROUBLE_AT + 2 * T + SETTLE_MS + 500 && saysServed(picture))
+    if (running < quorum && at > TROUBLE_AT + 2 * T + SETTLE_MS + 500 && saysServed(snapshot))
       yield [i, 'no quorum runs, and the heading says that users are served'];
     const isQuick = (from: number, to: number) =>
       submissions.some((each) => each.at >= from && each.at <= to && each.servedAt - each.at < T / 2);
     const works = run.trouble === 'none' || (isQuick(at - 1_000, at - T) && isQuick(at - T, at) && isQuick(at, at + T));
     // WHY-15: if the seat reaches only f honest members, liars can pretend to share their fate.
     const isFooled = liars.length > 0 && honest.filter((id) => !run.victims.includes(id)).length <= f;
-    if (works && !isFooled && (picture.service.code === 'stopped' || picture.service.code === 'uncertified'))
+    if (works && !isFooled && (snapshot.service.code === 'stopped' || snapshot.service.code === 'uncertified'))
       yield [i, 'users are served, and the heading says stopped'];
   }
 }
 
-function* wrongCourse({ run, localNode, pictures }: Watch): Generator<[number, string]> {
+function* wrongCourse({ run, localNode, snapshots }: Watch): Generator<[number, string]> {
   const { looks } = run;
   for (const [i, { at }] of looks.entries()) {
-    const { level, service } = pictures[i]!;
+    const { level, service } = snapshots[i]!;
     const isCalm = (at > 1_500 && (at < TROUBLE_AT || run.trouble === 'none')) || at === END_AT;
     if (isCalm && level !== 'well') yield [i, 'all is well, and the heading is not'];
     if (at === END_AT && service.code !== 'idle') yield [i, 'a quiet chain is not idle'];
   }
   const settled = looks.findLastIndex(({ at }) => at < HEALED_AT);
-  const [first] = pictures[settled]!.causes;
+  const [first] = snapshots[settled]!.causes;
   const codes = CAUSES[run.trouble];
   if (
     codes &&
@@ -114,15 +114,15 @@ function* wrongCourse({ run, localNode, pictures }: Watch): Generator<[number, s
     !(codes.includes(first?.code ?? '') && `${first?.who.map(idOf)}` === `${run.victims}`)
   )
     yield [settled, 'the cause is not named'];
-  const blamesDisk = pictures.findIndex(({ causes }) => causes.some(({ code }) => code === 'disk-slow'));
+  const blamesDisk = snapshots.findIndex(({ causes }) => causes.some(({ code }) => code === 'disk-slow'));
   if (blamesDisk >= 0 && !/disks|hang/.test(run.trouble)) yield [blamesDisk, 'a sound disk is blamed'];
-  const during = pictures.filter((_, i) => looks[i]!.at >= TROUBLE_AT && looks[i]!.at < HEALED_AT).map(headingOf);
+  const during = snapshots.filter((_, i) => looks[i]!.at >= TROUBLE_AT && looks[i]!.at < HEALED_AT).map(headingOf);
   const changes = during.filter((heading, i) => i > 0 && heading !== during[i - 1]);
   if (changes.length > HEADINGS_MAX) yield [0, `the heading changes too often: ${changes.join(' | ')} (${localNode})`];
 }
 
-/** Returns the members that a picture blames as a fact, or against which it advises an action. A claim may lead to its source. */
-const blamedIn = ({ causes, members }: Picture): number[] =>
+/** Returns the members that a snapshot blames as a fact, or against which it advises an action. A claim may lead to its source. */
+const blamedIn = ({ causes, members }: NetworkSnapshot): number[] =>
   [
     ...causes.flatMap(({ isClaim, who }) => (isClaim ? [] : who)),
     ...causes.flatMap(({ isClaim, by, who, action }) => {
@@ -138,15 +138,15 @@ const honestIn = (look: Look, { localNode, liars }: Watch): SelfReport[] =>
     report !== null && report !== 'hangs' && reaches(look, localNode, id) && !liars.includes(id) ? report : [],
   );
 
-/** Compares the pictures with those that the same seat gets from true reports. */
-function* wrongBlame(watch: Watch, truth: readonly Picture[]): Generator<[number, string]> {
-  const { run, liars, pictures } = watch;
+/** Compares the snapshots with those that the same seat gets from true reports. */
+function* wrongBlame(watch: Watch, truth: readonly NetworkSnapshot[]): Generator<[number, string]> {
+  const { run, liars, snapshots } = watch;
   const { f } = quorumsOf(run.cluster.genesis.initial);
   for (const [i, look] of run.looks.entries()) {
-    const picture = pictures[i]!;
+    const snapshot = snapshots[i]!;
     const near = truth.filter((_, j) => Math.abs(run.looks[j]!.at - look.at) <= 2 * SETTLE_MS);
     const honest = honestIn(look, watch);
-    // A cause may also be true and yet hidden behind another in the true picture. Then an honest member reports it.
+    // A cause may also be true and yet hidden behind another in the true snapshot. Then an honest member reports it.
     const isReported = (id: number) =>
       run.looks.some(
         (each) =>
@@ -161,12 +161,12 @@ function* wrongBlame(watch: Watch, truth: readonly Picture[]): Generator<[number
           ),
       );
     const excused = [...liars, ...run.victims, ...near.flatMap(blamedIn)];
-    const wronged = blamedIn(picture).filter((id) => !excused.includes(id) && !isReported(id));
+    const wronged = blamedIn(snapshot).filter((id) => !excused.includes(id) && !isReported(id));
     if (wronged.length > 0) yield [i, 'an honest member is blamed'];
-    if (/undefined|NaN|Infinity/.test(JSON.stringify([picture.headline, picture.causes.map(({ words }) => words)])))
+    if (/undefined|NaN|Infinity/.test(JSON.stringify([snapshot.headline, snapshot.causes.map(({ words }) => words)])))
       yield [i, 'a sentence is broken'];
     if (honest.length <= f) continue;
-    const { service, waiting, state } = picture;
+    const { service, waiting, state } = snapshot;
     const past = run.looks.filter(({ at }) => at <= look.at && at >= look.at - 2 * SETTLE_MS);
     const reports = past.flatMap((each) => each.reports.filter((_, id) => !liars.includes(id)));
     const most = (figure: (report: (typeof honest)[number]) => number | null | undefined) =>
@@ -178,7 +178,7 @@ function* wrongBlame(watch: Watch, truth: readonly Picture[]): Generator<[number
     if (state !== null) yield [i, "the state is a liar's"];
     if (liars.some((id) => run.victims.includes(id))) continue;
     // The real cause: one that has settled, and names a victim.
-    const namesVictim = ({ isClaim, who }: Picture['causes'][number]) =>
+    const namesVictim = ({ isClaim, who }: NetworkSnapshot['causes'][number]) =>
       !isClaim && who.some((name) => run.victims.includes(idOf(name)));
     if (
       look.at >= HEALED_AT ||
@@ -186,19 +186,20 @@ function* wrongBlame(watch: Watch, truth: readonly Picture[]): Generator<[number
       !near.every(({ causes }) => causes.slice(0, 1).some(namesVictim))
     )
       continue;
-    const isVictims = ({ by }: Picture['causes'][number]) => by.some((name) => run.victims.includes(idOf(name)));
-    if (!picture.causes.some((each) => namesVictim(each) || isVictims(each))) yield [i, 'the real cause is gone'];
-    else if (truth[i]!.level === 'stopped' && !namesVictim(picture.causes[0]!))
+    const isVictims = ({ by }: NetworkSnapshot['causes'][number]) =>
+      by.some((name) => run.victims.includes(idOf(name)));
+    if (!snapshot.causes.some((each) => namesVictim(each) || isVictims(each))) yield [i, 'the real cause is gone'];
+    else if (truth[i]!.level === 'stopped' && !namesVictim(snapshot.causes[0]!))
       yield [i, 'the real cause has left the heading of an outage'];
   }
 }
 
 /** Returns the first finding of each kind. */
-function told({ run, localNode, pictures }: Watch, about: string, wrongs: Iterable<[number, string]>): string[] {
-  const line = (i: number) => `${run.looks[i]!.at} ms: ${pictures[i]!.headline}`;
+function told({ run, localNode, snapshots }: Watch, about: string, wrongs: Iterable<[number, string]>): string[] {
+  const line = (i: number) => `${run.looks[i]!.at} ms: ${snapshots[i]!.headline}`;
   const first = new Map([...wrongs].reverse().map(([i, wrong]) => [wrong, i]));
-  const causes = (i: number) => pictures[i]!.causes.map(({ words, action }) => `${words} => ${action?.words}`);
-  if (VERBOSE && first.size > 0) console.error(pictures.map((_, i) => line(i)).join('\n'));
+  const causes = (i: number) => snapshots[i]!.causes.map(({ words, action }) => `${words} => ${action?.words}`);
+  if (VERBOSE && first.size > 0) console.error(snapshots.map((_, i) => line(i)).join('\n'));
   return [...first].map(
     ([wrong, i]) => `${wrong}; ${run.title}, seat ${localNode}${about}; ${line(i)} [${causes(i).join(' | ')}]`,
   );
@@ -209,14 +210,19 @@ function check(t: { same(a: unknown, b: unknown, title: string): void }, run: Wa
   t.same(wrongs, [], run.title);
 }
 
-function checkTruth(run: WatchedRun, localNode: number | null): { pictures: Picture[]; wrongs: string[] } {
-  const watch = { run, localNode, liars: [], pictures: run.pictures(localNode) };
+function checkTruth(run: WatchedRun, localNode: number | null): { snapshots: NetworkSnapshot[]; wrongs: string[] } {
+  const watch = { run, localNode, liars: [], snapshots: run.snapshots(localNode) };
   return { ...watch, wrongs: told(watch, '', [...wrongService(watch), ...wrongCourse(watch)]) };
 }
 
-function checkLie(setting: Omit<Watch, 'pictures'>, lie: Lie, seed: number, truth: readonly Picture[]): string[] {
+function checkLie(
+  setting: Omit<Watch, 'snapshots'>,
+  lie: Lie,
+  seed: number,
+  truth: readonly NetworkSnapshot[],
+): string[] {
   const { run, localNode, liars } = setting;
-  const watch = { ...setting, pictures: run.pictures(localNode, forgery(run, lie, liars, seed)) };
+  const watch = { ...setting, snapshots: run.snapshots(localNode, forgery(run, lie, liars, seed)) };
   return told(watch, `, "${lie}" by [${liars}]`, [...wrongService(watch), ...wrongBlame(watch, truth)]);
 }
 
@@ -250,7 +256,7 @@ t.test('[WHY-14] [WHY-15] in PBFT it does so too, and f false reports blame nobo
       random,
       ids.filter((id) => !liars.includes(id)),
     );
-    const { pictures: truth, wrongs } = checkTruth(run, localNode);
+    const { snapshots: truth, wrongs } = checkTruth(run, localNode);
     for (let i = 0; i < LIES_PER_RUN; i++) {
       const lie = lieKinds[(seed * LIES_PER_RUN + i) % lieKinds.length]!;
       wrongs.push(...checkLie({ run, localNode, liars }, lie, seedOf(seed, i), truth));
@@ -264,7 +270,9 @@ t.test(
   async (t) => {
     const run = new WatchedRun('pbft', 4, 'none', 2);
     const last = (change: (id: number, report: SelfReport) => Partial<SelfReport>) =>
-      run.pictures(null, ({ report }, id) => ({ report: { ...report!, ...change(id, report!) }, problem: '' })).at(-1)!;
+      run
+        .snapshots(null, ({ report }, id) => ({ report: { ...report!, ...change(id, report!) }, problem: '' }))
+        .at(-1)!;
     const stuckAt = (ids: number[]) => (id: number) => ({
       state: { executed: 9, certified: 5, waitingMs: ids.includes(id) ? 60_000 : 0 },
     });
@@ -304,13 +312,13 @@ t.test('[WHY-15] lies that once worked', async (t) => {
   for (const [trouble, seed, liar, lie, headline] of cases) {
     const run = new WatchedRun('pbft', 4, trouble, seed);
     const settled = run.looks.findLastIndex(({ at }) => at < HEALED_AT);
-    t.match(run.pictures(null, forgery(run, lie, [liar], seed))[settled]!.headline, headline, run.title);
+    t.match(run.snapshots(null, forgery(run, lie, [liar], seed))[settled]!.headline, headline, run.title);
   }
 });
 
 t.test('[WHY-17] a replica that asks alone for a view is named, and the network is not', async (t) => {
   const run = new WatchedRun('pbft', 4, 'none', 2);
-  const last = run.pictures(null, forgery(run, 'view change', [3], 1)).at(-1)!;
+  const last = run.snapshots(null, forgery(run, 'view change', [3], 1)).at(-1)!;
   t.match(last, { level: 'warning', phase: 'idle', headline: /^degraded: users are served, but only node-3 asks/ });
 });
 
@@ -363,7 +371,7 @@ t.test('[CON-8] a heading holds still', async (t) => {
   t.same(shown([0, 'idle'], [1, 'stopped'], [2, 'served']), ['idle', 'stopped', 'served'], 'an outage shows at once');
   t.same(shown([0, 'stopped', 'split'], [1, 'stopped', 'no-quorum']), ['split', 'split'], 'its cause holds still');
   t.same(shown([0, 'stopped', 'unreachable'], [1, 'stopped', 'split']), ['unreachable', 'split'], 'the first reports');
-  t.same(shown([0, 'idle'], [1, 'idle', 'false-picture']), ['idle', 'false-picture'], 'so does a proof');
+  t.same(shown([0, 'idle'], [1, 'idle', 'false-snapshot']), ['idle', 'false-snapshot'], 'so does a proof');
   const flaps = [0, 1, 2, 3, 4, 5].map((i): [number, string, string?] =>
     i % 2 === 0 ? [100 * i, 'idle', 'disk-slow'] : [100 * i, 'idle'],
   );

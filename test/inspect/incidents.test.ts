@@ -43,11 +43,11 @@ function nodeOf(stored: IncidentList = { at: START, incidents: [] }, wall = stor
   const incidents = new Incidents('a', stored, (event, { code }) => logged.push(`${event} ${code}`));
   const clock = { wall, mono: 0 };
   incidents.note(well, clock.wall, clock.mono);
-  const see = (picture: Look, seconds: number) => {
+  const see = (snapshot: Look, seconds: number) => {
     for (let i = 0; i < seconds; i++) {
       clock.wall += 1000;
       clock.mono += 1000;
-      incidents.note(picture, clock.wall, clock.mono);
+      incidents.note(snapshot, clock.wall, clock.mono);
     }
   };
   const told = () => tellIncidents(new Map([['a', incidents.list]]), 1, clock.wall).incidents;
@@ -82,12 +82,12 @@ t.test('[CON-15] a flapping trouble is one incident, with its worst figures and 
 
 t.test('[CON-15] a long warning hides no outage, and many warnings push none out', async (t) => {
   const { see, told, incidents, clock } = nodeOf();
-  for (const [picture, seconds] of [
+  for (const [snapshot, seconds] of [
     [look('served', 'member-away'), 600],
     [look('stopped', 'no-quorum'), 30],
     [look('served', 'member-away'), 600],
   ] as const)
-    see(picture, seconds);
+    see(snapshot, seconds);
   t.same(
     told().map(({ code, began, ended }) => `${code} ${(ended - began) / 1000}`),
     ['member-away 1230', 'no-quorum 30'],
@@ -163,11 +163,11 @@ t.test('[CON-17] the file outlasts a restart, and its failures stop nothing', as
   const path = join(folder, 'incidents.json');
   const warnings: string[] = [];
   const logger = { debug() {}, info() {}, error() {}, warn: (_: object, words: string) => void warnings.push(words) };
-  const run = async (picture: Look) => {
+  const run = async (snapshot: Look) => {
     warnings.length = 0;
     const { incidents, close } = await openIncidents(folder, 'a', logger);
     const { at } = incidents.list;
-    for (let ms = 0; ms <= 4000; ms += 1000) incidents.note(picture, at + ms, ms);
+    for (let ms = 0; ms <= 4000; ms += 1000) incidents.note(snapshot, at + ms, ms);
     await close();
     return incidents.list;
   };

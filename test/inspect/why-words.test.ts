@@ -12,7 +12,7 @@ import { openapiText } from '../../daemon/http/routes.ts';
 import { Why, type WhyParts } from '../../daemon/http/why.ts';
 import { projectPath } from '../../daemon/own-files.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
-import type { Picture } from '../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { Overview } from '../../inspect/reports/overview.ts';
 import { Ring } from '../../inspect/reports/ring.ts';
 import {
@@ -916,7 +916,7 @@ async function api(answer: () => string | null): Promise<string> {
 }
 
 /** Returns the verdict of a node that hears a calm network, changed by `change`. */
-function verdictText(change: Partial<Picture> = {}): string {
+function verdictText(change: Partial<NetworkSnapshot> = {}): string {
   const answers = fx.members.map(
     ({ id, name }) =>
       [name, { problem: '', report: selfReport({ ...calm(id), hash: epochs.last.start.hash }) }] as const,

@@ -3,7 +3,7 @@
 import { toHex } from '../../../crypto/bytes.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
 import { buildInWords, ownBuild, version } from '../../../daemon/version.ts';
-import type { Picture } from '../../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../../inspect/reports/feed.ts';
 import { median } from '../../../inspect/why/service.ts';
 import { age, counted } from '../../../inspect/why/words.ts';
 import type { SecretKey } from '../../../keys/keypair.ts';
@@ -27,7 +27,7 @@ export interface PeerAnswer {
 
 export async function askMembers(config: NodeConfig, key: SecretKey, timeoutMs: number) {
   const network = readNetwork({ network: config.file });
-  const { picture, answers } = await checkNetworkHealth(network, key, timeoutMs);
+  const { snapshot, answers } = await checkNetworkHealth(network, key, timeoutMs);
   const all = [...answers].map(([name, { report, problem, aheadMs, build, url }]): PeerAnswer => {
     const isRefused = problem === 'read-refused';
     const reason = url === undefined ? 'no address' : `${url}: ${/\bE[A-Z_]{4,}/.exec(problem)?.[0] ?? problem}`;
@@ -35,16 +35,16 @@ export async function askMembers(config: NodeConfig, key: SecretKey, timeoutMs: 
   });
   const peers = all.filter(({ name }) => name !== config.member);
   if (all.some(({ name, problem }) => name === config.member && problem === null))
-    return { isRunning: true, peers, picture };
+    return { isRunning: true, peers, snapshot };
   // An observer has no member's key to sign a report with.
   const http = httpOf(config);
   const status = http === null ? null : await fetchStatus(http, timeoutMs);
   const isRunning = status?.node.name === config.member && status.chain.chainId === toHex(network.genesis.chainId);
-  return { isRunning, peers, picture };
+  return { isRunning, peers, snapshot };
 }
 
 /** An outage is only a warning before a start, because this node may end it. */
-export function checkService({ level, headline, action }: Picture, isRunning: boolean): DoctorFinding {
+export function checkService({ level, headline, action }: NetworkSnapshot, isRunning: boolean): DoctorFinding {
   if (level === 'well') return ok(headline);
   return (level === 'stopped' && isRunning ? fail : warn)(headline, action ?? 'run `synod why`');
 }

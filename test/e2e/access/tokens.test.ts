@@ -258,7 +258,7 @@ t.test('[AUTH-6] applications, observers, the console and a member that is behin
     net.nodes.set('console', new Program(['console', '--network', at(), ...key]));
     await says('console', /#console/);
     const url = `${/http:[^#]+/.exec(outputOf('console'))}v1/events`;
-    await until('console', async () => words.test((await described(url)).body.picture.headline));
+    await until('console', async () => words.test((await described(url)).body.snapshot.headline));
     await net.stop('console');
   }
 

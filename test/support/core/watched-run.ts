@@ -3,7 +3,7 @@
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import type { Picture } from '../../../inspect/reports/feed.ts';
+import type { NetworkSnapshot } from '../../../inspect/reports/feed.ts';
 import { type MemberAnswer, Overview } from '../../../inspect/reports/overview.ts';
 import { decodeReport, encodeReport, type SelfReport } from '../../../inspect/reports/self-report.ts';
 import { ServiceMeter } from '../../../inspect/why/service.ts';
@@ -131,8 +131,11 @@ export class WatchedRun {
     return [...this.#submissions.values()];
   }
 
-  /** Returns a picture for each look. A seat gets no answer over a cut path. `forge` may replace each answer. */
-  pictures(localNode: number | null, forge = (answer: MemberAnswer, _id: number, _look: Look) => answer): Picture[] {
+  /** Returns a snapshot for each look. A seat gets no answer over a cut path. `forge` may replace each answer. */
+  snapshots(
+    localNode: number | null,
+    forge = (answer: MemberAnswer, _id: number, _look: Look) => answer,
+  ): NetworkSnapshot[] {
     const { genesis } = this.cluster;
     const { members } = genesis.initial;
     const epochs = new EpochChain({ genesis, crypto: native });

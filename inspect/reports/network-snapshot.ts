@@ -1,4 +1,4 @@
-// Builds the parts of a picture that need no verdict.
+// Builds the parts of a snapshot that need no verdict.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -27,7 +27,7 @@ import type { Ring } from './ring.ts';
 import type { SelfReport } from './self-report.ts';
 
 const DISK_WARNING_DAYS = 14;
-/** A waiting change appears in every picture, but its signatures are verified once. */
+/** A waiting change appears in every snapshot, but its signatures are verified once. */
 const seen = new SeenSignatures(512);
 
 interface Known {
