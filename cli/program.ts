@@ -21,7 +21,7 @@ const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> 
     app: async () => (await import('./app/app.ts')).appCommand(),
     start: async () => (await import('./node/start.ts')).startCommand(),
     probe: async () => (await import('./node/probe.ts')).probeCommand(),
-    'hand-over': async () => (await import('./node/hand-over.ts')).handOverCommand(),
+    'transfer-leadership': async () => (await import('./node/transfer-leadership.ts')).transferLeadershipCommand(),
   },
   'Write and read the log:': {
     submit: async () => (await import('./log/submit.ts')).submitCommand(),

@@ -116,7 +116,7 @@ export type Input =
   /** `Ready.lead` is durable. This replica may propose in `view` until it restarts. */
   | { readonly type: 'leading'; readonly view: View }
   /** The operator asks for it, or will soon stop this replica. If the replica leads, it transfers leadership (CFT-H-1, STALL-2). */
-  | { readonly type: 'hand-over' }
+  | { readonly type: 'transfer-leadership' }
   /** `Ready.readmit` is durable, so the quarantine is over. */
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height }
   /** A client asks for a read point (crash/reads.ts), and gets one answer in `Ready.reads`. `id` must be unique among pending reads. */

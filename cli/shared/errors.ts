@@ -53,7 +53,7 @@ export const complaints = {
   'no-replica-answers': [unreachable, 'check that replicas run, and that this is the right network'],
   unreachable: [unreachable, 'no replica gives valid epoch proofs; start one, or give `--epochs`'],
   'not-in-time': [unreachable, 'no receipt came in time; the transaction may still be ordered'],
-  'hand-over-failed': [failure, 'the node does not run, or no other member has taken the lead; run `synod why`'],
+  'transfer-failed': [failure, 'the node does not run, or no other member has taken the lead; run `synod why`'],
   'probe-failed': [failure, 'the node is not alive or not ready; run `synod why`'],
   'state-invalid': [usage, 'the file of `follow --state` is damaged or of another network'],
   'state-other-history': [notProved, 'the history differs from that of `follow --state`; keep the file, and ask'],

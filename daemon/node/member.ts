@@ -40,12 +40,12 @@ import {
   recorderOf,
 } from './epoch-run.ts';
 import { EpochScout, knownAddresses } from './epoch-scout.ts';
-import { watchHandOver } from './hand-over.ts';
 import { forkedHistory, unknownRules } from './history-error.ts';
 import { guardOf, listingIn, type OwnKey, openLatestGuard, openSpare, placeIn, readingKey } from './node-keys.ts';
 import { startBackfill } from './observer.ts';
 import { openNodeLog } from './own-log.ts';
 import { type NodeContext, openContext, openServices, type Services } from './services.ts';
+import { watchTransferRequests } from './transfer-leadership.ts';
 
 /** How a member ends by itself. The cause of `fatal` is logged; loop/role.ts explains the others. */
 export type NodeEnd = 'fatal' | 'epoch-ended' | 'behind';
@@ -219,7 +219,7 @@ export class MemberNode {
       );
     this.#run.replica.start(this.#peers);
     resources.use(startBackfill(this.#parts));
-    resources.use(watchHandOver(config, logger, () => this.#run.replica.handOver()));
+    resources.use(watchTransferRequests(config, logger, () => this.#run.replica.transferLeadership()));
     const position = { chain: toHex(genesis.chainId), epoch: this.#run.own.epoch, height: this.#replica.head().height };
     logger.info({ ...this.#services.addresses, member: config.member, ...position }, 'started');
   }

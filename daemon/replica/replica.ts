@@ -83,7 +83,7 @@ export class Replica implements PeerEvents {
   #stopped = false;
   #draining = false;
   /** True if this replica is transferring leadership before it stops. */
-  #handsOver = false;
+  #isTransferring = false;
   #fatal: Error | null = null;
   readonly #requests = new Map<ReplicaId, number>();
   readonly #subscribers = new Set<ReplicaEvents>();
@@ -272,7 +272,7 @@ export class Replica implements PeerEvents {
     this.#parts.evidence.entered(ready.records);
     for (const event of ready.events) {
       this.#parts.meter.count('synod_events_total', { type: event.type });
-      if (event.type === 'handing-over') this.#handsOver = true;
+      if (event.type === 'handing-over') this.#isTransferring = true;
       if (event.type === 'prepared') this.#phases.prepared(event.height);
       else this.#parts.logger.info(this.#withNames(event), event.type);
       for (const subscriber of this.#subscribers) subscriber.event?.(event);
@@ -405,14 +405,14 @@ export class Replica implements PeerEvents {
   }
 
   /** [PLACE-6] Gives up the lead. Returns the primary's names before and after, when another member leads, or else after 4 T. */
-  async handOver(): Promise<{ before: string | null; after: string | null }> {
+  async transferLeadership(): Promise<{ before: string | null; after: string | null }> {
     const leader = () => {
       const { phase, primary } = this.view.core.explain();
       return phase === 'view-change' ? null : this.#nameOf(primary);
     };
     const before = leader();
     const until = performance.now() + 4 * this.document.parameters.viewTimeoutMs;
-    this.#input({ type: 'hand-over' });
+    this.#input({ type: 'transfer-leadership' });
     const isLed = () => ![null, this.#nameOf(this.view.self)].includes(leader());
     while (!this.#stopped && !isLed() && performance.now() < until) await pause(10);
     return { before, after: leader() };
@@ -423,15 +423,15 @@ export class Replica implements PeerEvents {
   /** [CFT-H-1] [STALL-2] A leader transfers leadership first, so that the peers need not wait for a timeout. */
   async drain(): Promise<void> {
     this.#draining = true;
-    this.#handsOver = false;
-    this.#input({ type: 'hand-over' });
+    this.#isTransferring = false;
+    this.#input({ type: 'transfer-leadership' });
     const { viewTimeoutMs } = this.document.parameters;
     const since = performance.now();
     const isBusy = (): boolean => {
       const { inFlight, phase, primary } = this.view.core.explain();
       const timeouts = (performance.now() - since) / viewTimeoutMs;
       const isLed = phase !== 'view-change' && primary !== this.view.self;
-      return (inFlight > 0 && timeouts < 2) || (this.#handsOver && !isLed && timeouts < 1);
+      return (inFlight > 0 && timeouts < 2) || (this.#isTransferring && !isLed && timeouts < 1);
     };
     do await pause(10);
     while (!this.#stopped && isBusy());

@@ -46,7 +46,7 @@ export function inputTold(input: Input, nameOf: NameOf): Told {
       return { what, words: input.isLow ? 'its disk is nearly full' : 'its disk has room again' };
     case 'leading':
       return { what, view: input.view, words: `durable: it leads view ${input.view}` };
-    case 'hand-over':
+    case 'transfer-leadership':
       return { what, words: 'a command or a shutdown: if it leads, it must transfer leadership' };
     case 'lag':
       return { what, ms: input.ms, words: `its event loop is usually ${input.ms} ms late` };

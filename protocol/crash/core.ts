@@ -22,7 +22,7 @@ import { encodeStoredBlock } from '../wire/codec.ts';
 import type { ReplicaMessage, Verified } from '../wire/replica-messages.ts';
 import { explainBundle, explainHeight, explainOf } from './explain.ts';
 import { forgetSent, loadOf, noteChosen } from './feed.ts';
-import { beginHandOver, handOver, type Lead } from './leadership-transfer.ts';
+import { beginTransfer, type Lead, transferLeadership } from './leadership-transfer.ts';
 import type { ReadContext } from './reads.ts';
 import { type CrashState, heardWithin, horizonOf, newState, peerOf, statusOf } from './state.ts';
 import { chained, makeValue } from './value.ts';
@@ -123,7 +123,7 @@ export abstract class CrashCore extends Shell implements Core {
     () => this.advance(),
     () => this.#heartbeat(),
     () => this.onTime(),
-    () => this.s.handOver !== null && handOver(this.s, this.lead),
+    () => this.s.transfer !== null && transferLeadership(this.s, this.lead),
     () => this.#repeat(),
     () => handOn(this.s, this.forwardTo, this.s.parameters.viewTimeoutMs / 2),
     () => sweep(this.s),
@@ -154,8 +154,8 @@ export abstract class CrashCore extends Shell implements Core {
         this.#sayStatus(input.peer);
         for (const signed of s.checkpoints.ownVotes(s.self)) s.out.resend.push({ to: input.peer, signed });
         return this.sayAgain(input.peer);
-      case 'hand-over':
-        return beginHandOver(s, this.lead);
+      case 'transfer-leadership':
+        return beginTransfer(s, this.lead);
       // These protocols have no leader marks and no quarantine. A refused pledge was superseded by a higher ballot.
       case 'leading':
       case 'refused':

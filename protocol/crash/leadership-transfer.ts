@@ -18,31 +18,31 @@ export interface Lead {
 }
 
 /** A transfer in progress. */
-export interface HandOver {
+export interface LeadershipTransfer {
   readonly to: ReplicaId;
   readonly since: Millis;
 }
 
 /** [CFT-H-1] Begins a transfer to the healthy replica that would start an election first. Does nothing if there is none. */
-export function beginHandOver(s: CrashState, lead: Lead | null): void {
-  if (lead === null || s.handOver !== null) return;
+export function beginTransfer(s: CrashState, lead: Lead | null): void {
+  if (lead === null || s.transfer !== null) return;
   const n = s.members.length;
   for (let place = 1; place < n; place++) {
     const to = asReplicaId((s.self + place) % n);
     if (!isWell(s, to) || !lead.mayLead(to)) continue;
-    s.handOver = { to, since: s.now };
+    s.transfer = { to, since: s.now };
     s.out.events.push({ type: 'handing-over', to });
     return;
   }
 }
 
 /** [CFT-H-2] Continues the transfer in each step. After T the leader abandons it and proposes again. */
-export function handOver(s: CrashState, lead: Lead | null): void {
-  if (s.handOver === null) return;
-  const { to, since } = s.handOver;
+export function transferLeadership(s: CrashState, lead: Lead | null): void {
+  if (s.transfer === null) return;
+  const { to, since } = s.transfer;
   const isLate = s.now - since > s.parameters.viewTimeoutMs;
   if (lead !== null && !isLate && !lead.holdsAll(to)) return;
-  s.handOver = null;
+  s.transfer = null;
   s.mayPropose = true;
   if (lead !== null && !isLate) lead.yieldTo(to);
 }

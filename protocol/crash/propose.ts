@@ -17,7 +17,7 @@ const WORTHWHILE_BYTES = 48 << 10;
 export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[] | null {
   const { window, checkpointInterval } = s.parameters;
   if (!s.mayPropose || s.chain.length >= window) return null;
-  if (s.handOver !== null) return null; // CFT-H-1
+  if (s.transfer !== null) return null; // CFT-H-1
   if (s.chainState.endsEpoch(s.chain)) return null; // EPO-9
   if (slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * checkpointInterval) return null; // PBFT-PP-7
   if (s.chain.length > 0 && s.feed.window.room <= 0) return null; // LINK-10

@@ -18,7 +18,7 @@ import type { SharedPeer, SharedState } from '../engine/state.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import type { Status } from '../wire/replica-messages.ts';
 import { newFeed, type ProposerFeed } from './feed.ts';
-import type { HandOver } from './leadership-transfer.ts';
+import type { LeadershipTransfer } from './leadership-transfer.ts';
 import { Reads } from './reads.ts';
 
 export interface CrashState extends SharedState {
@@ -35,7 +35,7 @@ export interface CrashState extends SharedState {
   /** The values that the blocks of `chain` are made of. */
   chainOf: Hash[];
   /** Set during a leadership transfer. Nothing new is proposed meanwhile. */
-  handOver: HandOver | null;
+  transfer: LeadershipTransfer | null;
   readonly feed: ProposerFeed;
 
   // ---- pool and timers
@@ -82,7 +82,7 @@ export function newState(
     known: new Map(),
     chain: [],
     chainOf: [],
-    handOver: null,
+    transfer: null,
     feed: newFeed(chainState.document, self, now),
     pool: new Pool(),
     bodies: new Bodies(),

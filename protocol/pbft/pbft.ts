@@ -50,7 +50,7 @@ import { recover } from './recover.ts';
 import { noteLacked } from './rounds.ts';
 import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
 import { forgive, inheritSuspicion, keepAccount, Suspicion } from './suspicion.ts';
-import { onHandOver, onTime, sayAgainTo, sendBundles, statusOf, wakeAt } from './timers.ts';
+import { onTime, onTransferRequest, sayAgainTo, sendBundles, statusOf, wakeAt } from './timers.ts';
 import { activeView } from './view.ts';
 import {
   followPrimary,
@@ -151,8 +151,8 @@ export class Pbft extends Shell implements Core {
       case 'disconnected':
         s.turnout.members.delete(input.peer);
         return;
-      case 'hand-over':
-        return onHandOver(s);
+      case 'transfer-leadership':
+        return onTransferRequest(s);
       case 'leading':
         if (input.view === s.view.number && isPrimary(s)) s.view.leading = true; // PBFT-PP-6
         return;

@@ -54,7 +54,7 @@ function heartbeat(s: PbftState): void {
   fetchWithheld(s);
   s.checkpoints.sayResumed(s);
   const better = tendPlacement(s);
-  if (better !== null) handOver(s, better, 'another member is nearer to the users');
+  if (better !== null) transferLeadership(s, better, 'another member is nearer to the users');
 }
 
 /** [PBFT-VC-4] True if the primary was heard lately. The primary enters even a view that fails, so it needs a quorum in its view. */
@@ -86,13 +86,13 @@ export function statusOf(s: PbftState) {
 }
 
 /** [STALL-2] Transfers leadership on the operator's command, or before a planned stop. */
-export function onHandOver(s: PbftState): void {
+export function onTransferRequest(s: PbftState): void {
   declineLead(s);
-  handOver(s, primaryOf(s, next.view(s.view.number)), 'this primary hands over');
+  transferLeadership(s, primaryOf(s, next.view(s.view.number)), 'this primary hands over');
 }
 
 /** [STALL-2] [PLACE-4] Gives up the view, so that the lead moves towards `to`. The others follow at once. */
-function handOver(s: PbftState, to: ReplicaId, reason: string): void {
+function transferLeadership(s: PbftState, to: ReplicaId, reason: string): void {
   if (s.view.mode !== 'active' || s.quarantine !== null || !isPrimary(s) || !seesQuorum(s)) return;
   s.out.events.push({ type: 'handing-over', to });
   startViewChange(s, next.view(s.view.number), reason);

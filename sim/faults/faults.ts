@@ -70,7 +70,7 @@ export type Fault = Timed &
     /** On a closed chain, this client has no grant until the fault ends. */
     | { readonly kind: 'revocation'; readonly client: number }
     /** Not a fault: an operator asks the leader to transfer leadership, as before a shutdown. */
-    | { readonly kind: 'hand-over' }
+    | { readonly kind: 'transfer-leadership' }
     /** Not a fault: the operators submit an epoch change (changes.ts). */
     | EpochChange
   );
@@ -119,7 +119,7 @@ type Special =
   | 'slow-link'
   | 'twin'
   | 'change'
-  | 'hand-over'
+  | 'transfer-leadership'
   | (typeof FORGETTING)[number];
 
 /** The kinds that a seed can enable, with the range of faults per minute. */
@@ -244,7 +244,11 @@ export function drawForgetting(random: Random, { n, f, ms }: Swarm, others: read
 export function drawHandOvers(random: Random, ms: number): Fault[] {
   if (random.chance(0.5)) return [];
   const count = Math.max(1, Math.round((random.between(...HAND_OVERS_PER_MINUTE) * ms) / 60_000));
-  return Array.from({ length: count }, () => ({ kind: 'hand-over', at: random.between(100, ms - 1), lasts: 0 }));
+  return Array.from({ length: count }, () => ({
+    kind: 'transfer-leadership',
+    at: random.between(100, ms - 1),
+    lasts: 0,
+  }));
 }
 
 /**
@@ -520,7 +524,7 @@ function what(fault: Fault): string {
       return `the operator of node-${fault.operator} changes its address whenever it may`;
     case 'revocation':
       return `client-${fault.client} has no grant`;
-    case 'hand-over':
+    case 'transfer-leadership':
       return 'the primary is asked to transfer leadership,';
     case 'change':
       return `operators: ${fault.what} (${fault.pick}),`;

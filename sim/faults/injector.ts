@@ -92,9 +92,9 @@ export class Injector {
       case 'change':
         this.#active.delete(fault);
         return this.#changes?.submit(fault);
-      case 'hand-over':
+      case 'transfer-leadership':
         this.#active.delete(fault);
-        return cluster.nodes[cluster.primary]!.input({ type: 'hand-over' });
+        return cluster.nodes[cluster.primary]!.input({ type: 'transfer-leadership' });
       case 'crash':
         if (fault.point === 'now')
           return this.#crash(fault, fault.node === 'primary' ? this.#cluster.primary : fault.node);
@@ -141,7 +141,12 @@ export class Injector {
     else if (fault.kind === 'amnesia' || fault.kind === 'lost-log' || fault.kind === 'rollback')
       this.#memories.end(fault);
     else if (fault.kind === 'slow-primary') this.#dawdlers.get(fault)?.end();
-    else if (fault.kind !== 'stall' && fault.kind !== 'liar' && fault.kind !== 'change' && fault.kind !== 'hand-over')
+    else if (
+      fault.kind !== 'stall' &&
+      fault.kind !== 'liar' &&
+      fault.kind !== 'change' &&
+      fault.kind !== 'transfer-leadership'
+    )
       this.#apply(fault);
   }
 

@@ -11,9 +11,9 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
     'protocol/crash/core.ts explainHeight: height <= this.s.chainState.height => false',
     'protocol/crash/core.ts explainHeight: height <= this.s.chainState.height => height < this.s.chainState.height',
   ],
-  'The caller and `handOver` both check that a transfer has begun.': [
-    'protocol/crash/core.ts module: this.s.handOver !== null => true',
-    'protocol/crash/leadership-transfer.ts handOver: s.handOver === null => false',
+  'The caller and `transferLeadership` both check that a transfer has begun.': [
+    'protocol/crash/core.ts module: this.s.transfer !== null => true',
+    'protocol/crash/leadership-transfer.ts transferLeadership: s.transfer === null => false',
   ],
   'Only saves work: if nothing waits, there is nothing to ask or answer.': [
     'protocol/crash/core.ts module: this.s.reads.isIdle(this.s.parameters) => false',
@@ -37,7 +37,7 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
     'protocol/crash/state.ts heardWithin: heardAt !== null => true',
   ],
   'Place n is the leader itself, which is not among its peers and so is never well.': [
-    'protocol/crash/leadership-transfer.ts beginHandOver: place < n => place <= n',
+    'protocol/crash/leadership-transfer.ts beginTransfer: place < n => place <= n',
   ],
   'Unreachable: only an auxiliary has no `reading`. An auxiliary keeps no reads and has no lease, so `isIdle` holds.': [
     'protocol/crash/reads.ts tick: reading === null => false',

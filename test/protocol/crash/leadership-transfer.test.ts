@@ -5,7 +5,7 @@ import t from 'tap';
 import { native } from '../../../crypto/native.ts';
 import { mainsOf, membersMin, type Protocol } from '../../../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId } from '../../../protocol/base/types.ts';
-import { beginHandOver, handOver, isWell, type Lead } from '../../../protocol/crash/leadership-transfer.ts';
+import { beginTransfer, isWell, type Lead, transferLeadership } from '../../../protocol/crash/leadership-transfer.ts';
 import type { CrashState } from '../../../protocol/crash/state.ts';
 import { decodeStep, encodeStep } from '../../../protocol/recording/recording.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
@@ -44,7 +44,7 @@ function begin(protocol: Protocol, n = membersMin(protocol)) {
   return { cluster, client, leader, mains };
 }
 
-const transferAt = (cluster: Cluster, id: number) => cluster.nodes[id]!.input({ type: 'hand-over' });
+const transferAt = (cluster: Cluster, id: number) => cluster.nodes[id]!.input({ type: 'transfer-leadership' });
 const started = (cluster: Cluster) => cluster.events.filter(({ type }) => type === 'view-change-started');
 const leads = (cluster: Cluster, id: number) => {
   const explained = cluster.nodes[id]!.core!.explain();
@@ -124,11 +124,11 @@ t.test(
   async (t) => {
     const solo = raftLeader();
     solo.take(connected(0), status(0), holds(0, 2, 1), submit(solo));
-    t.same(solo.take({ type: 'hand-over' }, submit(solo, 2)), []);
+    t.same(solo.take({ type: 'transfer-leadership' }, submit(solo, 2)), []);
     t.same(solo.take(holds(0, 2, 2)), ['0: timeout-now']);
     t.notOk(solo.isActive);
     const follows = raftFollower();
-    follows.take(connected(0), leading(0, 1), { type: 'hand-over' });
+    follows.take(connected(0), leading(0, 1), { type: 'transfer-leadership' });
     t.same(follows.events('handing-over'), [], 'a follower has nothing to transfer');
   },
 );
@@ -142,8 +142,8 @@ t.test('CFT-H-1: a peer is well if it is connected, in this epoch, heard within 
 
 t.test('CFT-H-1: the successor is the next replica that is well and may lead, and is chosen once', async (t) => {
   const successors = (s: CrashState, lead: Lead | null) => {
-    beginHandOver(s, lead);
-    beginHandOver(s, lead);
+    beginTransfer(s, lead);
+    beginTransfer(s, lead);
     return s.out.events.flatMap((event) => (event.type === 'handing-over' ? event.to : []));
   };
   t.same(successors(withPeers({}, {}), willing), [0]);
@@ -206,11 +206,11 @@ t.test('CFT-H-2: a transfer ends when the successor holds all, after T, or with 
   const after = (ms: number, { holdsAll = true, leads = true } = {}) => {
     const s = withPeers({});
     const told: number[] = [];
-    beginHandOver(s, willing);
+    beginTransfer(s, willing);
     s.now = asMillis(NOW + ms);
     s.mayPropose = false;
-    handOver(s, leads ? { ...willing, holdsAll: () => holdsAll, yieldTo: (to) => told.push(to) } : null);
-    return { told, isOver: s.handOver === null && s.mayPropose };
+    transferLeadership(s, leads ? { ...willing, holdsAll: () => holdsAll, yieldTo: (to) => told.push(to) } : null);
+    return { told, isOver: s.transfer === null && s.mayPropose };
   };
   t.same(after(T), { told: [0], isOver: true });
   t.same(after(T, { holdsAll: false }), { told: [], isOver: false });
@@ -266,11 +266,11 @@ t.test('CFT-H-3: a take-over counts only from the last leader, and only if nothi
 
 t.test('FLR-2: a leadership transfer is recorded like every input', async (t) => {
   const { cluster } = begin('raft');
-  const [step, ...large] = encodeStep({ now: asMillis(7), inputs: [{ type: 'hand-over' }] });
+  const [step, ...large] = encodeStep({ now: asMillis(7), inputs: [{ type: 'transfer-leadership' }] });
   t.same(large, []);
   const { genesis } = cluster;
   t.same(decodeStep(step!, { sha256: native.sha256, parameters: genesis.initial.parameters }), {
     now: 7,
-    inputs: [{ type: 'hand-over' }],
+    inputs: [{ type: 'transfer-leadership' }],
   });
 });

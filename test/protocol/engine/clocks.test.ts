@@ -227,7 +227,7 @@ t.test('[BLK-9] a single wrong clock dates no block under any leader, and its re
       for (let turn = 0; turn < 4; turn++) {
         t.ok(goesOn(cluster, client), `${protocol} ${offsetMs}`);
         t.ok(Math.abs(chainAheadMs(cluster)) < 1_000, `${protocol} ${offsetMs}: ${chainAheadMs(cluster)}`);
-        cluster.nodes[cluster.primary]!.input({ type: 'hand-over' });
+        cluster.nodes[cluster.primary]!.input({ type: 'transfer-leadership' });
         cluster.run(boundsOf(cluster).T);
       }
     }

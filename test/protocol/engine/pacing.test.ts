@@ -61,7 +61,7 @@ t.test('[PACE-5] a Raft leader under a paced load finds a far successor', async 
   cluster.run(3_000);
   for (let transfers = 0; transfers < 3; transfers++) {
     const leader = cluster.primary;
-    cluster.nodes[leader]!.input({ type: 'hand-over' }); // a member
+    cluster.nodes[leader]!.input({ type: 'transfer-leadership' }); // a member
     cluster.run(2_030);
     t.not(cluster.primary, leader);
   }

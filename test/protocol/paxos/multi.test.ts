@@ -204,11 +204,11 @@ t.test('PXS-M-5: a leader proposes as many slots as the window allows, and no mo
 
 t.test('PXS-M-6: a leader transfers leadership only when all that binds it is chosen', async (t) => {
   const r = leader('promise 3 b1@1');
-  t.equal(r.step({ type: 'hand-over' }), '');
+  t.equal(r.step({ type: 'transfer-leadership' }), '');
   t.equal(r.hear(1, 'block-data b1'), 'accept 3 b1; accepted 3 b1');
   t.equal(r.hear(1, 'accepted 3 b1'), 'decide b1; take-over 3 to 1');
   t.equal(r.until(isLeaderless(r)), 0);
-  r.step({ type: 'hand-over' });
+  r.step({ type: 'transfer-leadership' });
   t.equal(r.events.filter(({ type }) => type === 'handing-over').length, 1, 'it leads no more');
 });
 

@@ -86,7 +86,7 @@ t.test('[PLACE-4] the lead passes the members in between, but none that is down'
 t.test('[PLACE-5] a deposed member gets the lead back after 30 s, and the next time after 60 s', async (t) => {
   // Frankfurt and London decline the lead, so it must pass them on its way from Tokyo back to Paris.
   const { cluster } = spread(['Paris', 'Tokyo', 'Frankfurt', 'London'], { perSecond: 1, at: [2, 3] });
-  for (const id of [2, 3]) cluster.nodes[id]!.input({ type: 'hand-over' }); // a member
+  for (const id of [2, 3]) cluster.nodes[id]!.input({ type: 'transfer-leadership' }); // a member
   const secondsAway = () => {
     cluster.run(2_000);
     const left = cluster.now;

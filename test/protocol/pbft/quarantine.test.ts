@@ -77,7 +77,7 @@ t.test('REC-1: nothing is pledged in quarantine, from the first step on', async 
   const first = new Solo({ self: 0, recovery });
   t.equal(first.step().lead, null);
   t.match(statusOf(first), { view: 0, active: false, voting: false });
-  t.strictSame(first.connect().all({ type: 'hand-over' }).events, []);
+  t.strictSame(first.connect().all({ type: 'transfer-leadership' }).events, []);
 });
 
 t.test('REC-1, PBFT-PP-9: a chain that was contradicted in quarantine had no votes, so the view goes on', async (t) => {

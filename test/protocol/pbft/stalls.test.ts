@@ -144,7 +144,7 @@ t.test('STALL-3: timers use the monotonic clock; block times use the wall clock'
 });
 
 t.test('STALL-2: only an active primary that sees a quorum transfers leadership', async (t) => {
-  const transfer = (solo: Solo) => solo.all({ type: 'hand-over' }).events;
+  const transfer = (solo: Solo) => solo.all({ type: 'transfer-leadership' }).events;
   t.match(transfer(replica({ self: 0 })), [{ type: 'handing-over', to: 1 }, { view: 1 }]);
   const between = replica({ self: 1 });
   leave(between);

@@ -95,7 +95,7 @@ t.test('FLR-1: also during a state transfer, and while messages of a future view
   for (let i = 0; i < 12; i++) cluster.submit(1, client.bundle([text(`full ${i}`)]));
   cluster.run(500);
   cluster.nodes[1]?.input({ type: 'stalled', what: 'disk', ms: 100 });
-  cluster.nodes[1]?.input({ type: 'hand-over' });
+  cluster.nodes[1]?.input({ type: 'transfer-leadership' });
   t.ok(cluster.until(() => cluster.nodes[2]?.core?.explain().view === 2, 5_000));
   // One replica sends two different view-changes for the same view.
   const { certificate } = cluster.delivered[1]!.findLast((decided) => decided.certificate !== null)!; // it has decided
@@ -128,7 +128,7 @@ t.test('FLR-1: also if the last block of an epoch is decided after its proposer 
   cluster.tamper = (_, __, message) => (message.kind === 'commit' && message.view === 0 ? null : message);
   cluster.submit(1, new Operators(cluster).bundle([{ change: 'set-parameter', parameter: 'window', value: 2 }]));
   cluster.run(100);
-  cluster.nodes[0]?.input({ type: 'hand-over' });
+  cluster.nodes[0]?.input({ type: 'transfer-leadership' });
   t.ok(cluster.until(() => cluster.nodes.every((node) => node.epoch.epoch === 1), 2_000));
   t.ok(cluster.until(() => cluster.nodes.every((node) => node.core?.primary === 1), 2_000));
 });
@@ -425,7 +425,7 @@ function troubledRun(): void {
   cluster.run(4_000);
   cluster.tamper = null;
   cluster.run(2_000);
-  cluster.nodes[0]?.input({ type: 'hand-over' });
+  cluster.nodes[0]?.input({ type: 'transfer-leadership' });
   order(4);
 }
 

@@ -1,9 +1,9 @@
-// `synod hand-over`: makes the node on this host give up the lead, and keeps it running.
+// `synod transfer-leadership`: makes the node on this host give up the lead, and keeps it running.
 
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Command } from 'commander';
-import { type HandOverAnswer, handOverFiles } from '../../daemon/node/hand-over.ts';
+import { type TransferAnswer, transferFiles } from '../../daemon/node/transfer-leadership.ts';
 import { Complaint } from '../shared/errors.ts';
 import { findNode, nodeArgument } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
@@ -13,7 +13,7 @@ import { becomeUserOf } from '../shared/owner.ts';
 const POLL_MS = 50;
 
 const define = () =>
-  new Command('hand-over')
+  new Command('transfer-leadership')
     .description('make the replica on this host give the lead to the next member')
     .addArgument(nodeArgument())
     .addOption(timeoutOption('for the answer of the replica', '15s'))
@@ -24,17 +24,17 @@ The replica goes on voting. Under PBFT it also asks the others not to move the l
 Exit code 0: another member leads.
 
 Examples:
-  $ synod hand-over net/node-0`,
+  $ synod transfer-leadership net/node-0`,
     );
 
-export const handOverCommand = () => define().action(handOver);
+export const transferLeadershipCommand = () => define().action(transferLeadership);
 
 /** [PLACE-6] */
-async function handOver(node: string | undefined, { timeout }: OptionsOf<typeof define>): Promise<void> {
+async function transferLeadership(node: string | undefined, { timeout }: OptionsOf<typeof define>): Promise<void> {
   const config = findNode(node);
   becomeUserOf(config);
-  const { request, answer } = handOverFiles(config);
-  const failure = (sentence: string, remedy: string) => new Complaint({ code: 'hand-over-failed', sentence, remedy });
+  const { request, answer } = transferFiles(config);
+  const failure = (sentence: string, remedy: string) => new Complaint({ code: 'transfer-failed', sentence, remedy });
   const silence = failure(`${config.member} gave no answer`, 'Check that it runs on this host, and is a member.');
   if (!existsSync(config.dataDir)) throw silence;
   rmSync(answer, { force: true });
@@ -43,7 +43,7 @@ async function handOver(node: string | undefined, { timeout }: OptionsOf<typeof 
   while (!existsSync(answer) && performance.now() < until) await pause(POLL_MS);
   rmSync(request, { force: true });
   if (!existsSync(answer)) throw silence;
-  const { before, after } = JSON.parse(readFileSync(answer, 'utf8')) as HandOverAnswer; // the node has written it
+  const { before, after } = JSON.parse(readFileSync(answer, 'utf8')) as TransferAnswer; // the node has written it
   rmSync(answer);
   if (after === null || after === config.member)
     throw failure('no other member has taken the lead', `Run: synod why --network ${config.file}`);

@@ -1,4 +1,4 @@
-// [PLACE-6] Carries `synod hand-over` to the running node, through two files in the data directory.
+// [PLACE-6] Carries `synod transfer-leadership` to the running node, through two files in the data directory.
 // So the right to give the command is the right to write there, and the node needs no port or token for it.
 
 import { existsSync, rmSync } from 'node:fs';
@@ -10,28 +10,33 @@ import type { Log } from '../transport/log.ts';
 const LOOK_MS = 1_000;
 
 /** The names of the primary before and after the command. Null while no member leads. */
-export interface HandOverAnswer {
+export interface TransferAnswer {
   readonly before: string | null;
   readonly after: string | null;
 }
 
 /** The command creates `request`. The node deletes that file when it begins, and writes `answer` as JSON when it has finished. */
-export const handOverFiles = ({ dataDir }: NodeConfig) => ({
-  request: join(dataDir, 'hand-over'),
-  answer: join(dataDir, 'hand-over-answer'),
+export const transferFiles = ({ dataDir }: NodeConfig) => ({
+  request: join(dataDir, 'transfer-leadership'),
+  answer: join(dataDir, 'transfer-leadership-answer'),
 });
 
-/** Calls `handOver` for each new request, until the result is closed. */
-export function watchHandOver(config: NodeConfig, logger: Pick<Log, 'warn'>, handOver: () => Promise<HandOverAnswer>) {
-  const { request, answer } = handOverFiles(config);
+/** Calls `transferLeadership` for each new request, until the result is closed. */
+export function watchTransferRequests(
+  config: NodeConfig,
+  logger: Pick<Log, 'warn'>,
+  transferLeadership: () => Promise<TransferAnswer>,
+) {
+  const { request, answer } = transferFiles(config);
   const serve = async () => {
     rmSync(request);
-    await replaceText(answer, JSON.stringify(await handOver()));
+    await replaceText(answer, JSON.stringify(await transferLeadership()));
   };
   // A request from before the start was meant for another process.
   rmSync(request, { force: true });
   const timer = setInterval(() => {
-    if (existsSync(request)) serve().catch((err) => logger.warn({ err }, 'a hand-over was not answered'));
+    if (existsSync(request))
+      serve().catch((err) => logger.warn({ err }, 'a request to transfer leadership was not answered'));
   }, LOOK_MS).unref();
   return { close: () => clearInterval(timer) };
 }
