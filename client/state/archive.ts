@@ -7,8 +7,8 @@ import { native } from '../../crypto/native.ts';
 import { type SparseTree, sparseRangeProof } from '../../crypto/sparse-tree.ts';
 import type { OrderedBlock, Refusal, Result } from '../ledger/application.ts';
 import { frontierIn, headOf, outcomeLeaf } from '../ledger/outcome-log.ts';
-import { entryOf, type Occurrence, Places } from './places.ts';
 import { type Database, statementsOf } from './sqlite.ts';
+import { entryOf, type Occurrence, TransactionIndex } from './transaction-index.ts';
 
 /** A row of outcomes has the log's frontier before them. A proof hashes a few rows again. */
 const ROW_OUTCOMES = 32;
@@ -42,7 +42,7 @@ export interface PlacedOutcome {
 
 export class Archive {
   readonly #sql;
-  readonly #places: Places;
+  readonly #index: TransactionIndex;
   readonly #tree: SparseTree = {
     sha256: native.sha256,
     roots: new BoundedCache(4_096),
@@ -53,7 +53,7 @@ export class Archive {
   constructor(database: Database) {
     database.exec(schema);
     this.#sql = statementsOf(database, queries);
-    this.#places = new Places(database);
+    this.#index = new TransactionIndex(database);
   }
 
   /** Adds a block's outcomes to the log with this head, and returns the new head. */
@@ -80,7 +80,7 @@ export class Archive {
     results.forEach((result, place) => {
       entries[place] ??= entryOf(transactionHash(transactions[place]!), result === 'applied', height, place);
     });
-    this.#places.add(height, entries, lowest);
+    this.#index.add(height, entries, lowest);
     this.#sql.putResults.run(
       height,
       first,
@@ -99,7 +99,7 @@ export class Archive {
 
   /** [OUT-3] */
   find(hash: string): Occurrence | undefined {
-    const found = this.#places.find(hash);
+    const found = this.#index.find(hash);
     return found && this.results(found.height) !== undefined ? found : undefined;
   }
 

@@ -38,7 +38,7 @@ const bucketOf = (entry: string): number => Number.parseInt(entry.slice(0, 3), 1
 export const entryOf = (hash: string, hadEffect: boolean, height: number, place: number, number?: number): string =>
   `${markOf(hash, hadEffect)}${height} ${place} ${number ?? ''}`;
 
-export class Places {
+export class TransactionIndex {
   readonly #database: Database;
   readonly #sql;
   readonly #buckets = Array.from({ length: BUCKETS }, (): string[] => []);
