@@ -30,6 +30,7 @@ const SOURCE_FOLDERS = [
   'examples',
   'inspect',
   'keys',
+  'ledger',
   'loop',
   'protocol',
   'sim',

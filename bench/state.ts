@@ -1,4 +1,4 @@
-// The cost of `synod/state` at one size, without a network: a block, a start, a snapshot and a restore. Usage: node state.js [KEYS]
+// The cost of `synod/ledger` at one size, without a network: a block, a start, a snapshot and a restore. Usage: node state.js [KEYS]
 // Each part runs in a process of its own, so that its memory counts alone.
 
 import { execFileSync } from 'node:child_process';
@@ -8,9 +8,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { table } from '../cli/shared/output.ts';
-import type { OrderedBlock } from '../client/ledger/application.ts';
-import { Ledger } from '../client/state/index.ts';
 import { NO_DEBUGGER } from '../daemon/signals.ts';
+import type { OrderedBlock } from '../ledger/application.ts';
+import { Ledger } from '../ledger/index.ts';
 import { median } from './harness/histogram.ts';
 
 const [script = '', count = '1000000', part, folder = ''] = process.argv.slice(1);

@@ -11,7 +11,6 @@ export type { ClientEventName, ClientEvents, Listener } from './events.ts';
 export type { FollowRequest, FollowStream } from './follow/follow.ts';
 export type { FollowedBlock } from './follow/follow-chain.ts';
 export { chainIdOf, dropEpochs, verifyReceipt } from './genesis.ts';
-export type * from './ledger/application.ts';
 export type { NodeAddress } from './ledger/ask-node.ts';
 export {
   type CertifiedQuery,
@@ -31,6 +30,7 @@ export {
   verifyOutcomesProof,
 } from './ledger/proven-outcome.ts';
 export { fetchValueProof, type ProvenValue, type ValueRequest, verifyValueProof } from './ledger/proven-value.ts';
+export type { Refusal } from './ledger/refusal.ts';
 export { readSigned, type Signed } from './ledger/user-transaction.ts';
 export type { ReplicaStatus } from './net/replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './net/socket.ts';

@@ -1,10 +1,10 @@
 // Makes the blocks of `synod app check` from a seed: samples, repeats, mutations and garbage.
 
-import type { OrderedBlock } from '../../client/ledger/application.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { UserKey } from '../../keys/user-key.ts';
+import type { OrderedBlock } from '../../ledger/application.ts';
 import { UNNAMED } from '../../protocol/chain/app.ts';
 
 export type Random = (below: number) => number;

@@ -1,7 +1,7 @@
 // [APP-44] Says in words where two copies of an application have parted.
 
 import { isUtf8 } from 'node:buffer';
-import type { OrderedBlock, TracedStep } from '../../client/ledger/application.ts';
+import type { OrderedBlock, TracedStep } from '../../ledger/application.ts';
 import { printable } from '../../protocol/base/printable.ts';
 
 /** The body of a signed transaction begins here. */

@@ -2,7 +2,7 @@
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { AppContext, Application, TracedStep } from '../../client/ledger/application.ts';
+import type { AppContext, Application, TracedStep } from '../../ledger/application.ts';
 
 const TRACE_FILE = 'synod-trace';
 

@@ -12,7 +12,7 @@ import { Conversation, type ConversationRequest } from '../net/conversation.ts';
 import { learnEpochs, learnProofs } from '../net/epochs.ts';
 import { fetchFromNode } from '../net/http.ts';
 import { openWebSocket } from '../net/socket.ts';
-import type { Refusal } from './application.ts';
+import type { Refusal } from './refusal.ts';
 import { bytesOf, type CertifiedAnswer, certifiedAnswerSchema, hexSchema, parseAs } from './state-statement.ts';
 
 export interface NodeAddress {

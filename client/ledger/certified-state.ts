@@ -7,8 +7,8 @@ import { asHash } from '../../protocol/base/types.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { readGenesis } from '../genesis.ts';
-import type { Refusal } from './application.ts';
 import { addProofs, askEpochs, askNode, type NodeAddress, NodeUnavailable, type Question } from './ask-node.ts';
+import type { Refusal } from './refusal.ts';
 import { bytesOf, type CertifiedAnswer, certifiedAnswerSchema, confirming, parseAs } from './state-statement.ts';
 
 /** After one node has answered, the others get this long to prove a later epoch. */

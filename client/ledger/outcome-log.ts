@@ -9,7 +9,7 @@ import { textHash, verifyMapProof } from './merkle-map.ts';
 
 export const LOG_KEY = ['outcomes'] as const;
 
-/** The queries that `synod/state` answers for synod itself. */
+/** The queries that `synod/ledger` answers for synod itself. */
 export const OWN_PATHS = {
   /** The data is a transaction's SHA-256. The value is its outcome. */
   outcome: 'synod/outcome',

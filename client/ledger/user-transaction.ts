@@ -4,7 +4,7 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { userSigningBytes } from '../../keys/user-key.ts';
-import type { Refusal } from './application.ts';
+import type { Refusal } from './refusal.ts';
 
 export interface Signed {
   /** The user's public key in hex. */

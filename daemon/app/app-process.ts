@@ -2,17 +2,9 @@
 
 import { resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import type {
-  Answer,
-  Executed,
-  OrderedBlock,
-  Position,
-  Refusal,
-  Result,
-  Snapshot,
-} from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppCode } from '../../inspect/why/diagnosis.ts';
+import type { Answer, Executed, OrderedBlock, Position, Refusal, Result, Snapshot } from '../../ledger/application.ts';
 import { type Call, type OpenFacts, pack, packKeys, type Submitted, unpack } from './calls.ts';
 import { type AppRun, LAST_SEEN, launchChild } from './launch.ts';
 import { areCodes, returnSchema, returns, words } from './returns.ts';

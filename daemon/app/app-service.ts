@@ -2,7 +2,6 @@
 
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { Refusal, Result } from '../../client/ledger/application.ts';
 import type { Question } from '../../client/ledger/ask-node.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import {
@@ -17,6 +16,7 @@ import { BoundedCache } from '../../crypto/cache.ts';
 import type { AppProgress, AppTrouble, PauseReason } from '../../inspect/why/diagnosis.ts';
 import { pauseSentences } from '../../inspect/why/pauses.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
+import type { Refusal, Result } from '../../ledger/application.ts';
 import { APP_PART_BYTES, type QueryApp, type QueryProof } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';
 import type { Account } from '../access/budget.ts';

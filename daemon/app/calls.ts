@@ -1,7 +1,7 @@
 // The calls from the daemon to the process of an application. The process answers them one at a time, in order.
 
-import type { AppContext, ChainFacts, OrderedBlock, Snapshot } from '../../client/ledger/application.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { AppContext, ChainFacts, OrderedBlock, Snapshot } from '../../ledger/application.ts';
 
 export const CHUNK_BYTES_MAX = 1 << 20;
 

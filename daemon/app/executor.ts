@@ -1,10 +1,10 @@
 // [APP-2] Feeds the decided blocks to the application, and restarts it after a failure. The replica never waits for this file.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { OrderedBlock, Position } from '../../client/ledger/application.ts';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppProgress, AppTrouble } from '../../inspect/why/diagnosis.ts';
+import type { OrderedBlock, Position } from '../../ledger/application.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { appAt, UNNAMED } from '../../protocol/chain/app.ts';
 import { type Block, decodeHeader } from '../../protocol/chain/block.ts';

@@ -3,7 +3,7 @@
 import { closeSync, fstatSync, openSync, readSync, rmSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Application, Position, Snapshots } from '../../client/ledger/application.ts';
+import type { Application, Position, Snapshots } from '../../ledger/application.ts';
 import { CHUNK_BYTES_MAX } from './calls.ts';
 
 /** Returns undefined unless the application has both methods. */

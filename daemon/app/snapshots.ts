@@ -2,9 +2,9 @@
 
 import { randomInt } from 'node:crypto';
 import { z } from 'zod';
-import type { Snapshot } from '../../client/ledger/application.ts';
 import { bytesOf } from '../../client/ledger/state-statement.ts';
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import type { Snapshot } from '../../ledger/application.ts';
 import { contiguousFrom, type Extent } from '../../protocol/chain/gaps.ts';
 import { APP_PART_BYTES } from '../../protocol/wire/client-messages.ts';
 import { reasonOf } from '../../storage/errors.ts';

@@ -1,8 +1,8 @@
 // The application, as far as submissions and the client API need it.
 
-import type { Refusal } from '../../client/ledger/application.ts';
 import type { StateStatement } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Refusal } from '../../ledger/application.ts';
 import type { QueryApp, QueryProof } from '../../protocol/wire/client-messages.ts';
 import type { Account } from '../access/budget.ts';
 

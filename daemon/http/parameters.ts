@@ -70,7 +70,7 @@ export const parameters = {
     name: 'place',
     pattern: /^([1-9][0-9]{0,15}|[0-9a-fA-F]{64})$/,
     about:
-      'A height, or the SHA-256 of a bundle or transaction in hex. Without an application on `synod/state`, a decided transaction is found only in the newest 64 blocks.',
+      'A height, or the SHA-256 of a bundle or transaction in hex. Without an application on `synod/ledger`, a decided transaction is found only in the newest 64 blocks.',
   },
 } as const satisfies Record<string, RouteParameter>;
 

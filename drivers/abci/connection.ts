@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { BinaryReader, BinaryWriter } from 'cosmjs-types/binary';
 import type { DeepPartial } from 'cosmjs-types/helpers';
 import { Request, Response } from 'cosmjs-types/tendermint/abci/types';
-import type { AppContext } from '../../client/index.ts';
+import type { AppContext } from '../../ledger/index.ts';
 import { connectTo, withSocketPath } from '../shared/program.ts';
 
 type Method = keyof Request & keyof Response;

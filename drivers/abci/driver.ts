@@ -1,8 +1,8 @@
 // `--app abci`: runs a program that speaks ABCI 2.0, in any language (ADR 34). One block of synod is one ABCI block.
 
 import { ResponseProcessProposal_ProposalStatus as Status } from 'cosmjs-types/tendermint/abci/types';
-import type { AppContext, Application, OrderedBlock, Result } from '../../client/index.ts';
-import { IDLE_LAG_MS, keepTime } from '../../client/state/index.ts';
+import type { AppContext, Application, OrderedBlock, Result } from '../../ledger/index.ts';
+import { IDLE_LAG_MS, keepTime } from '../../ledger/index.ts';
 import { readOptions, settingsReader, sha256 } from '../shared/setup.ts';
 import { type Abci, startProgram } from './connection.ts';
 import { Mempool } from './mempool.ts';

@@ -2,7 +2,7 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { CheckTxType, type ResponseCheckTx } from 'cosmjs-types/tendermint/abci/types';
-import type { AppNode } from '../../client/index.ts';
+import type { AppNode } from '../../ledger/index.ts';
 import type { Abci } from './connection.ts';
 import { hashOf } from './results.ts';
 

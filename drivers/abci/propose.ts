@@ -1,6 +1,6 @@
 // Chooses the transactions of an ABCI block. Every member must choose alike, so a change here needs a new version of the driver.
 
-import type { OrderedBlock } from '../../client/index.ts';
+import type { OrderedBlock } from '../../ledger/index.ts';
 
 /** Calls of ProcessProposal: for one submitter's transactions, and for a block. */
 const QUEUE_TRIES_MAX = 16;

@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import type { ExecTxResult, ResponseFinalizeBlock } from 'cosmjs-types/tendermint/abci/types';
-import { type Database, openSqlite } from '../../client/state/index.ts';
+import { type Database, openSqlite } from '../../ledger/index.ts';
 import { sha256 } from '../shared/setup.ts';
 
 const schema = `

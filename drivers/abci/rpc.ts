@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
-import type { AppNode } from '../../client/index.ts';
+import type { AppNode } from '../../ledger/index.ts';
 import { type LocalOptions, parse } from '../shared/setup.ts';
 import type { Abci } from './connection.ts';
 import type { Mempool } from './mempool.ts';

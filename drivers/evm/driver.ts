@@ -4,8 +4,8 @@
 import { randomBytes } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import { RLP } from '@ethereumjs/rlp';
-import type { AppContext, Application, AppNode, OrderedBlock, Position } from '../../client/index.ts';
-import { IDLE_LAG_MS, keepTime } from '../../client/state/index.ts';
+import type { AppContext, Application, AppNode, OrderedBlock, Position } from '../../ledger/index.ts';
+import { IDLE_LAG_MS, keepTime } from '../../ledger/index.ts';
 import { readOptions, settingsReader } from '../shared/setup.ts';
 import { checkHeaders } from './encoding.ts';
 import { PoolForwarder } from './forwarder.ts';

@@ -2,7 +2,7 @@
 // So errors, pending nonces and replacements are geth's own. Nothing here affects the state.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { AppNode } from '../../client/index.ts';
+import type { AppNode } from '../../ledger/index.ts';
 import { bytesOf, type Geth, type Header, heightOf } from './geth.ts';
 import { type BuiltBlock, isHalfFull, SubmitterQueue } from './seal.ts';
 

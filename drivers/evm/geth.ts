@@ -6,7 +6,7 @@ import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
-import type { AppContext } from '../../client/index.ts';
+import type { AppContext } from '../../ledger/index.ts';
 import { connectTo, withSocketPath } from '../shared/program.ts';
 import type { LocalOptions } from '../shared/setup.ts';
 

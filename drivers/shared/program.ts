@@ -6,7 +6,7 @@ import { connect, type NetConnectOpts, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { AppContext } from '../../client/index.ts';
+import type { AppContext } from '../../ledger/index.ts';
 
 const LOOK_MS = 50;
 /** If the program has ended, its own exit is the better report. */

@@ -1,7 +1,7 @@
 // Accounts and signed transfers. Copy this file to start a ledger of your own (docs/learn/ledger.md).
 
 import type { Signed } from 'synod';
-import { type Effect, Ledger } from 'synod/state';
+import { type Effect, Ledger } from 'synod/ledger';
 import { users } from './users.ts';
 
 export { samples } from './users.ts';

@@ -1,6 +1,7 @@
 // Three users for demonstrations and checks. Their seeds are public, so never give them anything of value.
 
-import { type SampleContext, UserKey } from 'synod';
+import { UserKey } from 'synod';
+import type { SampleContext } from 'synod/ledger';
 
 const user = (byte: number) => new UserKey(new Uint8Array(32).fill(byte));
 export const users = { bank: user(1), alice: user(2), bob: user(3) };

@@ -1,7 +1,7 @@
 // An auction house with escrow and deadlines. The settings in the genesis document give out the money: { "money": { "PUBLIC KEY": 100 } }.
 
-import { type OrderedBlock, type SampleContext, type Signed, UserKey } from 'synod';
-import { type Effect, Ledger } from 'synod/state';
+import { type Signed, UserKey } from 'synod';
+import { type Effect, Ledger, type OrderedBlock, type SampleContext } from 'synod/ledger';
 
 export interface Lot {
   readonly seller: string;

@@ -1,7 +1,7 @@
 // An append-only record. Each author has documents, and each document has numbered revisions that never change.
 
-import { type OrderedBlock, type SampleContext, type Signed, UserKey } from 'synod';
-import { type Effect, Ledger } from 'synod/state';
+import { type Signed, UserKey } from 'synod';
+import { type Effect, Ledger, type OrderedBlock, type SampleContext } from 'synod/ledger';
 
 export interface Revision {
   readonly text: string;

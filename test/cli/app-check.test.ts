@@ -74,7 +74,7 @@ t.test('passes the counter without a bug, and the audit log', async (t) => {
 
 const ledger = (body: string) => `
 import { hostname } from 'node:os';
-import { Ledger } from 'synod/state';
+import { Ledger } from 'synod/ledger';
 export default class extends Ledger {
   read(bytes) {
     return String.fromCharCode(...bytes).match(/^\\{"nonce":\\d}$/) ? { signer: 'a', body: { nonce: bytes[9] - 48 } } : { refused: 'odd' };
@@ -98,7 +98,7 @@ t.test('[APP-44] names the transaction and the key', async (t) => {
     ["return { refused: 'no' }", /every sample was refused: \d+ as "no".*app-check-refused/s],
   ] as const)
     t.match(await check(fileOf(body), 2), { code: 1, stderr: words }, body);
-  const trusting = `import { UserKey } from 'synod'; import { Ledger } from 'synod/state';
+  const trusting = `import { UserKey } from 'synod'; import { Ledger } from 'synod/ledger';
     export default class extends Ledger { apply({ body }) { body.name.trim(); } }
     export function* samples({ chainId }) { yield new UserKey(chainId).sign(chainId, { name: 'a', nonce: 0 }); }`;
   t.match(await check(join(testdir(t, { 'app.mjs': trusting }), 'app.mjs'), 100), { stderr: /has thrown: TypeError/ });

@@ -7,12 +7,12 @@ import t from 'tap';
 import { seeded } from '../../cli/app/blocks.ts';
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
-import { openSqlite } from '../../client/state/sqlite.ts';
-import { TestChain } from '../../client/state/test-chain.ts';
 import Accounts from '../../examples/accounts/ledger.ts';
 import { users } from '../../examples/accounts/users.ts';
 import Auctions, { demoUsers } from '../../examples/auction/ledger.ts';
 import AuditLog from '../../examples/audit-log/ledger.ts';
+import { openSqlite } from '../../ledger/sqlite.ts';
+import { TestChain } from '../../ledger/test-chain.ts';
 import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 

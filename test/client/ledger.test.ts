@@ -8,14 +8,14 @@ import { join } from 'node:path';
 import { inflateSync } from 'node:zlib';
 import t, { type Test } from 'tap';
 import { seeded } from '../../cli/app/blocks.ts';
-import type { Answer, OrderedBlock, Refusal } from '../../client/ledger/application.ts';
 import { MerkleMap, verifyMapProof } from '../../client/ledger/merkle-map.ts';
 import { OWN_PATHS, verifyOutcomes } from '../../client/ledger/outcome-log.ts';
 import type { Signed } from '../../client/ledger/user-transaction.ts';
-import { type Effect, Ledger, openSqlite, TestChain } from '../../client/state/index.ts';
-import { entryOf, TransactionIndex } from '../../client/state/transaction-index.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { users } from '../../examples/accounts/users.ts';
+import type { Answer, OrderedBlock, Refusal } from '../../ledger/application.ts';
+import { type Effect, Ledger, openSqlite, TestChain } from '../../ledger/index.ts';
+import { entryOf, TransactionIndex } from '../../ledger/transaction-index.ts';
 import { BareState } from '../support/bare-state.ts';
 import { testdir } from '../support/testdir.ts';
 

@@ -118,7 +118,7 @@ t.test('APP-32: a repair ends a state that has run beyond it, and is refused bel
 
 t.test('APP-30: the hash covers imported files and the versions of packages, but not the place or synod', async (t) => {
   const files = {
-    'main.js': `import { fee } from './lib/fee.js'; import 'synod/state'; // import('./gone.js')`,
+    'main.js': `import { fee } from './lib/fee.js'; import 'synod/ledger'; // import('./gone.js')`,
     lib: {
       'fee.js': `export * from "../main.js"; import pad from '@some/pad/left'; await import('./rate.cjs');`,
       'rate.cjs': '1',

@@ -5,12 +5,12 @@ import { EventEmitter, once } from 'node:events';
 import { RLP } from '@ethereumjs/rlp';
 import t from 'tap';
 import { EthAccount, type EthFields } from '../../bench/harness/ethereum.ts';
-import { keepTime } from '../../client/state/index.ts';
 import { acceptedOf } from '../../drivers/abci/propose.ts';
 import { readTransaction } from '../../drivers/evm/encoding.ts';
 import { bytesOf, type Geth, hex, quantity } from '../../drivers/evm/geth.ts';
 import { Senders } from '../../drivers/evm/precheck.ts';
 import { Backlog, chooseBlock } from '../../drivers/evm/seal.ts';
+import { keepTime } from '../../ledger/index.ts';
 
 const GAS_LIMIT = 60_000_000;
 const BALANCE = 10n ** 18n;

@@ -124,7 +124,7 @@ t.test('[KEY-6] a debugger that an option opens is closed, and the log says so',
 
 t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) => {
   const textOf = (path: string) => readFileSync(projectPath(path), 'utf8');
-  const sources = ['bench', 'cli', 'client', 'crypto', 'daemon', 'examples', 'keys', 'loop', 'sim', 'storage']
+  const sources = ['bench', 'cli', 'client', 'crypto', 'daemon', 'examples', 'keys', 'ledger', 'loop', 'sim', 'storage']
     .flatMap((folder) =>
       readdirSync(projectPath(folder), { recursive: true, encoding: 'utf8' }).map((path) => join(folder, path)),
     )

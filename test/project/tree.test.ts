@@ -18,13 +18,14 @@ const folders: Readonly<Record<string, readonly [budget: number, imports: string
   inspect: [5_300, 'crypto protocol'],
   loop: [1_500, 'crypto protocol keys'],
   client: [7_700, 'crypto protocol keys'],
+  ledger: [2_000, 'crypto protocol keys client'],
   sim: [9_700, 'crypto protocol keys storage loop'],
-  daemon: [20_000, 'crypto protocol keys storage loop client inspect'],
-  drivers: [1_800, 'client'],
+  daemon: [20_000, 'crypto protocol keys storage loop client ledger inspect'],
+  drivers: [1_800, 'client ledger'],
   page: [5_300, 'crypto protocol inspect client sim'],
-  cli: [13_900, 'crypto protocol keys storage client inspect daemon drivers sim'],
-  examples: [300, 'crypto protocol keys client daemon cli'],
-  bench: [5_100, 'crypto protocol keys storage loop client inspect daemon drivers cli examples'],
+  cli: [13_900, 'crypto protocol keys storage client ledger inspect daemon drivers sim'],
+  examples: [300, 'crypto protocol keys client ledger daemon cli'],
+  bench: [5_100, 'crypto protocol keys storage loop client ledger inspect daemon drivers cli examples'],
 };
 
 /** The parts of a folder. Each imports only the parts before it. A loose file that is not named here is in no part. */
@@ -32,7 +33,7 @@ const parts: Readonly<Record<string, string>> = {
   protocol: 'base chain wire epoch verify explanation.ts engine recording shell.ts pbft crash paxos raft cores.ts',
   keys: 'guard',
   inspect: 'why reports replay proofs',
-  client: 'net submit follow ledger state',
+  client: 'net submit follow ledger',
   sim: 'checks world users faults trials search play',
   daemon: 'access replica telemetry transport gateway app http node',
   drivers: 'shared evm abci',
@@ -49,6 +50,7 @@ const packages: Readonly<Record<string, string>> = {
   inspect: 'zod',
   loop: '',
   client: 'ws zod msgpackr @noble/hashes @ethereumjs/mpt @ethereumjs/rlp',
+  ledger: '',
   sim: '',
   page: 'preact zod synod:sources',
 };

@@ -1,8 +1,8 @@
 // A `State` and its store without a `Ledger`. It writes no nonces and no outcomes, so a test knows every entry of the map.
 
-import type { Executed, OrderedBlock, Result } from '../../client/ledger/application.ts';
-import { State } from '../../client/state/state.ts';
-import { type StateContext, Store } from '../../client/state/store.ts';
+import type { Executed, OrderedBlock, Result } from '../../ledger/application.ts';
+import { State } from '../../ledger/state.ts';
+import { type StateContext, Store } from '../../ledger/store.ts';
 
 export class BareState<Value = unknown> extends State<Value> {
   readonly store: Store;

@@ -85,7 +85,7 @@ t.test('systemd accepts the units, and rates their exposure at 2.0 of 10 or less
 const thief = `
   import { spawnSync } from 'node:child_process';
   import { writeFileSync } from 'node:fs';
-  import 'synod/state';
+  import 'synod/ledger';
   import Counter from './counter.mjs';
   export default class extends Counter {
     query = (_path, data) => ({ value: Buffer.from(String(spawnSync('bash', ['-c', Buffer.from(data).toString()]).status)) });

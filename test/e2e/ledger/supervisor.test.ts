@@ -32,7 +32,7 @@ const application = `
   import { spawn } from 'node:child_process';
   import * as fs from 'node:fs';
   import { UserKey } from 'synod';
-  import { Ledger } from 'synod/state';
+  import { Ledger } from 'synod/ledger';
   export default class {
     open({ directory, progress }) {
       process.chdir(directory);

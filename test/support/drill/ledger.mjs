@@ -1,6 +1,6 @@
 // The drill's application. A payment counts only if it has the payer's next nonce, so one lost payment voids all later ones.
 
-import { Ledger } from 'synod/state';
+import { Ledger } from 'synod/ledger';
 
 // biome-ignore lint/style/noDefaultExport: synod loads an application's default export
 export default class Till extends Ledger {

@@ -2,7 +2,7 @@
 
 import { closeSync, openSync, readSync, rmSync, writeFileSync } from 'node:fs';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Bytes } from '../../crypto/bytes.ts';
+import type { Bytes } from '../crypto/bytes.ts';
 import { openSqlite } from './sqlite.ts';
 import { keyIn } from './stored-map.ts';
 

@@ -1,8 +1,8 @@
 // Opens a SQLite database: with Node's own module from Node 22.13 on, otherwise with the package libsql.
 
 import { createRequire } from 'node:module';
-import type { Bytes } from '../../crypto/bytes.ts';
-import { ClientError } from '../errors.ts';
+import { ClientError } from '../client/errors.ts';
+import type { Bytes } from '../crypto/bytes.ts';
 
 /** The part that both drivers have in common. */
 export interface Database {

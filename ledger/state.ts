@@ -1,7 +1,7 @@
 // The durable state of a ledger, as its methods read and write it. See docs/reference/ledger.md.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import { ClientError } from '../errors.ts';
+import { ClientError } from '../client/errors.ts';
+import type { Bytes } from '../crypto/bytes.ts';
 import { misused, type Store } from './store.ts';
 import { flawOf, isLocalFault, LEDGER_LIMITS } from './values.ts';
 

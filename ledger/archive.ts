@@ -1,12 +1,12 @@
 // The results and outcomes of the blocks that the node's log keeps. No hash covers these tables, and no snapshot holds them.
 
 import { hash } from 'node:crypto';
-import type { Bytes } from '../../crypto/bytes.ts';
-import { BoundedCache } from '../../crypto/cache.ts';
-import { native } from '../../crypto/native.ts';
-import { type SparseTree, sparseRangeProof } from '../../crypto/sparse-tree.ts';
-import type { OrderedBlock, Refusal, Result } from '../ledger/application.ts';
-import { frontierIn, headOf, outcomeLeaf } from '../ledger/outcome-log.ts';
+import { frontierIn, headOf, outcomeLeaf } from '../client/ledger/outcome-log.ts';
+import type { Bytes } from '../crypto/bytes.ts';
+import { BoundedCache } from '../crypto/cache.ts';
+import { native } from '../crypto/native.ts';
+import { type SparseTree, sparseRangeProof } from '../crypto/sparse-tree.ts';
+import type { OrderedBlock, Refusal, Result } from './application.ts';
 import { type Database, statementsOf } from './sqlite.ts';
 import { entryOf, type Occurrence, TransactionIndex } from './transaction-index.ts';
 

@@ -1,6 +1,10 @@
 // The contract between synod and a ledger: order, precheck, execute.
 // synod orders opaque bytes, and the application judges the decided blocks. An invalid transaction has no effect, on every replica alike.
 
+import type { Refusal } from '../client/ledger/refusal.ts';
+
+export type { Refusal };
+
 type Eventually<Value> = Value | Promise<Value>;
 
 /**
@@ -136,11 +140,6 @@ export interface Executed extends Position {
 }
 
 export type Result = 'applied' | Refusal;
-
-export interface Refusal {
-  /** A short, stable code, such as `insufficient-funds`. */
-  readonly refused: string;
-}
 
 export interface Answer {
   /** Null if the state has no such value. */

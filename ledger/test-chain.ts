@@ -3,10 +3,10 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Bytes } from '../../crypto/bytes.ts';
-import type { UserKey } from '../../keys/user-key.ts';
-import type { TracedStep } from '../ledger/application.ts';
-import type { LedgerOutcome } from '../ledger/outcome-log.ts';
+import type { LedgerOutcome } from '../client/ledger/outcome-log.ts';
+import type { Bytes } from '../crypto/bytes.ts';
+import type { UserKey } from '../keys/user-key.ts';
+import type { TracedStep } from './application.ts';
 import type { Ledger } from './ledger.ts';
 import { NONCES } from './state.ts';
 

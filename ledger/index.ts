@@ -1,5 +1,6 @@
-// `synod/state`: the parts from which a ledger is built. Only for Node. See docs/learn/ledger.md.
+// `synod/ledger`: the parts from which a ledger is built. Only for Node. See docs/learn/ledger.md.
 
+export type * from './application.ts';
 export { IDLE_LAG_MS, keepTime } from './keep-time.ts';
 export { type Effect, Ledger } from './ledger.ts';
 export { type Database, openSqlite } from './sqlite.ts';

@@ -1,8 +1,8 @@
 // The base class of a ledger: signed transactions with nonces, timers, and outcomes that users can prove. See docs/learn/ledger.md.
 
-import type { Bytes } from '../../crypto/bytes.ts';
-import type { Application, Executed, OrderedBlock, Refusal, Result, TracedStep } from '../ledger/application.ts';
-import { readSigned, type Signed } from '../ledger/user-transaction.ts';
+import { readSigned, type Signed } from '../client/ledger/user-transaction.ts';
+import type { Bytes } from '../crypto/bytes.ts';
+import type { Application, Executed, OrderedBlock, Refusal, Result, TracedStep } from './application.ts';
 import { type PlacedOutcome, transactionHash } from './archive.ts';
 import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
 import { checkedText, NONCES, State, TIMERS } from './state.ts';

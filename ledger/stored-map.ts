@@ -1,8 +1,7 @@
 // A Merkle map in SQLite, of which only recently used entries and pages are in memory.
 // A block adds one row to a journal. The entries and pages follow later, so a key that many blocks change is written once.
 
-import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
-import { ClientError } from '../errors.ts';
+import { ClientError } from '../client/errors.ts';
 import {
   leafAt,
   leafOf,
@@ -12,8 +11,9 @@ import {
   provePath,
   type TreePages,
   updateTree,
-} from '../ledger/merkle-map.ts';
-import { LOG_KEY } from '../ledger/outcome-log.ts';
+} from '../client/ledger/merkle-map.ts';
+import { LOG_KEY } from '../client/ledger/outcome-log.ts';
+import { type Bytes, concat, equalBytes } from '../crypto/bytes.ts';
 import { bytesIn, type Database, statementsOf } from './sqlite.ts';
 
 /** These bound the work of a start, and of one write of the tables. */

@@ -1,8 +1,9 @@
 // The database behind `State` and `Ledger`: one transaction for each block, the undoing of a step, queries and snapshots.
 
 import { join } from 'node:path';
-import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
-import { ClientError } from '../errors.ts';
+import { ClientError } from '../client/errors.ts';
+import { encodeRangeProof, frontierIn, LOG_KEY, OWN_PATHS } from '../client/ledger/outcome-log.ts';
+import { type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import type {
   Answer,
   AppContext,
@@ -16,8 +17,7 @@ import type {
   Snapshot,
   Snapshots,
   TracedStep,
-} from '../ledger/application.ts';
-import { encodeRangeProof, frontierIn, LOG_KEY, OWN_PATHS } from '../ledger/outcome-log.ts';
+} from './application.ts';
 import { Archive, type PlacedOutcome } from './archive.ts';
 import { StateCopy } from './copy.ts';
 import { type Database, openSqlite, statementsOf } from './sqlite.ts';

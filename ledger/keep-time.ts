@@ -1,7 +1,7 @@
 // Moves the time of a quiet chain on. Such a chain has no blocks, so nothing would happen at a deadline.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { AppNode } from '../ledger/application.ts';
+import type { AppNode } from './application.ts';
 
 const LOOK_MS = 50;
 

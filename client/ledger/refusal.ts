@@ -1,0 +1,6 @@
+// An application's refusal of a transaction or a query. The server gives it, and the SDK hands it on to the user.
+
+export interface Refusal {
+  /** A short, stable code, such as `insufficient-funds`. */
+  readonly refused: string;
+}
