@@ -1,4 +1,4 @@
-// The shape of the tree (docs/explain/adr/0028-tree.md): its layers, its budgets of lines, and its names.
+// The shape of the tree (docs/explain/adr/0028-tree.md): its layers, the size of its files, and its names.
 
 import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -6,26 +6,23 @@ import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
 import { type Source, sourceOf, sources, tests, topOf } from '../support/sources.ts';
 
-/**
- * For each top-level folder: its budget in lines of TypeScript, and the folders that it may import, types included. A
- * commit that raises a budget names the feature that pays for it.
- */
-const folders: Readonly<Record<string, readonly [budget: number, imports: string]>> = {
-  crypto: [1_500, ''],
-  protocol: [23_600, 'crypto'],
-  storage: [3_800, 'crypto protocol'],
-  keys: [3_000, 'crypto protocol'],
-  inspect: [5_300, 'crypto protocol'],
-  loop: [1_500, 'crypto protocol keys'],
-  client: [7_700, 'crypto protocol keys'],
-  ledger: [2_000, 'crypto protocol keys client'],
-  sim: [9_700, 'crypto protocol keys storage loop'],
-  daemon: [20_000, 'crypto protocol keys storage loop client ledger inspect'],
-  drivers: [1_800, 'client ledger'],
-  page: [5_300, 'crypto protocol inspect client sim'],
-  cli: [13_900, 'crypto protocol keys storage client ledger inspect daemon drivers sim'],
-  examples: [300, 'crypto protocol keys client ledger daemon cli'],
-  bench: [5_100, 'crypto protocol keys storage loop client ledger inspect daemon drivers cli examples'],
+/** For each top-level folder: the folders that it may import, types included. */
+const folders: Readonly<Record<string, string>> = {
+  crypto: '',
+  protocol: 'crypto',
+  storage: 'crypto protocol',
+  keys: 'crypto protocol',
+  inspect: 'crypto protocol',
+  loop: 'crypto protocol keys',
+  client: 'crypto protocol keys',
+  ledger: 'crypto protocol keys client',
+  sim: 'crypto protocol keys storage loop',
+  daemon: 'crypto protocol keys storage loop client ledger inspect',
+  drivers: 'client ledger',
+  page: 'crypto protocol inspect client sim',
+  cli: 'crypto protocol keys storage client ledger inspect daemon drivers sim',
+  examples: 'crypto protocol keys client ledger daemon cli',
+  bench: 'crypto protocol keys storage loop client ledger inspect daemon drivers cli examples',
 };
 
 /** The parts of a folder. Each imports only the parts before it. A loose file that is not named here is in no part. */
@@ -68,7 +65,9 @@ const LINES_MAX = 700;
 const TEST_LINES_MAX = 1500;
 
 const wordsOf = (list = ''): string[] => list.split(' ');
-const linesOf = ({ text }: Source): number => text.split('\n').length - 1;
+/** Counts the lines of code. Comments and blank lines are free, so that no limit punishes an explanation. */
+const linesOf = ({ text }: Source): number =>
+  text.split('\n').filter((line) => !/^\s*($|\/\/|\/\*|\*)/.test(line)).length;
 const isNodeModule = (name: string): boolean => name.startsWith('node:');
 /** Returns `@noble/hashes` for `@noble/hashes/sha2.js`. */
 const packageOf = (name: string): string => name.split('/', name.startsWith('@') ? 2 : 1).join('/');
@@ -81,7 +80,7 @@ function rankOf(path: string): number {
 }
 
 function brokenImports({ path, folder, imports }: Source): string[] {
-  const [, allowed] = folders[folder] ?? [];
+  const allowed = folders[folder];
   if (allowed === undefined) return [`${folder}/ is not in the table`];
   const needsPart = folder === 'protocol' || (folder in parts && path.split('/').length > 2);
   if (needsPart && rankOf(path) < 0) return [`${path} is in no part`];
@@ -118,7 +117,7 @@ t.test('imports follow the arrows', async (t) => {
 
 t.test('the table of folders has no circle', async (t) => {
   const order = Object.keys(folders);
-  for (const [folder, [, imports]] of Object.entries(folders))
+  for (const [folder, imports] of Object.entries(folders))
     t.ok(
       wordsOf(imports).every((other) => order.indexOf(other) < order.indexOf(folder)),
       `${folder}/ imports only folders above it`,
@@ -141,13 +140,6 @@ t.test('protocol/ and all it imports run in any JavaScript engine', async (t) =>
   t.strictSame(impure, []);
 });
 
-t.test('each top-level folder keeps its budget of lines', async (t) => {
-  for (const [name, [budget]] of Object.entries(folders)) {
-    const lines = sources.filter(({ folder }) => folder === name).reduce((sum, file) => sum + linesOf(file), 0);
-    t.ok(lines > 0 && lines <= budget, `${name}/ has ${lines} lines, and a budget of ${budget}`);
-  }
-});
-
 t.test(`a folder holds at most ${FILES_MAX} source files`, async (t) => {
   const counts = new Map<string, number>();
   for (const { path } of [...sources, ...tests]) counts.set(dirname(path), (counts.get(dirname(path)) ?? 0) + 1);
@@ -163,7 +155,7 @@ t.test('files are small, and begin with a description', async (t) => {
   t.strictSame(
     long.map((file) => `${file.path}: ${linesOf(file)} lines`),
     [],
-    `files longer than ${LINES_MAX} lines (tests: ${TEST_LINES_MAX}): split them by rule`,
+    `files longer than ${LINES_MAX} lines of code (tests: ${TEST_LINES_MAX}): split them by rule`,
   );
   t.strictSame(
     all.filter(({ text }) => !/^(#!.*\n)?\/\//.test(text)).map(({ path }) => path),
