@@ -12,8 +12,8 @@ import { addressOf, type GivenAddress } from '../protocol/epoch/address.ts';
 import {
   certificateForm,
   type EpochChain,
+  inclusionForm,
   mainMembers,
-  placeForm,
   type TransactionReceipt,
 } from '../protocol/verify/verify.ts';
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
@@ -327,16 +327,16 @@ export class Client {
     const links: string[] = [];
     const last = Math.min(end.height, height + LINKS_MAX);
     for await (const block of this.follow({ from: height, to: last, headersOnly: true })) {
-      const { certificate, place } = block;
+      const { certificate, inclusion } = block;
       if (block.header.height > height) links.push(toHex(block.headerBytes));
       else if (!equalBytes(block.hash, blockHash(this.#crypto.sha256, headerBytes)))
         throw new ClientError('history-fork', { height });
       // The receipt's own certificate stays valid.
-      else if (place !== null) return { ...receipt, place: placeForm(place) };
-      if (certificate === null || (place === null && block.header.height < end.height)) continue;
-      const { place: _, ...rest } = receipt;
+      else if (inclusion !== null) return { ...receipt, inclusion: inclusionForm(inclusion) };
+      if (certificate === null || (inclusion === null && block.header.height < end.height)) continue;
+      const { inclusion: _, ...rest } = receipt;
       const proven = { ...rest, links, certificate: certificateForm(certificate) };
-      return place === null ? proven : { ...proven, place: placeForm(place) };
+      return inclusion === null ? proven : { ...proven, inclusion: inclusionForm(inclusion) };
     }
     throw new ClientError('pruned', { height });
   }

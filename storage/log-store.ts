@@ -15,7 +15,7 @@ import { StorageError } from './errors.ts';
 import { encodeEntry, entryHash } from './journal.ts';
 import type { KeyValueStore, KvOp } from './kv.ts';
 import { addChecksum, damaged, decodeCheckpoint, decodeHeight, keys, verifyChecksum } from './layout.ts';
-import { frontiersWith, readPlace, readTile, type Tile, type TileRead } from './log-tree.ts';
+import { frontiersWith, readInclusionProof, readTile, type Tile, type TileRead } from './log-tree.ts';
 import type { CheckpointRead, FilledBlock, LogOptions, LogStore } from './port.ts';
 import { type DecidedRange, type DecidedRangeQuery, readBlock, readDecided, readDecidedRange } from './reader.ts';
 import { RecentBlocks } from './recent.ts';
@@ -261,9 +261,9 @@ class Log implements LogStore {
     return await readBlock(this.#reader(), height, hash);
   }
 
-  async readPlace(height: Height, end: Height): Promise<EpochInclusion | undefined> {
+  async readInclusionProof(height: Height, end: Height): Promise<EpochInclusion | undefined> {
     this.#assertUsable();
-    return await readPlace(this.#reader(), this.#roots, height, end);
+    return await readInclusionProof(this.#reader(), this.#roots, height, end);
   }
 
   async readTile(tile: Tile): Promise<TileRead> {

@@ -24,7 +24,7 @@ import { type ReaderContext, readDecidedRange } from './reader.ts';
 export const headersFrom = (lowest: number): number => lowest - (lowest % FRONTIER_INTERVAL);
 
 /** [LOG-15] Returns the proof that the block at `height` is under the log root of the block at `end`. Undefined if a needed block is missing. */
-export async function readPlace(
+export async function readInclusionProof(
   context: ReaderContext,
   roots: Roots,
   height: Height,

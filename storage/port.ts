@@ -86,7 +86,7 @@ export interface LogStore {
   /** Returns a block, decided or not. Undefined if it is not stored. */
   readBlock(height: Height, hash: Hash): Promise<BlockBytes | undefined>;
   /** [LOG-15] Returns the proof that a decided block is below the decided block at `end`. Undefined if either is not stored. */
-  readPlace(height: Height, end: Height): Promise<EpochInclusion | undefined>;
+  readInclusionProof(height: Height, end: Height): Promise<EpochInclusion | undefined>;
   /** [WIRE-50] Returns a tile of the log tree, or the reason why the log cannot compute it. */
   readTile(tile: Tile): Promise<TileRead>;
   /** Returns the height of the block with this bundle. Undefined if no stored block holds it. */

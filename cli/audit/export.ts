@@ -92,7 +92,7 @@ async function* certifiedBlocks(reader: LogReader, from: number): AsyncGenerator
     const blocks = await reader.followed(range);
     if (blocks.length === 0) return;
     next += blocks.length;
-    for (const block of await reader.places.put(blocks)) {
+    for (const block of await reader.inclusions.put(blocks)) {
       waiting.push(block);
       if (block.certificate === null) continue;
       yield* waiting;
@@ -161,9 +161,13 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
 }
 
 /** [WIRE-41] Whether a file may end with this block: it has a certificate, and its place if its epoch has ended. */
-function endsWell({ certificate, place }: StreamedBlock, { epoch, height }: BlockHeader, epochs: EpochChain): boolean {
+function endsWell(
+  { certificate, inclusion }: StreamedBlock,
+  { epoch, height }: BlockHeader,
+  epochs: EpochChain,
+): boolean {
   const end = epochs.endOf(epoch);
-  return certificate !== null && (end === undefined || end.height === height || place != null);
+  return certificate !== null && (end === undefined || end.height === height || inclusion != null);
 }
 
 /** [WIRE-37] Returns the proofs up to the first block's epoch. The blocks prove later epochs, except those that a recovery started. */

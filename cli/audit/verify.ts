@@ -261,7 +261,7 @@ const remedies: Readonly<Record<string, string>> = {
   'rules-unknown': 'The chain has switched to rules that this version does not know. Verify with a later version.',
   'recovery-unknown':
     'A quorum of this network had lost its memory, and its operators have recovered it. Ask them for the hash of the recovery, and give it with --recovery.',
-  'place-unproven':
+  'inclusion-unproven':
     'Its epoch has ended since it was made, and old signatures alone prove nothing. Complete a receipt with --complete --network DIR; export a chain file again.',
 };
 

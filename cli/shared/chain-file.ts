@@ -76,7 +76,7 @@ export interface ChainFileProblem {
 export type OpenVerifier = (
   epochs: EpochChain,
   first: BlockHeader,
-) => Pick<ChainVerifier, 'feed' | 'pending' | 'unplaced'>;
+) => Pick<ChainVerifier, 'feed' | 'pending' | 'lacksInclusion'>;
 
 /**
  * Yields the blocks in order, and a final problem if it stops early. [WIRE-41] Nothing is proven until the file ends without a problem. In
@@ -133,8 +133,8 @@ export async function* readChainFile(
   }
   if (verifier === undefined) yield malformed('no block in it');
   else if (verifier.pending > 0) yield malformed(`the last ${verifier.pending} blocks have no certificate`);
-  else if (verifier.unplaced)
-    yield { refused: 'place-unproven', problem: `block ${height} is of an epoch that has ended since` };
+  else if (verifier.lacksInclusion)
+    yield { refused: 'inclusion-unproven', problem: `block ${height} is of an epoch that has ended since` };
 }
 
 /** [WIRE-37] True if the last epoch proof is a recovery, which no block proves. */
@@ -147,7 +147,7 @@ function verifierFrom(epochs: EpochChain, header: BlockHeader): ChainVerifier {
   const { parameters } = epochs.at(header.epoch) ?? initial;
   const trusted = header.height <= 1 ? initial.start : { height: asHeight(header.height - 1), hash: header.parent };
   const signers = epochs.signersOf(header.epoch) ?? epochs.signersOf(asEpoch(0))!; // as above
-  return new ChainVerifier({ ...signers, parameters, trusted, pendingMax: LINKS_MAX, epochs, placesLater: true });
+  return new ChainVerifier({ ...signers, parameters, trusted, pendingMax: LINKS_MAX, epochs, inclusionLater: true });
 }
 
 type Record =

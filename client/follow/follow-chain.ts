@@ -61,8 +61,8 @@ export class FollowChain {
     return this.#began;
   }
   /** [EPO-28] True if the replica has sent certified blocks without the proof that they lead to the end of their epoch. */
-  get lacksPlace(): boolean {
-    return this.#verifier?.lacksPlace === true;
+  get lacksInclusionProof(): boolean {
+    return this.#verifier?.lacksInclusionProof === true;
   }
   /** [EPO-30] True if the last proven block is not in the chain that ended its epoch. */
   get forked(): boolean {

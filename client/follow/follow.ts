@@ -70,8 +70,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   /** Nodes that have refused this client's key since the last block, each with the time of its first refusal. */
   readonly #refusals = new Map<string, number>();
   #prunedAnswers = 0;
-  /** Counts `place-unproven` failures since the last block. Each doubles the pause before all nodes are asked again. */
-  #unplaced = 0;
+  /** Counts `inclusion-unproven` failures since the last block. Each doubles the pause before all nodes are asked again. */
+  #inclusionFailures = 0;
   #prunedRounds = 0;
   #behindSince: number | null = null;
   #nextAttemptAt = 0;
@@ -174,7 +174,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     const fresh = ready.filter((connection) => !this.#avoided.has(connection.id));
     if (fresh.length === 0) {
       this.#avoided.clear();
-      this.#nextAttemptAt = now + Math.min(settings.reconnectMs * 2 ** this.#unplaced, settings.reconnectMsMax);
+      this.#nextAttemptAt =
+        now + Math.min(settings.reconnectMs * 2 ** this.#inclusionFailures, settings.reconnectMsMax);
       if (this.#isRefused(now))
         return this.#finish(new ClientError('read-refused', { replicas: [...this.#refusals.keys()] }));
       // Give up if f+1 replicas have pruned the block, and all others have failed twice.
@@ -304,7 +305,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
           return;
         }
         if (taken.refused === 'history-fork') return this.#finish(this.#forked());
-        if (taken.refused === 'place-unproven') return this.#leaveUnplaced();
+        if (taken.refused === 'inclusion-unproven') return this.#leaveUnproved();
         this.#leave(taken.refused, 'suspect');
         return;
       }
@@ -315,7 +316,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
         this.#pruned.clear();
         this.#prunedRounds = 0;
         this.#refusals.clear();
-        this.#unplaced = 0;
+        this.#inclusionFailures = 0;
         this.#behindSince = null;
       }
       this.#deliver(taken);
@@ -333,9 +334,9 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   }
 
   /** [EPO-28] Leaves the replica without suspicion. It may not have seen the end of the epoch yet, and then cannot have the proof. */
-  #leaveUnplaced(): void {
-    this.#unplaced += 1;
-    this.#leave('place-unproven', 'keep');
+  #leaveUnproved(): void {
+    this.#inclusionFailures += 1;
+    this.#leave('inclusion-unproven', 'keep');
   }
 
   #forked(): ClientError {
@@ -355,7 +356,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (!this.#asked) return;
     switch (code) {
       case 'reached':
-        if (this.#chain.lacksPlace) return this.#leaveUnplaced();
+        if (this.#chain.lacksInclusionProof) return this.#leaveUnproved();
         // If that were true, the stream would have ended with its last block.
         this.#leave('follow-reached', 'suspect');
         return;

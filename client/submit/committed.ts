@@ -107,7 +107,7 @@ export class BlockTrust {
     headerBytes,
     links,
     certificate,
-    place,
+    inclusion,
   }: WireReceipt): CertifiedHeader | { readonly refused: ReceiptRefusal } {
     this.#forget();
     // Bundles of one block come one after the other.
@@ -121,7 +121,7 @@ export class BlockTrust {
       return known;
     }
     const decided = verifyDecided(
-      { headerBytes, links, certificate, place },
+      { headerBytes, links, certificate, inclusion },
       { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs },
     );
     if ('refused' in decided) return { refused: decided.refused };

@@ -495,7 +495,7 @@ export class Pipeline {
         // The signers are not known yet. The client asks again after it has learned their epoch.
         if (committed.refused === 'certificate-epoch') return this.#world.outdated(connection);
         // [EPO-28] The replica has made the receipt before it knew the end of the epoch. It is asked again, and others too.
-        if (committed.refused === 'place-unproven') {
+        if (committed.refused === 'inclusion-unproven') {
           this.#retrySoon();
           continue;
         }

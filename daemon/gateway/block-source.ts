@@ -16,7 +16,7 @@ export interface CertifiedChain {
   readonly links: readonly Bytes[];
   readonly certificate: Certificate;
   /** If the block's epoch has ended: the proof that the block lies below the end. */
-  readonly place?: EpochInclusion | null;
+  readonly inclusion?: EpochInclusion | null;
 }
 
 /** A bundle in a decided block. */
@@ -46,7 +46,7 @@ export class ReceiptMaker {
 
   /** @param index of a bundle of the block */
   deliver(index: number): Delivered | null {
-    const { block, links, certificate, place = null } = this.chain;
+    const { block, links, certificate, inclusion = null } = this.chain;
     const bundle = block.bundles[index];
     const firstTransaction = this.#starts[index];
     if (bundle === undefined || firstTransaction === undefined) return null;
@@ -61,7 +61,7 @@ export class ReceiptMaker {
       firstTransaction,
       transactionCount,
       proof,
-      place,
+      inclusion,
     };
     return { receipt, bundle, maker: this };
   }

@@ -80,13 +80,13 @@ export class FollowSource {
     const mustProve = proved === 0 && endsAtTo && from + blocks.length > to;
     const links = mustProve ? await this.#linksAbove(to) : [];
     if (mustProve && links.length === 0) return undefined;
-    const placing = reader.places.put([...blocks, ...links]);
-    const placed = placing instanceof Promise ? await placing : placing;
+    const proving = reader.inclusions.put([...blocks, ...links]);
+    const withProof = proving instanceof Promise ? await proving : proving;
     if (recent === undefined) await ownTurn();
-    const signFrame = () => signer.signFrame({ kind: 'follow-blocks', blocks: placed });
+    const signFrame = () => signer.signFrame({ kind: 'follow-blocks', blocks: withProof });
     // A frame that was made before its epoch ended has no places.
-    const places = placed.filter(({ place }) => place).length;
-    const key = `${from}:${blocks.length}:${links.length}:${headersOnly}:${places}`;
+    const inclusions = withProof.filter(({ inclusion }) => inclusion).length;
+    const key = `${from}:${blocks.length}:${links.length}:${headersOnly}:${inclusions}`;
     const frame = recent === undefined ? signFrame() : this.#recent.frame(key, signFrame);
     // The data from the log and the frame become garbage as soon as the frame is sent.
     if (recent === undefined) this.#spent.add(frame.length);

@@ -24,7 +24,7 @@ import { splitBody } from '../../protocol/wire/encode-block.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { ownTurn } from '../access/budget.ts';
 import type { CertifiedChain } from './block-source.ts';
-import { Inclusions } from './places.ts';
+import { Inclusions } from './inclusions.ts';
 import type { RangeWanted } from './recent-blocks.ts';
 
 /** More than LINKS_MAX headers with the largest certificates. */
@@ -35,7 +35,7 @@ const turnCostMax = 1024;
 export class LogReader {
   readonly #log: LogStore;
   readonly #wire: WireContext;
-  readonly places: Inclusions;
+  readonly inclusions: Inclusions;
 
   /** @param options.epochs the epochs whose ends are known; default: none */
   constructor(options: {
@@ -44,7 +44,7 @@ export class LogReader {
     readonly epochs?: Pick<EpochChain, 'endOf'> | undefined;
   }) {
     this.#log = options.log;
-    this.places = new Inclusions(options);
+    this.inclusions = new Inclusions(options);
     this.#wire = { sha256: options.sha256, parameters: storedParameters };
   }
 

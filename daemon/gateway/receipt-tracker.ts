@@ -167,14 +167,14 @@ export class ReceiptTracker {
 
   /** Returns the maker for a stored block. Undefined if the block is pruned or not yet certified. */
   async #makerAt(height: Height, account: Account | undefined): Promise<ReceiptMaker | undefined> {
-    const { places } = this.#reader;
+    const { inclusions } = this.#reader;
     const kept = this.#stored.get(height);
     // Do not reuse a maker from before the end of its epoch.
-    if (kept !== undefined && (kept.chain.place || !places.isNeeded(kept.chain.block.header))) return kept;
+    if (kept !== undefined && (kept.chain.inclusion || !inclusions.isNeeded(kept.chain.block.header))) return kept;
     const chain = await this.#read(height, account);
     if (chain === undefined) return undefined;
-    const place = await places.of(chain.block.header);
-    const maker = new ReceiptMaker(this.#replica.crypto.sha256, { ...chain, place });
+    const inclusion = await inclusions.of(chain.block.header);
+    const maker = new ReceiptMaker(this.#replica.crypto.sha256, { ...chain, inclusion });
     this.#stored.set(height, maker);
     for (const oldest of this.#stored.keys()) {
       if (this.#stored.size <= storedBlocksMax) break;

@@ -9,7 +9,7 @@ import { NO_END } from '../../protocol/chain/grant.ts';
 import { certificateForm, type EpochChain, type TransactionReceipt } from '../../protocol/verify/verify.ts';
 import { epochNeeded } from '../../protocol/verify/verify-receipt.ts';
 import type { CertifiedChain, Delivered } from '../gateway/block-source.ts';
-import { placeField } from '../gateway/places.ts';
+import { inclusionField } from '../gateway/inclusions.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 
@@ -130,7 +130,7 @@ export function transactionReceipts(
       transaction: toBase64(transaction),
       ...(proofs.length === 0 ? {} : { epochs: proofs }),
       ...(recoveries.length === 0 ? {} : { recoveries }),
-      ...placeField(chain.place),
+      ...inclusionField(chain.inclusion),
     };
   });
 }

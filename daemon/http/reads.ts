@@ -5,8 +5,8 @@ import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom, lackInWords, lacks } from '../../protocol/chain/gaps.ts';
 import { certificateForm, type EpochChain } from '../../protocol/verify/verify.ts';
+import { inclusionField } from '../gateway/inclusions.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
-import { placeField } from '../gateway/places.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { type Exchange, isFault, json, type Reply } from './exchange.ts';
@@ -47,8 +47,8 @@ export class BlockRoutes {
       if (lacks(extent, height)) return problem('block-pruned', lackInWords(extent, height), { field: 'height' });
       const chain = await this.#tracker.chain(asHeight(height), account);
       if (chain !== undefined) {
-        const place = await this.#reader.places.of(chain.block.header);
-        return json(200, { ...blockForm(chain, encoding), ...placeField(place) });
+        const inclusion = await this.#reader.inclusions.of(chain.block.header);
+        return json(200, { ...blockForm(chain, encoding), ...inclusionField(inclusion) });
       }
       return problem('block-not-found', `the last decided block is ${this.#replica.head().height}`, {
         field: 'height',
@@ -67,16 +67,16 @@ export class BlockRoutes {
     if (lacks(extent, from)) return problem('block-pruned', lackInWords(extent, from), { field: 'from' });
     const to = asHeight(Math.min(head, from + limit - 1));
     const range = { from: asHeight(from), to, bytesMax: headersBytesMax, blocksMax: limit, headersOnly: true };
-    const found = from > to ? [] : await this.#reader.places.put(await this.#reader.followed(range));
+    const found = from > to ? [] : await this.#reader.inclusions.put(await this.#reader.followed(range));
     const { sha256 } = this.#replica.crypto;
-    const blocks = found.flatMap(({ headerBytes, certificate, place }) => {
+    const blocks = found.flatMap(({ headerBytes, certificate, inclusion }) => {
       const header = decodeHeader(headerBytes);
       if (header === undefined) return [];
       return {
         header: headerForm(header, blockHash(sha256, headerBytes)),
         headerBytes: toHex(headerBytes),
         certificate: certificate === null ? null : certificateForm(certificate),
-        ...placeField(place),
+        ...inclusionField(inclusion),
       };
     });
     return json(200, { blocks, next: from + blocks.length, lowest: extent.lowest, head });

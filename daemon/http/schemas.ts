@@ -43,7 +43,7 @@ export const error = z.object({
 
 export const transactionReceipt = receiptSchema;
 export const certificate = receiptSchema.shape.certificate;
-export const place = receiptSchema.shape.place.unwrap();
+export const inclusion = receiptSchema.shape.inclusion.unwrap();
 
 export const submission = z.strictObject({ encoding, transactions: z.array(text.min(2)).min(1) });
 
@@ -98,7 +98,7 @@ export const header = z.object({
 const headed = z.object({
   header,
   headerBytes: hexOf(HEADER_BYTES).describe('The bytes that are hashed.'),
-  place: place.optional(),
+  inclusion: inclusion.optional(),
 });
 
 export const block = headed.extend({

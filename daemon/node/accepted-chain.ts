@@ -5,7 +5,7 @@ import { native } from '../../crypto/native.ts';
 import type { Block } from '../../protocol/chain/block.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
 import type { RecoveredLog } from '../../protocol/chain/log-records.ts';
-import type { EndBlock } from '../../protocol/verify/place.ts';
+import type { EndBlock } from '../../protocol/verify/inclusion.ts';
 import { decodeStoredBlock, isRefusal } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 

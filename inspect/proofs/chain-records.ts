@@ -15,10 +15,10 @@ const recordOf = (sort: keyof typeof SORTS, bytes: Bytes): Bytes =>
 
 export const proofRecord = (proof: Bytes): Bytes => recordOf('proof', proof);
 
-export function blockRecord({ headerBytes, bundles, certificate, place }: StreamedBlock): Bytes {
+export function blockRecord({ headerBytes, bundles, certificate, inclusion }: StreamedBlock): Bytes {
   if (bundles === null) throw new Error('export: a block without its body');
   return recordOf(
     'block',
-    encodePayload({ kind: 'follow-blocks', blocks: [{ headerBytes, bundles, certificate, place }] }),
+    encodePayload({ kind: 'follow-blocks', blocks: [{ headerBytes, bundles, certificate, inclusion }] }),
   );
 }

@@ -25,7 +25,7 @@ export class Testimony {
   readonly #epochs: EpochChain;
   #verifier: ChainVerifier;
   /** An audit requires no proof that a block is in the chain: it looks for blocks that are not. */
-  readonly unplaced = false;
+  readonly lacksInclusion = false;
 
   constructor(epochs: EpochChain, first: BlockHeader) {
     this.#epochs = epochs;

@@ -17,7 +17,7 @@ export interface VerifierResult {
 }
 
 const REMEDIES: Record<string, string> = {
-  'place-unproven': 'Its epoch has ended. Run "synod verify --complete" to fetch the missing proof.',
+  'inclusion-unproven': 'Its epoch has ended. Run "synod verify --complete" to fetch the missing proof.',
   'rules-unknown': 'The chain has switched to rules that this version does not know. Verify with a later version.',
   'recovery-unknown': 'It depends on a recovery. Run "synod verify --recovery" with the hash from the operators.',
 };

@@ -14,7 +14,7 @@ import { type BlockHeader, blockHash, decodeHeader } from '../../protocol/chain/
 import { type Genesis, parseGenesis, storedParameters } from '../../protocol/chain/genesis.ts';
 import { bodyMarks, transactionTree } from '../../protocol/chain/transaction-tree.ts';
 import { certificateOf, EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
-import { epochNeeded, placeOf, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { epochNeeded, inclusionOf, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { decodeBundle } from '../../protocol/wire/codec.ts';
 import { encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
 import { ask, currentToken } from '../console/source.ts';
@@ -34,8 +34,8 @@ function proved<Value extends object>(value: Value): Exclude<Value, { readonly r
   return value as Exclude<Value, { readonly refused: unknown }>;
 }
 
-const { links, certificate, place } = receiptSchema.shape;
-const headedSchema = z.object({ headerBytes: hexSchema, links: links.default([]), certificate, place });
+const { links, certificate, inclusion } = receiptSchema.shape;
+const headedSchema = z.object({ headerBytes: hexSchema, links: links.default([]), certificate, inclusion });
 const headersSchema = z.object({
   blocks: z.array(headedSchema.extend({ certificate: certificate.nullable() })).max(256),
 });
@@ -142,12 +142,12 @@ export class ExploredChain {
 
   /** Returns a file for `synod verify`. */
   receipt({ form, bundles, transactions, header }: ProvedBlock, index: number): string {
-    const { headerBytes, links, certificate, place } = form;
+    const { headerBytes, links, certificate, inclusion } = form;
     const last = epochNeeded(certificate);
     const [trust, recoveries] = [this.epochs.trustUpTo(header.epoch), this.epochs.recoveriesUpTo(last).map(toHex)];
     return JSON.stringify({
       ...{ synod: 'transaction-receipt', version: 2, chainId: toHex(header.chainId), header: headerBytes, links },
-      ...{ certificate, index, place, transaction: toBase64(transactions[index]!.bytes) },
+      ...{ certificate, index, inclusion, transaction: toBase64(transactions[index]!.bytes) },
       proof: transactionTree(crypto.sha256, bundles).inclusionProof(index).map(toHex),
       ...(trust !== 'byzantine' && { trust }),
       ...(last > 0 && { epochs: this.epochs.proofs.slice(0, last).map(toHex) }),
@@ -166,7 +166,7 @@ export class ExploredChain {
       headerBytes: bytesOf(form.headerBytes),
       links: form.links.map(bytesOf),
       certificate: certificateOf(form, epochs.at(asEpoch(form.certificate.epoch)) ?? genesis.initial),
-      place: form.place === undefined ? null : placeOf(form.place),
+      inclusion: form.inclusion === undefined ? null : inclusionOf(form.inclusion),
     };
     return { streamed, ...proved(verifyDecided(streamed, { genesis, crypto, epochs })) };
   }

@@ -21,7 +21,7 @@ import { CERTIFICATE_VALUES_MAX, certificate as certificateField } from '../wire
 import { CONTROL_BYTES_MAX, EPOCH_PROOF_BYTES_MAX } from '../wire/limits.ts';
 import type { WireRefusal } from '../wire/refusal.ts';
 import { decodeFields } from '../wire/table.ts';
-import type { EndBlock } from './place.ts';
+import type { EndBlock } from './inclusion.ts';
 import {
   canDecide,
   headerMarks,
@@ -163,7 +163,7 @@ export class EpochChain {
     return { ...signersOf(document, this.#crypto, this.#seen), span };
   }
 
-  /** [EPO-30] True if the known ends show that this block is not in the chain. False proves nothing: a block below an end needs a Place. */
+  /** [EPO-30] True if the known ends show that this block is not in the chain. False proves nothing: a block below an end needs an inclusion proof. */
   rulesOut({ epoch, height, hash }: Pick<BlockHeader, 'epoch' | 'height'> & { readonly hash: Hash }): boolean {
     const end = this.endOf(epoch);
     if (end === undefined || height < end.height) return false;

@@ -11,7 +11,7 @@ import type { Kind } from '../wire/kinds.ts';
 import type { StoredKind, WireCode } from '../wire/refusal.ts';
 import type { CheckpointCertificate } from '../wire/replica-messages.ts';
 import { checkpointSigningBytes } from './checkpoint-note.ts';
-import { type EndBlock, isPlaced } from './place.ts';
+import { type EndBlock, isIncluded } from './inclusion.ts';
 
 /** [EPO-29] The heights at which the signatures of an epoch count: above `start`, and not above `end`. */
 export interface Span {
@@ -80,7 +80,7 @@ export type VerifyCode =
   | 'epoch-fork'
   | 'recovery-unknown'
   | 'rules-unknown'
-  | 'place-unproven'
+  | 'inclusion-unproven'
   | 'history-fork';
 
 export interface VerifyRefusal {
@@ -97,9 +97,9 @@ export function refuseVerify(refused: VerifyCode, kind: VerifyRefusal['kind'], f
 export function verifyCertificate(
   certificate: Certificate,
   signers: SignerSet,
-  place: EpochInclusion | null = null,
+  inclusion: EpochInclusion | null = null,
 ): VerifyRefusal | null {
-  return verifyVotes(certificate, signers) ?? verifyPlace(certificate, place, signers);
+  return verifyVotes(certificate, signers) ?? verifyEpochInclusion(certificate, inclusion, signers);
 }
 
 /**
@@ -126,19 +126,19 @@ function verifySpan({ height, hash }: Placed, { span: { start, end } }: Pick<Sig
 }
 
 /** [EPO-28] Returns null if no end of the epoch is known, or if this block is proven to be the end or its ancestor. */
-export function verifyPlace(
+export function verifyEpochInclusion(
   block: Placed,
-  place: EpochInclusion | null,
+  inclusion: EpochInclusion | null,
   { crypto, span }: Pick<SignerSet, 'crypto' | 'span'>,
 ): VerifyRefusal | null {
   const problem = verifySpan(block, { span });
-  if (problem !== null || span.end === null || isPlaced(crypto.sha256, block, place, span.end)) return problem;
-  return refuseVerify('place-unproven', 'certificate', 'place');
+  if (problem !== null || span.end === null || isIncluded(crypto.sha256, block, inclusion, span.end)) return problem;
+  return refuseVerify('inclusion-unproven', 'certificate', 'inclusion');
 }
 
 /**
  * [WIRE-17] Returns null if there is exactly a quorum of valid signatures, from known replicas in strictly ascending order. If the epoch
- * has ended, this alone proves no block, so the caller must also use verifyPlace.
+ * has ended, this alone proves no block, so the caller must also use verifyEpochInclusion.
  */
 export function verifyVotes(certificate: Certificate, signers: SignerSet): VerifyRefusal | null {
   const { epoch, view, height, hash } = certificate;
@@ -157,7 +157,7 @@ export function verifyVotes(certificate: Certificate, signers: SignerSet): Verif
 
 /**
  * [WIRE-17] [EPO-30] Returns null if a stable checkpoint is valid. An epoch's members also sign the block that it starts from. Checkpoints
- * of ended epochs are refused: no header holds a state digest, so no Place can prove one.
+ * of ended epochs are refused: no header holds a state digest, so no inclusion proof can prove one.
  */
 export function verifyCheckpoint(checkpoint: CheckpointCertificate, signers: SignerSet): VerifyRefusal | null {
   const { epoch, height, hash, logRoot, memberSetHash, stateDigest } = checkpoint;

@@ -1,6 +1,6 @@
 // Verifies a stream of blocks for a follower. A certificate covers its block and, through the parent hashes, every block below it (BLK-7).
 // So uncertified blocks wait here for the next certificate (docs/reference/wire.md, "The client API"). If the end of the epoch is known, a certificate is
-// not enough: blocks wait for a Place (place.ts) or for the end itself (EPO-28).
+// not enough: blocks wait for an inclusion proof (inclusion.ts) or for the end itself (EPO-28).
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -23,8 +23,8 @@ import {
   refuseVerify,
   type SignerSet,
   type VerifyRefusal,
+  verifyEpochInclusion,
   verifyMarks,
-  verifyPlace,
   verifyVotes,
 } from './verify-certificate.ts';
 
@@ -46,14 +46,14 @@ export interface ProvenBlock {
   /** The block's own certificate. Null if a later block's certificate covers it. */
   readonly certificate: Certificate | null;
   /** The proof that the block belongs to an ended epoch, if one was sent. Checked only if the end was known. */
-  readonly place: EpochInclusion | null;
+  readonly inclusion: EpochInclusion | null;
 }
 
 /** A block whose body has not been checked yet. */
 type Head = Omit<ProvenBlock, 'bundles'>;
 
-/** `unplaced`: proven by a certificate of an epoch that has ended, for callers with `placesLater`. */
-type ProofStatus = 'proven' | 'unplaced' | 'waits';
+/** `lacksInclusion`: proven by a certificate of an epoch that has ended, for callers with `inclusionLater`. */
+type ProofStatus = 'proven' | 'lacks-inclusion' | 'waits';
 
 export interface ChainOptions extends SignerSet {
   readonly parameters: Parameters;
@@ -64,10 +64,10 @@ export interface ChainOptions extends SignerSet {
   /** The known epochs. The verifier adds those that the blocks prove. If absent, it follows only the epoch of these signers. */
   readonly epochs?: EpochChain | undefined;
   /**
-   * [WIRE-41] If true, a certificate alone yields blocks of an ended epoch, and `unplaced` shows whether their Place is still missing. Only
+   * [WIRE-41] If true, a certificate alone yields blocks of an ended epoch, and `lacksInclusion` shows whether their inclusion proof is still missing. Only
    * for callers that report nothing before they have seen the last block.
    */
-  readonly placesLater?: boolean | undefined;
+  readonly inclusionLater?: boolean | undefined;
   /** If true, blocks that extend the end of their epoch are accepted too. Only for audits, which look for their signers. */
   readonly goesPastEnd?: boolean | undefined;
 }
@@ -82,7 +82,7 @@ export class ChainVerifier {
   #pending: ProvenBlock[] = [];
   /** Blocks since the last one with a certificate. */
   #uncertified = 0;
-  #unplaced = false;
+  #lacksInclusion = false;
 
   constructor(options: ChainOptions) {
     this.#options = options;
@@ -102,13 +102,13 @@ export class ChainVerifier {
   }
 
   /** True if certified blocks still lack the proof that they belong to their ended epoch. */
-  get lacksPlace(): boolean {
+  get lacksInclusionProof(): boolean {
     return this.#pending.some(({ certificate }) => certificate !== null);
   }
 
-  /** With `placesLater`: true if the last returned blocks are not yet proven to belong to their ended epoch. */
-  get unplaced(): boolean {
-    return this.#unplaced;
+  /** With `inclusionLater`: true if the last returned blocks are not yet proven to belong to their ended epoch. */
+  get lacksInclusion(): boolean {
+    return this.#lacksInclusion;
   }
 
   /** [WIRE-23] Returns the newly proven blocks in ascending order, ending with this one. Empty if their proof is still to come. */
@@ -118,8 +118,8 @@ export class ChainVerifier {
     if (header === undefined) return refuseVerify('payload-malformed', 'chain', 'header');
     this.#enterEpochOf(header);
     const hash = 'block' in block ? block.block.hash : blockHash(this.#options.crypto.sha256, headerBytes);
-    const place = ('place' in block ? block.place : null) ?? null;
-    const head: Head = { header, headerBytes, hash, certificate: block.certificate, place };
+    const inclusion = ('inclusion' in block ? block.inclusion : null) ?? null;
+    const head: Head = { header, headerBytes, hash, certificate: block.certificate, inclusion };
     const refused = this.#misfit(head);
     if (refused !== null) return refused;
     const standing = this.#standingOf(head);
@@ -132,7 +132,7 @@ export class ChainVerifier {
     this.#uncertified = head.certificate === null ? this.#uncertified + 1 : 0;
     this.#pending.push(opened);
     if (standing === 'waits') return [];
-    this.#unplaced = standing === 'unplaced';
+    this.#lacksInclusion = standing === 'lacks-inclusion';
     const out = this.#pending;
     this.#pending = [];
     this.#head = { height: header.height, hash, epoch: header.epoch };
@@ -147,8 +147,8 @@ export class ChainVerifier {
     const last = this.#pending.at(-1);
     const tip = last === undefined ? this.#head : { height: last.header.height, hash: last.hash };
     if (tip !== null && header.height !== tip.height + 1) return refuseVerify('chain-broken', 'chain', 'header.height');
-    // If the epoch has ended, a Place will show whether this block or the trusted head is wrong.
-    const canTell = last === undefined && this.#signers.span.end !== null && !this.#options.placesLater;
+    // If the epoch has ended, an inclusion proof will show whether this block or the trusted head is wrong.
+    const canTell = last === undefined && this.#signers.span.end !== null && !this.#options.inclusionLater;
     if (tip !== null && !equalBytes(header.parent, tip.hash) && !canTell)
       return refuseVerify('chain-broken', 'chain', 'header.parent');
     if (certificate === null)
@@ -170,15 +170,15 @@ export class ChainVerifier {
   }
 
   /** [EPO-28] Returns the proof status of this block and of all pending blocks. */
-  #standingOf({ header, hash, certificate, place }: Head): ProofStatus | VerifyRefusal {
-    const { pendingMax, placesLater } = this.#options;
-    const misplaced = verifyPlace({ height: header.height, hash }, place, this.#signers);
-    if (misplaced !== null && misplaced.refused !== 'place-unproven') return misplaced;
+  #standingOf({ header, hash, certificate, inclusion }: Head): ProofStatus | VerifyRefusal {
+    const { pendingMax, inclusionLater } = this.#options;
+    const notIncluded = verifyEpochInclusion({ height: header.height, hash }, inclusion, this.#signers);
+    if (notIncluded !== null && notIncluded.refused !== 'inclusion-unproven') return notIncluded;
     const problem = certificate === null ? null : verifyVotes(certificate, this.#signers);
     if (problem !== null) return problem;
-    if (misplaced !== null) {
-      if (placesLater === true && certificate !== null) return 'unplaced';
-      return this.#pending.length < pendingMax ? 'waits' : misplaced;
+    if (notIncluded !== null) {
+      if (inclusionLater === true && certificate !== null) return 'lacks-inclusion';
+      return this.#pending.length < pendingMax ? 'waits' : notIncluded;
     }
     if (this.#signers.span.end === null) return certificate === null ? 'waits' : 'proven';
     const { parent } = this.#pending[0]?.header ?? header;
@@ -229,6 +229,6 @@ export class ChainVerifier {
     if (block.bundles === null) return { ...head, headerBytes: own(head.headerBytes), bundles: null };
     const { crypto, parameters } = this.#signers;
     const opened = blockOf(head.headerBytes, block.bundles, { sha256: crypto.sha256, parameters }, 'follow-blocks');
-    return isRefusal(opened) ? opened : { ...opened, certificate: head.certificate, place: head.place };
+    return isRefusal(opened) ? opened : { ...opened, certificate: head.certificate, inclusion: head.inclusion };
   }
 }

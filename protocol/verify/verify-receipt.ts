@@ -44,8 +44,8 @@ import {
   refuseVerify,
   type SignerSet,
   type VerifyRefusal,
+  verifyEpochInclusion,
   verifyMarks,
-  verifyPlace,
   verifyVotes,
 } from './verify-certificate.ts';
 
@@ -118,8 +118,8 @@ export interface DecidedHeader {
   readonly headerBytes: Bytes;
   readonly links: readonly Bytes[];
   readonly certificate: Certificate;
-  /** The Place of this block or of the certified block. */
-  readonly place?: EpochInclusion | null | undefined;
+  /** The inclusion proof of this block or of the certified block. */
+  readonly inclusion?: EpochInclusion | null | undefined;
 }
 
 /**
@@ -127,7 +127,7 @@ export interface DecidedHeader {
  * must also be proven to be the end or its ancestor.
  */
 export function verifyDecided(
-  { headerBytes, links, certificate, place = null }: DecidedHeader,
+  { headerBytes, links, certificate, inclusion = null }: DecidedHeader,
   { genesis, crypto, seen, epochs }: ReceiptContext,
 ): { readonly header: BlockHeader; readonly hash: Hash } | VerifyRefusal {
   const header = decodeHeader(headerBytes);
@@ -153,9 +153,12 @@ export function verifyDecided(
   if (certificate.height !== tip.height || !equalBytes(certificate.hash, tip.hash))
     return refuseVerify('certificate-place', 'receipt', 'certificate');
   // The place may be that of either block: the upper one proves the lower one.
-  const misplaced = verifyPlace({ height: header.height, hash }, place, signers);
-  if (misplaced !== null && (misplaced.refused !== 'place-unproven' || verifyPlace(tip, place, signers) !== null))
-    return { ...misplaced, kind: 'receipt' };
+  const notIncluded = verifyEpochInclusion({ height: header.height, hash }, inclusion, signers);
+  if (
+    notIncluded !== null &&
+    (notIncluded.refused !== 'inclusion-unproven' || verifyEpochInclusion(tip, inclusion, signers) !== null)
+  )
+    return { ...notIncluded, kind: 'receipt' };
   const problem = verifyVotes(certificate, signers);
   return problem === null ? { header, hash } : { ...problem, kind: 'receipt' };
 }
@@ -220,8 +223,8 @@ export function certificateOf(
   };
 }
 
-/** [WIRE-40] Returns the Place in the format of a receipt file. */
-export const placeForm = ({ nextLeaf, path }: EpochInclusion): NonNullable<TransactionReceipt['place']> => ({
+/** [WIRE-40] Returns the inclusion proof in the format of a receipt file. */
+export const inclusionForm = ({ nextLeaf, path }: EpochInclusion): NonNullable<TransactionReceipt['inclusion']> => ({
   nextLeaf: toHex(nextLeaf),
   path: path.map(toHex),
 });
@@ -240,7 +243,7 @@ export function transactionReceipt(
   const transaction = transactions[index];
   if (transaction === undefined) return refuseVerify('receipt-range', 'receipt', 'index');
   const { sha256 } = context.crypto;
-  const { certificate, firstTransaction, proof, place } = receipt;
+  const { certificate, firstTransaction, proof, inclusion } = receipt;
   const path = inclusionFromRange({
     sha256,
     leaves: transactions.map((each) => leafHash(sha256, each)),
@@ -266,7 +269,7 @@ export function transactionReceipt(
     transaction: toBase64(transaction),
     ...(last === 0 ? {} : { epochs: (context.epochs?.proofs ?? []).slice(0, last).map(toHex) }),
     ...(recoveries.length === 0 ? {} : { recoveries: recoveries.map(toHex) }),
-    ...(place ? { place: placeForm(place) } : {}),
+    ...(inclusion ? { inclusion: inclusionForm(inclusion) } : {}),
   };
 }
 
@@ -322,7 +325,7 @@ export const receiptSchema = z.strictObject({
     .min(1)
     .optional()
     .describe("The hashes of the recoveries among those proofs. The receipt then rests on the operators' honesty too."),
-  place: inclusionSchema.optional(),
+  inclusion: inclusionSchema.optional(),
 });
 
 /** Enough for the proofs of 30,000 epochs of four members. */
@@ -376,7 +379,7 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
     {
       headerBytes: bytesOf(receipt.header),
       links: receipt.links.map(bytesOf),
-      place: receipt.place === undefined ? null : placeOf(receipt.place),
+      inclusion: receipt.inclusion === undefined ? null : inclusionOf(receipt.inclusion),
       certificate: certificateOf(receipt, context.epochs?.at(epoch) ?? context.genesis.initial),
     },
     context,
@@ -428,7 +431,7 @@ function learnEpochs(
   return null;
 }
 
-export const placeOf = ({ nextLeaf, path }: NonNullable<TransactionReceipt['place']>): EpochInclusion => ({
+export const inclusionOf = ({ nextLeaf, path }: NonNullable<TransactionReceipt['inclusion']>): EpochInclusion => ({
   nextLeaf: bytesOf(nextLeaf),
   path: path.map((hash) => asHash(bytesOf(hash))),
 });

@@ -107,7 +107,7 @@ export interface WireReceipt {
   /** RFC 6962 range proof for these transactions under the block's transaction root (crypto/merkle.ts). */
   readonly proof: readonly Bytes[];
   /** Proof that the block lies below the end of its epoch. Null or absent if the replica knows no end, or if the block is the end itself. */
-  readonly place?: EpochInclusion | null | undefined;
+  readonly inclusion?: EpochInclusion | null | undefined;
 }
 
 /** The query, and the blocks that the replica searched. An answer without a receipt means that none of them holds the bundle. */
@@ -133,7 +133,7 @@ export interface StreamedBlock {
   readonly bundles: readonly { readonly payload: Bytes; readonly signature: Bytes }[] | null;
   readonly certificate: Certificate | null;
   /** As in a receipt. Also proves the earlier blocks. */
-  readonly place?: EpochInclusion | null | undefined;
+  readonly inclusion?: EpochInclusion | null | undefined;
 }
 
 /** Consecutive blocks of the stream. If a block has no certificate, a later block's certificate covers it. */

@@ -14,14 +14,14 @@ import { BLOCKS_MAX } from './limits.ts';
 import { isRefusal, type WireRefusal } from './refusal.ts';
 import { decodeFields } from './table.ts';
 
-const encodeInclusion = (place: StreamedBlock['place']): Bytes => encodeMsgpack(inclusion.write(place ?? null));
+const encodeInclusion = (proof: StreamedBlock['inclusion']): Bytes => encodeMsgpack(inclusion.write(proof ?? null));
 
 /** The payload of a `follow-blocks`, for a frame (writeFrame). */
 export function followedPayload(blocks: readonly StreamedBlock[]): UnwrittenPayload {
   const nil = encodeMsgpack(null);
-  const proofs = blocks.map(({ certificate, place }) => [
+  const proofs = blocks.map(({ certificate, inclusion: proof }) => [
     certificate === null ? nil : encodeCertificate(certificate),
-    place ? encodeInclusion(place) : nil,
+    proof ? encodeInclusion(proof) : nil,
   ]);
   let size = 1 + arrayBytes(blocks.length);
   for (const [index, { bundles }] of blocks.entries())
@@ -57,7 +57,7 @@ export function decodeFollowed(payload: Bytes, { parameters }: WireContext): Fol
       headerBytes: item.owned('headerBytes', HEADER_BYTES),
       bundles: item.nullable(() => item.tuples('bundles', { max: parameters.blockBundlesMax }, 2, readBundleItem)),
       certificate: item.nullable(() => certificate.read(item, 'certificate')),
-      place: inclusion.read(item, 'place', null),
+      inclusion: inclusion.read(item, 'inclusion', null),
     })),
   }));
 }

@@ -124,7 +124,7 @@ const receipt = new Tuple<WireReceipt>({
   firstTransaction: uint(0xffff_ffff),
   transactionCount: uint(0xffff_ffff, 1),
   proof: hashes(limit.RANGE_PROOF_HASHES_MAX),
-  place: inclusion,
+  inclusion,
 });
 const pushedReceipts = list(receipt, { min: 1, max: limit.RECEIPTS_MAX });
 const answeredReceipts = list(receipt, { max: 1 });

@@ -30,8 +30,8 @@ export function tryOldKeys(cluster: Cluster, random: Random): void {
     if ('refused' in next) fail('certificates-verify', `the end of epoch ${epoch} does not verify: ${next.refused}`);
     const end = proof.certificate;
     const headers = checks.headers.slice(0, end.height);
-    const show = (what: string, header: BlockHeader, place: EpochInclusion | null, isTrue: boolean) => {
-      if (verdictsOn(cluster, epochs, { header, place, like: end }).includes(!isTrue))
+    const show = (what: string, header: BlockHeader, inclusion: EpochInclusion | null, isTrue: boolean) => {
+      if (verdictsOn(cluster, epochs, { header, inclusion, like: end }).includes(!isTrue))
         fail(
           'old-keys-prove-nothing',
           `a verifier ${isTrue ? 'refuses' : 'believes'} ${what} at height ${header.height}; epoch ${epoch} ended at ${end.height}`,
@@ -39,11 +39,11 @@ export function tryOldKeys(cluster: Cluster, random: Random): void {
     };
     for (const height of [random.between(start.height + 1, end.height), end.height]) {
       const header = headers[height - 1]!; // not above the end
-      const place = placeIn(headers, height);
+      const inclusion = placeIn(headers, height);
       const forged = { ...header, time: asWallTime(header.time + 1) };
-      show('the true block', header, place, true);
+      show('the true block', header, inclusion, true);
       show('a forged block', forged, null, false);
-      show('a forged block with the place of the true one', forged, place, false);
+      show('a forged block with the place of the true one', forged, inclusion, false);
     }
     const above = { ...headers.at(-1)!, height: asHeight(end.height + 1), parent: end.hash };
     show('a block above the end', above, null, false);
@@ -65,9 +65,9 @@ function verdictsOn(
   epochs: EpochChain,
   {
     header,
-    place,
+    inclusion,
     like,
-  }: { readonly header: BlockHeader; readonly place: EpochInclusion | null; readonly like: Certificate },
+  }: { readonly header: BlockHeader; readonly inclusion: EpochInclusion | null; readonly like: Certificate },
 ): boolean[] {
   const [document, signers] = [epochs.at(like.epoch)!, epochs.signersOf(like.epoch)!]; // its end is known
   const headerBytes = encodeHeader(header);
@@ -84,6 +84,6 @@ function verdictsOn(
     trusted: null,
     pendingMax: 1,
   });
-  const proven = follower.feed({ headerBytes, bundles: null, certificate, place });
-  return [verifyCertificate(certificate, signers, place) === null, !('refused' in proven) && proven.length > 0];
+  const proven = follower.feed({ headerBytes, bundles: null, certificate, inclusion });
+  return [verifyCertificate(certificate, signers, inclusion) === null, !('refused' in proven) && proven.length > 0];
 }

@@ -9,7 +9,7 @@ import type { Hash, Height } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { LogPosition, LogRecord, RecoveredLog } from '../../protocol/chain/log-records.ts';
-import { isPlaced } from '../../protocol/verify/place.ts';
+import { isIncluded } from '../../protocol/verify/inclusion.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { MemoryStore } from '../../storage/memory.ts';
 import type { PinOwner } from '../../storage/retention-pins.ts';
@@ -108,15 +108,15 @@ class RealLog {
   }
 
   /** [LOG-15] Throws unless the log proves that its first block above all gaps is an ancestor of its head. */
-  async provePlace(): Promise<void> {
+  async proveInclusion(): Promise<void> {
     const { store } = this;
     const [lowest, head] = [contiguousFrom(store), store.head];
     if (lowest >= head) return;
     const [block, end] = [await store.readDecided(lowest), await store.readDecided(head)];
     assert(block !== undefined && end !== undefined, 'the log holds its oldest block and its head');
     const { logRoot } = decodeHeader(end.bytes.header)!; // the log has checked it
-    const place = (await store.readPlace(lowest, head)) ?? null;
-    assert(isPlaced(sha256, block, place, { ...end, logRoot }), `block ${lowest} has a place below block ${head}`);
+    const place = (await store.readInclusionProof(lowest, head)) ?? null;
+    assert(isIncluded(sha256, block, place, { ...end, logRoot }), `block ${lowest} has a place below block ${head}`);
   }
 }
 
@@ -171,7 +171,7 @@ class NotingDisk extends SimDisk {
     const { position, lowest, ...expected } = found;
     this.#note('start', async () => {
       mustHold(await this.#real.restart(0, this.retain), expected);
-      await this.#real.provePlace();
+      await this.#real.proveInclusion();
     });
     return found;
   }

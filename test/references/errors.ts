@@ -60,7 +60,7 @@ const changes: Record<(ControlProblem | ControlFlaw)['refused'], string> = {
 
 /** A star stands for the rest of a code. */
 const unproved = [
-  [['place-unproven'], 'the epoch has ended since; use `verify --complete`, or export again'],
+  [['inclusion-unproven'], 'the epoch has ended since; use `verify --complete`, or export again'],
   [['certificate-epoch', 'evidence-epoch'], 'of an unknown epoch; give `--epochs`'],
   [['recovery-unknown'], 'ask the operators for the hash of their recovery, and give it with `--recovery`'],
   [['chain-mismatch', 'chain-file-other-chain', 'epochs-file-other-chain'], 'of another network'],

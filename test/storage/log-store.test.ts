@@ -9,7 +9,7 @@ import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { decodeHeader, logLeafData } from '../../protocol/chain/block.ts';
 import { contiguousFrom, lackInWords } from '../../protocol/chain/gaps.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
-import { isPlaced } from '../../protocol/verify/place.ts';
+import { isIncluded } from '../../protocol/verify/inclusion.ts';
 import { addChecksum, decodeBounds, encodeBounds, keys } from '../../storage/layout.ts';
 import { type LogOptions, type LogStore, openLogStore } from '../../storage/log-store.ts';
 import { journalEntriesMin } from '../../storage/retention.ts';
@@ -86,9 +86,9 @@ async function placed(log: LogStore, ...heights: number[]): Promise<number[]> {
   const end = { ...at(log.head), logRoot: asHash(frontiers[log.head - 1]!.root()) };
   const proved: number[] = [];
   for (const height of heights) {
-    const place = await log.readPlace(asHeight(height), log.head);
+    const place = await log.readInclusionProof(asHeight(height), log.head);
     if (place === undefined) continue;
-    if (!isPlaced(sha256, at(height), place, end)) throw new Error(`a wrong place of ${height}`);
+    if (!isIncluded(sha256, at(height), place, end)) throw new Error(`a wrong place of ${height}`);
     proved.push(height);
   }
   return proved;

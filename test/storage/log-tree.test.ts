@@ -13,7 +13,7 @@ import { isFrontierKept, type SparseTree, sparseInclusionProof } from '../../cry
 import { asHash, asHeight, type Height } from '../../protocol/base/types.ts';
 import { decodeHeader, logLeafData } from '../../protocol/chain/block.ts';
 import type { LogRecord } from '../../protocol/chain/log-records.ts';
-import { isPlaced } from '../../protocol/verify/place.ts';
+import { isIncluded } from '../../protocol/verify/inclusion.ts';
 import type { KeyValueStore } from '../../storage/kv.ts';
 import { keys } from '../../storage/layout.ts';
 import { type LogStore, openLogStore } from '../../storage/log-store.ts';
@@ -129,8 +129,8 @@ class Written {
     const out: number[] = [];
     for (let at = from; at < end; at++) {
       const block = this.blocks[at - 1]!;
-      const place = await log.readPlace(block.height, height);
-      if (place === undefined || !isPlaced(sha256, block, place, epochEnd)) out.push(at);
+      const place = await log.readInclusionProof(block.height, height);
+      if (place === undefined || !isIncluded(sha256, block, place, epochEnd)) out.push(at);
     }
     return out;
   }
@@ -169,15 +169,15 @@ for (const [engine, fresh] of Object.entries(engines)) {
     await log.write(written.records(1, 130));
     for (const end of [1, 2, 63, 64, 65, 127, 128, 129, 130])
       t.same(await written.unproven(log, 1, end), [], `the end is ${end}`);
-    t.equal(await log.readPlace(at(130), at(130)), undefined);
-    t.equal(await log.readPlace(at(1), at(131)), undefined, 'the end is not here yet');
+    t.equal(await log.readInclusionProof(at(130), at(130)), undefined);
+    t.equal(await log.readInclusionProof(at(1), at(131)), undefined, 'the end is not here yet');
 
     for (let height = 131; height <= 300; height++)
       await log.write([...written.records(height, height), ...(height % 50 === 0 ? [checkpoint(height)] : [])]);
     while (log.lowest < 280) await settle(log);
     t.equal(log.lowest, 280);
     t.same(await written.unproven(log, 280, 300), []);
-    t.equal(await log.readPlace(at(279), at(300)), undefined, 'a block that is pruned');
+    t.equal(await log.readInclusionProof(at(279), at(300)), undefined, 'a block that is pruned');
     t.equal(await log.readBlock(at(279), written.blocks[278]!.hash), undefined);
     t.equal(await keysIn(kv, 'header'), 300 - headersFrom(280) + 1);
     t.equal(await keysIn(kv, 'tree'), 1);
@@ -216,6 +216,9 @@ t.test('[LOG-15] a damaged frontier is damage', async (t) => {
   const { log } = await openLogStore(disk.open(), options());
   await log.write(written.records(1, 200));
   t.ok(disk.flipBit(keys.tree(127), 5));
-  await t.rejects(log.readPlace(at(130), at(200)), { code: 'storage-damaged', fields: { kind: 'tree', height: 127 } });
+  await t.rejects(log.readInclusionProof(at(130), at(200)), {
+    code: 'storage-damaged',
+    fields: { kind: 'tree', height: 127 },
+  });
   await log.close();
 });

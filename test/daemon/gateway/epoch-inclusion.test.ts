@@ -7,7 +7,7 @@ import { fromHex, toHex } from '../../../crypto/bytes.ts';
 import { leafHash, merkleRoot } from '../../../crypto/merkle.ts';
 import { asHash, asHeight } from '../../../protocol/base/types.ts';
 import { blockHash, decodeHeader, type EpochInclusion, logLeafData } from '../../../protocol/chain/block.ts';
-import { type EndBlock, isPlaced } from '../../../protocol/verify/place.ts';
+import { type EndBlock, isIncluded } from '../../../protocol/verify/inclusion.ts';
 import type { StreamedBlock } from '../../../protocol/wire/client-messages.ts';
 import { bundleOf, type FakeReplica, type GatewayClient, world } from '../../support/sockets/gateway-world.ts';
 import { sha256 } from '../../support/wire/fixtures.ts';
@@ -15,7 +15,7 @@ import { sha256 } from '../../support/wire/fixtures.ts';
 t.setTimeout(0);
 
 const bytes = z.string().transform((hex) => fromHex(hex)!);
-const placeSchema = z.object({ nextLeaf: bytes, path: z.array(bytes.transform(asHash)) });
+const inclusionSchema = z.object({ nextLeaf: bytes, path: z.array(bytes.transform(asHash)) });
 
 /** The decided block of this height as the end of epoch 0. */
 function endAt(replica: FakeReplica, height: number): EndBlock {
@@ -24,17 +24,17 @@ function endAt(replica: FakeReplica, height: number): EndBlock {
   return { height: asHeight(height), hash, logRoot: asHash(merkleRoot(sha256, leaves)) };
 }
 
-const isProven = (headerBytes: Uint8Array, place: EpochInclusion | null | undefined, end: EndBlock): boolean => {
+const isProven = (headerBytes: Uint8Array, inclusion: EpochInclusion | null | undefined, end: EndBlock): boolean => {
   const { height } = decodeHeader(headerBytes)!;
-  return isPlaced(sha256, { height, hash: blockHash(sha256, headerBytes) }, place ?? null, end);
+  return isIncluded(sha256, { height, hash: blockHash(sha256, headerBytes) }, inclusion ?? null, end);
 };
 
 /** Returns how many blocks a follower that knows the end holds back, at most and finally. Throws if a place is wrong. */
 function held(blocks: readonly StreamedBlock[], end: EndBlock): { readonly most: number; readonly last: number } {
   let [waiting, most] = [0, 0];
-  for (const { headerBytes, certificate, place } of blocks) {
-    const isGood = isProven(headerBytes, place, end);
-    if (place && !isGood) throw new Error(`a wrong place at ${decodeHeader(headerBytes)?.height}`);
+  for (const { headerBytes, certificate, inclusion } of blocks) {
+    const isGood = isProven(headerBytes, inclusion, end);
+    if (inclusion && !isGood) throw new Error(`a wrong place at ${decodeHeader(headerBytes)?.height}`);
     waiting = certificate !== null && isGood ? 0 : waiting + 1;
     most = Math.max(most, waiting);
   }
@@ -67,9 +67,10 @@ for (const recentBlocksMax of [1, 256])
         mine.send({ kind: 'query-bundle', question: 1, digest: first.digest });
         return (await mine.next('receipts')).receipts[0]!;
       };
-      const places = (frames: readonly StreamedBlock[][]) => frames.flat().filter(({ place }) => place).length;
-      t.equal(places(await stream(mine, 100)), 0, 'the epoch goes on');
-      t.equal((await receipt()).place, null);
+      const inclusions = (frames: readonly StreamedBlock[][]) =>
+        frames.flat().filter(({ inclusion }) => inclusion).length;
+      t.equal(inclusions(await stream(mine, 100)), 0, 'the epoch goes on');
+      t.equal((await receipt()).inclusion, null);
 
       // Earlier results are cached in memory.
       end = endAt(replica, 110);
@@ -87,22 +88,26 @@ for (const recentBlocksMax of [1, 256])
           t.equal(last, 0, `to ${to}: a frame proves all its blocks`);
           t.ok(most <= 64, `to ${to}: ${most} blocks wait`);
         }
-        t.ok(places(frames) <= 2 * frames.length, 'no more places than are needed');
+        t.ok(inclusions(frames) <= 2 * frames.length, 'no more places than are needed');
       }
       const proven = await receipt();
-      t.ok(isProven(proven.headerBytes, proven.place, end));
+      t.ok(isProven(proven.headerBytes, proven.inclusion, end));
 
       const get = async (path: string) => JSON.parse(await (await fetch(`${url}${path}`)).text());
-      const isGood = ({ headerBytes, header, place }: Partial<Record<'headerBytes' | 'header' | 'place', unknown>>) => {
-        const form = placeSchema.safeParse(place);
+      const isGood = ({
+        headerBytes,
+        header,
+        inclusion,
+      }: Partial<Record<'headerBytes' | 'header' | 'inclusion', unknown>>) => {
+        const form = inclusionSchema.safeParse(inclusion);
         return form.success && isProven(fromHex(String(headerBytes ?? header))!, form.data, end!);
       };
       t.ok(isGood(await get('/v1/blocks/64')), 'a block over HTTP');
       t.ok(isGood((await get(`/v1/bundles/${toHex(first.digest)}`)).receipts[0]), 'and a receipt');
       t.ok((await get('/v1/blocks?from=1&limit=50')).blocks.some(isGood), 'and headers');
-      t.notOk('place' in (await get('/v1/blocks/115')), 'a block above the end has none');
+      t.notOk('inclusion' in (await get('/v1/blocks/115')), 'a block above the end has none');
       t.equal(
-        await gateway.reader.places.of({ epoch: replica.blocks[0]!.block.header.epoch, height: end.height }),
+        await gateway.reader.inclusions.of({ epoch: replica.blocks[0]!.block.header.epoch, height: end.height }),
         null,
       );
     },

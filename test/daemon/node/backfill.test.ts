@@ -8,7 +8,7 @@ import { Backfill } from '../../../daemon/node/backfill.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { Observer } from '../../../protocol/engine/observer.ts';
-import { isPlaced } from '../../../protocol/verify/place.ts';
+import { isIncluded } from '../../../protocol/verify/inclusion.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
 import { openLogStore } from '../../../storage/log-store.ts';
 import { EpochWorld, replicaKey, sha256 } from '../../support/core/epoch-world.ts';
@@ -91,7 +91,7 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
     world.blocks.map(({ block }) => block.hash),
   );
   const [oldest, end] = [blocks[0]!, epochs.endOf(world.documents[0]!.epoch)!];
-  t.ok(isPlaced(sha256, oldest, (await log.readPlace(oldest.height, end.height)) ?? null, end));
+  t.ok(isIncluded(sha256, oldest, (await log.readInclusionProof(oldest.height, end.height)) ?? null, end));
   t.equal(await log.findBundle(world.blocks[70]!.block.bundles[0]!.digest), 71);
 });
 

@@ -53,7 +53,7 @@ t.test('[WIRE-39] data served from an ended epoch convinces verifiers that know 
       const { bundles } = await get(`/v1/blocks/${height}`);
       const { receipts } = await get(`/v1/bundles/${bundles[0].digest}`);
       writeFileSync(join(dir, 'late.receipt'), JSON.stringify(receipts[0]));
-      t.match(receipts[0].place, { path: Array }, `${name}: the place of block ${height}`);
+      t.match(receipts[0].inclusion, { path: Array }, `${name}: the place of block ${height}`);
       await ok('verify', 'late.receipt', ...GENESIS, '--epochs', 'net.epochs');
     }
   }

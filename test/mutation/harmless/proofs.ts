@@ -37,7 +37,7 @@ export const proofs: Readonly<Record<string, readonly string[]>> = {
     "protocol/verify/verify-chain.ts feed: 'block' in block => false #2",
   ],
   'An absent place is undefined, and becomes null either way.': [
-    "protocol/verify/verify-chain.ts feed: 'place' in block => true",
+    "protocol/verify/verify-chain.ts feed: 'inclusion' in block => true",
   ],
   'Height and hash are absent only with the epoch. An absent epoch has no end, so nothing is ruled out.': [
     'protocol/verify/verify-chain.ts forked: epoch === undefined => false',

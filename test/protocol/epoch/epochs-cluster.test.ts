@@ -214,7 +214,7 @@ t.test('[EPO-17] from four to seven and back to four under load: all original me
     cluster.run(20);
     const drive = { clients: 3, everyMs: 20, untilMs: Number.POSITIVE_INFINITY };
     const sent = load(cluster, drive);
-    const isPlaced = (bundle: SignedBundle) => cluster.placeOf(toHex(bundle.digest)) !== undefined;
+    const isIncluded = (bundle: SignedBundle) => cluster.placeOf(toHex(bundle.digest)) !== undefined;
     /** A client's bundle above this height, at every member. */
     const ordered = (above: number) =>
       cluster.until(
@@ -227,7 +227,7 @@ t.test('[EPO-17] from four to seven and back to four under load: all original me
       epoch += 1;
       const { members } = operators;
       t.ok(
-        cluster.until(() => !sent.every(isPlaced), 1_000),
+        cluster.until(() => !sent.every(isIncluded), 1_000),
         'orders are under way when it comes',
       );
       for (const id of cluster.live()) cluster.submit(id, bundle);
@@ -247,7 +247,7 @@ t.test('[EPO-17] from four to seven and back to four under load: all original me
     t.strictSame(cluster.live(), [4, 5, 6, 7]);
     drive.untilMs = 0;
     t.ok(
-      cluster.until(() => sent.every(isPlaced), 5_000),
+      cluster.until(() => sent.every(isIncluded), 5_000),
       'none is lost',
     );
     // Removed members keep observing until the end.

@@ -175,7 +175,7 @@ t.test('[REC-22] [REC-23] what a verifier believes on either side of a recovery'
     firstTransaction: 0,
     transactionCount: 1,
     proof: [],
-    place: null,
+    inclusion: null,
   });
   const context = { genesis, crypto: native, epochs };
   for (const [entry, certificate] of [

@@ -82,14 +82,18 @@ const epochsOf = ({ genesis }: EpochWorld, links: readonly Bytes[] = []) => {
   return epochs;
 };
 
-const followed = ({ block, certificate }: Entry, place: EpochInclusion | null = null, body = true): StreamedBlock => ({
+const followed = (
+  { block, certificate }: Entry,
+  inclusion: EpochInclusion | null = null,
+  body = true,
+): StreamedBlock => ({
   headerBytes: block.headerBytes,
   bundles: body ? block.bundles.map(({ payload, signature }) => ({ payload, signature })) : null,
   certificate,
-  place,
+  inclusion,
 });
 
-const receiptOf = ({ block, certificate }: Entry, place: EpochInclusion | null = null): WireReceipt => ({
+const receiptOf = ({ block, certificate }: Entry, inclusion: EpochInclusion | null = null): WireReceipt => ({
   digest: block.bundles[0]!.digest,
   headerBytes: block.headerBytes,
   links: [],
@@ -97,12 +101,12 @@ const receiptOf = ({ block, certificate }: Entry, place: EpochInclusion | null =
   firstTransaction: 0,
   transactionCount: 1,
   proof: [],
-  place,
+  inclusion,
 });
 
-const fileOf = (world: EpochWorld, entry: Entry, place: EpochInclusion | null = null): TransactionReceipt => {
+const fileOf = (world: EpochWorld, entry: Entry, inclusion: EpochInclusion | null = null): TransactionReceipt => {
   const context = { genesis: world.genesis, crypto: native, epochs: epochsOf(world, world.links) };
-  const file = transactionReceipt(receiptOf(entry, place), context, entry.block.bundles[0]!.transactions, 0);
+  const file = transactionReceipt(receiptOf(entry, inclusion), context, entry.block.bundles[0]!.transactions, 0);
   if ('refused' in file) throw new Error(file.refused);
   return file;
 };
@@ -119,10 +123,10 @@ t.test('[EPO-29] signatures of an epoch count in its span, and at its end for on
   t.equal(verdict(6), 'ok', 'the end itself');
   t.equal(verdict(6, rival), 'epoch-fork', 'another end');
   t.equal(verdict(7, rival), 'certificate-span', 'above the end, for a set that was made before the end was known');
-  t.equal(verdict(3), 'place-unproven', 'below it nothing tells a true block from a forged one');
-  const place = world.placeAt(3);
-  t.equal(codeOf(verifyCertificate(world.blocks[2]!.certificate, before, place)), 'ok');
-  t.equal(codeOf(verifyCertificate(rival.blocks[2]!.certificate, before, place)), 'place-unproven');
+  t.equal(verdict(3), 'inclusion-unproven', 'below it nothing tells a true block from a forged one');
+  const inclusion = world.placeAt(3);
+  t.equal(codeOf(verifyCertificate(world.blocks[2]!.certificate, before, inclusion)), 'ok');
+  t.equal(codeOf(verifyCertificate(rival.blocks[2]!.certificate, before, inclusion)), 'inclusion-unproven');
   const atZero = { ...world.blocks[0]!.block, header: { ...world.blocks[0]!.block.header, height: asHeight(0) } };
   const first = epochsOf(world).signersOf(asEpoch(0))!;
   t.equal(codeOf(verifyCertificate(world.certify(atZero, world.documents[0]), first)), 'certificate-span');
@@ -187,7 +191,7 @@ t.test('[EPO-28] [WIRE-40] receipts: a place, or the end, and nothing else', (t)
     const { height } = entry.block.header;
     const bare = fileOf(world, entry);
     t.equal(verdict(bare, { ...ignorant, epochs: epochsOf(world) }), 'ok', `${height}, by the genesis document alone`);
-    t.equal(verdict(bare), height < 6 ? 'place-unproven' : 'ok', `${height} without a place`);
+    t.equal(verdict(bare), height < 6 ? 'inclusion-unproven' : 'ok', `${height} without a place`);
     t.equal(verdict(fileOf(world, entry, world.placeAt(height))), 'ok', `${height} with its place`);
     t.equal(verdict(fileOf(world, entry, world.placeAt(height)), { ...ignorant, epochs: epochsOf(world) }), 'ok');
   }
@@ -195,9 +199,9 @@ t.test('[EPO-28] [WIRE-40] receipts: a place, or the end, and nothing else', (t)
     const { height } = entry.block.header;
     const forged = fileOf(rival, entry);
     t.equal(verdict(forged, ignorant), 'ok', `${height} is forged well`);
-    t.equal(verdict(forged), height < 6 ? 'place-unproven' : height === 6 ? 'epoch-fork' : 'certificate-span');
-    for (const place of [1, 2, 3, 4, 5].map((at) => world.placeAt(at)))
-      t.not(verdict(fileOf(rival, entry, place)), 'ok', `${height} with the place of another`);
+    t.equal(verdict(forged), height < 6 ? 'inclusion-unproven' : height === 6 ? 'epoch-fork' : 'certificate-span');
+    for (const inclusion of [1, 2, 3, 4, 5].map((at) => world.placeAt(at)))
+      t.not(verdict(fileOf(rival, entry, inclusion)), 'ok', `${height} with the place of another`);
   }
   // The place of the certified block above proves those below.
   const [low, high] = [world.blocks[2]!, world.blocks[4]!];
@@ -206,9 +210,9 @@ t.test('[EPO-28] [WIRE-40] receipts: a place, or the end, and nothing else', (t)
     links: world.blocks.slice(3, 5).map(({ block }) => block.headerBytes),
   };
   const { certificate } = high;
-  t.equal(codeOf(verifyDecided({ ...linked, certificate, place: world.placeAt(5) }, known)), 'ok');
-  t.equal(codeOf(verifyDecided({ ...linked, certificate, place: world.placeAt(3) }, known)), 'ok');
-  t.equal(codeOf(verifyDecided({ ...linked, certificate, place: world.placeAt(4) }, known)), 'place-unproven');
+  t.equal(codeOf(verifyDecided({ ...linked, certificate, inclusion: world.placeAt(5) }, known)), 'ok');
+  t.equal(codeOf(verifyDecided({ ...linked, certificate, inclusion: world.placeAt(3) }, known)), 'ok');
+  t.equal(codeOf(verifyDecided({ ...linked, certificate, inclusion: world.placeAt(4) }, known)), 'inclusion-unproven');
   t.end();
 });
 
@@ -230,19 +234,26 @@ t.test('[WIRE-40] a receipt has the fields that it needs, and each counts', (t) 
   const above = rivalAbove(world);
   t.equal(verdict(end), 'ok');
   t.equal(verdict({ ...end, ...above }), 'epoch-control', 'a block of the old epoch above the one that ended it');
-  const placed = fileOf(world, world.blocks[1]!, world.placeAt(2));
+  const withProof = fileOf(world, world.blocks[1]!, world.placeAt(2));
   const known = () => ({ ...fresh(), epochs: epochsOf(world, world.links) });
-  t.equal(verdict(placed, known()), 'ok');
-  const { nextLeaf, path } = placed.place!;
+  t.equal(verdict(withProof, known()), 'ok');
+  const { nextLeaf, path } = withProof.inclusion!;
   const flip = (hex: string, at: number) => `${hex.slice(0, at)}${hex[at] === '0' ? '1' : '0'}${hex.slice(at + 1)}`;
   for (let at = 0; at < nextLeaf.length; at += 7)
-    if (verdict({ ...placed, place: { nextLeaf: flip(nextLeaf, at), path } }, known()) === 'ok') t.fail(`leaf ${at}`);
+    if (verdict({ ...withProof, inclusion: { nextLeaf: flip(nextLeaf, at), path } }, known()) === 'ok')
+      t.fail(`leaf ${at}`);
   for (const [i, hash] of path.entries()) {
-    t.equal(verdict({ ...placed, place: { nextLeaf, path: path.with(i, flip(hash, 5)) } }, known()), 'place-unproven');
-    t.equal(verdict({ ...placed, place: { nextLeaf, path: path.toSpliced(i, 1) } }, known()), 'place-unproven');
+    t.equal(
+      verdict({ ...withProof, inclusion: { nextLeaf, path: path.with(i, flip(hash, 5)) } }, known()),
+      'inclusion-unproven',
+    );
+    t.equal(
+      verdict({ ...withProof, inclusion: { nextLeaf, path: path.toSpliced(i, 1) } }, known()),
+      'inclusion-unproven',
+    );
   }
-  for (const place of [null, {}, { nextLeaf }, { nextLeaf, path, more: 1 }, { nextLeaf: nextLeaf.slice(2), path }])
-    t.equal(verdict({ ...placed, place }, known()), 'receipt-malformed');
+  for (const inclusion of [null, {}, { nextLeaf }, { nextLeaf, path, more: 1 }, { nextLeaf: nextLeaf.slice(2), path }])
+    t.equal(verdict({ ...withProof, inclusion }, known()), 'receipt-malformed');
   t.end();
 });
 
@@ -293,8 +304,8 @@ t.test('[EPO-28] [WIRE-23] a stream of an epoch that has ended: by places, or up
     return proven;
   };
   const known = () => verifierOf(world, epochsOf(world, world.links));
-  const all = (places: (height: number) => boolean) =>
-    world.blocks.map((each, i) => followed(each, places(i + 1) ? world.placeAt(i + 1) : null));
+  const all = (inclusions: (height: number) => boolean) =>
+    world.blocks.map((each, i) => followed(each, inclusions(i + 1) ? world.placeAt(i + 1) : null));
   t.equal(
     feed(
       all(() => true),
@@ -315,7 +326,7 @@ t.test('[EPO-28] [WIRE-23] a stream of an epoch that has ended: by places, or up
       all(() => false),
       known(),
     ),
-    'place-unproven after 0',
+    'inclusion-unproven after 0',
     'no more than 64 wait',
   );
   t.equal(
@@ -333,7 +344,7 @@ t.test('[EPO-28] [WIRE-23] a stream of an epoch that has ended: by places, or up
     feed(forged.slice(40), verifierOf(world, epochsOf(world, world.links), { trusted: null })),
     'epoch-fork after 0',
   );
-  t.match(feed(forged, known()), 'place-unproven after 0');
+  t.match(feed(forged, known()), 'inclusion-unproven after 0');
   t.equal(feed(forged, verifierOf(world, epochsOf(world))), 110, 'as long as no end is known');
   t.end();
 });
@@ -387,11 +398,11 @@ t.test('[WIRE-41] a chain file is proven when all of it was read', async (t) => 
   const world = worldWith(80);
   const rival = rivalOf(world, { shared: 70, count: 79 });
   const directory = testdir(t);
-  const read = async (name: string, of: EpochWorld, to: number, places: readonly number[] = []) => {
+  const read = async (name: string, of: EpochWorld, to: number, inclusions: readonly number[] = []) => {
     const path = join(directory, name);
     const writer = await ChainFileWriter.create(path, world.genesis);
     for (const [i, each] of of.blocks.slice(0, to).entries())
-      await writer.append(followed(each, places.includes(i + 1) ? world.placeAt(i + 1) : null));
+      await writer.append(followed(each, inclusions.includes(i + 1) ? world.placeAt(i + 1) : null));
     await writer.commit();
     let last = '';
     for await (const each of readChainFile(path, world.genesis, epochsOf(world, world.links)))
@@ -399,10 +410,10 @@ t.test('[WIRE-41] a chain file is proven when all of it was read', async (t) => 
     return last;
   };
   t.equal(await read('whole', world, 83), '83', 'it runs to the end of the epoch, and proves itself');
-  t.equal(await read('part', world, 79), 'place-unproven', 'it was written before the end');
+  t.equal(await read('part', world, 79), 'inclusion-unproven', 'it was written before the end');
   t.equal(await read('placed', world, 79, [79]), '79');
-  t.equal(await read('forged', rival, 79), 'place-unproven');
-  t.equal(await read('bent', rival, 79, [79]), 'place-unproven');
+  t.equal(await read('forged', rival, 79), 'inclusion-unproven');
+  t.equal(await read('bent', rival, 79, [79]), 'inclusion-unproven');
 });
 
 t.test("[EPO-29] no verifier accepts an epoch's first block with another parent than the epoch's start", async (t) => {
@@ -473,19 +484,19 @@ t.test('[WIRE-42] [EPO-28] a client completes a receipt that was made before the
   const nodes = await nodesOf(t, [world, 'a'], [world, 'b'], [world, 'c'], [world, 'd']);
   const client = await clientOf(t, nodes, world, epochsOf(world, world.links));
   const context = { genesis: world.genesis, crypto: native, epochs: epochsOf(world, world.links) };
-  t.equal(codeOf(verifyTransactionReceipt(JSON.stringify(early), context)), 'place-unproven');
+  t.equal(codeOf(verifyTransactionReceipt(JSON.stringify(early), context)), 'inclusion-unproven');
   const completed = await client.complete(early);
   t.equal(codeOf(verifyTransactionReceipt(JSON.stringify(completed), context)), 'ok');
   t.same(await client.complete(fileOf(world, world.blocks[9]!)), fileOf(world, world.blocks[9]!), 'nothing is missing');
   const forged = fileOf(rivalOf(world), rivalOf(world).blocks[3]!);
   await t.rejects(client.complete(forged), { code: 'history-fork' });
   // Nodes that cannot prove the place yet are not lying. The stream continues when one of them can.
-  for (const node of nodes) node.places = false;
+  for (const node of nodes) node.inclusions = false;
   const suspected: string[] = [];
   client.on('suspected', ({ code }) => suspected.push(code));
   const waiting = client.complete(early);
   setTimeout(() => {
-    for (const node of nodes) node.places = true;
+    for (const node of nodes) node.inclusions = true;
   }, 300);
   t.equal(codeOf(verifyTransactionReceipt(JSON.stringify(await waiting), context)), 'ok');
   t.strictSame(
@@ -572,12 +583,12 @@ t.test(
       world.onBundle = (bundle) => {
         if (world.height > 20) return;
         // The second-last block of its epoch. The nodes report it when they know the end of the epoch, but not yet its place.
-        for (const node of nodes) node.places = false;
+        for (const node of nodes) node.inclusions = false;
         world.decide(bundle);
         world.end(window(4));
         for (const node of nodes) node.tellLinks();
         setTimeout(() => {
-          for (const node of nodes) node.places = true;
+          for (const node of nodes) node.inclusions = true;
         }, 500);
       };
       return made;
@@ -586,8 +597,8 @@ t.test(
     client.on('suspected', ({ code }) => suspected.push(code));
     const receipt = await client.submit(Buffer.from('hello'));
     t.equal(receipt.height, 10);
-    t.notOk(suspected.includes('place-unproven'), 'a node that is behind is no liar');
-    t.ok(receipt.toJSON().place !== undefined || client.epochs.endOf(asEpoch(1)) === undefined);
+    t.notOk(suspected.includes('inclusion-unproven'), 'a node that is behind is no liar');
+    t.ok(receipt.toJSON().inclusion !== undefined || client.epochs.endOf(asEpoch(1)) === undefined);
   },
 );
 
@@ -668,7 +679,7 @@ t.test(
     writeFileSync(at('early.receipt'), JSON.stringify(fileOf(world, world.blocks[2]!)));
     writeFileSync(at('forged.receipt'), JSON.stringify(fileOf(rival, rival.blocks[2]!)));
     const known = ['--network', at('genesis.json'), '--epochs', at('net.epochs')];
-    t.match(await synod('verify', at('forged.receipt'), ...known), { code: 3, said: /\[place-unproven\]/ });
+    t.match(await synod('verify', at('forged.receipt'), ...known), { code: 3, said: /\[inclusion-unproven\]/ });
     t.match(await synod('verify', at('early.receipt'), ...known), { code: 3, said: /--complete/ });
     const nodes = await nodesOf(t, [world, 'a'], [world, 'b'], [world, 'c'], [world, 'd']);
     const replicas = nodes.flatMap(({ url }, i) => ['--replica', `${'abcd'[i]}=${url}`]);
@@ -709,12 +720,12 @@ t.test('[EPO-28] several epochs that have ended: each by its own keys, and none 
   for (const value of [3, 4, 5]) world.idle(4).end(window(value));
   world.idle(2);
   const context = () => ({ genesis: world.genesis, crypto: native, epochs: epochsOf(world, world.links) });
-  const verdict = (entry: Entry, place: EpochInclusion | null) =>
-    codeOf(verifyTransactionReceipt(JSON.stringify(fileOf(world, entry, place)), context()));
+  const verdict = (entry: Entry, inclusion: EpochInclusion | null) =>
+    codeOf(verifyTransactionReceipt(JSON.stringify(fileOf(world, entry, inclusion)), context()));
   for (const [i, entry] of world.blocks.entries()) {
     const height = i + 1;
     const isBelow = height < 15 && height % 5 !== 0;
-    t.equal(verdict(entry, null), isBelow ? 'place-unproven' : 'ok', `${height}`);
+    t.equal(verdict(entry, null), isBelow ? 'inclusion-unproven' : 'ok', `${height}`);
     t.equal(verdict(entry, world.placeAt(height)), 'ok', `${height} with its place`);
     // Try another block of this height signed by its own epoch, and the same block signed by every other epoch.
     const header = { ...entry.block.header, time: asWallTime(entry.block.header.time + 1) };

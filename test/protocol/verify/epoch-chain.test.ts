@@ -68,7 +68,7 @@ t.test('[EPO-11] [WIRE-34] from the genesis document alone to the members of any
       t.equal(
         codeOf(
           verifyDecided(
-            { headerBytes: block.headerBytes, links: [], certificate, place: world.placeAt(block.header.height) },
+            { headerBytes: block.headerBytes, links: [], certificate, inclusion: world.placeAt(block.header.height) },
             { genesis: world.genesis, crypto, epochs: chain },
           ),
         ),

@@ -218,7 +218,7 @@ t.test('EPO-29: signatures count above the start of their epoch, and up to its e
   t.equal(codeIn(fx.block(b3.bundles, { height: 3, parent: fx.hashOf(1) }), { start: asHeight(0), end }), 'epoch-fork');
   t.equal(
     codeIn(b2, { start: asHeight(0), end }),
-    'place-unproven',
+    'inclusion-unproven',
     'below the end the signatures alone are not enough',
   );
 });

@@ -7,7 +7,7 @@ import { native } from '../../../crypto/native.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { asEpoch, asHash, asHeight } from '../../../protocol/base/types.ts';
 import { type Block, HEADER_BYTES, LOG_LEAF_BYTES } from '../../../protocol/chain/block.ts';
-import { isPlaced } from '../../../protocol/verify/place.ts';
+import { isIncluded } from '../../../protocol/verify/inclusion.ts';
 import {
   type ChainOptions,
   ChainVerifier,
@@ -74,7 +74,7 @@ const headerOnly = ({ headerBytes }: Block, certificate: Certificate | null = nu
 });
 const bare = (height: number) => headerOnly(block(height));
 const certified = (height: number) => headerOnly(block(height), entry(height).certificate);
-const placed = (height: number) => ({ ...certified(height), place: world.placeAt(height) });
+const placed = (height: number) => ({ ...certified(height), inclusion: world.placeAt(height) });
 
 /** Returns for each block the heights that it proves, or the code of its refusal. */
 const fed = (verifier: ChainVerifier, ...blocks: Parameters<ChainVerifier['feed']>[0][]) =>
@@ -141,7 +141,7 @@ t.test('EPO-28: a block is placed if it is the end, or if a whole leaf below the
   const placed = (height: number, hash = A, leafBytes = LOG_LEAF_BYTES) => {
     const nextLeaf = new Uint8Array(leafBytes).fill(0xa);
     const end = { height: asHeight(2), hash: B, logRoot: asHash(merkleRoot(sha256, [C, leafHash(sha256, nextLeaf)])) };
-    return isPlaced(sha256, { height: asHeight(height), hash }, { nextLeaf, path: [C] }, end);
+    return isIncluded(sha256, { height: asHeight(height), hash }, { nextLeaf, path: [C] }, end);
   };
   t.same([placed(1, A), placed(2, B)], [true, true]);
   t.same([placed(1, B), placed(2, A), placed(3, B), placed(1, A, LOG_LEAF_BYTES + 1)], Array(4).fill(false));
@@ -150,10 +150,10 @@ t.test('EPO-28: a block is placed if it is the end, or if a whole leaf below the
 t.test('[EPO-28] in an ended epoch a bounded number of blocks wait for a place', async (t) => {
   const verifier = follower([link1], { trusted: epoch0.start });
   t.strictSame(fed(verifier, bare(1)), [[]]);
-  t.notOk(verifier.lacksPlace);
+  t.notOk(verifier.lacksInclusionProof);
   t.strictSame(fed(verifier, certified(2)), [[]]);
-  t.ok(verifier.lacksPlace);
-  t.strictSame(fed(verifier, certified(3), placed(3)), ['place-unproven', [1, 2, 3]]);
+  t.ok(verifier.lacksInclusionProof);
+  t.strictSame(fed(verifier, certified(3), placed(3)), ['inclusion-unproven', [1, 2, 3]]);
 });
 
 t.test('[EPO-28] [EPO-29] a place proves no forged block below it, and a rival end does not wait', async (t) => {
@@ -331,15 +331,15 @@ t.test('WIRE-27: a header of another epoch or member set is refused, regardless 
 });
 
 t.test('[WIRE-41] the blocks of a chain file need parents and certificates before their place comes', async (t) => {
-  const verifier = follower([link1], { trusted: epoch0.start, placesLater: true });
+  const verifier = follower([link1], { trusted: epoch0.start, inclusionLater: true });
   t.strictSame(fed(verifier, headerOnly(altered(1, { parent: other })), bare(1), certified(2)), [
     'chain-broken',
     [],
     [1, 2],
   ]);
-  t.ok(verifier.unplaced);
+  t.ok(verifier.lacksInclusion);
   t.strictSame(fed(verifier, placed(3)), [[3]]);
-  t.notOk(verifier.unplaced);
+  t.notOk(verifier.lacksInclusion);
 });
 
 t.test('[REC-22] a recovery counts even if its base holds a control transaction', async (t) => {

@@ -242,8 +242,10 @@ t.test('[WIRE-40] a receipt has the last epoch proofs up to its epoch, in order,
 
 t.test('[EPO-28] [WIRE-40] a receipt holds the place of its block or of its last header', async (t) => {
   const above = { links: [block(2).headerBytes], certificate: entry(2).certificate };
-  const codes = [1, 2, 3].map((height) => checkFile(fileAt(1, { ...above, place: world.placeAt(height) }, []), link1));
-  t.strictSame(codes, ['ok', 'ok', 'place-unproven']);
+  const codes = [1, 2, 3].map((height) =>
+    checkFile(fileAt(1, { ...above, inclusion: world.placeAt(height) }, []), link1),
+  );
+  t.strictSame(codes, ['ok', 'ok', 'inclusion-unproven']);
 });
 
 t.test('[EPO-29] a certificate inside the span proves no header at the start of the epoch', async (t) => {

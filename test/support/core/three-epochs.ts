@@ -93,6 +93,6 @@ export function receiptAt(height: number): WireReceipt {
     firstTransaction: 0,
     transactionCount: 1,
     proof: [],
-    place: null,
+    inclusion: null,
   };
 }

@@ -26,7 +26,7 @@ export class EpochNode {
   /** Replaces the answer to `query-epochs`. Null sends no answer. */
   answer: ((query: api.QueryEpochs) => api.Epochs | Bytes | null) | undefined;
   /** [EPO-28] False: as a node that does not know yet that an epoch has ended. */
-  places = true;
+  inclusions = true;
   /** Replaces a chunk of the state. */
   changesChunk: (answer: api.StateHere) => api.StateHere | null = (same) => same;
   /** Returns the lowest block at each `follow`. */
@@ -101,7 +101,7 @@ export class EpochNode {
   }
 
   placeAt(height: number): EpochInclusion | null {
-    return this.places ? this.world.placeAt(height, this.known) : null;
+    return this.inclusions ? this.world.placeAt(height, this.known) : null;
   }
 
   sound({ from }: api.QueryEpochs): api.Epochs {
@@ -263,7 +263,7 @@ class Api {
             firstTransaction: 0,
             transactionCount,
             proof: [],
-            place: this.#node.placeAt(block.header.height),
+            inclusion: this.#node.placeAt(block.header.height),
           },
         ],
       });
@@ -276,8 +276,11 @@ class Api {
         ? null
         : block.bundles.map(({ payload, signature }) => ({ payload, signature }));
       stream.next += 1;
-      const place = this.#node.placeAt(block.header.height);
-      this.send({ kind: 'follow-blocks', blocks: [{ headerBytes: block.headerBytes, bundles, certificate, place }] });
+      const inclusion = this.#node.placeAt(block.header.height);
+      this.send({
+        kind: 'follow-blocks',
+        blocks: [{ headerBytes: block.headerBytes, bundles, certificate, inclusion }],
+      });
     }
   }
 

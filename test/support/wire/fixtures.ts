@@ -289,7 +289,7 @@ export function receipt(of: Block, index: number, above: readonly Block[] = []):
     firstTransaction: first,
     transactionCount: chosen.leaves.length,
     proof: rangeProof(sha256, leaves, first, first + chosen.leaves.length),
-    place: null,
+    inclusion: null,
   };
 }
 

@@ -21,16 +21,16 @@ export interface EndBlock {
 }
 
 /** [EPO-28] True if the block is proven to be the epoch's last block or its ancestor. Never throws on untrusted input. */
-export function isPlaced(
+export function isIncluded(
   sha256: Sha256,
   { height, hash }: { readonly height: Height; readonly hash: Hash },
-  place: EpochInclusion | null,
+  inclusion: EpochInclusion | null,
   end: EndBlock,
 ): boolean {
   if (height >= end.height) return height === end.height && equalBytes(hash, end.hash);
-  if (place === null || place.nextLeaf.length !== LOG_LEAF_BYTES) return false;
-  if (!equalBytes(parentInLogLeaf(place.nextLeaf), hash)) return false;
+  if (inclusion === null || inclusion.nextLeaf.length !== LOG_LEAF_BYTES) return false;
+  if (!equalBytes(parentInLogLeaf(inclusion.nextLeaf), hash)) return false;
   // Block h + 1 is the leaf with index h.
-  const claim = { leaf: leafHash(sha256, place.nextLeaf), index: height, size: end.height };
-  return verifyInclusion({ sha256, ...claim, proof: place.path, root: end.logRoot });
+  const claim = { leaf: leafHash(sha256, inclusion.nextLeaf), index: height, size: end.height };
+  return verifyInclusion({ sha256, ...claim, proof: inclusion.path, root: end.logRoot });
 }

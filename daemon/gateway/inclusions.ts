@@ -2,13 +2,13 @@
 // certificate of that epoch alone. The proof is made out of the log when the block is served.
 
 import { type BlockHeader, decodeHeader, type EpochInclusion } from '../../protocol/chain/block.ts';
-import { type EpochChain, placeForm } from '../../protocol/verify/verify.ts';
+import { type EpochChain, inclusionForm } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 
 export interface InclusionsOptions {
-  readonly log: Pick<LogStore, 'readPlace'>;
+  readonly log: Pick<LogStore, 'readInclusionProof'>;
   /** The ends that are known here. Absent: none. */
   readonly epochs?: Pick<EpochChain, 'endOf'> | undefined;
 }
@@ -32,7 +32,7 @@ export class Inclusions {
   async of({ epoch, height }: EpochAndHeight): Promise<EpochInclusion | null> {
     const end = this.#options.epochs?.endOf(epoch);
     if (end === undefined || height >= end.height) return null;
-    return (await this.#options.log.readPlace(height, end.height)) ?? null;
+    return (await this.#options.log.readInclusionProof(height, end.height)) ?? null;
   }
 
   /**
@@ -50,15 +50,15 @@ export class Inclusions {
     return Promise.all(
       blocks.map(async (block, index) => {
         const header = proving.has(index) ? decodeHeader(block.headerBytes) : undefined;
-        return header === undefined ? block : { ...block, place: await this.of(header) };
+        return header === undefined ? block : { ...block, inclusion: await this.of(header) };
       }),
     );
   }
 }
 
-/** The field `place` of a block or receipt in JSON; no field if there is no place. */
-export function placeField(place: EpochInclusion | null | undefined) {
-  return place ? { place: placeForm(place) } : {};
+/** The field `inclusion` of a block or receipt in JSON; no field if there is no place. */
+export function inclusionField(inclusion: EpochInclusion | null | undefined) {
+  return inclusion ? { inclusion: inclusionForm(inclusion) } : {};
 }
 
 /** Returns the indexes of the blocks that prove the others. */
