@@ -12,7 +12,7 @@ import { defaultOptions } from '../transport/options.ts';
 const FILES_RESERVED = 64;
 /** Two lanes, two dials, and the handshakes that come in. */
 const FILES_PER_MEMBER = 4 + HANDSHAKES_PER_MEMBER_MAX;
-const PLACES_MIN = 2;
+const SLOTS_MIN = 2;
 
 /** Places for clients and for HTTP that count as much as those for handshakes and probes. Further places get the files that are left. */
 const [CLIENTS_FIRST, HTTP_FIRST] = [1024, 512];
@@ -31,10 +31,10 @@ export function socketLimits(
   const first = others + Math.min(limits.clientsMax, CLIENTS_FIRST) + Math.min(limits.httpConnectionsMax, HTTP_FIRST);
   const reserved = FILES_RESERVED + ACCEPTORS + FILES_PER_MEMBER * members;
   const free = Math.min(wanted, filesMax - engineFilesMax(filesMax) - reserved);
-  const fit = (places: number, firstPlaces = places) => {
-    const early = Math.min(places, firstPlaces);
-    const got = free <= first ? (early * free) / first : early + ((places - early) * (free - first)) / (wanted - first);
-    return Math.min(places, Math.max(PLACES_MIN, Math.floor(got)));
+  const fit = (slots: number, firstSlots = slots) => {
+    const early = Math.min(slots, firstSlots);
+    const got = free <= first ? (early * free) / first : early + ((slots - early) * (free - first)) / (wanted - first);
+    return Math.min(slots, Math.max(SLOTS_MIN, Math.floor(got)));
   };
   const clientsMax = fit(limits.clientsMax, CLIENTS_FIRST);
   const connectionsMax = fit(limits.httpConnectionsMax, HTTP_FIRST);

@@ -19,7 +19,7 @@ import type { Lane } from '../ports.ts';
 import { addressGroup, HandshakeAdmission } from './admission.ts';
 import { authenticate, type Credentials, rekeyFrame } from './authenticate.ts';
 import { type ClientSocket, type ClientSocketEvents, clientSocket } from './client.ts';
-import { ClientSlots, type PlacedClient } from './client-places.ts';
+import { ClientSlots, type SlotClient } from './client-slots.ts';
 import { type Connection, closeCode } from './connection.ts';
 import type { Context } from './context.ts';
 import { PROXY_HEADER } from './dial.ts';
@@ -69,7 +69,7 @@ interface Call {
   readonly isBound: boolean;
 }
 
-interface Client extends PlacedClient {
+interface Client extends SlotClient {
   readonly connection: Connection;
   /** Returns the bytes of whole frames that wait to be handled or sent. */
   waitingBytes(): number;
@@ -86,7 +86,7 @@ export class SocketServer {
   readonly #ws: WebSocketServer;
   readonly #admission: HandshakeAdmission;
   readonly #connections = new Set<Connection>();
-  readonly #places: ClientSlots<Client>;
+  readonly #slots: ClientSlots<Client>;
   #closing = false;
   /** Postponed handshakes. Null if handshakes are not being held. */
   #held: (() => void)[] | null = null;
@@ -113,7 +113,7 @@ export class SocketServer {
       tally.count('synod_transport_connections_refused_total', { code }),
     );
     this.#keyHints = new KeyHints((key) => parts.budget.hasOwnShare(key));
-    this.#places = new ClientSlots(options);
+    this.#slots = new ClientSlots(options);
     this.#http = createServer({ maxHeaderSize: options.headerBytesMax }, upgradeRequired);
     this.#tls = createTlsServer({ ...(parts.listen.tls ?? makeTlsIdentity()), minVersion: 'TLSv1.3' }, (socket) =>
       this.#http.emit('connection', socket),
@@ -136,14 +136,14 @@ export class SocketServer {
   }
 
   get clients(): number {
-    return this.#places.all.size;
+    return this.#slots.all.size;
   }
 
   /** Called every sweepMs. */
   sweep(now: number): void {
     this.#admission.sweep(now);
     for (const connection of this.#connections) connection.sweep(now);
-    this.#places.promote(now);
+    this.#slots.promote(now);
     const { clientUnfinishedBytesMax, clientWaitingBytesMax } = this.#context.options;
     this.#bound(({ connection }) => connection.unfinishedBytes, clientUnfinishedBytesMax, 'clients-unfinished-max');
     this.#bound((client) => client.waitingBytes(), clientWaitingBytesMax, 'clients-waiting-max');
@@ -177,7 +177,7 @@ export class SocketServer {
 
   /** [NET-7] Many clients must not fill the memory together. Closes those that hold most, until the sum is within the limit. */
   #bound(bytesOf: (client: Client) => number, bytesMax: number, code: string): void {
-    const clients = [...this.#places.all];
+    const clients = [...this.#slots.all];
     let bytes = clients.reduce((sum, client) => sum + bytesOf(client), 0);
     if (bytes <= bytesMax) return;
     for (const client of clients.sort((a, b) => bytesOf(b) - bytesOf(a))) {
@@ -307,7 +307,7 @@ export class SocketServer {
       merit: () => events?.merit ?? 0,
       waitingBytes: () => connection.bufferedBytes + (events?.queuedBytes ?? 0),
     };
-    const leaves = onClient === undefined ? client : this.#places.add(client);
+    const leaves = onClient === undefined ? client : this.#slots.add(client);
     if (leaves !== null) context.tally.count('synod_transport_connections_refused_total', { code: 'clients-max' });
     if (onClient === undefined || leaves === client) return connection.close(closeCode.overloaded, 'clients-max');
     leaves?.connection.terminate('clients-max');
@@ -317,7 +317,7 @@ export class SocketServer {
       bufferedBytesMax: context.options.client.socketBytesMax,
       due: () => rekeyFrame(session, credentials()),
       onClient,
-      closed: () => this.#places.delete(client),
+      closed: () => this.#slots.delete(client),
     });
   }
 }

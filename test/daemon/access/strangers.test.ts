@@ -18,7 +18,7 @@ import { calibrate } from '../../../daemon/access/prices.ts';
 import { deferred } from '../../../daemon/deferred.ts';
 import { PoolShares } from '../../../daemon/gateway/pool-shares.ts';
 import { socketLimits } from '../../../daemon/node/sockets.ts';
-import { ClientSlots } from '../../../daemon/transport/client-places.ts';
+import { ClientSlots } from '../../../daemon/transport/client-slots.ts';
 import { KeyHints } from '../../../daemon/transport/server.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { makeTlsIdentity } from '../../../keys/tls-identity.ts';

@@ -6,7 +6,7 @@ import { type Bytes, concat, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { Budget } from '../../../daemon/access/budget.ts';
 import { isForApp } from '../../../daemon/app/executor.ts';
-import { ClientSlots } from '../../../daemon/transport/client-places.ts';
+import { ClientSlots } from '../../../daemon/transport/client-slots.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { asHeight, asMillis, asReplicaId, asWallTime, type Hash } from '../../../protocol/base/types.ts';

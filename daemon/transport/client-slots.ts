@@ -3,7 +3,7 @@
 import { Crowd } from './crowd.ts';
 import type { TransportOptions } from './options.ts';
 
-export interface PlacedClient {
+export interface SlotClient {
   readonly host: string;
   readonly isNamed: boolean;
   /** Set if the client had a grant when it connected. */
@@ -18,7 +18,7 @@ const GRANTED_CONNECTIONS_MAX = 4;
 
 type Limits = Pick<TransportOptions, 'clientsMax' | 'connectionsPerAddressMax' | 'regularAfterMs'>;
 
-export class ClientSlots<Client extends PlacedClient> {
+export class ClientSlots<Client extends SlotClient> {
   readonly all = new Set<Client>();
   readonly #limits: Limits;
   readonly #granted = new Set<Client>();
@@ -31,7 +31,7 @@ export class ClientSlots<Client extends PlacedClient> {
 
   /** [NET-4] Returns the client that must leave for this one; null if there is room. Returns the newcomer itself if all others come first. */
   add(client: Client): Client | null {
-    const isGranted = this.#hasGrantedPlace(client);
+    const isGranted = this.#hasGrantedSlot(client);
     const leaves = this.#displacedBy(client, client.isNamed || isGranted);
     if (leaves === client) return client;
     if (leaves !== null) this.delete(leaves);
@@ -42,7 +42,7 @@ export class ClientSlots<Client extends PlacedClient> {
   }
 
   /** Regulars may take half of the places. Some must stay for strangers, since an issuer needs one to revoke. */
-  #hasGrantedPlace({ isNamed, grant }: Client): boolean {
+  #hasGrantedSlot({ isNamed, grant }: Client): boolean {
     if (isNamed || grant === undefined || this.#granted.size >= 0.4 * this.#limits.clientsMax) return false;
     return [...this.#granted].filter((other) => other.grant?.key === grant.key).length < GRANTED_CONNECTIONS_MAX;
   }
@@ -83,7 +83,7 @@ export class ClientSlots<Client extends PlacedClient> {
 }
 
 /** Returns the client with the least merit. On a tie, returns the oldest. */
-function idlestOf<Client extends PlacedClient>(clients: Iterable<Client>): Client | undefined {
+function idlestOf<Client extends SlotClient>(clients: Iterable<Client>): Client | undefined {
   let idlest: Client | undefined;
   for (const client of clients) if (idlest === undefined || client.merit() < idlest.merit()) idlest = client;
   return idlest;
