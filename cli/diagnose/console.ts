@@ -52,7 +52,7 @@ async function serve(options: ReaderOptions & { readonly port: number; readonly 
   const events = new Events({ ring: watch.overview.ring, snapshot }, (error) => note(String(error)));
   const url = await servePage(options.port, [
     publicRoute('/v1/events', (exchange) => events.answer(exchange)),
-    publicRoute('/v1/explain/{place}', ({ path }) => explain(path.get('place') ?? '', network, key)),
+    publicRoute('/v1/explain/{subject}', ({ path }) => explain(path.get('subject') ?? '', network, key)),
     publicRoute('/v1/incidents', async () => {
       const lists = await askMembers(network, key, 'incidents', incidentListSchema);
       return json(200, tellIncidents(lists, quorumsOf(epochs.last).oneHonest, Date.now()));
@@ -106,10 +106,10 @@ function changeReader(file: string, { genesis }: Network): () => Control {
   };
 }
 
-async function explain(place: string, network: Network, key: SecretKey) {
-  if (!/^[0-9a-fA-F]{1,64}$/.test(place))
-    return problem('path-invalid', 'give a height or a digest', { field: 'place' });
-  const answers = await askMembers(network, key, place, progressSchema);
+async function explain(subject: string, network: Network, key: SecretKey) {
+  if (!/^[0-9a-fA-F]{1,64}$/.test(subject))
+    return problem('path-invalid', 'give a height or a digest', { field: 'subject' });
+  const answers = await askMembers(network, key, subject, progressSchema);
   const agreed = agreedProgress(answers, quorumsOf(network.epochs.last).oneHonest);
   return agreed ? json(200, agreed) : problem('not-found', 'no member gives a signed answer');
 }

@@ -64,7 +64,7 @@ const named = z.object({ name: z.string().transform(printable) });
 const voters = z.array(named).max(MEMBERS_MAX);
 const proposed = z.object({ proposer: named });
 
-/** The fields of /v1/explain/{place} that the page shows. All others are dropped. */
+/** The fields of /v1/explain/{subject} that the page shows. All others are dropped. */
 export const progressSchema = z.object({
   stage: z.enum(stages),
   words: z.string().transform(printableUpTo(1_000)),

@@ -13,7 +13,7 @@ import { fetchAnswer, problemWords } from '../shared/replica-http.ts';
 const define = () =>
   askingCommand('explain')
     .description('show the progress of a block, bundle or transaction, and what it waits for')
-    .argument('<place>', 'a height, or the SHA-256 of a bundle or a transaction in hex', placeOf)
+    .argument('<subject>', 'a height, or the SHA-256 of a bundle or a transaction in hex', parseSubject)
     .addOption(timeoutOption('for each replica', '3s'))
     .option('--json', 'for programs')
     .addHelpText(
@@ -33,7 +33,7 @@ type Options = OptionsOf<typeof define>;
 
 export const explainCommand = () => define().action(explain);
 
-function placeOf(text: string): string {
+function parseSubject(text: string): string {
   const height = Number(text);
   if (/^\d{1,16}$/.test(text) && Number.isSafeInteger(height) && height > 0) return String(height);
   if (/^[0-9a-fA-F]{64}$/.test(text)) return text.toLowerCase();
@@ -69,15 +69,15 @@ interface Told {
   readonly problem: string | null;
 }
 
-async function explain(place: string, options: Options): Promise<void> {
+async function explain(subject: string, options: Options): Promise<void> {
   const { endpoints } = findEndpoints(options);
-  const told = await Promise.all(endpoints.map((endpoint) => ask(endpoint, place, options.timeout)));
+  const told = await Promise.all(endpoints.map((endpoint) => ask(endpoint, subject, options.timeout)));
   const answered = told.flatMap(({ name, answer }) => (answer === null ? [] : [{ name, answer }]));
   answered.sort((a, b) => stages.indexOf(b.answer.stage) - stages.indexOf(a.answer.stage));
   const best = answered[0];
   if (options.json === true) {
     const replicas = told.map(({ name, http, answer, problem }) => ({ name, http, problem, answer }));
-    await writeLine(JSON.stringify({ place, stage: best?.answer.stage ?? null, replicas }));
+    await writeLine(JSON.stringify({ subject, stage: best?.answer.stage ?? null, replicas }));
   }
   if (best === undefined)
     throw new Complaint({
@@ -88,10 +88,10 @@ async function explain(place: string, options: Options): Promise<void> {
   if (options.json !== true) await print(best, answered, told);
 }
 
-async function ask({ name: known, http }: Endpoint, place: string, timeout: number): Promise<Told> {
+async function ask({ name: known, http }: Endpoint, subject: string, timeout: number): Promise<Told> {
   const name = printable(known ?? http ?? 'replica');
   if (http === null) return { http, name, answer: null, problem: 'no-door' };
-  const answer = await fetchAnswer(`${http}/v1/explain/${place}`, timeout);
+  const answer = await fetchAnswer(`${http}/v1/explain/${subject}`, timeout);
   if ('problem' in answer) return { http, name, answer: null, problem: answer.problem };
   const parsed = answerSchema.safeParse(answer.json);
   if (!parsed.success) return { http, name, answer: null, problem: answer.status === 503 ? 'busy' : 'not-synod' };

@@ -2,7 +2,7 @@
 
 import { z } from 'zod';
 import type { Route } from './exchange.ts';
-import { placeOf, type RouteParameter } from './parameters.ts';
+import { locationOf, type RouteParameter } from './parameters.ts';
 import { type ProblemCode, problems } from './problem.ts';
 import * as schemas from './schemas.ts';
 
@@ -118,10 +118,10 @@ function operationOf(operation: Operation, tag: string) {
 
 function parameterOf(path: string, parameter: RouteParameter) {
   const { name, about, min, max, fallback, words, pattern } = parameter;
-  const place = placeOf(path, parameter);
+  const location = locationOf(path, parameter);
   const schema =
     min === undefined
       ? { type: 'string', enum: words, default: words?.[0], pattern: pattern?.source }
       : { type: 'integer', minimum: min, maximum: max, default: fallback };
-  return { name, in: place, required: place === 'path', description: about, schema };
+  return { name, in: location, required: location === 'path', description: about, schema };
 }

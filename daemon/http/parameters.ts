@@ -66,15 +66,15 @@ export const parameters = {
     about:
       'A recent height, `latest`, or `checkpoint` for the last one that this member has signed. The node waits up to ten seconds for it.',
   },
-  place: {
-    name: 'place',
+  subject: {
+    name: 'subject',
     pattern: /^([1-9][0-9]{0,15}|[0-9a-fA-F]{64})$/,
     about:
       'A height, or the SHA-256 of a bundle or transaction in hex. Without an application on `synod/ledger`, a decided transaction is found only in the newest 64 blocks.',
   },
 } as const satisfies Record<string, RouteParameter>;
 
-export const placeOf = (path: string, { name, isHeader }: RouteParameter) =>
+export const locationOf = (path: string, { name, isHeader }: RouteParameter) =>
   isHeader ? 'header' : path.includes(`{${name}}`) ? 'path' : 'query';
 /** Refuses repeated and unknown parameters, so that a misspelt one is not silently ignored. */
 export function parseQuery(text: string, known: readonly string[]): ReadonlyMap<string, string> | Problem {

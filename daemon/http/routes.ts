@@ -253,9 +253,9 @@ const replica = [
     answer: toldIncidentsSchema,
     handle: ({ reporter }) => json(200, tellIncidents(new Map([['', reporter.incidents]]), 1, Date.now())),
   }),
-  route('getExplanation', 'read', '/v1/explain/{place}', {
+  route('getExplanation', 'read', '/v1/explain/{subject}', {
     summary: 'The progress of a block, a bundle or a transaction at this replica, and what delays it.',
-    parameters: [parameters.place],
+    parameters: [parameters.subject],
     answer: schemas.progress,
     problems: ['path-invalid'],
     handle: ({ why }, exchange) => why.explain(exchange),

@@ -1,11 +1,11 @@
-// GET /v1/why and /v1/explain/{place}: what this replica waits for, and how far a height, a bundle or a transaction has come; in data
+// GET /v1/why and /v1/explain/{subject}: what this replica waits for, and how far a height, a bundle or a transaction has come; in data
 // with stable codes, and in words (inspect/why/).
 
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../inspect/why/diagnosis.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';
-import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../../inspect/why/place.ts';
-import { bundleWords, heightWords } from '../../inspect/why/place.ts';
+import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../../inspect/why/subject.ts';
+import { bundleWords, heightWords } from '../../inspect/why/subject.ts';
 import { causeWords, formatterOf } from '../../inspect/why/words.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
@@ -61,18 +61,18 @@ export class Why {
   async explain({ path, account }: Exchange) {
     if (this.#reads >= readsMax) return problem('busy', 'too many explanations at once', { retryAfterSeconds: 1 });
     this.#reads += 1;
-    const found = await this.progress(path.get('place') ?? '', account).finally(() => (this.#reads -= 1));
+    const found = await this.progress(path.get('subject') ?? '', account).finally(() => (this.#reads -= 1));
     return 'stage' in found ? json(200, found) : found;
   }
 
   /** Returns how far a height or a digest has come, or a problem. */
-  async progress(place: string, account: Account) {
-    const digest = place.length === 64 ? fromHex(place) : undefined;
-    const height = /^\d{1,16}$/.test(place) ? Number(place) : 0;
+  async progress(subject: string, account: Account) {
+    const digest = subject.length === 64 ? fromHex(subject) : undefined;
+    const height = /^\d{1,16}$/.test(subject) ? Number(subject) : 0;
     const isHeight = Number.isSafeInteger(height) && height > 0;
     if (digest === undefined && !isHeight)
       return problem('path-invalid', 'a height is an integer from 1, a digest 64 characters of hex', {
-        field: 'place',
+        field: 'subject',
       });
     return digest === undefined ? this.#height(asHeight(height), account) : this.#bundle(asHash(digest), account);
   }
@@ -206,14 +206,14 @@ export class Why {
   /** [OUT-3] Asks the application for the transaction's place, and checks that in the log. */
   async #executedTransaction(asked: Hash, account: Account) {
     const { app, tracker, replica } = this.#parts;
-    const [height, place = 0] = (await app?.placeOf(asked, account)) ?? [];
+    const [height, index = 0] = (await app?.placeOf(asked, account)) ?? [];
     const block = height === undefined ? undefined : (await tracker.chain(asHeight(height), account))?.block;
     const own = (block?.bundles ?? [])
       .flatMap(({ digest, transactions }) => transactions.map((bytes, transaction) => ({ bytes, digest, transaction })))
       .flatMap((each, index) => (isForApp(each.bytes) ? { ...each, index } : []));
-    const { bytes, ...found } = own[place] ?? { bytes: null };
+    const { bytes, ...found } = own[index] ?? { bytes: null };
     if (block === undefined || bytes === null || !equalBytes(replica.crypto.sha256(bytes), asked)) return null;
-    const result = (await app?.results(block.header.height, own.length, account))?.[place];
+    const result = (await app?.results(block.header.height, own.length, account))?.[index];
     return { ...found, stage: 'decided' as const, height: block.header.height, result };
   }
 

@@ -1,5 +1,5 @@
 // Reports what a PBFT replica waits for, from which peers and since when. Used by `synod why`, /readyz, the dashboard and the metrics.
-// explain-place.ts covers single heights and bundles.
+// explain-subject.ts covers single heights and bundles.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asHeight, asMillis, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';

@@ -30,7 +30,7 @@ import type { Holding, ReplicaMessage, ReplicaPledge, Verified } from '../wire/r
 import { isOtherNewView, isOtherViewChange, onShownVotes, proofIn, show } from './accuse.ts';
 import { decideFetched, forgetUndecided, giveUpChain, noteCommitCertificate } from './chain.ts';
 import { explain } from './explain.ts';
-import { explainBundle, explainHeight } from './explain-place.ts';
+import { explainBundle, explainHeight } from './explain-subject.ts';
 import { enterView, onNewView, reachBase, reachDecided } from './new-view.ts';
 import {
   acceptProposals,

@@ -24,7 +24,7 @@ import {
   type Report,
 } from '../../inspect/why/diagnosis.ts';
 import { diagnoseNetwork } from '../../inspect/why/network.ts';
-import { bundleWords, heightWords, refusals } from '../../inspect/why/place.ts';
+import { bundleWords, heightWords, refusals } from '../../inspect/why/subject.ts';
 import {
   actionWords,
   age,
@@ -814,14 +814,14 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
   });
 }
 
-async function explained(why: Why, place: string) {
+async function explained(why: Why, subject: string) {
   const account = { prices: { byte: 0 }, surcharge() {} };
-  const reply = await why.explain({ path: new Map([['place', place]]), account } as never); // no other field is read
+  const reply = await why.explain({ path: new Map([['subject', subject]]), account } as never); // no other field is read
   return 'body' in reply ? { status: reply.status, ...JSON.parse(String(reply.body)) } : reply;
 }
 
 t.test('/v1/explain: an invalid place is refused, and each stage has its answer', async (t) => {
-  for (const place of [
+  for (const subject of [
     '',
     '0',
     '-1',
@@ -833,7 +833,7 @@ t.test('/v1/explain: an invalid place is refused, and each stage has its answer'
     'ab',
     'f'.repeat(63),
   ])
-    t.match(await explained(routes(), place), { status: 400, code: 'path-invalid', field: 'place' }, place);
+    t.match(await explained(routes(), subject), { status: 400, code: 'path-invalid', field: 'subject' }, subject);
   t.match(await explained(routes(), '7'), { status: 200, height: 7, stage: 'unknown', words: /not proposed/ });
   const digest = fx.hashOf(3);
   const hex = toHex(digest);
