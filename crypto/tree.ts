@@ -106,13 +106,13 @@ function emptyLevel(size: number): Level {
   return { size, pairs };
 }
 
-function placeOf(index: number): number {
+function positionOf(index: number): number {
   return Math.floor(index / 2) * PAIR_BYTES + 1 + (index % 2) * HASH_BYTES;
 }
 
 /** Returns a copy, so that a proof does not keep the tree in memory. */
 function nodeOf({ pairs }: Level, index: number): Bytes {
-  const at = placeOf(index);
+  const at = positionOf(index);
   return pairs.slice(at, at + HASH_BYTES);
 }
 
@@ -120,7 +120,7 @@ function leafLevel(leafHashes: readonly Bytes[]): Level {
   const level = emptyLevel(leafHashes.length);
   for (const [i, hash] of leafHashes.entries()) {
     if (hash.length !== HASH_BYTES) throw new RangeError('MerkleTree: not a hash');
-    level.pairs.set(hash, placeOf(i));
+    level.pairs.set(hash, positionOf(i));
   }
   return level;
 }
@@ -131,7 +131,7 @@ function fillParents(sha256: Sha256, { size, pairs }: Level, above: Level, from:
   for (let i = from; i < to; i++) {
     const pair = pairs.subarray(i * PAIR_BYTES, (i + 1) * PAIR_BYTES);
     // A last unpaired node is lifted unchanged.
-    above.pairs.set(2 * i + 1 < size ? sha256(pair) : pair.subarray(1, 1 + HASH_BYTES), placeOf(i));
+    above.pairs.set(2 * i + 1 < size ? sha256(pair) : pair.subarray(1, 1 + HASH_BYTES), positionOf(i));
   }
   return to - from;
 }

@@ -24,7 +24,7 @@ export function onCircle(turn: number, members: number): Point {
 }
 
 /** Stretches a regular polygon over the area. */
-export function placesOf(members: number, { middle, reach, top, bottom }: Area): Point[] {
+export function positionsOf(members: number, { middle, reach, top, bottom }: Area): Point[] {
   const corners = Array.from({ length: members }, (_, id) => onCircle(id, members));
   const ys = corners.map(([, y]) => y);
   const [low, high] = [Math.min(...ys), Math.max(...ys)];

@@ -54,7 +54,7 @@ export interface ChainFacts {
   /** Call this often during long work, such as a migration in `open`: it starts the time limit anew. `execute`, `admit` and `query` get no more time. */
   progress?(): void;
   /** Call this with each transaction's place in `block.transactions`, and with null after the last. The log then names the one that fails or hangs. */
-  executing?(place: number | null): void;
+  executing?(position: number | null): void;
   /** Present in a check or a test. Call this with the steps of each block, so that a finding can name a transaction and a key. */
   trace?(steps: readonly TracedStep[]): void;
 }

@@ -36,7 +36,7 @@ export const transactionHash = (transaction: Bytes): string => hash('sha256', tr
 /** An outcome as JSON. If it is that of a transaction, also the place and the hash of that. */
 export interface PlacedOutcome {
   readonly line: string;
-  readonly place?: number;
+  readonly position?: number;
   readonly hash?: string;
 }
 
@@ -74,11 +74,11 @@ export class Archive {
   note(block: OrderedBlock, results: readonly Result[], outcomes: readonly PlacedOutcome[], first: number, lowest = 0) {
     const { height, transactions } = block;
     const entries: string[] = [];
-    outcomes.forEach(({ place, hash }, offset) => {
-      if (place !== undefined) entries[place] = entryOf(hash!, true, height, place, first + offset);
+    outcomes.forEach(({ position, hash }, offset) => {
+      if (position !== undefined) entries[position] = entryOf(hash!, true, height, position, first + offset);
     });
-    results.forEach((result, place) => {
-      entries[place] ??= entryOf(transactionHash(transactions[place]!), result === 'applied', height, place);
+    results.forEach((result, position) => {
+      entries[position] ??= entryOf(transactionHash(transactions[position]!), result === 'applied', height, position);
     });
     this.#index.add(height, entries, lowest);
     this.#sql.putResults.run(

@@ -71,8 +71,8 @@ export abstract class Ledger<Value = unknown> implements Application {
       this.#store.isInHook = false;
       for (const key of this.#timers(LEDGER_LIMITS.timersPerBlock))
         if (timeIn(key) <= block.time) this.#runTimer(key, block, outcomes);
-      return block.transactions.map((_, place) =>
-        this.#store.step(place, (traced) => this.#transact(place, block, traced, outcomes)),
+      return block.transactions.map((_, position) =>
+        this.#store.step(position, (traced) => this.#transact(position, block, traced, outcomes)),
       );
     });
     this.#lookAhead();
@@ -112,9 +112,9 @@ export abstract class Ledger<Value = unknown> implements Application {
   }
 
   /** [OUT-1] Only the occurrence that uses the nonce has an outcome. So no copy can prove that a paid payment was refused. */
-  #transact(place: number, block: OrderedBlock, traced: TracedStep, outcomes: PlacedOutcome[]): Result {
+  #transact(position: number, block: OrderedBlock, traced: TracedStep, outcomes: PlacedOutcome[]): Result {
     const store = this.#store;
-    const transaction = block.transactions[place]!;
+    const transaction = block.transactions[position]!;
     const signed = this.#guarded(block, traced, () => this.read(transaction));
     store.undo(0);
     if ('refused' in signed) return signed;
@@ -128,7 +128,7 @@ export abstract class Ledger<Value = unknown> implements Application {
       : { refused: 'malformed' };
     const hash = transactionHash(transaction);
     const line = this.#settle(`{"height":${block.height},"transaction":"${hash}"`, judged, 1, traced);
-    outcomes.push({ line, place, hash });
+    outcomes.push({ line, position, hash });
     return typeof judged === 'string' ? 'applied' : judged;
   }
 

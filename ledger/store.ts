@@ -164,14 +164,14 @@ export class Store {
     this.trim();
     const text = Buffer.from(data).toString();
     const answer = (value: string | undefined) => ({ value: value === undefined ? null : encoder.encode(value) });
-    const found = path === OWN_PATHS.place || path === OWN_PATHS.outcome ? archive.find(toHex(data)) : undefined;
+    const found = path === OWN_PATHS.position || path === OWN_PATHS.outcome ? archive.find(toHex(data)) : undefined;
     switch (path) {
       case 'state':
         return { ...answer(map.get(text)), proof: map.prove(text) };
       case OWN_PATHS.results:
         return answer(archive.results(Number(text) || 0));
-      case OWN_PATHS.place:
-        return answer(found && JSON.stringify([found.height, found.place]));
+      case OWN_PATHS.position:
+        return answer(found && JSON.stringify([found.height, found.position]));
       case OWN_PATHS.outcomes:
         return /^\d{1,15}$/.test(text)
           ? this.#outcomes(Number(text), Number.POSITIVE_INFINITY)
@@ -179,7 +179,7 @@ export class Store {
       case OWN_PATHS.outcome: {
         if (found === undefined) return { refused: 'unknown' };
         if (found.number !== undefined) return this.#outcomes(found.number, 1);
-        return { refused: `uncertified: ${JSON.parse(archive.results(found.height)!)[found.place] || 'applied'}` };
+        return { refused: `uncertified: ${JSON.parse(archive.results(found.height)!)[found.position] || 'applied'}` };
       }
       default:
         return { refused: 'unknown-path' };

@@ -9,14 +9,14 @@ const BUCKETS = 1_024;
 const MARK_CHARS = 16;
 
 const schema = `
-  CREATE TABLE IF NOT EXISTS new_places (height INTEGER PRIMARY KEY, entries TEXT NOT NULL);
+  CREATE TABLE IF NOT EXISTS new_positions (height INTEGER PRIMARY KEY, entries TEXT NOT NULL);
   CREATE TABLE IF NOT EXISTS places (id INTEGER PRIMARY KEY, entries TEXT NOT NULL);
   CREATE TABLE IF NOT EXISTS runs (height INTEGER PRIMARY KEY);`;
 
 // A run is named by the height of its last block.
 const queries = {
-  note: 'INSERT OR REPLACE INTO new_places VALUES (?, ?)',
-  waiting: 'SELECT entries FROM new_places ORDER BY height',
+  note: 'INSERT OR REPLACE INTO new_positions VALUES (?, ?)',
+  waiting: 'SELECT entries FROM new_positions ORDER BY height',
   putRun: 'INSERT OR REPLACE INTO runs VALUES (?)',
   putBucket: `INSERT OR REPLACE INTO places VALUES (? * ${BUCKETS} + ?, ?)`,
   find: `SELECT entries FROM runs CROSS JOIN places ON id = height * ${BUCKETS} + ? WHERE instr(entries, ?) ORDER BY height DESC LIMIT 1`,
@@ -27,7 +27,7 @@ const queries = {
 export interface Occurrence {
   readonly height: number;
   /** Counts as `block.transactions` does. */
-  readonly place: number;
+  readonly position: number;
   /** The number of the outcome in the log. Undefined if this occurrence has none. */
   readonly number: number | undefined;
 }
@@ -35,8 +35,8 @@ export interface Occurrence {
 const markOf = (hash: string, hadEffect: boolean): string => hash.slice(0, MARK_CHARS) + (hadEffect ? '+' : '-');
 const bucketOf = (entry: string): number => Number.parseInt(entry.slice(0, 3), 16) % BUCKETS;
 
-export const entryOf = (hash: string, hadEffect: boolean, height: number, place: number, number?: number): string =>
-  `${markOf(hash, hadEffect)}${height} ${place} ${number ?? ''}`;
+export const entryOf = (hash: string, hadEffect: boolean, height: number, position: number, number?: number): string =>
+  `${markOf(hash, hadEffect)}${height} ${position} ${number ?? ''}`;
 
 export class TransactionIndex {
   readonly #database: Database;
@@ -60,7 +60,7 @@ export class TransactionIndex {
     for (const [index, bucket] of this.#buckets.entries())
       this.#sql.putBucket.run(height, index, bucket.splice(0).join('\n'));
     this.#sql.putRun.run(height);
-    this.#database.exec('DELETE FROM new_places');
+    this.#database.exec('DELETE FROM new_positions');
     this.#waiting = 0;
     this.#sql.dropRuns.run(lowest);
     this.#sql.dropBuckets.run(lowest);
@@ -72,10 +72,11 @@ export class TransactionIndex {
     for (const mark of [markOf(hash, true), markOf(hash, false)]) {
       const latestIn = (entries: readonly string[] = []) => entries.findLast((entry) => entry.startsWith(mark));
       const stored = () => String(this.#sql.find.all(bucket, mark)[0]?.entries).split('\n');
-      const [height, place, number] = (latestIn(this.#buckets[bucket]) ?? latestIn(stored()) ?? '')
+      const [height, position, number] = (latestIn(this.#buckets[bucket]) ?? latestIn(stored()) ?? '')
         .slice(mark.length)
         .split(' ');
-      if (height) return { height: Number(height), place: Number(place), number: number ? Number(number) : undefined };
+      if (height)
+        return { height: Number(height), position: Number(position), number: number ? Number(number) : undefined };
     }
     return undefined;
   }

@@ -314,11 +314,11 @@ type VotesAtPosition = Record<Vote['kind'], Map<ReplicaId, Hash | null>>;
 /** [LOOP-2] The votes of each replica. As in the core, only a replica's first vote at a place counts (PBFT-P-3). */
 class CastVotes {
   /** By height, then by view. */
-  readonly #places = new Map<number, Map<number, VotesAtPosition>>();
+  readonly #positions = new Map<number, Map<number, VotesAtPosition>>();
 
   /** Returns the replicas that have cast this vote. Beyond a quorum, no further vote needs a check. */
   like({ kind, view, height, hash }: Vote): ReadonlySet<ReplicaId> {
-    const votes = this.#places.get(height)?.get(view)?.[kind];
+    const votes = this.#positions.get(height)?.get(view)?.[kind];
     if (votes === undefined) return nobody;
     const voters = new Set<ReplicaId>();
     for (const [voter, voted] of votes) if (voted !== null && equalBytes(voted, hash)) voters.add(voter);
@@ -327,11 +327,11 @@ class CastVotes {
 
   /** Returns true for the sender's first vote at this place. */
   add({ kind, view, height, hash }: Omit<Vote, 'epoch' | 'hash'> & { hash: Hash | null }, sender: ReplicaId): boolean {
-    const views = this.#places.get(height) ?? new Map<number, VotesAtPosition>();
-    const place = views.get(view) ?? { prepare: new Map(), commit: new Map() };
-    this.#places.set(height, views.set(view, place));
-    if (place[kind].has(sender)) return false;
-    place[kind].set(sender, hash);
+    const views = this.#positions.get(height) ?? new Map<number, VotesAtPosition>();
+    const position = views.get(view) ?? { prepare: new Map(), commit: new Map() };
+    this.#positions.set(height, views.set(view, position));
+    if (position[kind].has(sender)) return false;
+    position[kind].set(sender, hash);
     return true;
   }
 
@@ -342,6 +342,6 @@ class CastVotes {
   }
 
   clear(): void {
-    if (this.#places.size > 0) this.#places.clear();
+    if (this.#positions.size > 0) this.#positions.clear();
   }
 }

@@ -148,9 +148,9 @@ export class FetchServer {
     if (chunk >= STATE_CHUNKS) return null;
     const checkpoint = yield* now(this.#log.readCheckpoint(height));
     if (checkpoint?.certificate == null) return null;
-    const place = decodeCheckpointContent(checkpoint.place);
-    if (isRefusal(place)) throw new Error(`the log holds a malformed checkpoint at ${height}`);
-    const tree = yield* now(this.#treeAt(height, place.stateDigest));
+    const position = decodeCheckpointContent(checkpoint.content);
+    if (isRefusal(position)) throw new Error(`the log holds a malformed checkpoint at ${height}`);
+    const tree = yield* now(this.#treeAt(height, position.stateDigest));
     const bytes = yield* this.#bytes(height, chunk);
     if (tree === null || !equalBytes(leafHash(this.#sha256, bytes), tree.leaf(chunk))) return null; // chunk < STATE_CHUNKS
     return { kind: 'state-chunk', height, chunk, bytes, proof: tree.inclusionProof(chunk) };

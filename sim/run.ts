@@ -78,7 +78,7 @@ const STILL_BUSY_MS = 1_000;
 export const READMISSION_MS_MAX = LIVENESS_MS_MAX;
 const HEADS_AGREE_MS_MAX = 60_000;
 /** No run can open a million sessions. The size is no parameter of a chain, so the other places count as taken. */
-const SMALL_TABLE_PLACES = 24;
+const SMALL_TABLE_POSITIONS = 24;
 /** Clients that always have a small bundle waiting, or soon. */
 const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
 const BUSY = { spread: 0, clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 } as const;
@@ -265,7 +265,7 @@ class Simulation {
     cluster.remark('the promises are tried');
     // A stranger opens sessions and leaves. It fills a small table, and must not get into a closed chain.
     const stranger = new Courier(cluster, this.#keyOf('stranger'));
-    for (let i = this.#hasSmallTable ? SMALL_TABLE_PLACES : 1; i > 0; i--) {
+    for (let i = this.#hasSmallTable ? SMALL_TABLE_POSITIONS : 1; i > 0; i--) {
       const bundle = stranger.wrap(Uint8Array.of(i));
       cluster.submitToAll(this.#issuers?.watch(bundle) ?? bundle);
     }
@@ -363,7 +363,7 @@ class Simulation {
       },
       // A liar's height is not a receipt.
       height: (id: number) => (cluster.byzantine.has(id) ? 0 : cluster.height(id)),
-      placeOf: (digest: string) => cluster.placeOf(digest),
+      positionOf: (digest: string) => cluster.positionOf(digest),
       acknowledge: (digest: string, height: number) => cluster.checks.acknowledged(digest, height),
     };
     return Array.from({ length: habits.clients }, (_, i) => {
@@ -380,7 +380,7 @@ function shrinkTables(): () => void {
   const { prototype } = SessionTable;
   const { sizeOf } = prototype;
   prototype.sizeOf = function (bucket) {
-    return sizeOf.call(this, bucket) + BUCKET_SESSIONS_MAX - (bucket === 0 ? SMALL_TABLE_PLACES : 0);
+    return sizeOf.call(this, bucket) + BUCKET_SESSIONS_MAX - (bucket === 0 ? SMALL_TABLE_POSITIONS : 0);
   };
   return () => {
     prototype.sizeOf = sizeOf;

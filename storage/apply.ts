@@ -176,7 +176,7 @@ class Run {
   }
 
   /** [LOG-9] */
-  async #checkpoint({ height, place, certificate }: Of<'checkpoint'>): Promise<void> {
+  async #checkpoint({ height, content, certificate }: Of<'checkpoint'>): Promise<void> {
     const state = this.#state;
     // A block decided in this batch has no checkpoint yet. Skip the read, which would delay this write.
     const known = this.#decided.has(height) ? undefined : await this.#context.kv.get(keys.checkpoint(height));
@@ -184,7 +184,7 @@ class Run {
     // A checkpoint that was stable stays so.
     const proof = certificate ?? before?.certificate ?? null;
     const header = before?.header ?? (await this.#decidedHeader(height));
-    this.#batch.put(keys.checkpoint(height), encodeCheckpoint({ header, place, certificate: proof }));
+    this.#batch.put(keys.checkpoint(height), encodeCheckpoint({ header, content, certificate: proof }));
     if (proof === null || height <= state.stable) return;
     state.previousStable = state.stable;
     state.previousStableSequence = state.stableSequence;
@@ -194,7 +194,7 @@ class Run {
   }
 
   /** [LOG-10] Moves the head up to a checkpoint of the peers. Every decided block stays, and the heights in between become a gap. */
-  #reset({ height, header, place, certificate }: Of<'reset-to-checkpoint'>): void {
+  #reset({ height, header, content, certificate }: Of<'reset-to-checkpoint'>): void {
     const state = this.#state;
     assert(this.#header(header, height) !== undefined, 'a checkpoint of this chain and of its height');
     assert(height > state.head, `a checkpoint from peers lies above the head: ${height}`);
@@ -204,7 +204,7 @@ class Run {
     state.head = height;
     state.headHash = blockHash(this.#context.sha256, header);
     this.#batch.putBounds(state.bounds);
-    this.#batch.put(keys.checkpoint(height), encodeCheckpoint({ header, place, certificate }));
+    this.#batch.put(keys.checkpoint(height), encodeCheckpoint({ header, content, certificate }));
     state.stable = height;
     state.stableSequence = state.position.sequence + 1;
     // A recovery must not use anything older: the earlier versions belong to the replaced state.

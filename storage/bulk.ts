@@ -10,7 +10,7 @@ import { LayoutReader, LayoutWriter } from '../protocol/base/layout.ts';
 import { BodyFile, type FileSpan, makeStage, readParts } from './body-file.ts';
 import { directoryBytes, readError, syncDirectory, UnderWay, writeError } from './files.ts';
 import type { KeyValueStore, KvEntry, KvOp, KvRange } from './kv.ts';
-import { addChecksum, BODY_KEY_BYTES, column, damaged, keys, placeOf, verifyChecksum } from './layout.ts';
+import { addChecksum, BODY_KEY_BYTES, column, damaged, keys, parseKey, verifyChecksum } from './layout.ts';
 
 /** Bytes of bodies in one batch that are worth a sync of their own. */
 export const bulkBytesMin = 2 << 20;
@@ -20,7 +20,7 @@ const fileBytesMax = 64 << 20;
 /** Above every column of the log (layout.ts): one record for each file. */
 const FILES = 0xff;
 /** Appended to a body's key to form the key of its position, so that the two keys are adjacent. */
-const PLACE = Uint8Array.of(1);
+const LOCATION = Uint8Array.of(1);
 /** Only nine digits are used, since the engine stores a file number in four bytes. */
 const fileNamePattern = /^bodies-0(\d{9})$/;
 
@@ -97,10 +97,10 @@ class BulkStore implements KeyValueStore {
     return this.#underWay.track(async () => {
       const values = await this.#engine.getMany(keys);
       if (this.#known.size === 0) return values;
-      const missing = keys.filter((key, i) => values[i] === undefined && isBody(key)).map(placeKey);
+      const missing = keys.filter((key, i) => values[i] === undefined && isBody(key)).map(locationKey);
       if (missing.length === 0) return values;
-      const places = await this.#engine.getMany(missing);
-      const bodies = await this.#read(places.map((value, i) => value && decodePlace(missing[i]!, value)));
+      const locations = await this.#engine.getMany(missing);
+      const bodies = await this.#read(locations.map((value, i) => value && decodeLocation(missing[i]!, value)));
       const next = bodies.values();
       return values.map((value, i) => (value === undefined && isBody(keys[i]!) ? next.next().value : value));
     });
@@ -118,10 +118,10 @@ class BulkStore implements KeyValueStore {
 
   async *range(range: KvRange): AsyncIterable<KvEntry> {
     for await (const { key, value } of this.#engine.range(range)) {
-      if (!isPlace(key)) yield { key, value };
+      if (!isLocation(key)) yield { key, value };
       else if (range.values === false) yield { key: bodyKey(key), value };
       else {
-        const [body] = await this.#underWay.track(() => this.#read([decodePlace(key, value)]));
+        const [body] = await this.#underWay.track(() => this.#read([decodeLocation(key, value)]));
         // The body may have been deleted since the range began.
         if (body !== undefined) yield { key: bodyKey(key), value: body };
       }
@@ -150,19 +150,19 @@ class BulkStore implements KeyValueStore {
     const bodies = ops.flatMap((op) => (op.type === 'put' && isBody(op.key) ? [op] : []));
     const bytes = bodies.reduce((sum, { value }) => sum + value.length, 0);
     if (bytes === 0 || bytes < this.#bytesMin) {
-      await this.#engine.write([...this.#withPlaces(ops), ...forget]);
+      await this.#engine.write([...this.#withLocations(ops), ...forget]);
       return;
     }
     // [LOG-14] The bodies are durable before their references.
     const { file, start } = await this.#append(bodies.map(({ value }) => value));
     let at = start;
     let heights = this.#known.get(file.number);
-    const placed = this.#withPlaces(ops, true).map((op) => {
+    const placed = this.#withLocations(ops, true).map((op) => {
       if (op.type === 'del' || !isBody(op.key)) return op;
-      const place = { file: file.number, at, bytes: op.value.length };
+      const location = { file: file.number, at, bytes: op.value.length };
       at += op.value.length;
       heights = including(heights, heightOf(op.key));
-      return putPlace(op.key, place);
+      return putLocation(op.key, location);
     });
     assert(heights !== undefined, 'a batch of bodies has a body');
     this.#known.set(file.number, heights);
@@ -172,9 +172,11 @@ class BulkStore implements KeyValueStore {
   }
 
   /** Adds the deletion of each deleted body's position, since the body may be in the engine or in a file. */
-  #withPlaces(ops: readonly KvOp[], always = this.#known.size > 0): readonly KvOp[] {
+  #withLocations(ops: readonly KvOp[], always = this.#known.size > 0): readonly KvOp[] {
     if (!always) return ops;
-    return ops.flatMap((op) => (op.type === 'del' && isBody(op.key) ? [op, { ...op, key: placeKey(op.key) }] : [op]));
+    return ops.flatMap((op) =>
+      op.type === 'del' && isBody(op.key) ? [op, { ...op, key: locationKey(op.key) }] : [op],
+    );
   }
 
   /** Durable when it resolves. */
@@ -216,17 +218,17 @@ class BulkStore implements KeyValueStore {
     await file?.close();
   }
 
-  async #read(places: readonly (BodyLocation | undefined)[]): Promise<readonly (Bytes | undefined)[]> {
-    const out: (Bytes | undefined)[] = places.map(() => undefined);
+  async #read(locations: readonly (BodyLocation | undefined)[]): Promise<readonly (Bytes | undefined)[]> {
+    const out: (Bytes | undefined)[] = locations.map(() => undefined);
     const files = new Map<number, number[]>();
-    for (const [i, place] of places.entries()) {
-      if (place === undefined) continue;
-      const group = files.get(place.file);
-      if (group === undefined) files.set(place.file, [i]);
+    for (const [i, location] of locations.entries()) {
+      if (location === undefined) continue;
+      const group = files.get(location.file);
+      if (group === undefined) files.set(location.file, [i]);
       else group.push(i);
     }
     for (const [file, group] of files) {
-      const parts = group.map((i) => places[i]!);
+      const parts = group.map((i) => locations[i]!);
       const bodies = await readParts(this.#pathOf(file), parts).catch((error: unknown) => {
         throw readError(error);
       });
@@ -267,12 +269,12 @@ function isBody(key: Bytes): boolean {
   return key[0] === column.body && key.length === BODY_KEY_BYTES;
 }
 
-function isPlace(key: Bytes): boolean {
-  return key[0] === column.body && key.length === BODY_KEY_BYTES + PLACE.length;
+function isLocation(key: Bytes): boolean {
+  return key[0] === column.body && key.length === BODY_KEY_BYTES + LOCATION.length;
 }
 
-function placeKey(key: Bytes): Bytes {
-  return concat(key, PLACE);
+function locationKey(key: Bytes): Bytes {
+  return concat(key, LOCATION);
 }
 
 function bodyKey(key: Bytes): Bytes {
@@ -280,7 +282,7 @@ function bodyKey(key: Bytes): Bytes {
 }
 
 function heightOf(key: Bytes): number {
-  return placeOf(key)?.number ?? 0;
+  return parseKey(key)?.number ?? 0;
 }
 
 function including(heights: Heights | undefined, height: number): Heights {
@@ -288,12 +290,12 @@ function including(heights: Heights | undefined, height: number): Heights {
   return { lowest: Math.min(heights.lowest, height), highest: Math.max(heights.highest, height) };
 }
 
-function putPlace(body: Bytes, { file, at, bytes }: BodyLocation): KvOp {
-  const key = placeKey(body);
+function putLocation(body: Bytes, { file, at, bytes }: BodyLocation): KvOp {
+  const key = locationKey(body);
   return { type: 'put', key, value: addChecksum(key, new LayoutWriter(12).u32(file).u32(at).u32(bytes).done()).value };
 }
 
-function decodePlace(key: Bytes, value: Bytes): BodyLocation {
+function decodeLocation(key: Bytes, value: Bytes): BodyLocation {
   const payload = verifyChecksum(key, value);
   if (payload.length !== 12) throw damaged(bodyKey(key), 'length');
   const reader = new LayoutReader(payload);

@@ -7,7 +7,7 @@ import { domainTag, LayoutReader, LayoutWriter } from '../protocol/base/layout.t
 import type { LogPosition } from '../protocol/chain/log-records.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
-import { checksum, column, crcOf, damaged, decodeHeight, keys, placeOf, verifyChecksum } from './layout.ts';
+import { checksum, column, crcOf, damaged, decodeHeight, keys, parseKey, verifyChecksum } from './layout.ts';
 
 /** A key the batch wrote, with the length and checksum of its value; or deleted (`crc` -1). */
 export interface JournalItem {
@@ -92,7 +92,7 @@ export async function readJournal(
   let claimedFirst = 0;
   let atFloor: Bytes | undefined;
   for await (const { key, value } of kv.range({ gte: keys.start('journal'), lt: keys.end('journal') })) {
-    const sequence = placeOf(key)?.number ?? Number.NaN;
+    const sequence = parseKey(key)?.number ?? Number.NaN;
     const payload = verifyChecksum(key, value);
     const entry = decodeEntry(key, payload);
     if (start === 0) start = sequence;
@@ -144,10 +144,10 @@ export async function checkValues(kv: KeyValueStore, journal: Journal, lowest: n
 
 /** True if the key is below the lowest height. The journal does not list such deletions, since the bounds record implies them. */
 function isBelow(key: Bytes, lowest: number): boolean {
-  const place = placeOf(key);
-  if (place === undefined || place.number < 0) return false;
-  const byBounds = ['header', 'body', 'decided', 'bundles', 'checkpoint', 'tree'].includes(place.kind);
-  return byBounds && place.number < lowest;
+  const parsed = parseKey(key);
+  if (parsed === undefined || parsed.number < 0) return false;
+  const byBounds = ['header', 'body', 'decided', 'bundles', 'checkpoint', 'tree'].includes(parsed.kind);
+  return byBounds && parsed.number < lowest;
 }
 
 async function checkValue(kv: KeyValueStore, item: JournalItem, value: Bytes | undefined): Promise<void> {
@@ -169,7 +169,7 @@ async function checkValue(kv: KeyValueStore, item: JournalItem, value: Bytes | u
 
 /** Checks a block's index entries against its list of bundles, since the journal records only the list. */
 async function checkIndex(kv: KeyValueStore, listKey: Bytes, list: Bytes): Promise<void> {
-  const height = placeOf(listKey)?.number ?? Number.NaN;
+  const height = parseKey(listKey)?.number ?? Number.NaN;
   const entries: Bytes[] = [];
   for (let at = 0; at < list.length; at += 32) entries.push(keys.bundle(list.subarray(at, at + 32)));
   for (const [i, value] of (await kv.getMany(entries)).entries()) {

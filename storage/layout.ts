@@ -77,7 +77,7 @@ export interface DecodedKey {
 }
 
 /** Parses a key. Returns undefined for a key that this version never writes. */
-export function placeOf(key: Bytes): DecodedKey | undefined {
+export function parseKey(key: Bytes): DecodedKey | undefined {
   const kind = key.length === 0 ? undefined : columnNames.get(key[0]!);
   if (kind === undefined) return undefined;
   const none = { kind, number: -1, chunk: -1, hash: key.subarray(key.length) };
@@ -92,10 +92,10 @@ export function placeOf(key: Bytes): DecodedKey | undefined {
 }
 
 export function damaged(key: Bytes, why: string, cause?: unknown): StorageError {
-  const place = placeOf(key);
-  const kind = place?.kind ?? 'unknown';
+  const parsed = parseKey(key);
+  const kind = parsed?.kind ?? 'unknown';
   const number =
-    place === undefined || place.number < 0 ? {} : { [kind === 'journal' ? 'sequence' : 'height']: place.number };
+    parsed === undefined || parsed.number < 0 ? {} : { [kind === 'journal' ? 'sequence' : 'height']: parsed.number };
   return new StorageError('storage-damaged', { kind, ...number, why }, cause);
 }
 
@@ -188,19 +188,19 @@ export function decodeDecided(key: Bytes, value: Bytes): DecidedRecord {
 export interface CheckpointRecord {
   /** The header of the block at the checkpoint's height. Null if that block was not decided here when the record was written. */
   readonly header: Bytes | null;
-  readonly place: Bytes;
+  readonly content: Bytes;
   readonly certificate: Bytes | null;
 }
 
-export function encodeCheckpoint({ header, place, certificate }: CheckpointRecord): Bytes {
+export function encodeCheckpoint({ header, content, certificate }: CheckpointRecord): Bytes {
   const empty = new Uint8Array(0);
   return concat(
     new LayoutWriter(5)
       .u8((header === null ? 0 : 1) + (certificate === null ? 0 : 2))
-      .u32(place.length)
+      .u32(content.length)
       .done(),
     header ?? empty,
-    place,
+    content,
     certificate ?? empty,
   );
 }
@@ -210,13 +210,13 @@ export function decodeCheckpoint(key: Bytes, value: Bytes): CheckpointRecord {
   if (payload.length < 5) throw damaged(key, 'length');
   const reader = new LayoutReader(payload);
   const flags = reader.u8();
-  const placeBytes = reader.u32();
+  const contentBytes = reader.u32();
   const headerBytes = flags & 1 ? HEADER_BYTES : 0;
-  if (payload.length < 5 + headerBytes + placeBytes) throw damaged(key, 'length');
+  if (payload.length < 5 + headerBytes + contentBytes) throw damaged(key, 'length');
   return {
     header: headerBytes === 0 ? null : reader.bytes(headerBytes),
-    place: reader.bytes(placeBytes),
-    certificate: flags & 2 ? payload.subarray(5 + headerBytes + placeBytes) : null,
+    content: reader.bytes(contentBytes),
+    certificate: flags & 2 ? payload.subarray(5 + headerBytes + contentBytes) : null,
   };
 }
 

@@ -289,8 +289,8 @@ class Log implements LogStore {
       if (height === undefined) throw damaged(keys.checkpoint(at), 'missing');
       return undefined;
     }
-    const { header, place, certificate } = decodeCheckpoint(keys.checkpoint(at), value);
-    return { height: at, place, certificate, header: header ?? (await this.readDecided(at))?.bytes.header ?? null };
+    const { header, content, certificate } = decodeCheckpoint(keys.checkpoint(at), value);
+    return { height: at, content, certificate, header: header ?? (await this.readDecided(at))?.bytes.header ?? null };
   }
 
   async readStateChunk(checkpointHeight: Height, chunk: number): Promise<Bytes | undefined> {

@@ -17,7 +17,7 @@ import { asHash, asHeight, type Height } from '../protocol/base/types.ts';
 import { decodeHeader, type EpochInclusion, logLeafData } from '../protocol/chain/block.ts';
 import { lacks } from '../protocol/chain/gaps.ts';
 import type { StoredBlock } from '../protocol/chain/log-records.ts';
-import { damaged, decodeHeaderRecord, keys, placeOf, verifyChecksum } from './layout.ts';
+import { damaged, decodeHeaderRecord, keys, parseKey, verifyChecksum } from './layout.ts';
 import { type ReaderContext, readDecidedRange } from './reader.ts';
 
 /** [LOG-16] Returns the first height whose header is still needed below `lowest`. The frontier before that height is needed too. */
@@ -121,7 +121,7 @@ async function readFrontier({ kv }: ReaderContext, size: number): Promise<Fronti
 }
 
 function frontierIn(key: Bytes, value: Bytes): FrontierState {
-  const size = placeOf(key)?.number ?? 0;
+  const size = parseKey(key)?.number ?? 0;
   const bytes = verifyChecksum(key, value);
   if (bytes.length !== 32 * bitsSet(size)) throw damaged(key, 'length');
   return { size, hashes: Array.from({ length: bytes.length / 32 }, (_, i) => bytes.subarray(32 * i, 32 * (i + 1))) };

@@ -41,15 +41,15 @@ const ROCKS_NODE_END = 22;
  */
 export async function openStore(directory: string, options: StoreOptions = {}): Promise<KeyValueStore> {
   await makeDirectory(directory);
-  const place = await findEngine(directory);
-  const found = place?.backend;
+  const position = await findEngine(directory);
+  const found = position?.backend;
   const { backend } = options;
   if (found !== undefined && backend !== undefined && backend !== found)
     throw new StorageError('storage-open-failed', { directory, reason: `it was made by ${found}, not by ${backend}` });
   const chosen = found ?? backend ?? ((await rocksMissing()) === undefined ? 'rocksdb' : 'classic-level');
   await assertAvailable(directory, chosen);
-  const wanted = place ?? { backend: chosen, folder: directory };
-  if (place === undefined) await writeLine(directory, FORMAT, String(FORMAT_VERSION));
+  const wanted = position ?? { backend: chosen, folder: directory };
+  if (position === undefined) await writeLine(directory, FORMAT, String(FORMAT_VERSION));
   // Before the first use, so that not even a power cut leaves files of an unknown engine.
   if (!(await namesIn(directory)).includes(MARK)) await writeMark(directory, wanted);
   return await withBulk({ engine: await lockEngine(directory, wanted), directory, bytesMin: options.bulkBytesMin });
@@ -59,10 +59,10 @@ export const openEngine = ({ backend, folder }: EngineLocation): Promise<KeyValu
   backend === 'rocksdb' ? openRocks(folder) : openClassic(folder);
 
 /** [LOG-17] Opens the engine that `findEngine` has named. Throws `storage-locked` if a conversion has replaced it meanwhile. */
-export async function lockEngine(directory: string, place: EngineLocation): Promise<KeyValueStore> {
-  const engine = await openEngine(place);
+export async function lockEngine(directory: string, position: EngineLocation): Promise<KeyValueStore> {
+  const engine = await openEngine(position);
   try {
-    if ((await findEngine(directory))?.folder === place.folder) return engine;
+    if ((await findEngine(directory))?.folder === position.folder) return engine;
     throw new StorageError('storage-locked', { directory, reason: 'the log was converted a moment ago' });
   } catch (error) {
     await engine.close();

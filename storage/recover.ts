@@ -22,7 +22,7 @@ import {
   encodeMeta,
   keys,
   type LogBounds,
-  placeOf,
+  parseKey,
   verifyChecksum,
 } from './layout.ts';
 import type { LogOptions } from './port.ts';
@@ -110,7 +110,7 @@ async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise
     return;
   }
   for await (const { key } of kv.range({ gte: Uint8Array.of(0), lt: Uint8Array.of(0xff), values: false, limit: 1 })) {
-    throw damaged(keys.meta, `missing, but there is a ${placeOf(key)?.kind ?? 'foreign'} record`);
+    throw damaged(keys.meta, `missing, but there is a ${parseKey(key)?.kind ?? 'foreign'} record`);
   }
   if (floor !== null && floor.sequence > 0) {
     const advice = 'repair it: the log is gone, and this replica has signed';
@@ -129,7 +129,7 @@ async function readDecidedHead(
 ): Promise<{ readonly height: number; readonly hash: Hash } | undefined> {
   const all = { gte: keys.start('decided'), lt: keys.end('decided') };
   for await (const { key, value } of kv.range({ ...all, reverse: true, limit: 1 })) {
-    return { height: placeOf(key)?.number ?? 0, hash: decodeDecided(key, value).hash };
+    return { height: parseKey(key)?.number ?? 0, hash: decodeDecided(key, value).hash };
   }
   return undefined;
 }
@@ -146,12 +146,12 @@ async function readCheckpoints(kv: KeyValueStore, bounds: LogBounds, head: numbe
   let stable: StoredCheckpoint | null = null;
   const range = { gte: keys.checkpoint(bounds.chunkFloor), lt: keys.checkpoint(head + 1), reverse: true };
   for await (const { key, value } of kv.range(range)) {
-    const height = asHeight(placeOf(key)?.number ?? 0);
+    const height = asHeight(parseKey(key)?.number ?? 0);
     const record = decodeCheckpoint(key, value);
     newest ??= { ...record, height };
     if (record.certificate === null) continue;
     if (stable !== null) return { newest, stable, previousStable: height };
-    stable = { height, place: record.place, certificate: record.certificate };
+    stable = { height, content: record.content, certificate: record.certificate };
   }
   return { newest, stable, previousStable: 0 };
 }
@@ -160,13 +160,13 @@ type WithHeader = StoredCheckpoint & { readonly header: Bytes };
 
 async function completed(context: ReaderContext, newest: FoundCheckpoints['newest']): Promise<WithHeader | null> {
   if (newest === null) return null;
-  const { place, certificate } = newest;
+  const { content, certificate } = newest;
   const height = asHeight(newest.height);
-  if (newest.header !== null) return { height, place, certificate, header: newest.header };
+  if (newest.header !== null) return { height, content, certificate, header: newest.header };
   const { blocks } = await readDecidedRange(context, { from: height, to: height, bytesMax: 0, headersOnly: true });
   const header = blocks[0]?.bytes.header;
   if (header === undefined) throw damaged(keys.decided(height), 'missing');
-  return { height, place, certificate, header };
+  return { height, content, certificate, header };
 }
 
 /** [LOG-11] Loads the blocks from the checkpoint to the head. Each must exist and name the previous one. */
@@ -192,11 +192,11 @@ async function readChunkVersions(kv: KeyValueStore): Promise<Map<number, number[
   const out = new Map<number, number[]>();
   const range = { gte: keys.start('chunk'), lt: keys.end('chunk'), values: false };
   for await (const { key } of kv.range(range)) {
-    const place = placeOf(key);
-    if (place === undefined) throw damaged(key, 'key');
-    const versions = out.get(place.chunk);
-    if (versions === undefined) out.set(place.chunk, [place.number]);
-    else versions.push(place.number);
+    const parsed = parseKey(key);
+    if (parsed === undefined) throw damaged(key, 'key');
+    const versions = out.get(parsed.chunk);
+    if (versions === undefined) out.set(parsed.chunk, [parsed.number]);
+    else versions.push(parsed.number);
   }
   return out;
 }
@@ -204,16 +204,16 @@ async function readChunkVersions(kv: KeyValueStore): Promise<Map<number, number[
 async function readPending(kv: KeyValueStore, state: LogState): Promise<void> {
   const range = { gte: keys.at('header', state.head + 1), lt: keys.end('header') };
   for await (const { key, value } of kv.range(range)) {
-    const place = placeOf(key);
-    if (place === undefined) throw damaged(key, 'key');
-    state.pending.add(place.number, { hash: asHash(place.hash), ...decodeHeaderRecord(key, value), body: null });
+    const parsed = parseKey(key);
+    if (parsed === undefined) throw damaged(key, 'key');
+    state.pending.add(parsed.number, { hash: asHash(parsed.hash), ...decodeHeaderRecord(key, value), body: null });
   }
 }
 
 async function readAccepted(context: ReaderContext, state: LogState): Promise<RecoveredLog['accepted']> {
   const out: RecoveredLog['accepted'][number][] = [];
   for await (const { key, value } of context.kv.range({ gte: keys.start('accepted'), lt: keys.end('accepted') })) {
-    const height = asHeight(placeOf(key)?.number ?? 0);
+    const height = asHeight(parseKey(key)?.number ?? 0);
     state.accepted.add(height);
     if (height <= state.head) continue;
     const { hash, view } = decodeAccepted(key, value);

@@ -5,7 +5,7 @@ import type { Bytes } from '../crypto/bytes.ts';
 import { gapAt } from '../protocol/chain/gaps.ts';
 import { StorageError } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
-import { bodyHashIn, decodeHeaderRecord, keys, placeOf, verifyChecksum } from './layout.ts';
+import { bodyHashIn, decodeHeaderRecord, keys, parseKey, verifyChecksum } from './layout.ts';
 import { headersFrom } from './log-tree.ts';
 import type { LogState } from './state.ts';
 
@@ -67,11 +67,11 @@ export async function planPurge(kv: KeyValueStore, state: LogState, target: numb
     }
   }
   for await (const { key, value } of kv.range({ gte: keys.at('header', from), lt: keys.at('header', to) })) {
-    const place = placeOf(key);
-    if (place === undefined) continue;
+    const parsed = parseKey(key);
+    if (parsed === undefined) continue;
     const record = undamaged(() => decodeHeaderRecord(key, value));
-    if (record !== undefined) deletes.push(keys.body(place.number, bodyHashIn(record.header)));
-    else deletes.push(...(await bodiesAt(kv, place.number)));
+    if (record !== undefined) deletes.push(keys.body(parsed.number, bodyHashIn(record.header)));
+    else deletes.push(...(await bodiesAt(kv, parsed.number)));
     bodyBytes += record?.bodyBytes ?? 0;
   }
   deletes.push(...(await needlessForTree(kv, headersFrom(bounds.purged), headersFrom(to))));

@@ -57,8 +57,9 @@ export async function* blocksOf(source: {
   }
   for (let i = 0; i < count; i++) {
     const transactions: Bytes[] = [];
-    const places: number[] = [];
-    for (let left = random(12); left > 0; left--) transactions.push(await next(() => places.push(transactions.length)));
+    const positions: number[] = [];
+    for (let left = random(12); left > 0; left--)
+      transactions.push(await next(() => positions.push(transactions.length)));
     time += random(10 ** random(10));
     const submitters = transactions.map(([first = 0]) => new Uint8Array(32).fill(first % 3));
     yield {
@@ -69,7 +70,7 @@ export async function* blocksOf(source: {
       ...source.next,
       transactions,
       submitters,
-      samples: places,
+      samples: positions,
     };
   }
 }

@@ -155,7 +155,7 @@ export class Twins {
   #look({ results }: Executed): void {
     const block = this.#block!; // one has been executed
     if (block.samples === undefined) return;
-    for (const result of block.samples.flatMap((place) => results?.[place] ?? [])) {
+    for (const result of block.samples.flatMap((position) => results?.[position] ?? [])) {
       const code = result === 'applied' ? result : `"${result.refused}"`;
       this.#samples.set(code, (this.#samples.get(code) ?? 0) + 1);
     }

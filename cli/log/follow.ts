@@ -26,7 +26,7 @@ const previewCharsMax = 96;
 const define = () =>
   readerCommand('follow')
     .description('print decided blocks as they come, each once')
-    .option('--from <place>', 'oldest, newest or a height (default: newest)', parseFrom)
+    .option('--from <position>', 'oldest, newest or a height (default: newest)', parseFrom)
     .option('--to <height>', 'the last height (default: never stop)', wholeNumber(1))
     .option('--headers-only', 'without transactions')
     .option('--json', 'one JSON object a line, transactions in base64')
@@ -39,7 +39,7 @@ Every block is proved by a quorum's certificate before it is printed, whichever 
 Examples:
   $ synod follow --network net
   $ synod follow --network net --from oldest --json | jq .height
-  $ synod follow --network net --from oldest --state ledger.place --json >> ledger.log`,
+  $ synod follow --network net --from oldest --state ledger.position --json >> ledger.log`,
     );
 
 type Options = OptionsOf<typeof define>;
@@ -55,15 +55,15 @@ function parseFrom(text: string): From {
 
 async function follow(options: Options): Promise<void> {
   const network = findNetwork(options);
-  const place = options.state === undefined ? null : readPlace(options.state, network.genesis);
-  const from: From = place === null ? (options.from ?? 'newest') : place.height + 1;
+  const position = options.state === undefined ? null : readPosition(options.state, network.genesis);
+  const from: From = position === null ? (options.from ?? 'newest') : position.height + 1;
   const { to } = options;
   if (to !== undefined && typeof from === 'number' && from > to) return;
   await endHalfLine();
-  const saver = new PlaceSaver(options.state, network.genesis);
+  const saver = new PositionSaver(options.state, network.genesis);
   try {
     await withClient({ network, key: await readerKey(options, network) }, async (client) => {
-      let last = place;
+      let last = position;
       const request = { from, headersOnly: options.headersOnly === true, ...(to === undefined ? {} : { to }) };
       for await (const block of client.follow(request)) {
         if (last?.height === block.header.height - 1 && !equalBytes(block.header.parent, last.hash))
@@ -105,14 +105,14 @@ interface StreamPosition {
   readonly hash: Bytes;
 }
 
-const placeSchema = z.strictObject({
+const positionSchema = z.strictObject({
   synod: z.literal('follow-state'),
   chainId: z.string(),
   height: z.int().min(0),
   hash: z.string().regex(/^[0-9a-f]{64}$/),
 });
 
-function readPlace(file: string, genesis: Genesis): StreamPosition | null {
+function readPosition(file: string, genesis: Genesis): StreamPosition | null {
   if (!existsSync(file)) return null;
   const refuse = (problem: string) =>
     new Complaint({
@@ -120,14 +120,14 @@ function readPlace(file: string, genesis: Genesis): StreamPosition | null {
       sentence: `${file}: ${problem}`,
       remedy: 'Give the file of this network.',
     });
-  const { chainId, height, hash } = readJsonFile(file, placeSchema, 1024, () =>
+  const { chainId, height, hash } = readJsonFile(file, positionSchema, 1024, () =>
     refuse('not a state file of `synod follow`'),
   );
   if (chainId !== toHex(genesis.chainId)) throw refuse('the state of another network');
   return { height, hash: bytesOf(hash) };
 }
 
-class PlaceSaver {
+class PositionSaver {
   readonly #file: string | undefined;
   readonly #chainId: string;
   #unsaved: StreamPosition | null = null;
@@ -138,8 +138,8 @@ class PlaceSaver {
     this.#chainId = toHex(genesis.chainId);
   }
 
-  async note(place: StreamPosition): Promise<void> {
-    this.#unsaved = place;
+  async note(position: StreamPosition): Promise<void> {
+    this.#unsaved = position;
     if (performance.now() - this.#savedAt >= saveMs) await this.save();
   }
 
@@ -149,8 +149,8 @@ class PlaceSaver {
     this.#unsaved = null;
     // [OPS-13] The position must never be ahead of the output, even after a power loss.
     if (fstatSync(1).isFile()) fdatasyncSync(1);
-    const place = { synod: 'follow-state', chainId: this.#chainId, height, hash: toHex(hash) };
-    await replaceText(this.#file, `${JSON.stringify(place)}\n`);
+    const position = { synod: 'follow-state', chainId: this.#chainId, height, hash: toHex(hash) };
+    await replaceText(this.#file, `${JSON.stringify(position)}\n`);
     this.#savedAt = performance.now();
   }
 }

@@ -205,8 +205,8 @@ async function lookAtLog(
 
 /** [REC-6] Resets the floors of all keys, because they share the replaced log. */
 async function replaceLog({ config: { logDir }, keys }: OwnFiles): Promise<void> {
-  const places = keys.map(({ signState, owner }) => ({ path: signState, owner }));
-  await giveUpLog(places, async () => {
+  const positions = keys.map(({ signState, owner }) => ({ path: signState, owner }));
+  await giveUpLog(positions, async () => {
     if (existsSync(logDir)) await moveAside(logDir);
   });
   await writeLine('the replica begins with an empty log, and fetches everything from its peers');

@@ -14,7 +14,7 @@ import { errnoOf } from '../../keys/errors.ts';
 import { checkDriver } from '../shared/drivers.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { appMissing, EXIT, explainError, orComplain, usageError } from '../shared/errors.ts';
-import { announceDefault, findNode, isEmptyPlace, nodeArgument } from '../shared/network.ts';
+import { announceDefault, findNode, namesNoTarget, nodeArgument } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
 import { collected } from '../shared/options.ts';
 
@@ -75,7 +75,7 @@ async function start(
   { observe: asObserver, withParent, app, appOption, ...overrides }: Options,
 ): Promise<void> {
   const config = {
-    ...findNode(path !== undefined && isEmptyPlace(path) ? join(path, CONFIG_FILE) : path),
+    ...findNode(path !== undefined && namesNoTarget(path) ? join(path, CONFIG_FILE) : path),
     ...overrides,
     ...(app && { app: appModule(app) }),
     ...(appOption && { appOptions: [...appOption] }),

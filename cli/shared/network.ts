@@ -87,13 +87,13 @@ function pathOf({ network }: Where): { readonly path: string; readonly source: s
 }
 
 const isDirectory = (path: string): boolean => existsSync(path) && statSync(path).isDirectory();
-export const isEmptyPlace = (path: string): boolean =>
+export const namesNoTarget = (path: string): boolean =>
   isDirectory(path) && ![CONFIG_FILE, GENESIS_FILE].some((name) => existsSync(join(path, name)));
 
 /** [OPS-8] Throws if the place is a directory without a network. A file of unclear content counts as `wanted`. */
 export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Location {
   const { path, source } = pathOf(where);
-  if (isEmptyPlace(path))
+  if (namesNoTarget(path))
     throw usageError(
       `which ${wanted}? ${resolve(path)}${source ? ` (${source})` : ''} has no ${CONFIG_FILE} and no ${GENESIS_FILE}`,
       `Run this in a node's directory, set SYNOD_NETWORK, or give ${wanted === 'node' ? 'the directory' : '--network PATH'}.`,
@@ -254,7 +254,7 @@ export function findEndpoints(where: Where): { genesis: Genesis | null; endpoint
 /** True if the command line gives HTTP addresses and no network. */
 export function isByAddress(where: Where): boolean {
   const { path, source } = pathOf(where);
-  return givenEndpoints(where).length > 0 && source !== null && isEmptyPlace(path);
+  return givenEndpoints(where).length > 0 && source !== null && namesNoTarget(path);
 }
 
 /** [FND-6] One node's directory names no HTTP API of the others. */

@@ -1,6 +1,6 @@
 // A run of the playground as a moving SVG picture. It needs no script, so it also moves in a README.
 
-import { along, PEOPLE, type Point, placesOf, STAGE } from '../../inspect/circle.ts';
+import { along, PEOPLE, type Point, positionsOf, STAGE } from '../../inspect/circle.ts';
 import { lookOf, type MessageLook, nameOf, replicaAt, WALLET_WORDS, walletsAt } from '../../sim/play/moment.ts';
 import { narrationAt } from '../../sim/play/narration.ts';
 import { DELAY_MS, type Run, WRITE_MS } from '../../sim/play/play.ts';
@@ -43,8 +43,11 @@ export function filmOf(run: Run, ms: number): string {
     const motion = `<animateMotion path="${path}" calcMode="linear" keyPoints="0;0;1;1" ${times(0, at, at + DELAY_MS, total)} ${loop}/>`;
     return at + DELAY_MS > ms ? '' : during(at, at + DELAY_MS, motion + content);
   };
-  const points = placesOf(run.frames.at(-1)!.members, { ...STAGE, middle: 220, reach: 116 });
-  const people = (place: keyof typeof PEOPLE, down = 0): Point => [PEOPLE[place][0] + 20, PEOPLE[place][1] + 6 + down];
+  const points = positionsOf(run.frames.at(-1)!.members, { ...STAGE, middle: 220, reach: 116 });
+  const people = (position: keyof typeof PEOPLE, down = 0): Point => [
+    PEOPLE[position][0] + 20,
+    PEOPLE[position][1] + 6 + down,
+  ];
   const wallets = (at: number) =>
     walletsAt(run, at).map(({ owner, state }, index) => {
       const side = index === 0 ? 'left' : 'right';

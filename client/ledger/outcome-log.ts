@@ -17,8 +17,8 @@ export const OWN_PATHS = {
   outcomes: 'synod/outcomes',
   /** The data is a height in decimal. The value is a JSON list, with 0 or a refusal's code for each transaction. */
   results: 'synod/results',
-  /** The data is a transaction's SHA-256. The value is the JSON `[height, place]`, where `place` counts as `block.transactions` does. */
-  place: 'synod/place',
+  /** The data is a transaction's SHA-256. The value is the JSON `[height, place]`, where `position` counts as `block.transactions` does. */
+  position: 'synod/place',
 } as const;
 
 /** A leaf of the log is this as JSON. An outcome with neither `transaction` nor `timer` is that of the block's hook. */

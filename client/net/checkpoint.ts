@@ -54,8 +54,14 @@ export function fetchCheckpoint(request: CheckpointRequest): Promise<FetchedStat
       // A newer checkpoint has replaced this one meanwhile.
       if (found === null) return 'state-gone';
       const leaf = leafHash(crypto.sha256, found.bytes);
-      const place = { leaf, index: chunk, size: STATE_CHUNKS, proof: found.proof, root: proof.checkpoint.stateDigest };
-      if (!verifyInclusion({ sha256: crypto.sha256, ...place })) return 'state-chunk-proof';
+      const position = {
+        leaf,
+        index: chunk,
+        size: STATE_CHUNKS,
+        proof: found.proof,
+        root: proof.checkpoint.stateDigest,
+      };
+      if (!verifyInclusion({ sha256: crypto.sha256, ...position })) return 'state-chunk-proof';
       chunks.set(chunk, found.bytes);
       largest = Math.max(largest, found.bytes.length);
       return undefined;

@@ -517,7 +517,7 @@ export class Pipeline {
       this.#progress(now);
       this.#window = Math.min(this.#window + 1, this.#world.settings.bundlesInFlightMax);
       this.#pauseMs = pauseMsMin;
-      for (const [place, waiter] of batch.waiters.entries()) waiter.committed(committed, place);
+      for (const [position, waiter] of batch.waiters.entries()) waiter.committed(committed, position);
     }
     this.schedule();
   }

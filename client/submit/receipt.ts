@@ -18,11 +18,11 @@ import type { CommittedBundle } from './committed.ts';
 
 export class Receipt {
   readonly #bundle: CommittedBundle;
-  readonly #place: number;
+  readonly #position: number;
 
-  constructor(bundle: CommittedBundle, place: number) {
+  constructor(bundle: CommittedBundle, position: number) {
     this.#bundle = bundle;
-    this.#place = place;
+    this.#position = position;
   }
 
   /** Height of the block. */
@@ -38,11 +38,11 @@ export class Receipt {
   }
   /** Index in the block, from 0. (height, index) is the transaction's position in the chain. */
   get index(): number {
-    return this.#bundle.receipt.firstTransaction + this.#place;
+    return this.#bundle.receipt.firstTransaction + this.#position;
   }
   get transaction(): Bytes {
     // The client chose an index within the bundle.
-    return this.#bundle.transactions[this.#place]!;
+    return this.#bundle.transactions[this.#position]!;
   }
 
   /**
@@ -51,7 +51,7 @@ export class Receipt {
    */
   toJSON(): TransactionReceipt {
     const { receipt, genesis, crypto, epochs, transactions } = this.#bundle;
-    const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#place);
+    const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#position);
     // The receipt was verified on arrival. This fails only if the caller has changed the transaction's bytes since.
     assert(!('refused' in file), 'a receipt was verified before it was handed out');
     return file;
@@ -60,7 +60,7 @@ export class Receipt {
   /** Verifies the file again, as a third party would. Returns undefined if it is invalid, which only changed bytes can cause. */
   verify(): ProvenTransaction | undefined {
     const { genesis, crypto, epochs, receipt, transactions } = this.#bundle;
-    const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#place);
+    const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#position);
     if ('refused' in file) return undefined;
     const proven = verifyTransactionReceipt(JSON.stringify(file), { genesis, crypto, epochs });
     return 'refused' in proven ? undefined : proven;
@@ -97,9 +97,10 @@ export class BundleReceipt {
   }
 
   /** The receipt of one of its transactions. Throws a RangeError unless 0 <= place < transactionCount. */
-  receipt(place: number): Receipt {
-    if (!Number.isInteger(place) || place < 0 || place >= this.transactionCount) throw new RangeError('receipt: place');
-    return new Receipt(this.#bundle, place);
+  receipt(position: number): Receipt {
+    if (!Number.isInteger(position) || position < 0 || position >= this.transactionCount)
+      throw new RangeError('receipt: place');
+    return new Receipt(this.#bundle, position);
   }
 }
 

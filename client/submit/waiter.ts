@@ -8,14 +8,14 @@ import { BundleReceipt, Receipt } from './receipt.ts';
 export interface Waiter {
   /** Called at most once, before `committed`. Null if the caller does not wait for acceptance. */
   accepted: ((replica: string) => void) | null;
-  /** `place` is the waiter's index in its bundle. That is the transaction's index, unless the waiter is for the whole bundle. */
-  committed(bundle: CommittedBundle, place: number): void;
+  /** `position` is the waiter's index in its bundle. That is the transaction's index, unless the waiter is for the whole bundle. */
+  committed(bundle: CommittedBundle, position: number): void;
   failed(error: ClientError): void;
 }
 
 /** Makes the caller's result from a committed bundle. */
-export type Shape<R> = (bundle: CommittedBundle, place: number) => R;
-export const receiptOf: Shape<Receipt> = (bundle, place) => new Receipt(bundle, place);
+export type Shape<R> = (bundle: CommittedBundle, position: number) => R;
+export const receiptOf: Shape<Receipt> = (bundle, position) => new Receipt(bundle, position);
 export const bundleReceiptOf: Shape<BundleReceipt> = (bundle) => new BundleReceipt(bundle);
 
 /** A class instead of closures: each transaction in flight has one waiter, and fewer objects mean less garbage collection. */
@@ -31,8 +31,8 @@ export class CommittedWaiter<R> implements Waiter {
     this.#reject = reject;
   }
 
-  committed(bundle: CommittedBundle, place: number): void {
-    this.#resolve(this.#view(bundle, place));
+  committed(bundle: CommittedBundle, position: number): void {
+    this.#resolve(this.#view(bundle, position));
   }
 
   failed(error: ClientError): void {

@@ -221,8 +221,8 @@ export class AppService implements AppGate {
   }
 
   /** Returns the height and the place of a transaction, as the application claims them. */
-  async placeOf(hash: Bytes, account: Account): Promise<number[] | undefined> {
-    const text = await this.#ownText(OWN_PATHS.place, hash, account);
+  async positionOf(hash: Bytes, account: Account): Promise<number[] | undefined> {
+    const text = await this.#ownText(OWN_PATHS.position, hash, account);
     return /^\[(\d{1,15}),(\d{1,9})]$/.exec(text)?.slice(1).map(Number);
   }
 

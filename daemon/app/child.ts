@@ -96,8 +96,8 @@ async function open({ module, chain, pinned, options, maySubmit }: CallOf<'open'
   };
 }
 
-function executing(place: number | null): void {
-  running[1] = place === null ? -1 : (indexes?.[place] ?? place);
+function executing(index: number | null): void {
+  running[1] = index === null ? -1 : (indexes?.[index] ?? index);
 }
 
 async function execute(call: CallOf<'execute'>) {
@@ -204,8 +204,8 @@ function inTurn(method: string, work: () => Promise<void>): void {
     await work().catch((error) => {
       hasFailed = true;
       const [height, index = -1] = running;
-      const place = index < 0 ? '' : `block ${height}, transaction ${index}: `;
-      send({ error: `${method}: ${place}${error instanceof Error ? error.stack : String(error)}` });
+      const where = index < 0 ? '' : `block ${height}, transaction ${index}: `;
+      send({ error: `${method}: ${where}${error instanceof Error ? error.stack : String(error)}` });
     });
   });
 }

@@ -44,12 +44,12 @@ export async function endProcessTree(leader: number, mark: string): Promise<void
 
 // [APP-1] A looping application notices nothing. The parent passes its id, because it may have died before this runs.
 if (workerData?.appParent !== undefined) {
-  for (let [place, looks] = ['', 0]; process.ppid === workerData.appParent; await pause(LOOK_MS)) {
+  for (let [position, looks] = ['', 0]; process.ppid === workerData.appParent; await pause(LOOK_MS)) {
     const [height, index] = workerData.running;
     const now = index < 0 ? '' : `still in block ${height}, transaction ${index}\n`;
-    [place, looks] = [now, now === place ? looks + 1 : 0];
+    [position, looks] = [now, now === position ? looks + 1 : 0];
     // [MAP-7] This thread's `process.stderr` would wait for the main thread.
-    if (place !== '' && looks % (REPORT_MS / LOOK_MS) === 2) write(2, place, () => undefined);
+    if (position !== '' && looks % (REPORT_MS / LOOK_MS) === 2) write(2, position, () => undefined);
   }
   await endMarked();
   kill(-process.pid);

@@ -24,8 +24,8 @@ export const appResults = (app: AppService | undefined, exchange: Exchange, trac
     const all = block?.bundles.flatMap(({ transactions }) => transactions) ?? [];
     const own = block && (await app.results(height, all.filter(isForApp).length, exchange.account));
     if (!own) return notKept;
-    let place = 0;
-    const results = all.map((transaction) => (isForApp(transaction) ? own[place++]! : null));
+    let position = 0;
+    const results = all.map((transaction) => (isForApp(transaction) ? own[position++]! : null));
     return json(200, { ...app.executor.states.get(height), height, blockHash: hex(block.hash), results });
   });
 

@@ -17,7 +17,7 @@ import type { Events } from './events.ts';
 import { type Exchange, json, type Route, type RouteResult } from './exchange.ts';
 import { evidenceForm, grantsForm } from './forms.ts';
 import { type Operation, openapiOf } from './openapi.ts';
-import { parameters, placeOf } from './parameters.ts';
+import { locationOf, parameters } from './parameters.ts';
 import { plainProblem, problem } from './problem.ts';
 import type { BlockRoutes } from './reads.ts';
 import * as schemas from './schemas.ts';
@@ -334,6 +334,6 @@ export const routesOf = (parts: RouteParts): readonly Route[] =>
       role,
       method,
       path,
-      query: parameters.filter((each) => placeOf(path, each) === 'query').map(({ name }) => name),
+      query: parameters.filter((each) => locationOf(path, each) === 'query').map(({ name }) => name),
       answer: (exchange) => handle(parts, exchange),
     }));

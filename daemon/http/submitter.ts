@@ -215,7 +215,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       const ms = this.#parts.now() - landed.sentAt;
       if (landed.isLone || ms < this.#shortestMs) this.#shortestMs = ms;
       for (const job of landed.jobs) {
-        const placed = placeOf(job);
+        const placed = positionOf(job);
         job.accept(placed);
         job.commit({ ...placed, delivered });
       }
@@ -271,7 +271,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   #elsewhere({ session, jobs }: Landed): void {
     renew(session);
     for (const job of jobs) {
-      const placed = placeOf(job);
+      const placed = positionOf(job);
       job.accept(placed);
       job.commit({ ...placed, delivered: null });
     }
@@ -422,7 +422,7 @@ function openJob(transactions: readonly Bytes[], bundleBytes: number, address: s
   };
 }
 
-function placeOf({ placed }: OpenJob): CarryingBundle {
+function positionOf({ placed }: OpenJob): CarryingBundle {
   assert(placed !== null, 'a job in flight has its place');
   return placed;
 }

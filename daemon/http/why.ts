@@ -31,7 +31,7 @@ export interface WhyParts {
   readonly replica: ReplicaPort;
   readonly tracker: Pick<ReceiptTracker, 'chain' | 'find'>;
   readonly refusals: Pick<RecentRefusals, 'of'>;
-  readonly app?: Pick<AppService, 'placeOf' | 'results'> | undefined;
+  readonly app?: Pick<AppService, 'positionOf' | 'results'> | undefined;
   report(): Report;
 }
 
@@ -206,7 +206,7 @@ export class Why {
   /** [OUT-3] Asks the application for the transaction's place, and checks that in the log. */
   async #executedTransaction(asked: Hash, account: Account) {
     const { app, tracker, replica } = this.#parts;
-    const [height, index = 0] = (await app?.placeOf(asked, account)) ?? [];
+    const [height, index = 0] = (await app?.positionOf(asked, account)) ?? [];
     const block = height === undefined ? undefined : (await tracker.chain(asHeight(height), account))?.block;
     const own = (block?.bundles ?? [])
       .flatMap(({ digest, transactions }) => transactions.map((bytes, transaction) => ({ bytes, digest, transaction })))

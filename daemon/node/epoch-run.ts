@@ -35,7 +35,7 @@ const SEEN_SIGNATURES_MAX = 8_192;
 
 /** Hooks for tests that put an adversary around a real replica (test/support/lying-replica.ts). Only code can set them: no flag, file or message can. */
 export interface Between {
-  core?(core: Core, place: { readonly genesis: Genesis; readonly self: ReplicaId }): void;
+  core?(core: Core, membership: { readonly genesis: Genesis; readonly self: ReplicaId }): void;
   peers?(transport: PeerTransport): PeerTransport;
 }
 
@@ -132,7 +132,9 @@ export function beginEpochRun(
     logger,
     evidence,
     recorder,
-    blockSigner: isByzantine(own.protocol) ? undefined : { self, epoch, sign: (place) => guard.signDecided(place) },
+    blockSigner: isByzantine(own.protocol)
+      ? undefined
+      : { self, epoch, sign: (membership) => guard.signDecided(membership) },
     head: headOf(from, genesis),
   });
   return { own, self, core, replica };

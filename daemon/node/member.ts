@@ -41,7 +41,7 @@ import {
 } from './epoch-run.ts';
 import { EpochScout, knownAddresses } from './epoch-scout.ts';
 import { forkedHistory, unknownRules } from './history-error.ts';
-import { guardOf, listingIn, type OwnKey, openLatestGuard, openSpare, placeIn, readingKey } from './node-keys.ts';
+import { guardOf, listingIn, membershipIn, type OwnKey, openLatestGuard, openSpare, readingKey } from './node-keys.ts';
 import { startBackfill } from './observer.ts';
 import { openNodeLog } from './own-log.ts';
 import { type NodeContext, openContext, openServices, type Services } from './services.ts';
@@ -140,15 +140,15 @@ export class MemberNode {
     const { log, recovered } = await openNodeLog(context, latest.state.floor);
 
     const own = epochOf(native.sha256, genesis, recovered);
-    const place = placeIn(own, config, keys);
-    if (!('refused' in place)) guards.current = await guardOf([latest], place.key, config, own);
+    const membership = membershipIn(own, config, keys);
+    if (!('refused' in membership)) guards.current = await guardOf([latest], membership.key, config, own);
     const guard = guards.current;
     if (latest !== guard) await latest.close();
     const epochs = await keepEpochs({ path: config.epochsFile, genesis, log, document: own, logger });
     const role = roleIn({ ...context, epochs }, last, own, guard);
     if (role.kind === 'observer') return role;
-    assert('refused' in place === (role.kind === 'refuse'), 'a node is refused for a reason');
-    if ('refused' in place) return place;
+    assert('refused' in membership === (role.kind === 'refuse'), 'a node is refused for a reason');
+    if ('refused' in membership) return membership;
     // [GRD-10]
     if (guard.state.epoch !== own.epoch) guard.beginEpoch(own.epoch);
     // Record this key's votes from the log now, because following the chain overwrites them.
@@ -165,11 +165,11 @@ export class MemberNode {
       logger,
     });
     resources.defer(() => evidence.settle());
-    const recorder = recorderOf(context, own, place.self);
+    const recorder = recorderOf(context, own, membership.self);
     const disk = resources.use(await DiskWatch.open({ config, log, recorder, meter: metrics, logger }));
     return new MemberNode(
       { ...context, guards, epochs, log, clock: new Clock(), disk, evidence, recorder },
-      { own, from: { log: recovered }, guard, marks: guard.state, self: place.self },
+      { own, from: { log: recovered }, guard, marks: guard.state, self: membership.self },
     );
   }
 
@@ -261,14 +261,14 @@ export class MemberNode {
       if (await written) throw unknownRules(next);
       return;
     }
-    const place = placeIn(next, config, keys);
+    const membership = membershipIn(next, config, keys);
     const { current, spare } = guards;
     let guard = current;
-    if (!('refused' in place)) {
+    if (!('refused' in membership)) {
       addEpoch(epochs, end, logger);
       // The file of a key that was replaced may still be open.
-      if (!equalBytes(current.publicKey, place.key.secret.publicKey)) await this.#finishing;
-      guard = await guardOf([current, spare], place.key, config, next);
+      if (!equalBytes(current.publicKey, membership.key.secret.publicKey)) await this.#finishing;
+      guard = await guardOf([current, spare], membership.key, config, next);
     }
     const release = () => (guard === current || guard === spare ? undefined : guard.close());
     if (roleIn(this.#parts, 'epoch-ended', next, guard).kind !== 'member') {
@@ -277,7 +277,7 @@ export class MemberNode {
       this.#replica.over(end);
       return this.#end('epoch-ended');
     }
-    assert(!('refused' in place), 'a member is listed in its epoch');
+    assert(!('refused' in membership), 'a member is listed in its epoch');
     // [EPO-12] The next epoch is prepared while the end of the last one is written.
     // Until then nothing is sent, signed or marked.
     const isWritten = async () => {
@@ -290,7 +290,7 @@ export class MemberNode {
       if (!(await isWritten())) return;
       recovered = await this.#carryQuarantine(guard, end);
     }
-    const prepared = this.#prepareEpoch(next, place.self, guard, recovered);
+    const prepared = this.#prepareEpoch(next, membership.self, guard, recovered);
     if (!(await isWritten())) return;
     this.#switchEpoch(prepared, end);
     this.#watchEpoch();

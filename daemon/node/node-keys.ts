@@ -67,7 +67,7 @@ async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey
     chainId,
     epoch: null,
     create: false,
-    checkpointSigningBytes: (place) => checkpointSigningBytes(chainId, place),
+    checkpointSigningBytes: (membership) => checkpointSigningBytes(chainId, membership),
   });
   try {
     await assertAtHome(path);
@@ -109,7 +109,7 @@ interface Membership {
 }
 
 /** Returns this replica's number and key in an epoch, or why it has none. */
-export function placeIn(
+export function membershipIn(
   { epoch, members }: EpochDocument,
   config: NodeConfig,
   keys: readonly OwnKey[],
@@ -124,7 +124,7 @@ export function placeIn(
 
 export const listingIn = (document: EpochDocument, config: NodeConfig, keys: readonly OwnKey[]): Listing => ({
   epoch: document.epoch,
-  isMember: !('refused' in placeIn(document, config, keys)),
+  isMember: !('refused' in membershipIn(document, config, keys)),
 });
 
 /** [AUTH-6] Returns the key with which this node reads from others: its member's key in this epoch, or else its newest key. */

@@ -88,7 +88,7 @@ export class EvidenceBook implements EvidenceSource {
   #options: EvidenceOptions;
   readonly #pieces = new Map<string, KeptPiece>();
   /** The offences that are already proven. One piece is kept for each member, offence and place. */
-  readonly #places = new Set<string>();
+  readonly #positions = new Set<string>();
   /** By key in hex: the smallest piece against it, if that fits into a report. */
   readonly #smallest = new Map<string, Bytes>();
   /** By id. */
@@ -151,7 +151,7 @@ export class EvidenceBook implements EvidenceSource {
       return;
     }
     const fields = { peer, ...proven.conflict };
-    if (this.#places.has(nameOf(culprit, proven.conflict))) return logger.debug(fields, 'the same evidence again');
+    if (this.#positions.has(nameOf(culprit, proven.conflict))) return logger.debug(fields, 'the same evidence again');
     const content = encodeEvidenceFile(genesis.chainId, [{ sort: 'evidence', bytes: piece }]);
     const id = toHex(crypto.sha256(piece).subarray(0, 16));
     const { publicKey } = proven.culprit;
@@ -221,13 +221,13 @@ export class EvidenceBook implements EvidenceSource {
     if (piece.length <= (this.#smallest.get(key)?.length ?? REPORTED_EVIDENCE_BYTES_MAX))
       this.#smallest.set(key, Uint8Array.from(piece));
     this.#pieces.set(kept.id, kept);
-    this.#places.add(nameOf(kept.culprit, kept.conflict));
+    this.#positions.add(nameOf(kept.culprit, kept.conflict));
     this.#report(kept.name);
   }
 
   #drop(kept: KeptPiece): void {
     this.#pieces.delete(kept.id);
-    this.#places.delete(nameOf(kept.culprit, kept.conflict));
+    this.#positions.delete(nameOf(kept.culprit, kept.conflict));
     this.#report(kept.name);
   }
 

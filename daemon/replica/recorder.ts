@@ -135,7 +135,7 @@ export class Recorder implements StepRecorder {
     try {
       if (this.#segment === null && this.#monotonic() < this.#resumeAt) return this.#miss();
       const step = encodeStep({ now, inputs });
-      if (this.#hasPlaceFor(core, stepRecordBytes(step))) this.#running = step;
+      if (this.#hasPositionFor(core, stepRecordBytes(step))) this.#running = step;
       else this.#miss();
     } catch (error) {
       this.#failed(error);
@@ -165,16 +165,16 @@ export class Recorder implements StepRecorder {
   }
 
   /** Starts a new segment for this core. Writes it later, because peers wait for the core's first messages. */
-  enter(place: Pick<RecorderOptions, 'epoch' | 'self'>, core: RecordedCore): void {
+  enter(position: Pick<RecorderOptions, 'epoch' | 'self'>, core: RecordedCore): void {
     if (this.#closed) return;
     try {
       if (this.#segment !== null) this.#end('stopped', null);
-      this.#options = { ...this.#options, ...place };
+      this.#options = { ...this.#options, ...position };
       this.#snapshotAt = Number.NEGATIVE_INFINITY;
       this.#resumeAt = Number.NEGATIVE_INFINITY;
       if (this.#gap === 'none') this.#gap = 'start';
       // Take the snapshot now, because peers wait for the first step.
-      this.#hasPlaceFor(core, 0);
+      this.#hasPositionFor(core, 0);
     } catch (error) {
       this.#failed(error);
     }
@@ -217,7 +217,7 @@ export class Recorder implements StepRecorder {
   }
 
   /** [FLR-4] True if a record of this size can be written. Starts the next segment if necessary. */
-  #hasPlaceFor(core: RecordedCore, bytes: number): boolean {
+  #hasPositionFor(core: RecordedCore, bytes: number): boolean {
     const segment = this.#segment;
     if (segment !== null && this.#waiting + bytes > RECORDER_LIMITS.waitingBytesMax + segment.start) {
       this.#end('disk-slow', null);

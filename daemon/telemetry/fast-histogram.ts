@@ -39,11 +39,11 @@ export class Cells<C> {
     );
     // The 'other' cell does not count against the limit.
     const isOther = names.length > 0 && this.#cells.size >= labelSetsMax;
-    const place = isOther ? other(names) : key;
-    const known = this.#cells.get(place);
+    const position = isOther ? other(names) : key;
+    const known = this.#cells.get(position);
     if (known !== undefined) return known;
     const cell = this.#make(Object.fromEntries(names.map((name) => [name, isOther ? 'other' : (labels[name] ?? '')])));
-    this.#cells.set(place, cell);
+    this.#cells.set(position, cell);
     return cell;
   }
 }

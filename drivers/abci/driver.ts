@@ -55,21 +55,21 @@ export default class AbciDriver implements Application {
   async execute(block: OrderedBlock) {
     const { height, time, transactions } = block;
     const hashes = transactions.map((tx) => sha256(tx));
-    const requestOf = (places: readonly number[]) => ({
+    const requestOf = (positions: readonly number[]) => ({
       height: BigInt(height),
       // Two blocks may have the same millisecond, and ABCI's time must grow.
       time: timestampOf(time, height % 1e6),
-      txs: places.map((place) => transactions[place]!),
+      txs: positions.map((position) => transactions[position]!),
       // A program that executes optimistically recognises a list by this hash.
-      hash: sha256(block.hash, Buffer.concat(places.map((place) => hashes[place]!))),
+      hash: sha256(block.hash, Buffer.concat(positions.map((position) => hashes[position]!))),
       nextValidatorsHash: sha256(),
       proposerAddress: NOBODY,
     });
-    const places = await acceptedOf(block, async (tried) => {
+    const positions = await acceptedOf(block, async (tried) => {
       const { status } = await this.#consensus('processProposal', { ...requestOf(tried), proposedLastCommit: {} });
       return status === Status.ACCEPT;
     });
-    const { txs, ...request } = requestOf(places);
+    const { txs, ...request } = requestOf(positions);
     const { appHash, txResults, events } = await this.#consensus('finalizeBlock', {
       ...request,
       txs,
@@ -85,7 +85,7 @@ export default class AbciDriver implements Application {
     this.#dueAt = time + 1_000 * this.#settingsOf(block.settings).idleSeconds + IDLE_LAG_MS;
     const results: Result[] = transactions.map(() => ({ refused: 'not-proposable' }));
     for (const [index, { code }] of txResults.entries())
-      results[places[index]!] = code === 0 ? 'applied' : { refused: `abci-${code}` };
+      results[positions[index]!] = code === 0 ? 'applied' : { refused: `abci-${code}` };
     return { height, hash: sha256(appHash), results };
   }
 }

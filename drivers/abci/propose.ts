@@ -13,15 +13,15 @@ const BLOCK_TRIES_MAX = 256;
  */
 export async function acceptedOf(
   { submitters }: Pick<OrderedBlock, 'submitters'>,
-  accepts: (places: readonly number[]) => Promise<boolean>,
+  accepts: (positions: readonly number[]) => Promise<boolean>,
 ): Promise<readonly number[]> {
   const all = [...submitters.keys()];
   if (await accepts(all)) return all;
   const queues = new Map<string, number[]>();
-  for (const [place, submitter] of submitters.entries()) {
+  for (const [position, submitter] of submitters.entries()) {
     const key = Buffer.from(submitter).toString('hex');
     queues.set(key, queues.get(key) ?? []);
-    queues.get(key)?.push(place);
+    queues.get(key)?.push(position);
   }
   let accepted: readonly number[] = [];
   let blockTries = 0;

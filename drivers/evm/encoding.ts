@@ -49,17 +49,17 @@ export function readTransaction(raw: string): RawTransaction | null {
   const type = typeOf(bytes);
   const prefix = bytes.subarray(0, type === LEGACY ? 0 : 1);
   try {
-    const { count, ...places } = layouts.get(type)!; // queues hold only known types
+    const { count, ...positions } = layouts.get(type)!; // queues hold only known types
     const list = itemAt(bytes, prefix.length);
     const items = [itemAt(bytes, list.start)];
     while (items.length < count) items.push(itemAt(bytes, items.at(-1)!.end));
     if (list.end !== bytes.length || items.at(-1)!.end !== list.end) return null;
-    const number = (place: number) => {
-      const { start, end } = items.at(place)!;
+    const number = (position: number) => {
+      const { start, end } = items.at(position)!;
       if (end - start > 32) throw new RangeError('a number is too long');
       return BigInt(`0x0${bytes.toString('hex', start, end)}`);
     };
-    const [v, feeCap, gas] = [number(-3), number(places.feeCap), number(places.gas)];
+    const [v, feeCap, gas] = [number(-3), number(positions.feeCap), number(positions.gas)];
     // EIP-155 signs the chain id too.
     const chain = type === LEGACY && v >= 35n ? [(v - 35n) / 2n, 0, 0].map((each) => RLP.encode(each)) : [];
     const signed = RLP.encode(Buffer.concat([bytes.subarray(list.start, items.at(-4)!.end), ...chain]));
@@ -67,8 +67,8 @@ export function readTransaction(raw: string): RawTransaction | null {
     const parity = type === LEGACY ? (v + 1n) % 2n : v % 2n;
     const words = [27n + parity, number(-2), number(-1)].map((each) => each.toString(16).padStart(64, '0'));
     const signature = hex(keccak_256(Buffer.concat([prefix, signed]))).slice(2) + words.join('');
-    const cost = feeCap * gas + number(places.gas + 2);
-    return { raw, type, nonce: number(places.nonce), feeCap, gas, cost, signature };
+    const cost = feeCap * gas + number(positions.gas + 2);
+    return { raw, type, nonce: number(positions.nonce), feeCap, gas, cost, signature };
   } catch (error) {
     if (error instanceof RangeError) return null;
     throw error;

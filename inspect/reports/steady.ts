@@ -51,8 +51,8 @@ export class Steady {
     this.#lookedAt = now;
     const flapping = [...this.#seen.values()].filter(({ returns }) => returns >= 2).map(({ told }) => told);
     const others = causes.filter((told) => !flapping.includes(told));
-    const place = others.findIndex((each) => !isRoot(each));
+    const position = others.findIndex((each) => !isRoot(each));
     const marked = flapping.map((told) => ({ ...told, words: `again and again, ${told.words}` }));
-    return others.toSpliced(place < 0 ? others.length : place, 0, ...marked);
+    return others.toSpliced(position < 0 ? others.length : position, 0, ...marked);
   }
 }

@@ -406,8 +406,8 @@ function withFailures(report: Report, causes: readonly ReplicaCause[]): ReplicaC
   );
   const all = [...causes];
   const pairs = who.map((id) => [explanation.self, id] as const);
-  const place = causes.findLastIndex(({ code }) => code === 'quarantine' || code === 'no-quorum') + 1;
-  if (who.length > 0) all.splice(place, 0, { code: 'link-down', who, since: null, pairs });
+  const position = causes.findLastIndex(({ code }) => code === 'quarantine' || code === 'no-quorum') + 1;
+  if (who.length > 0) all.splice(position, 0, { code: 'link-down', who, since: null, pairs });
   return all.map((cause) =>
     awayCodes.includes(cause.code) ? withReasons(cause, about(cause.who), Number.POSITIVE_INFINITY) : cause,
   );

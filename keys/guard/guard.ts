@@ -31,7 +31,7 @@ export interface GuardOptions {
   /** Creates the file if it is missing. Only for a key that has never signed. An existing file is opened unchanged. */
   readonly create: boolean;
   /** The UTF-8 text of the checkpoint note, its final newline included. */
-  readonly checkpointSigningBytes: (place: CheckpointContent) => Bytes;
+  readonly checkpointSigningBytes: (position: CheckpointContent) => Bytes;
   /** Returns the signed bytes of a frame of this chain. Default: the layout of protocol/wire/frame.ts. */
   readonly frameSigningBytes?: FrameSigningBytes;
 }
@@ -61,13 +61,13 @@ export interface Guard {
   /** Records durably that this replica leads `view`. It may propose in that view until it restarts. @throws GuardRefusal */
   lead(view: View): Promise<void>;
   /** Signs at once (64 bytes). No mark is needed, because the view is burned at the next start. @throws GuardRefusal */
-  signProposal(place: ProposalPosition): Bytes;
+  signProposal(position: ProposalPosition): Bytes;
   /**
    * Signs at once (64 bytes) that a block is decided, in crash-fault mode (CFT-PR-1). Signs only one block per height since the process
    * started.
    * @throws GuardRefusal guard-conflict
    */
-  signDecided(place: Omit<ProposalPosition, 'view'>): Bytes;
+  signDecided(position: Omit<ProposalPosition, 'view'>): Bytes;
   /** Signs this key's filler bundle for a height (64 bytes). A filler binds nobody, so a quarantine allows it. */
   signFiller(height: Height, cause?: FillerCause): Bytes;
   /** Signs a non-binding message (64 bytes). @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
@@ -178,12 +178,12 @@ class FileGuard implements Guard {
     await this.settle();
   }
 
-  signProposal(place: ProposalPosition): Bytes {
-    return this.#signed(this.#alive.proposalBytes(place));
+  signProposal(position: ProposalPosition): Bytes {
+    return this.#signed(this.#alive.proposalBytes(position));
   }
 
-  signDecided(place: Omit<ProposalPosition, 'view'>): Bytes {
-    return this.#signed(this.#alive.decidedBytes(place));
+  signDecided(position: Omit<ProposalPosition, 'view'>): Bytes {
+    return this.#signed(this.#alive.decidedBytes(position));
   }
 
   signStatement(kind: string, payload: Bytes): Bytes {

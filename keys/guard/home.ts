@@ -20,7 +20,7 @@ const clockTickMs = 20;
  */
 export async function assertAtHome(path: string): Promise<void> {
   const home = homeFileOf(path);
-  const here = await placeOf(path);
+  const here = await positionOf(path);
   const noted = await readNote(home);
   if (noted === undefined) return note(home, here);
   const [inode, born] = noted.trim().split(' ');
@@ -32,7 +32,7 @@ export async function assertAtHome(path: string): Promise<void> {
 /** [REC-8] Accepts this file as the original; the operator guarantees that no newer one exists. Needs the file's lock, or a stopped replica. */
 export async function settleHere(path: string): Promise<void> {
   await rm(homeFileOf(path), { force: true });
-  await note(homeFileOf(path), await placeOf(path));
+  await note(homeFileOf(path), await positionOf(path));
 }
 
 interface FileIdentity {
@@ -41,7 +41,7 @@ interface FileIdentity {
   readonly born: string;
 }
 
-async function placeOf(path: string): Promise<FileIdentity> {
+async function positionOf(path: string): Promise<FileIdentity> {
   const first = await stat(path, { bigint: true });
   // A new file or copy has equal times too, and may reuse the original's inode. A later change reveals a true birth time.
   if (first.birthtimeNs === first.ctimeNs) {

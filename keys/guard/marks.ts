@@ -142,38 +142,38 @@ export class MarksDraft {
   }
 
   /** Marks the place, unless it is already marked with the same digest. Copies the digest. @throws GuardRefusal */
-  mark(place: PledgePosition): void {
-    assertEpoch(this.#marks, place.epoch);
-    assert(place.digest.length === 32, 'a place is taken for a digest of 32 bytes');
-    if ('view' in place) assertCount(place.view, 'view');
-    if ('height' in place) assertCount(place.height, 'height');
-    switch (place.kind) {
+  mark(position: PledgePosition): void {
+    assertEpoch(this.#marks, position.epoch);
+    assert(position.digest.length === 32, 'a place is taken for a digest of 32 bytes');
+    if ('view' in position) assertCount(position.view, 'view');
+    if ('height' in position) assertCount(position.height, 'height');
+    switch (position.kind) {
       case 'prepare':
       case 'commit':
-        this.#vote(place.kind, place.view, place.height, place.digest);
+        this.#vote(position.kind, position.view, position.height, position.digest);
         break;
       case 'checkpoint':
-        this.#checkpoint(place.height, place.digest);
+        this.#checkpoint(position.height, position.digest);
         break;
       case 'view-change':
-        this.#viewMark('viewChange', place, place.payload);
+        this.#viewMark('viewChange', position, position.payload);
         break;
       // [GRD-19] A Raft vote uses the view-change mark: one per term, in rising order. The log records the candidate (RAFT-E-2).
       case 'vote':
-        this.#viewMark('viewChange', place, null);
+        this.#viewMark('viewChange', position, null);
         break;
       case 'new-view':
-        this.#viewMark('newView', place, null);
+        this.#viewMark('newView', position, null);
         break;
       case 'promise':
       case 'accepted':
       case 'configured':
       case 'fast-accepted':
       case 'appended':
-        this.#ballot(place.kind, place.view);
+        this.#ballot(position.kind, position.view);
         break;
       default:
-        unreachable(place);
+        unreachable(position);
     }
   }
 
@@ -374,13 +374,13 @@ export class DecidedWords {
 }
 
 /** Returns a name for the place, without the digest. If a place allows several pledges, `of` distinguishes them. */
-export function placeName(place: PledgePosition, of: Bytes | undefined): string {
-  switch (place.kind) {
+export function positionName(position: PledgePosition, of: Bytes | undefined): string {
+  switch (position.kind) {
     case 'prepare':
     case 'commit':
-      return `${place.kind} ${place.view} ${place.height}`;
+      return `${position.kind} ${position.view} ${position.height}`;
     case 'checkpoint':
-      return `${place.kind} ${place.height}`;
+      return `${position.kind} ${position.height}`;
     case 'view-change':
     case 'new-view':
     case 'promise':
@@ -389,7 +389,7 @@ export function placeName(place: PledgePosition, of: Bytes | undefined): string 
     case 'fast-accepted':
     case 'vote':
     case 'appended':
-      return `${place.kind} ${place.view}${of === undefined ? '' : ` ${toHex(of)}`}`;
+      return `${position.kind} ${position.view}${of === undefined ? '' : ` ${toHex(of)}`}`;
   }
 }
 

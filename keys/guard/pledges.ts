@@ -12,12 +12,12 @@ import { type PledgePosition, PROMISED, votedDigest } from './marks.ts';
 export interface PledgeLayouts {
   readonly chainId: Hash;
   /** The UTF-8 text of the checkpoint note, its final newline included. */
-  readonly checkpointSigningBytes: (place: CheckpointContent) => Bytes;
+  readonly checkpointSigningBytes: (position: CheckpointContent) => Bytes;
   readonly frameSigningBytes: FrameSigningBytes;
 }
 
 export interface ReadPledge {
-  readonly place: PledgePosition;
+  readonly position: PledgePosition;
   readonly signingBytes: Bytes;
   /** Distinguishes the pledges of a place at which several may be signed. */
   readonly of?: Bytes;
@@ -35,36 +35,36 @@ export function readPledge(pledge: ReplicaPledge, payload: Bytes, layouts: Pledg
     case 'commit': {
       const { kind, epoch, view, height, hash } = pledge;
       const signingBytes = voteSigningBytes(chainId, { phase: kind, epoch, view, height, hash });
-      return { place: { kind, epoch, view, height, digest: hash }, signingBytes };
+      return { position: { kind, epoch, view, height, digest: hash }, signingBytes };
     }
     case 'checkpoint': {
       const { kind, epoch, height } = pledge;
       const signingBytes = checkpointSigningBytes(pledge);
       assertNote(signingBytes);
-      return { place: { kind, epoch, height, digest: sha256(signingBytes) }, signingBytes };
+      return { position: { kind, epoch, height, digest: sha256(signingBytes) }, signingBytes };
     }
     case 'view-change':
     case 'new-view': {
       const { kind, epoch, view } = pledge;
-      return { place: { kind, epoch, view, digest: sha256(payload), payload }, signingBytes: frameBytes(kind) };
+      return { position: { kind, epoch, view, digest: sha256(payload), payload }, signingBytes: frameBytes(kind) };
     }
     case 'vote': {
       const { kind, epoch, term, candidate } = pledge;
-      const place = { kind, epoch, view: term, digest: votedDigest(candidate) } as const;
-      return { place, signingBytes: frameBytes(kind), of: sha256(payload) };
+      const position = { kind, epoch, view: term, digest: votedDigest(candidate) } as const;
+      return { position, signingBytes: frameBytes(kind), of: sha256(payload) };
     }
     case 'appended': {
       const { kind, epoch, term } = pledge;
-      const place = { kind, epoch, view: term, digest: PROMISED } as const;
-      return { place, signingBytes: frameBytes(kind), of: sha256(payload) };
+      const position = { kind, epoch, view: term, digest: PROMISED } as const;
+      return { position, signingBytes: frameBytes(kind), of: sha256(payload) };
     }
     case 'promise':
     case 'accepted':
     case 'configured':
     case 'fast-accepted': {
       const { kind, epoch, ballot } = pledge;
-      const place = { kind, epoch, view: ballot, digest: PROMISED } as const;
-      return { place, signingBytes: frameBytes(kind), of: sha256(payload) };
+      const position = { kind, epoch, view: ballot, digest: PROMISED } as const;
+      return { position, signingBytes: frameBytes(kind), of: sha256(payload) };
     }
   }
 }

@@ -25,7 +25,7 @@ import {
   DecidedWords,
   MarksDraft,
   Proposals,
-  placeName,
+  positionName,
   type ViewMark,
   votesOf,
 } from './marks.ts';
@@ -178,14 +178,14 @@ export class VoteGuard {
     const promised: [string, Omit<Promised, 'change'>][] = [];
     for (const { pledge, payload } of pledges) {
       const read = readPledge(pledge, payload, this.#layouts);
-      const { place, signingBytes } = read;
+      const { position, signingBytes } = read;
       try {
-        draft.mark(place);
+        draft.mark(position);
       } catch (error) {
-        if (place.kind === 'prepare' || place.kind === 'commit') this.#burnOnConflict(place.view, error);
+        if (position.kind === 'prepare' || position.kind === 'commit') this.#burnOnConflict(position.view, error);
         throw error;
       }
-      promised.push([placeName(read.place, read.of), { digest: new Uint8Array(place.digest), signingBytes }]);
+      promised.push([positionName(read.position, read.of), { digest: new Uint8Array(position.digest), signingBytes }]);
     }
     if (!fits({ marks: draft.marks, lock: lock ?? this.#state.lock })) throw new GuardRefusal('guard-lock-too-large');
     // The batch is accepted. Existing marks need no write. The floor still needs an occasional write, since it protects the log records on
@@ -245,14 +245,14 @@ export class VoteGuard {
    */
   pledgeBytes(pledge: ReplicaPledge, payload: Bytes): Bytes {
     const read = readPledge(pledge, payload, this.#layouts);
-    const { place, signingBytes } = read;
-    const promised = this.#promised.get(placeName(read.place, read.of));
+    const { position, signingBytes } = read;
+    const promised = this.#promised.get(positionName(read.position, read.of));
     const isPromised =
       promised !== undefined &&
       promised.change <= this.#durable &&
-      equalBytes(promised.digest, place.digest) &&
+      equalBytes(promised.digest, position.digest) &&
       equalBytes(promised.signingBytes, signingBytes);
-    if (!isPromised) throw new GuardRefusal('guard-not-promised', { kind: place.kind });
+    if (!isPromised) throw new GuardRefusal('guard-not-promised', { kind: position.kind });
     return promised.signingBytes;
   }
 
@@ -299,8 +299,8 @@ export class VoteGuard {
     }
     this.#proposals.assertRises(view, height);
     this.#proposals.add(height, hash);
-    const place = { phase: 'prepare', epoch, view, height, hash } as const;
-    return voteSigningBytes(this.#layouts.chainId, place);
+    const position = { phase: 'prepare', epoch, view, height, hash } as const;
+    return voteSigningBytes(this.#layouts.chainId, position);
   }
 
   /** [GRD-20] Returns the bytes to sign. @throws GuardRefusal guard-conflict */

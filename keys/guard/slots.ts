@@ -51,7 +51,7 @@ export function encodeSlot({ number, content }: Generation): Bytes {
     if (i === 0) out.set(prefix, at + SECTOR_HEADER_BYTES);
     const data = content.subarray(Math.max(from, 0), from + SECTOR_DATA_BYTES);
     out.set(data, at + SECTOR_HEADER_BYTES + (i === 0 ? PREFIX_BYTES : 0));
-    out.writeUInt32BE(sectorCrc(out, at, placeOf(number, i)), at);
+    out.writeUInt32BE(sectorCrc(out, at, positionOf(number, i)), at);
   }
   return out;
 }
@@ -146,10 +146,10 @@ function writeGeneration(out: Buffer, at: number, generation: number): void {
 }
 
 /** Returns the sector's position. It seeds the CRC, so that a misplaced sector is invalid too. */
-function placeOf(generation: number, index: number): number {
+function positionOf(generation: number, index: number): number {
   return (generation % 2) * sectorsPerSlot + index;
 }
 
-function sectorCrc(file: Buffer, at: number, place: number): number {
-  return crc32(file.subarray(at + 4, at + SECTOR_BYTES), place);
+function sectorCrc(file: Buffer, at: number, position: number): number {
+  return crc32(file.subarray(at + 4, at + SECTOR_BYTES), position);
 }

@@ -17,7 +17,7 @@ export function Hearing({ members, causes }: NetworkSnapshot) {
     const deaf = some && members.filter((seat) => !some.includes(seat)).map(({ name }) => name);
     if (deaf?.length) sides.set(list(deaf), [...(sides.get(list(deaf)) ?? []), members[id]!.name]);
   }
-  const placeOf = (id: number) => {
+  const positionOf = (id: number) => {
     const angle = (2 * Math.PI * (id - 0.5)) / members.length;
     return { x: 130 * Math.sin(angle), y: -75 * Math.cos(angle) };
   };
@@ -30,15 +30,15 @@ export function Hearing({ members, causes }: NetworkSnapshot) {
               some
                 ?.filter((seat) => seat !== members[id])
                 .map((seat) => {
-                  const [from, to] = [placeOf(id), placeOf(members.indexOf(seat))];
+                  const [from, to] = [positionOf(id), positionOf(members.indexOf(seat))];
                   const half = { x2: (from.x + to.x) / 2, y2: (from.y + to.y) / 2 };
                   return <line key={`${id} ${seat.name}`} x1={from.x} y1={from.y} {...half} stroke={hue(id)} />;
                 }),
             )}
             {members.map(({ name }, id) => (
-              <g key={name} transform={`translate(${placeOf(id).x} ${placeOf(id).y})`}>
+              <g key={name} transform={`translate(${positionOf(id).x} ${positionOf(id).y})`}>
                 <circle r={8} stroke={hue(id)} fill={heard[id] ? hue(id) : 'var(--sheet)'} />
-                <text y={placeOf(id).y < 0 ? -14 : 24}>{name}</text>
+                <text y={positionOf(id).y < 0 ? -14 : 24}>{name}</text>
               </g>
             ))}
           </svg>

@@ -29,7 +29,7 @@ const resultsSchema = z.object({
 const evidenceSchema = z.object({
   evidence: z.array(z.object({ id: z.string(), culprit: z.object({ name: z.string() }) })),
 });
-const placeSchema = z.object({
+const positionSchema = z.object({
   stage: z.string(),
   words: z.string(),
   height: z.int().nullable(),
@@ -169,12 +169,15 @@ function Transactions({ block: { header, transactions }, results }: { block: Pro
 /** The name is HEIGHT/INDEX, or the hash of a transaction or a bundle. */
 async function transaction(chain: ExploredChain, name: string): Promise<ExplorerPage> {
   const [height = 0, index = 0] = name.split('/').map(Number);
-  const place = name.includes('/')
+  const position = name.includes('/')
     ? { stage: 'decided', height, index, words: '' }
-    : await jsonAt(`v1/explain/${encodeURIComponent(name)}`, placeSchema);
-  if (place.stage !== 'decided')
-    return { title: 'Not in a block', body: <Claimed title="Transaction">{sentence(visible(place.words))}</Claimed> };
-  const [found, at] = [await chain.block(place.height ?? 0), place.index ?? 0];
+    : await jsonAt(`v1/explain/${encodeURIComponent(name)}`, positionSchema);
+  if (position.stage !== 'decided')
+    return {
+      title: 'Not in a block',
+      body: <Claimed title="Transaction">{sentence(visible(position.words))}</Claimed>,
+    };
+  const [found, at] = [await chain.block(position.height ?? 0), position.index ?? 0];
   const { header, transactions } = found;
   if (transactions[at] === undefined) throw new Error(`block ${header.height} has no transaction ${at}`);
   const { bytes, bundle } = transactions[at];
@@ -182,7 +185,7 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
     throw new NotProved('another-transaction');
   const signed = readSigned(bytes, chain.genesis.chainId);
   const facts = {
-    Place: (
+    Position: (
       <>
         number {at} in{' '}
         <To page="block" name={header.height}>
@@ -354,7 +357,7 @@ export async function searched(text: string): Promise<string> {
   const word = text.trim().toLowerCase();
   if (/^\d{1,15}(\/\d+)?$/.test(word)) return explorerAddress(word.includes('/') ? 'transaction' : 'block', word);
   const { stage } = /^[0-9a-f]{64}$/.test(word)
-    ? await jsonAt(`v1/explain/${word}`, placeSchema)
+    ? await jsonAt(`v1/explain/${word}`, positionSchema)
     : { stage: 'unknown' };
   if (stage !== 'unknown') return explorerAddress('transaction', word);
   const { evidence = [] } = /^[0-9a-f]{32}$/.test(word) ? await jsonAt('v1/evidence', evidenceSchema) : {};

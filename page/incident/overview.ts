@@ -10,7 +10,7 @@ const TROUBLE_SPANS_MAX = 50;
 /** Troubles of one kind that overlap in time. */
 export interface TroubleSpan extends Pick<Trouble, 'at' | 'end' | 'kind'> {
   /** The cause that lasted longest at any replica, for how long, and the middle of that time. */
-  settled: { readonly words: string; readonly ms: number; readonly place: TrackPosition };
+  settled: { readonly words: string; readonly ms: number; readonly position: TrackPosition };
   readonly members: Set<string>;
 }
 
@@ -61,7 +61,7 @@ export function overviewOf(tracks: readonly Track[]): IncidentOverview {
   const player = new Player(tracks);
   for (const { track, ...trouble } of all((survey) => survey.troubles)) {
     const { at, ms, words } = trouble.settled;
-    const settled = () => ({ words, ms, place: player.placeAt(at + ms / 2 + track.survey.shiftMs) });
+    const settled = () => ({ words, ms, position: player.positionAt(at + ms / 2 + track.survey.shiftMs) });
     let troubleSpan = latest.get(trouble.kind);
     if (troubleSpan === undefined || troubleSpan.end < trouble.at) {
       troubleSpan = { at: trouble.at, end: trouble.at, kind: trouble.kind, settled: settled(), members: new Set() };

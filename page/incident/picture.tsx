@@ -3,7 +3,7 @@
 import { isBetweenViews } from '../../inspect/why/diagnosis.ts';
 import { hue } from '../format.ts';
 import '../playground/playground.css';
-import { along, placesOf } from '../../inspect/circle.ts';
+import { along, positionsOf } from '../../inspect/circle.ts';
 import { Ring } from '../views/ring.tsx';
 import { useWidth } from '../views/time-axis.tsx';
 import type { Moment } from './player.ts';
@@ -18,7 +18,7 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
   const { seats, frame, frames, member } = moment;
   const [ref, pixels] = useWidth();
   const width = Math.max(pixels, seats.length > 4 ? 520 : 340);
-  const points = placesOf(seats.length, {
+  const points = positionsOf(seats.length, {
     middle: width / 2,
     reach: Math.min(width / 2 - 84, seats.length > 4 ? 240 : 190),
     top: 90,

@@ -39,7 +39,7 @@ export interface IncidentFrame {
 }
 
 export interface Moment {
-  readonly place: TrackPosition;
+  readonly position: TrackPosition;
   readonly at: number;
   /** The replica that takes this step. */
   readonly member: string;
@@ -62,16 +62,16 @@ export class Player {
   }
 
   /** Returns the last step at or before this time, or else the first step. */
-  placeAt(at: number): TrackPosition {
+  positionAt(at: number): TrackPosition {
     const before = this.#sorted((track) => stepsUntil(track, at, true));
     return before.at(-1) ?? this.#sorted(() => 1)[0]!;
   }
 
   /** Returns the next or the previous step, or null if there is none. */
-  beside(place: TrackPosition, direction: 1 | -1, skipQuiet: boolean): TrackPosition | null {
+  beside(position: TrackPosition, direction: 1 | -1, skipQuiet: boolean): TrackPosition | null {
     const candidates = this.#sorted(({ survey }, index) => {
-      let step = this.#doneAt(index, place);
-      if (direction === 1 || index === place.track) step += direction;
+      let step = this.#doneAt(index, position);
+      if (direction === 1 || index === position.track) step += direction;
       while (skipQuiet && survey.quiet[step - 1]) step += direction;
       return step;
     });
@@ -79,12 +79,12 @@ export class Player {
   }
 
   /** Returns the state after this step, or null if cancelled. Calls must not overlap. @throws Unplayable if a file has changed */
-  async moment(place: TrackPosition, pace: LoadProgress): Promise<Moment | null> {
-    const own = this.#tracks[place.track]!;
-    const at = timeOf(own, place.step);
+  async moment(position: TrackPosition, pace: LoadProgress): Promise<Moment | null> {
+    const own = this.#tracks[position.track]!;
+    const at = timeOf(own, position.step);
     const wanted = new Map<string, TrackPosition>();
     // This place sorts last, so it wins if two segments of its member overlap.
-    for (const each of this.#sorted((_, index) => this.#doneAt(index, place)))
+    for (const each of this.#sorted((_, index) => this.#doneAt(index, position)))
       if (this.#covers(each.track, at)) wanted.set(this.#tracks[each.track]!.origin.head.member, each);
     const frames = new Map<string, IncidentFrame>();
     for (const [member, { track, step }] of wanted) {
@@ -98,7 +98,7 @@ export class Player {
       [...wanted].map(([name, { track }]) => ({ ...frames.get(name)!, track })),
       at,
     );
-    return { place, at, member, frame, frames, ...judged(frame, known, own.origin) };
+    return { position, at, member, frame, frames, ...judged(frame, known, own.origin) };
   }
 
   /**

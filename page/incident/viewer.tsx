@@ -26,14 +26,14 @@ const clockOf = (at: number): string => dateOf(at).slice(-12);
 export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   const player = useMemo(() => new Player(tracks), [tracks]);
   const { names, from, to, timeline, troubleSpans, outage } = useMemo(() => overviewOf(tracks), [tracks]);
-  const [place, setPlace] = useState(() => outage?.settled.place ?? player.placeAt(to));
+  const [position, setPosition] = useState(() => outage?.settled.position ?? player.positionAt(to));
   // The slider has its own time, or a key could not move it across a gap between steps.
   const [sought, setSought] = useState<number | null>(null);
   const [[left, right], setRange] = useState<[number, number]>([from, to]);
   const [skipQuiet, setSkipQuiet] = useState(true);
-  const { moment, share, problem } = useMoment(player, place);
+  const { moment, share, problem } = useMoment(player, position);
   const timeAt = ({ track, step }: TrackPosition) => timeOf(tracks[track]!, step);
-  const at = timeAt(place);
+  const at = timeAt(position);
   const span = right - left;
 
   const zoom = (middle: number, wanted: number) => {
@@ -44,19 +44,19 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   };
   const go = (next: TrackPosition | null) => {
     if (next === null) return;
-    setPlace(next);
+    setPosition(next);
     setSought(null);
     if (timeAt(next) < left || timeAt(next) > right) zoom(timeAt(next), span);
   };
   const seek = (time: number) => {
-    setPlace(player.placeAt(time));
+    setPosition(player.positionAt(time));
     setSought(time);
   };
   const jump = (troubleSpan: TroubleSpan) => {
-    go(troubleSpan.settled.place);
+    go(troubleSpan.settled.position);
     zoom((troubleSpan.at + troubleSpan.end) / 2, 1.5 * (troubleSpan.end - troubleSpan.at) + 2 * CONTEXT_MS);
   };
-  const [previous, next] = [player.beside(place, -1, skipQuiet), player.beside(place, 1, skipQuiet)];
+  const [previous, next] = [player.beside(position, -1, skipQuiet), player.beside(position, 1, skipQuiet)];
   const who = (name: string) => <Who id={names.indexOf(name)} name={name} />;
 
   if (problem !== null)
@@ -120,7 +120,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
             <Picture
               moment={moment}
               names={names}
-              isPbft={isByzantine(tracks[moment.place.track]!.origin.document.protocol)}
+              isPbft={isByzantine(tracks[moment.position.track]!.origin.document.protocol)}
             />
           </div>
         )}
@@ -128,7 +128,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
           class="sheet incident-step"
           aria-label="This step"
           aria-live="polite"
-          aria-busy={moment.place !== place}
+          aria-busy={moment.position !== position}
         >
           <h2>
             Step {frame.name} of {who(moment.member)}
@@ -253,7 +253,7 @@ function remarksOf({ origin: { head }, survey: { shiftMs, threw }, ending }: Tra
 }
 
 /** Returns the last moment that was reached. A new place cancels the replay to the one before. */
-function useMoment(player: Player, place: TrackPosition) {
+function useMoment(player: Player, position: TrackPosition) {
   const [moment, setMoment] = useState<Moment | null>(null);
   const [share, setShare] = useState<number | null>(null);
   const [problem, setProblem] = useState<FileProblem | null>(null);
@@ -262,13 +262,13 @@ function useMoment(player: Player, place: TrackPosition) {
     const stop = new AbortController();
     queue.current = queue.current
       .then(async () => {
-        const reached = stop.signal.aborted ? null : await player.moment(place, paced(stop.signal, setShare));
+        const reached = stop.signal.aborted ? null : await player.moment(position, paced(stop.signal, setShare));
         if (reached === null) return;
         setMoment(reached);
         setShare(null);
       })
       .catch((error: unknown) => setProblem(problemOf('a recording', error)));
     return () => stop.abort();
-  }, [player, place]);
+  }, [player, position]);
   return { moment, share, problem };
 }

@@ -34,14 +34,14 @@ export function Course({ visit }: { visit: PlaygroundVisit }) {
   return (
     <>
       <nav class="chapters" aria-label="Chapters">
-        {CHAPTERS.map((each, place) => (
+        {CHAPTERS.map((each, position) => (
           <a
             key={each.name}
             href={addressOf(each)}
             aria-current={each === chapter ? 'step' : undefined}
-            aria-label={`${place + 1} ${each.title}`}
+            aria-label={`${position + 1} ${each.title}`}
           >
-            {place + 1} <span>{each.title}</span>
+            {position + 1} <span>{each.title}</span>
           </a>
         ))}
       </nav>

@@ -30,14 +30,14 @@ export function Game({ visit }: { visit: PlaygroundVisit }) {
   return (
     <>
       <nav class="chapters" aria-label="Levels">
-        {LEVELS.map(({ name, title }, place) => (
+        {LEVELS.map(({ name, title }, position) => (
           <a
             key={name}
             href={`#playground/game/${name}`}
             aria-current={name === level.name ? 'step' : undefined}
-            aria-label={`${place + 1} ${title}`}
+            aria-label={`${position + 1} ${title}`}
           >
-            {place + 1} <span>{title}</span>
+            {position + 1} <span>{title}</span>
           </a>
         ))}
       </nav>

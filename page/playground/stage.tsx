@@ -1,6 +1,6 @@
 // The moving picture: Alice, the wallets, the replicas with their votes and timers, and the messages in flight.
 
-import { along, PEOPLE, type Point, placesOf, STAGE } from '../../inspect/circle.ts';
+import { along, PEOPLE, type Point, positionsOf, STAGE } from '../../inspect/circle.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import {
   flightsAt,
@@ -33,7 +33,7 @@ const TIMER_RADIUS = 43;
 export function Stage(props: Props) {
   const { run, at, view, onConnection } = props;
   const frame = frameAt(run, at);
-  const points = view === 'alone' ? [[STAGE.middle, 230] as const] : placesOf(frame.members, areaOf(frame.members));
+  const points = view === 'alone' ? [[STAGE.middle, 230] as const] : positionsOf(frame.members, areaOf(frame.members));
   const pairs = points.flatMap((_, b) => points.slice(0, b).map((_, a) => [a, b] as const));
   const rim = frame.members > 5 ? 28 : STAGE.rim;
   const flying = flightsAt(run, at).map((flight) => ({ ...flight, look: lookOf(run, flight) }));
@@ -73,11 +73,11 @@ export function Stage(props: Props) {
             const share = (at - flight.at) / (flight.until - flight.at);
             // A message to a dead replica would only crowd the picture.
             if (!points[from] || !points[to] || (lost && !frame.replicas[to])) return null;
-            const place = along(points[from], points[to], share, 12, rim);
+            const position = along(points[from], points[to], share, 12, rim);
             return (
               <g
                 key={index}
-                transform={`translate(${place})`}
+                transform={`translate(${position})`}
                 opacity={lost ? Math.max(0, 1 - 2.5 * share) : 1}
                 style={{ '--c': hue(from) }}
               >
@@ -210,15 +210,17 @@ export function Tally({ run, at }: { run: Run; at: number }) {
       {[...votes].map(([name, voters]) => (
         <li key={name}>
           <b>{name}</b>
-          {Array.from({ length: Math.max(need, voters.length) }, (_, place) => voters[place]).map((id, place) => (
-            <span
-              key={place}
-              class={id === undefined ? 'open' : stolen.includes(id) ? 'stolen' : ''}
-              style={{ '--c': hue(id ?? null) }}
-            >
-              {id}
-            </span>
-          ))}
+          {Array.from({ length: Math.max(need, voters.length) }, (_, position) => voters[position]).map(
+            (id, position) => (
+              <span
+                key={position}
+                class={id === undefined ? 'open' : stolen.includes(id) ? 'stolen' : ''}
+                style={{ '--c': hue(id ?? null) }}
+              >
+                {id}
+              </span>
+            ),
+          )}
           {voters.length >= need ? 'enough' : `${need - voters.length} missing`}
         </li>
       ))}

@@ -50,8 +50,8 @@ export function voteSigningBytes(chainId: Hash, vote: VotePosition): Bytes {
 }
 
 /** [CFT-PR-1] Returns the bytes that a replica signs to state that a block is decided. The view is 0, because the ballot does not matter. */
-export function decidedSigningBytes(chainId: Hash, place: Pick<VotePosition, 'epoch' | 'height' | 'hash'>): Bytes {
-  return voteSigningBytes(chainId, { ...place, phase: 'decided', view: asView(0) });
+export function decidedSigningBytes(chainId: Hash, position: Pick<VotePosition, 'epoch' | 'height' | 'hash'>): Bytes {
+  return voteSigningBytes(chainId, { ...position, phase: 'decided', view: asView(0) });
 }
 
 /** True if `a` is later by view, then height. A new view starts from the latest certificate (PBFT-NV-2). */

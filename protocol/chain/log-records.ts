@@ -36,7 +36,7 @@ export type LogRecord =
   | {
       readonly type: 'checkpoint';
       readonly height: Height;
-      readonly place: Bytes;
+      readonly content: Bytes;
       readonly certificate: Bytes | null;
     }
   /** [LOG-10] Moves the head up to a fetched checkpoint, whose state replaces the old one. Deletes no decided block. */
@@ -44,7 +44,7 @@ export type LogRecord =
       readonly type: 'reset-to-checkpoint';
       readonly height: Height;
       readonly header: Bytes;
-      readonly place: Bytes;
+      readonly content: Bytes;
       readonly certificate: Bytes;
     }
   /** [LOG-15] The frontier of the log tree over the blocks up to this height, which are decided (crypto/sparse-tree.ts). */
@@ -67,7 +67,7 @@ export interface StoredBlock {
 
 export interface StoredCheckpoint {
   readonly height: Height;
-  readonly place: Bytes;
+  readonly content: Bytes;
   readonly certificate: Bytes | null;
 }
 

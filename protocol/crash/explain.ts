@@ -156,17 +156,17 @@ export function explainBundle(s: CrashState, digest: Hash): BundleExplanation {
       ? (findTransaction(s.sha256, s.pool.waiting(), digest) ?? { bundle: undefined, transaction: null })
       : { bundle: named, transaction: null };
   if (found === undefined) return { digest: null, transaction: null, height: null, pool: null };
-  const place = s.pool.place(found.digest);
+  const position = s.pool.position(found.digest);
   const at = undecided.find(({ bundles }) => bundles.some((each) => equalBytes(each.digest, found.digest)));
   return {
     digest: found.digest,
     transaction,
     height: at?.header.height ?? null,
     pool:
-      place === undefined
+      position === undefined
         ? null
         : {
-            ...place,
+            ...position,
             forwardedAt: forwardedAt(s, found),
             session: found.session,
             sequence: found.sequence,

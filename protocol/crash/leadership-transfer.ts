@@ -27,8 +27,8 @@ export interface LeadershipTransfer {
 export function beginTransfer(s: CrashState, lead: Lead | null): void {
   if (lead === null || s.transfer !== null) return;
   const n = s.members.length;
-  for (let place = 1; place < n; place++) {
-    const to = asReplicaId((s.self + place) % n);
+  for (let position = 1; position < n; position++) {
+    const to = asReplicaId((s.self + position) % n);
     if (!isWell(s, to) || !lead.mayLead(to)) continue;
     s.transfer = { to, since: s.now };
     s.out.events.push({ type: 'handing-over', to });

@@ -197,7 +197,7 @@ export class ChainState {
   }
 
   /** [SES-5] Takes a place for a new session, and returns its bucket. Null if every bucket is full. */
-  #place(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): number | null {
+  #position(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): number | null {
     const interval = this.document.parameters.checkpointInterval;
     // The start of an epoch is a checkpoint, regardless of the interval (EPO-10).
     const regular = Math.floor((height - 1) / interval) * interval;
@@ -314,7 +314,7 @@ export class ChainState {
     const grants = (change === null ? null : running.grants) ?? this.grants(chain);
     const forbidden = accessProblem(grants, this.document, parent, bundle);
     if (forbidden !== null) return `block-${forbidden}`;
-    const bucket = live?.bucket ?? this.#place(chain, bundle, height, running);
+    const bucket = live?.bucket ?? this.#position(chain, bundle, height, running);
     // [SES-8] A control transaction runs at most once, so it needs no session.
     if (bucket === null && !isSelfAuthorised(bundle)) {
       if (!this.#isLastChance(bundle, height)) return 'block-sessions-full';

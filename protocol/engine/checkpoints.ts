@@ -32,20 +32,20 @@ interface StableHost {
 /** Votes for checkpoints are kept for this many intervals above the stable one. */
 const INTERVALS_MAX = 16;
 
-const keyOf = (place: CheckpointContent): string =>
+const keyOf = (position: CheckpointContent): string =>
   [
-    place.epoch,
-    place.height,
-    toHex(place.hash),
-    toHex(place.logRoot),
-    toHex(place.memberSetHash),
-    toHex(place.stateDigest),
+    position.epoch,
+    position.height,
+    toHex(position.hash),
+    toHex(position.logRoot),
+    toHex(position.memberSetHash),
+    toHex(position.stateDigest),
   ].join(':');
 
 /** Returns the records of an unsigned checkpoint at the head. [EPO-10] At the start of an epoch, the new members sign it in their epoch. */
 export function checkpointOf(chainState: ChainState): LogRecord[] {
   const { changed } = chainState.checkpoint();
-  return recordsOf(placeOf(chainState), changed);
+  return recordsOf(positionOf(chainState), changed);
 }
 
 /** [LOG-15] Returns the record that the log needs to prove that a block belongs to an ended epoch (verify/place.ts). */
@@ -54,16 +54,16 @@ export function logTreeOf({ height, logFrontier }: ChainState): LogRecord {
 }
 
 /** Returns the place of the checkpoint at the head, which must have just been taken or restored. */
-export function placeOf({ document, height, head, logRoot, stateDigest }: ChainState): CheckpointContent {
+export function positionOf({ document, height, head, logRoot, stateDigest }: ChainState): CheckpointContent {
   const { epoch, hash: memberSetHash } = document;
   return { epoch, height, hash: head.hash, logRoot, memberSetHash, stateDigest };
 }
 
-function recordsOf(place: CheckpointContent, changed: ReturnType<ChainState['checkpoint']>['changed']): LogRecord[] {
-  const { height } = place;
+function recordsOf(position: CheckpointContent, changed: ReturnType<ChainState['checkpoint']>['changed']): LogRecord[] {
+  const { height } = position;
   return [
     ...changed.map(({ chunk, bytes }) => ({ type: 'state-chunk', height, chunk, bytes }) as const),
-    { type: 'checkpoint', height, place: encodeCheckpointContent(place), certificate: null },
+    { type: 'checkpoint', height, content: encodeCheckpointContent(position), certificate: null },
   ];
 }
 
@@ -102,25 +102,25 @@ export class Checkpoints {
   take(host: CheckpointHost, block: Block): void {
     const { changed } = host.chainState.checkpoint();
     const { height } = block.header;
-    const place = placeOf(host.chainState);
-    host.out.records.push(...recordsOf(place, changed));
+    const position = positionOf(host.chainState);
+    host.out.records.push(...recordsOf(position, changed));
     if (height <= this.stableHeight) return;
-    this.#own.set(height, place);
-    host.out.pledge({ kind: 'checkpoint', ...place });
+    this.#own.set(height, position);
+    host.out.pledge({ kind: 'checkpoint', ...position });
     this.#settle(host, height);
   }
 
   /** Schedules the vote for a stored checkpoint that is not yet stable, after a restart or at the start of an epoch. */
-  resume(place: CheckpointContent): void {
-    this.#own.set(place.height, place);
-    this.#resumed = place.height;
+  resume(position: CheckpointContent): void {
+    this.#own.set(position.height, position);
+    this.#resumed = position.height;
   }
 
   /** Casts the scheduled vote. Called at the first heartbeat, or after the first block, so that the vote does not delay that block. */
   sayResumed(host: CheckpointHost): void {
-    const place = this.#resumed === null ? undefined : this.#own.get(this.#resumed);
+    const position = this.#resumed === null ? undefined : this.#own.get(this.#resumed);
     this.#resumed = null;
-    if (place !== undefined) host.out.pledge({ kind: 'checkpoint', ...place });
+    if (position !== undefined) host.out.pledge({ kind: 'checkpoint', ...position });
   }
 
   onVote(host: CheckpointHost, signed: Verified<CheckpointVote>): void {
@@ -167,7 +167,7 @@ export class Checkpoints {
     host.out.records.push({
       type: 'checkpoint',
       height: certificate.height,
-      place: encodeCheckpointContent(certificate),
+      content: encodeCheckpointContent(certificate),
       certificate: encodeCheckpointCertificate(certificate),
     });
     host.out.events.push({ type: 'checkpoint-stable', height: certificate.height });

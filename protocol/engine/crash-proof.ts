@@ -11,7 +11,7 @@ export interface BlockSigner {
   readonly self: ReplicaId;
   readonly epoch: Epoch;
   /** 64 bytes over the layout of decidedSigningBytes. */
-  readonly sign: (place: { readonly epoch: Epoch; readonly height: Height; readonly hash: Hash }) => Uint8Array;
+  readonly sign: (position: { readonly epoch: Epoch; readonly height: Height; readonly hash: Hash }) => Uint8Array;
 }
 
 declare const proven: unique symbol;
@@ -30,9 +30,9 @@ export function attested(ready: Ready, { self, epoch, sign }: BlockSigner): Read
   const proofs = new Map<Height, Certificate>();
   const deliver = ready.deliver.map((decided): Decided => {
     const { height } = decided.block.header;
-    const place = { epoch, height, hash: decided.block.hash };
-    const signatures = [{ replica: self, signature: sign(place) }];
-    const certificate: Certificate = { phase: 'decided', view: asView(0), ...place, signatures };
+    const position = { epoch, height, hash: decided.block.hash };
+    const signatures = [{ replica: self, signature: sign(position) }];
+    const certificate: Certificate = { phase: 'decided', view: asView(0), ...position, signatures };
     proofs.set(height, certificate);
     return { ...decided, certificate };
   });

@@ -97,7 +97,7 @@ export function adoptState(s: DeliveryHost, { certificate, header, headerBytes, 
     type: 'reset-to-checkpoint',
     height,
     header: headerBytes,
-    place: encodeCheckpointContent(certificate),
+    content: encodeCheckpointContent(certificate),
     certificate: encodeCheckpointCertificate(certificate),
   });
   s.checkpoints.adopt(certificate);

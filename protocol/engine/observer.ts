@@ -149,7 +149,7 @@ export class Observer {
       type: 'reset-to-checkpoint',
       height,
       header: headerBytes,
-      place: encodeCheckpointContent(certificate),
+      content: encodeCheckpointContent(certificate),
       certificate: encodeCheckpointCertificate(certificate),
     });
     return records;

@@ -111,7 +111,7 @@ export class Pool {
   }
 
   /** Returns a bundle's arrival time and the number of bundles ahead of it. Undefined if it is not pooled. Takes linear time. */
-  place(digest: Hash): { readonly since: Millis; readonly ahead: number } | undefined {
+  position(digest: Hash): { readonly since: Millis; readonly ahead: number } | undefined {
     const entry = this.#entries.get(hex(digest));
     if (entry === undefined) return undefined;
     let ahead = 0;
@@ -376,13 +376,13 @@ export class Pool {
   /** Lists entries by arrival, clients and sessions in turn order, and fresh entries by index. `load` recomputes the totals. */
   dump() {
     const entries = [...this.#entries.values()];
-    const places = new Map(entries.map((entry, at) => [entry, at]));
+    const positions = new Map(entries.map((entry, at) => [entry, at]));
     const clients = [...this.#clients.values()].map(({ name, sessions }) => ({
       name,
       sessions: [...sessions.values()].map(({ key, advancedAt }) => ({ key, advancedAt })),
     }));
     // Skip the entries that takeFresh would skip: their bundles were removed, or readmitted as later entries.
-    const fresh = this.#fresh.flatMap((entry) => places.get(entry) ?? []);
+    const fresh = this.#fresh.flatMap((entry) => positions.get(entry) ?? []);
     return {
       // The other fields of an entry are not shared.
       entries: entries.map(({ client: _client, session: _session, ...fields }) => fields),

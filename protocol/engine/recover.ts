@@ -18,7 +18,7 @@ import {
   isRefusal,
 } from '../wire/codec.ts';
 import type { ChainState } from './chain-state.ts';
-import { type CheckpointHost, type Checkpoints, placeOf } from './checkpoints.ts';
+import { type CheckpointHost, type Checkpoints, positionOf } from './checkpoints.ts';
 
 export interface RestartHost extends CheckpointHost {
   readonly sha256: Sha256;
@@ -38,7 +38,7 @@ export interface Inheritance {
 /** [EPO-12] Gives the same state as reading the log, without any read. The simulator compares the two at the end of each epoch. */
 export function inherit(s: RestartHost, { chainState, lowest }: Inheritance): void {
   assert(s.chainState === chainState, 'the chain state of this epoch');
-  s.checkpoints.resume(placeOf(chainState));
+  s.checkpoints.resume(positionOf(chainState));
   s.lowest = lowest;
 }
 
@@ -58,12 +58,12 @@ export function recoverChainState(
     const header = decodeHeader(log.checkpoint.header);
     assert(header !== undefined, 'a stored header is well formed');
     s.chainState.restore(header, blockHash(s.sha256, log.checkpoint.header), log.checkpoint.chunks);
-    const place = known(decodeCheckpointContent(log.checkpoint.place));
+    const position = known(decodeCheckpointContent(log.checkpoint.content));
     assert(
-      equalBytes(place.stateDigest, s.chainState.stateDigest),
+      equalBytes(position.stateDigest, s.chainState.stateDigest),
       'the stored state has the digest of its checkpoint',
     );
-    if (log.checkpoint.height > s.checkpoints.stableHeight) s.checkpoints.resume(place);
+    if (log.checkpoint.height > s.checkpoints.stableHeight) s.checkpoints.resume(position);
   }
   for (const stored of log.decided) {
     const extension = s.chainState.extend([], decoded(stored.bytes, s));

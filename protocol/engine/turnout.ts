@@ -6,7 +6,7 @@ import type { TurnoutView } from '../explanation.ts';
 import type { Status, Vote } from '../wire/replica-messages.ts';
 
 /** The number of places that are remembered. */
-const PLACES_MAX = 16;
+const POSITIONS_MAX = 16;
 /** The least time between two places, as a share of the view timeout. This keeps the extra signature checks few at full load. */
 const SPACING = 1 / 8;
 /** A vote may come later than the decision by this share of the view timeout. */
@@ -43,28 +43,28 @@ interface Position {
 
 export class Turnout {
   /** By rising height. Only the last one may be undecided. */
-  places: HeightTurnout[] = [];
+  positions: HeightTurnout[] = [];
   readonly members = new Map<ReplicaId, Member>();
 
   /** [WHY-8] True if the count needs this vote: its height is sampled, and no such vote has been received from the sender. */
   wants(kind: Vote['kind'], height: Height, sender: ReplicaId): boolean {
-    const place = this.#at(height);
-    return place !== undefined && !place[kind].has(sender);
+    const position = this.#at(height);
+    return position !== undefined && !position[kind].has(sender);
   }
 
   /** Records a verified vote of the current view. */
   heard({ kind, height, hash }: Vote, sender: ReplicaId, now: Millis): void {
-    const place = this.#at(height);
-    if (place === undefined || place[kind].has(sender)) return;
-    place.begunAt ??= now;
-    place[kind].set(sender, hexOf(hash));
+    const position = this.#at(height);
+    if (position === undefined || position[kind].has(sender)) return;
+    position.begunAt ??= now;
+    position[kind].set(sender, hexOf(hash));
   }
 
   #at(height: Height): HeightTurnout | undefined {
-    const last = this.places.at(-1);
+    const last = this.positions.at(-1);
     return last === undefined || height > last.height
       ? undefined
-      : this.places.findLast((place) => place.height === height);
+      : this.positions.findLast((position) => position.height === height);
   }
 
   /** Records whether a member could vote. On a quiet chain there are no votes, so only statuses show this. */
@@ -77,13 +77,13 @@ export class Turnout {
 
   /** Marks a place as decided. Discards the place if no quorum of commits was received, because then this replica missed the votes. */
   decided(height: Height, now: Millis, { quorum, primary }: { quorum: number; primary: ReplicaId }): void {
-    const last = this.places.at(-1);
+    const last = this.positions.at(-1);
     if (last === undefined || last.decidedAt !== null || last.height > height) return;
     const votes = [...last.commit.values()];
     // This replica's own vote is not in the list.
     const hash = votes.find((vote) => votes.filter((each) => each === vote).length >= quorum - 1);
     if (hash === undefined) {
-      this.places.pop();
+      this.positions.pop();
       return;
     }
     last.prepare.set(primary, hash); // PBFT-PP-5
@@ -93,39 +93,39 @@ export class Turnout {
 
   /** True if it is time for another place. */
   isDue(now: Millis, viewTimeoutMs: number): boolean {
-    const last = this.places.at(-1);
+    const last = this.positions.at(-1);
     if (last === undefined) return true;
     return last.decidedAt !== null && now - (last.begunAt ?? last.decidedAt) >= SPACING * viewTimeoutMs;
   }
 
   /** Starts a place. `height` must be above every vote so far, or some of its votes may already have been dropped. */
   begin(height: Height): void {
-    this.places.push({ height, begunAt: null, decidedAt: null, hash: null, prepare: new Map(), commit: new Map() });
-    if (this.places.length > PLACES_MAX) this.places.shift();
+    this.positions.push({ height, begunAt: null, decidedAt: null, hash: null, prepare: new Map(), commit: new Map() });
+    if (this.positions.length > POSITIONS_MAX) this.positions.shift();
   }
 
   /** Discards unfinished places, because late votes of the previous view are no longer accepted. */
   beginView(now: Millis, viewTimeoutMs: number): void {
-    this.places = this.places.filter((place) => isOver(place, now, viewTimeoutMs));
+    this.positions = this.positions.filter((position) => isOver(position, now, viewTimeoutMs));
   }
 
   /** Discards the place of the epoch's last block, because the core has ended before its late votes came. */
   beginEpoch(start: Height): void {
-    this.places = this.places.filter(({ height, decidedAt }) => decidedAt !== null && height < start);
+    this.positions = this.positions.filter(({ height, decidedAt }) => decidedAt !== null && height < start);
   }
 
   of(member: ReplicaId, now: Millis, viewTimeoutMs: number): TurnoutView {
     const status = this.members.get(member);
     if (status === undefined) return { heard: 0, of: 0, silentSince: null };
     const { able, since } = status;
-    const places = this.places.filter(
-      (place) => isOver(place, now, viewTimeoutMs) && (place.begunAt ?? since) >= since && able,
+    const positions = this.positions.filter(
+      (position) => isOver(position, now, viewTimeoutMs) && (position.begunAt ?? since) >= since && able,
     );
     const hasVoted = ({ hash, prepare, commit }: HeightTurnout) =>
       prepare.get(member) === hash && commit.get(member) === hash;
-    const missed = places.slice(places.findLastIndex(hasVoted) + 1);
+    const missed = positions.slice(positions.findLastIndex(hasVoted) + 1);
     const silentSince = missed.length >= MISSED_MIN ? (missed[0]?.begunAt ?? since) : null;
-    return { heard: places.filter(hasVoted).length, of: places.length, silentSince: able ? silentSince : since };
+    return { heard: positions.filter(hasVoted).length, of: positions.length, silentSince: able ? silentSince : since };
   }
 }
 

@@ -215,15 +215,15 @@ export class Acceptor {
     for (const kind of ['accepted', 'fast-accepted'] as const) {
       const fresh = all.filter(({ fast }) => fast === (kind === 'fast-accepted'));
       for (let at = 0; at < fresh.length; at += ACCEPTED_SLOTS_MAX) {
-        const places = fresh.slice(at, at + ACCEPTED_SLOTS_MAX).map(({ slot, hash }) => ({ slot, hash }));
-        host.out.pledge({ kind, epoch: host.epoch, ballot, places });
+        const positions = fresh.slice(at, at + ACCEPTED_SLOTS_MAX).map(({ slot, hash }) => ({ slot, hash }));
+        host.out.pledge({ kind, epoch: host.epoch, ballot, positions });
       }
     }
   }
 
   /** Keeps a signed acceptance for retransmission, unless all its slots are decided. */
   said(signed: Said, decided: Height): void {
-    if ((signed.message.places.at(-1)?.slot ?? 0) > decided) this.#said.push(signed);
+    if ((signed.message.positions.at(-1)?.slot ?? 0) > decided) this.#said.push(signed);
   }
 
   /** Retransmits the acceptances of open slots. */
@@ -242,7 +242,7 @@ export class Acceptor {
   forget(upTo: Height): void {
     for (const slot of this.#accepted.keys()) if (slot <= upTo) this.#accepted.delete(slot);
     for (const slot of this.#untold) if (slot <= upTo) this.#untold.delete(slot);
-    this.#said = this.#said.filter(({ message }) => (message.places.at(-1)?.slot ?? 0) > upTo);
+    this.#said = this.#said.filter(({ message }) => (message.positions.at(-1)?.slot ?? 0) > upTo);
   }
 
   dump() {

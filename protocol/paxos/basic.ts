@@ -167,7 +167,7 @@ export class BasicPaxos extends CrashCore {
       case 'promise':
         return this.#proposer.phase === 'preparing' && message.ballot === this.#proposer.ballot;
       case 'accepted':
-        return message.places.some(({ slot }) => slot > height && this.#learner.chosen(slot) === undefined);
+        return message.positions.some(({ slot }) => slot > height && this.#learner.chosen(slot) === undefined);
       case 'reject':
         return message.ballot > this.#seen || this.#proposer.phase !== 'idle';
       default:
@@ -200,7 +200,7 @@ export class BasicPaxos extends CrashCore {
         return supply(this.s, message, sender, this.#proposer.accepts(this.s.epoch));
       case 'accepted':
         this.#saw(message.ballot);
-        for (const { slot, hash } of message.places) this.#learn(slot, message.ballot, hash, sender);
+        for (const { slot, hash } of message.positions) this.#learn(slot, message.ballot, hash, sender);
         return;
       case 'reject':
         return this.#saw(message.ballot);
@@ -218,7 +218,7 @@ export class BasicPaxos extends CrashCore {
         return this.#onPromise(message, sender);
       case 'accepted':
         this.#acceptor.said(signed, this.s.chainState.height);
-        for (const { slot, hash } of message.places) this.#learn(slot, message.ballot, hash, sender);
+        for (const { slot, hash } of message.positions) this.#learn(slot, message.ballot, hash, sender);
         return;
       default:
         return;

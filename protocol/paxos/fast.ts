@@ -168,9 +168,9 @@ export class FastPaxos extends MultiPaxos {
     if (this.acceptor.accept(this.s, ballot, value, { fast: true }) === 'again') this.acceptor.repeat(this.s, sender);
   }
 
-  #onFastAccepted({ ballot, places }: FastAccepted, from: ReplicaId): void {
+  #onFastAccepted({ ballot, positions }: FastAccepted, from: ReplicaId): void {
     this.sawBallot(ballot);
-    for (const { slot, hash } of places) super.learn(slot, roundOf(ballot, true), hash, from);
+    for (const { slot, hash } of positions) super.learn(slot, roundOf(ballot, true), hash, from);
   }
 
   // ---- its leader -----------------------------------------------------------------------------------------------------
@@ -286,7 +286,7 @@ export class FastPaxos extends MultiPaxos {
       case 'fast-accept':
         return this.takes(message.value.header.height);
       case 'fast-accepted':
-        return message.places.some(({ slot }) => this.takes(slot) && this.learner.chosen(slot) === undefined);
+        return message.positions.some(({ slot }) => this.takes(slot) && this.learner.chosen(slot) === undefined);
       default:
         return super.wantsOwn(message, sender);
     }

@@ -215,7 +215,7 @@ export class MultiPaxos extends CrashCore {
       case 'value-missing':
         return true;
       case 'accepted':
-        return message.places.some(({ slot }) => slot > height && this.learner.chosen(slot) === undefined);
+        return message.positions.some(({ slot }) => slot > height && this.learner.chosen(slot) === undefined);
       case 'reject':
         return message.ballot > this.#seen || this.proposer.phase !== 'idle';
       default:
@@ -252,7 +252,7 @@ export class MultiPaxos extends CrashCore {
         return supply(this.s, message, sender, this.proposals);
       case 'accepted':
         this.sawBallot(message.ballot);
-        for (const { slot, hash } of message.places) this.learn(slot, message.ballot, hash, sender);
+        for (const { slot, hash } of message.positions) this.learn(slot, message.ballot, hash, sender);
         return;
       case 'reject':
         return this.sawBallot(message.ballot);
@@ -272,7 +272,7 @@ export class MultiPaxos extends CrashCore {
         return this.#onPromise(message, sender);
       case 'accepted':
         this.acceptor.said(signed, this.s.chainState.height);
-        for (const { slot, hash } of message.places) this.learn(slot, message.ballot, hash, sender);
+        for (const { slot, hash } of message.positions) this.learn(slot, message.ballot, hash, sender);
         return;
       default:
         return;

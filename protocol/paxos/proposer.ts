@@ -122,8 +122,8 @@ export function boundsOf(promises: Promises, pick: Pick = highest): SlotBindings
   let decided = 0;
   for (const [replica, promise] of [...promises].sort(([a], [b]) => a - b)) {
     decided = Math.max(decided, promise.decided);
-    for (const place of promise.accepted)
-      reports.set(place.slot, [...(reports.get(place.slot) ?? []), { ...place, by: replica }]);
+    for (const position of promise.accepted)
+      reports.set(position.slot, [...(reports.get(position.slot) ?? []), { ...position, by: replica }]);
   }
   const slots = new Map<Height, Bound>();
   for (const [slot, found] of reports) if (slot > decided) slots.set(slot, pick(found, promises.size));

@@ -60,17 +60,17 @@ export function explainBundle(s: PbftState, digest: Hash): BundleExplanation {
   const found = bundleWith(s, digest);
   if (found === undefined) return { digest: null, transaction: null, height: null, pool: null };
   const { bundle, transaction } = found;
-  const place = s.pool.place(bundle.digest);
+  const position = s.pool.position(bundle.digest);
   const next = plus.height(s.chainState.height, 1);
   return {
     digest: bundle.digest,
     transaction,
     height: heightOf(s, bundle.digest),
     pool:
-      place === undefined
+      position === undefined
         ? null
         : {
-            ...place,
+            ...position,
             forwardedAt: forwardedAt(s, bundle),
             session: bundle.session,
             sequence: bundle.sequence,

@@ -40,7 +40,7 @@ import type {
   ViewChange,
   Vote,
 } from '../wire/replica-messages.ts';
-import { type Conflict, denies, placeName, votesOfOneView } from './conflict.ts';
+import { type Conflict, denies, positionName, votesOfOneView } from './conflict.ts';
 import { type EpochChain, type EpochProof, epochAfter } from './epoch-chain.ts';
 import {
   asPledge,
@@ -244,11 +244,11 @@ export class Audit {
   #add(signed: SignedMessage<PbftPledge>, epochs: EpochChain | undefined): void {
     const stated = this.#stated(signed, epochs);
     const { key, message, payload } = stated;
-    const place = `${key} ${placeName(message)}`;
-    const before = this.#said.get(place);
+    const position = `${key} ${positionName(message)}`;
+    const before = this.#said.get(position);
     if (before !== undefined && equalBytes(before.payload, payload)) return;
-    if (before === undefined) this.#said.set(place, stated);
-    else this.#prove(placeName(message), before, stated);
+    if (before === undefined) this.#said.set(position, stated);
+    else this.#prove(positionName(message), before, stated);
     if (message.kind === 'commit' || message.kind === 'prepare') listed(this.#votes, key).push({ ...stated, message });
     if (message.kind === 'view-change') listed(this.#viewChanges, key).push({ ...stated, message });
   }
@@ -258,25 +258,25 @@ export class Audit {
       for (const commit of this.#votes.get(key) ?? []) {
         if (commit.message.kind !== 'commit') continue;
         const denial = viewChanges.find(({ message }) => denies(message, commit.message));
-        if (denial !== undefined) this.#prove(`denied ${placeName(commit.message)}`, commit, denial);
+        if (denial !== undefined) this.#prove(`denied ${positionName(commit.message)}`, commit, denial);
       }
   }
 
   /** Finds votes of one key in one view for two branches, at any heights. The headers prove that the branches diverge. */
   #matchSplits({ branches }: Fork): void {
     const { sha256 } = this.#context.crypto;
-    const places = new Map<string, { readonly branch: number; readonly index: number }>();
+    const positions = new Map<string, { readonly branch: number; readonly index: number }>();
     for (const [branch, { headers }] of branches.entries())
-      for (const [index, bytes] of headers.entries()) places.set(toHex(blockHash(sha256, bytes)), { branch, index });
+      for (const [index, bytes] of headers.entries()) positions.set(toHex(blockHash(sha256, bytes)), { branch, index });
     for (const votes of this.#votes.values()) {
       const placed = votes.flatMap((vote) => {
-        const place = places.get(toHex(vote.message.hash));
-        return place === undefined ? [] : { vote, ...place };
+        const position = positions.get(toHex(vote.message.hash));
+        return position === undefined ? [] : { vote, ...position };
       });
       for (const [i, a] of placed.entries())
         for (const b of placed.slice(i + 1)) {
           if (a.branch === b.branch || votesOfOneView(a.vote, b.vote) === null) continue;
-          if (placeName(a.vote.message) === placeName(b.vote.message)) continue; // proved already
+          if (positionName(a.vote.message) === positionName(b.vote.message)) continue; // proved already
           const [low, high] = a.index <= b.index ? [a, b] : [b, a];
           if (high.index - low.index > LINKS_MAX) continue;
           const links = branches[high.branch]!.headers.slice(low.index + 1, high.index + 1); // the index came from `branches`
@@ -289,9 +289,9 @@ export class Audit {
     const { sha256 } = this.#context.crypto;
     for (const { epoch, end, headers } of this.#continuations) {
       const chain = [end.headerBytes, ...headers].slice(0, EVIDENCE_HEADERS_MAX);
-      const places = new Map(chain.slice(1).map((bytes, index) => [toHex(blockHash(sha256, bytes)), index + 2]));
+      const positions = new Map(chain.slice(1).map((bytes, index) => [toHex(blockHash(sha256, bytes)), index + 2]));
       for (const vote of [...this.#votes.values()].flat()) {
-        const count = places.get(toHex(vote.message.hash));
+        const count = positions.get(toHex(vote.message.hash));
         const name = afterEndName(vote.message);
         if (count === undefined || vote.message.epoch !== epoch || this.#isProved(name, vote)) continue;
         const { control } = end;

@@ -24,24 +24,24 @@ export function checkpointOrigin(chainId: Hash): string {
 }
 
 /** [WIRE-15] Origin, height, log root, then four lines: epoch, block hash, member set hash, state digest. */
-export function checkpointSigningText(chainId: Hash, place: CheckpointContent): string {
+export function checkpointSigningText(chainId: Hash, position: CheckpointContent): string {
   return checkpointText({
     origin: checkpointOrigin(chainId),
     // One leaf per block, so the size of the log tree is the height.
-    size: place.height,
-    root: place.logRoot,
+    size: position.height,
+    root: position.logRoot,
     extensions: [
-      `epoch ${place.epoch}`,
-      `block ${toHex(place.hash)}`,
-      `members ${toHex(place.memberSetHash)}`,
-      `state ${toHex(place.stateDigest)}`,
+      `epoch ${position.epoch}`,
+      `block ${toHex(position.hash)}`,
+      `members ${toHex(position.memberSetHash)}`,
+      `state ${toHex(position.stateDigest)}`,
     ],
   });
 }
 
 /** Returns the text as ASCII bytes. */
-export function checkpointSigningBytes(chainId: Hash, place: CheckpointContent): Bytes {
-  return ascii(checkpointSigningText(chainId, place));
+export function checkpointSigningBytes(chainId: Hash, position: CheckpointContent): Bytes {
+  return ascii(checkpointSigningText(chainId, position));
 }
 
 /** Returns the name under which a member signs this chain's notes. */
@@ -88,8 +88,8 @@ export function importCheckpointNote(
 ): CheckpointCertificate | { readonly refused: NoteProblem } {
   const parsed = parseNote(note);
   if ('refused' in parsed) return { refused: 'note-malformed' };
-  const place = parseCheckpointPlace(parsed.text, chainId);
-  if ('refused' in place) return place;
+  const position = parseCheckpointPosition(parsed.text, chainId);
+  if ('refused' in position) return position;
   const message = ascii(parsed.text);
   const signatures: SignatureOf[] = [];
   for (const member of members) {
@@ -102,12 +102,13 @@ export function importCheckpointNote(
   }
   if (signatures.length < quorum) return { refused: 'note-below-quorum' };
   // [EPO-30] As in verifyCheckpoint, refuse a checkpoint of another epoch or of an ended epoch.
-  if (place.epoch !== epoch || place.height < span.start || span.end !== null) return { refused: 'checkpoint-epoch' };
-  return { ...place, signatures };
+  if (position.epoch !== epoch || position.height < span.start || span.end !== null)
+    return { refused: 'checkpoint-epoch' };
+  return { ...position, signatures };
 }
 
 /** Parses a checkpoint's text. Accepts only the canonical form. */
-function parseCheckpointPlace(text: string, chainId: Hash): CheckpointContent | { readonly refused: NoteProblem } {
+function parseCheckpointPosition(text: string, chainId: Hash): CheckpointContent | { readonly refused: NoteProblem } {
   const parsed = parseCheckpointText(text);
   if ('refused' in parsed) return { refused: 'checkpoint-malformed' };
   if (parsed.origin !== checkpointOrigin(chainId)) return { refused: 'checkpoint-origin' };

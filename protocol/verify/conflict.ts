@@ -40,12 +40,12 @@ const offences = {
 } as const satisfies Record<PbftPledge['kind'], Offence>;
 
 /** Returns the name of a pledge's place. Two pledges of one key with the same name and different payloads prove guilt. */
-export function placeName(pledge: PbftPledge): string {
-  const { kind, epoch, view, height } = placeOf(pledge);
+export function positionName(pledge: PbftPledge): string {
+  const { kind, epoch, view, height } = positionOf(pledge);
   return `${kind} ${epoch} ${view ?? '-'} ${height ?? '-'}`;
 }
 
-function placeOf(pledge: PbftPledge): Omit<Conflict, 'offence'> & { readonly kind: PbftPledge['kind'] } {
+function positionOf(pledge: PbftPledge): Omit<Conflict, 'offence'> & { readonly kind: PbftPledge['kind'] } {
   const { kind, epoch } = pledge;
   if (kind === 'prepare' || kind === 'commit') return { kind, epoch, view: pledge.view, height: pledge.height };
   if (kind === 'checkpoint') return { kind, epoch, view: null, height: pledge.height };
@@ -64,8 +64,8 @@ export function conflictOf(a: Said, b: Said): Conflict | null {
     const { epoch, view, height } = one;
     return { offence: 'commit-denied', epoch, view, height };
   }
-  if (placeName(one) !== placeName(other) || equalBytes(a.payload, b.payload)) return null;
-  const { epoch, view, height } = placeOf(one);
+  if (positionName(one) !== positionName(other) || equalBytes(a.payload, b.payload)) return null;
+  const { epoch, view, height } = positionOf(one);
   return { offence: offences[one.kind], epoch, view, height };
 }
 
@@ -132,7 +132,7 @@ export function denies(
 ): boolean {
   if (epoch !== commit.epoch || view <= commit.view) return false;
   if (prepared === null) return true;
-  const place = { ...commit, phase: 'commit' } as const;
-  if (isLater(place, prepared)) return true;
-  return !isLater(prepared, place) && !equalBytes(prepared.hash, commit.hash);
+  const position = { ...commit, phase: 'commit' } as const;
+  if (isLater(position, prepared)) return true;
+  return !isLater(prepared, position) && !equalBytes(prepared.hash, commit.hash);
 }

@@ -238,7 +238,7 @@ export class EpochChain {
     if (!canDecide(certificate, signers) && !isPreparedBase)
       return refuseVerify('certificate-phase', 'epoch-link', 'certificate.phase');
     if (certificate.height !== header.height || !equalBytes(certificate.hash, hash))
-      return refuseVerify('certificate-place', 'epoch-link', 'certificate');
+      return refuseVerify('certificate-position', 'epoch-link', 'certificate');
     const problem = verifyCertificate(certificate, signers);
     if (problem !== null) return { ...problem, kind: 'epoch-link' };
     if (recovery === null) return epochAfter(this.#crypto, epoch, { header, hash, control });

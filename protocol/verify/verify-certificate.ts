@@ -55,7 +55,7 @@ export type VerifyCode =
   | 'certificate-malformed'
   | 'certificate-epoch'
   | 'certificate-phase'
-  | 'certificate-place'
+  | 'certificate-position'
   | 'certificate-span'
   | 'certificate-order'
   | 'certificate-signer-unknown'
@@ -63,7 +63,7 @@ export type VerifyCode =
   | 'certificate-above-quorum'
   | 'certificate-signature'
   | 'bundle-signature'
-  | 'view-change-place'
+  | 'view-change-position'
   | 'view-change-twice'
   | 'view-change-signature'
   | 'new-view-below-quorum'
@@ -93,7 +93,7 @@ export function refuseVerify(refused: VerifyCode, kind: VerifyRefusal['kind'], f
   return { refused, kind, field };
 }
 
-/** [WIRE-17] [EPO-28] Returns null if the certificate proves its block. A block below a known end of the epoch also needs `place`. */
+/** [WIRE-17] [EPO-28] Returns null if the certificate proves its block. A block below a known end of the epoch also needs `position`. */
 export function verifyCertificate(
   certificate: Certificate,
   signers: SignerSet,

@@ -157,7 +157,7 @@ export class ChainVerifier {
         : refuseVerify('chain-uncertified', 'chain', 'certificate');
     if (!canDecide(certificate, this.#signers)) return refuseVerify('certificate-phase', 'chain', 'certificate.phase');
     if (certificate.height !== header.height || !equalBytes(certificate.hash, hash))
-      return refuseVerify('certificate-place', 'chain', 'certificate');
+      return refuseVerify('certificate-position', 'chain', 'certificate');
     return null;
   }
 

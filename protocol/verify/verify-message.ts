@@ -251,7 +251,7 @@ function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): V
     if (previous !== undefined && (header.height !== previous.height + 1 || !equalBytes(header.parent, previous.hash)))
       return refuseVerify('chain-broken', kind, 'block.header.parent');
     if (certificate !== null && (certificate.height !== header.height || !equalBytes(certificate.hash, hash)))
-      return refuseVerify('certificate-place', kind, 'certificate');
+      return refuseVerify('certificate-position', kind, 'certificate');
     previous = { height: header.height, hash };
   }
   if (tail !== null) {
@@ -270,7 +270,7 @@ function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): V
     }
     const { height, hash } = tail.certificate;
     if (previous === undefined || previous.height !== height || !equalBytes(previous.hash, hash))
-      return refuseVerify('certificate-place', kind, 'tail.certificate');
+      return refuseVerify('certificate-position', kind, 'tail.certificate');
     const problem = verifyOf(phase, tail.certificate, context);
     if (problem !== null) return { ...problem, kind };
   } else if (blocks.at(-1)?.certificate === null) return refuseVerify('chain-uncertified', kind, 'certificate');
@@ -303,7 +303,7 @@ export function verifyCheckpointProof(
 }
 
 function verifyViewChange({ commit, prepared, epoch, kind }: ViewChange, context: VerifyContext): VerifyRefusal | null {
-  if (epoch !== context.epoch) return refuseVerify('view-change-place', kind, 'epoch');
+  if (epoch !== context.epoch) return refuseVerify('view-change-position', kind, 'epoch');
   const problem = verifyOf('commit', commit, context) ?? verifyOf('prepare', prepared, context);
   return problem && { ...problem, kind };
 }
@@ -313,7 +313,7 @@ function verifyNewView({ epoch, view, viewChanges, kind }: NewView, context: Ver
   const senders = new Set<ReplicaId>();
   for (const { sender, message } of viewChanges) {
     if (message.epoch !== epoch || message.view !== view)
-      return refuseVerify('view-change-place', kind, 'viewChanges.view');
+      return refuseVerify('view-change-position', kind, 'viewChanges.view');
     if (context.members[sender] === undefined) return refuseVerify('sender-unknown', kind, 'viewChanges.sender');
     if (senders.has(sender)) return refuseVerify('view-change-twice', kind, 'viewChanges.sender');
     senders.add(sender);
@@ -347,19 +347,22 @@ function verifyStanding(
     (stable === null ? null : verifyCheckpoint(stable, context));
   if (inside !== null) return { ...inside, kind };
   if (asked === null) return null;
-  if (asked.message.epoch !== epoch) return refuseVerify('view-change-place', kind, 'asked.epoch');
+  if (asked.message.epoch !== epoch) return refuseVerify('view-change-position', kind, 'asked.epoch');
   if (context.members[asked.sender] === undefined) return refuseVerify('sender-unknown', kind, 'asked.sender');
   const problem = verifySignedViewChange(asked, context);
   return problem && { ...problem, kind, field: `asked.${problem.field}` };
 }
 
 /** [WIRE-53] Requires the signature of the named member on each vote. */
-function verifyShownVotes({ kind, signer, votes, ...place }: ShownVotes, context: VerifyContext): VerifyRefusal | null {
+function verifyShownVotes(
+  { kind, signer, votes, ...position }: ShownVotes,
+  context: VerifyContext,
+): VerifyRefusal | null {
   const { crypto, seen, chainId, members } = context;
   const key = members[signer]?.publicKey;
   if (key === undefined) return refuseVerify('sender-unknown', kind, 'signer');
   for (const { hash, signature } of votes)
-    if (!verifyOnce(crypto, seen, key, voteSigningBytes(chainId, { ...place, hash }), signature))
+    if (!verifyOnce(crypto, seen, key, voteSigningBytes(chainId, { ...position, hash }), signature))
       return refuseVerify('certificate-signature', kind, 'votes.signature');
   return null;
 }

@@ -29,7 +29,7 @@ export function describeMessage(message: ReplicaMessage): string {
   const value = valueIn(message);
   if (value !== null) parts.push(`slot ${value.header.height}, ${value.header.bundleCount} bundles`, short(value.hash));
   if (message.kind === 'accepted' || message.kind === 'fast-accepted')
-    parts.push(...message.places.map(({ slot, hash }) => `slot ${slot} ${short(hash)}`));
+    parts.push(...message.positions.map(({ slot, hash }) => `slot ${slot} ${short(hash)}`));
   if (message.kind === 'promise') parts.push(`decided ${message.decided}, ${message.accepted.length} accepted above`);
   if (message.kind === 'configure') parts.push(`members ${message.members.join(', ')} above ${message.floor}`);
   if (message.kind === 'open-round') parts.push(`from slot ${message.from}`);
@@ -39,7 +39,7 @@ export function describeMessage(message: ReplicaMessage): string {
   if (message.kind === 'appended') parts.push(`up to ${message.match}`);
   if (message.kind === 'read-query' || message.kind === 'read-reply') parts.push(`round ${message.round}`);
   if (message.kind === 'view-change')
-    parts.push(`prepared ${placeOf(message.prepared)}, decided ${placeOf(message.commit)}`);
+    parts.push(`prepared ${positionOf(message.prepared)}, decided ${positionOf(message.commit)}`);
   return parts.join(' ');
 }
 
@@ -49,7 +49,7 @@ export function valueIn(message: ReplicaMessage): Block | null {
   return message.kind === 'append-entries' ? (message.entry?.value ?? null) : null;
 }
 
-const placeOf = (at: { readonly view: number; readonly height: number } | null): string =>
+const positionOf = (at: { readonly view: number; readonly height: number } | null): string =>
   at === null ? 'nothing' : `${at.height} in ${at.view}`;
 
 /** Returns the first eight hex digits, which are enough to distinguish the hashes in one trace. */

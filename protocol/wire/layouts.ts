@@ -106,7 +106,7 @@ const checkpointProof = { checkpoint: checkpointCertificate, headerBytes: header
 const working = { ballot: view(1), floor: height(), members };
 const accepted = {
   ...ballot,
-  places: slots<AcceptedMessage['places'][number], unknown>(
+  positions: slots<AcceptedMessage['positions'][number], unknown>(
     { slot: height(1), hash },
     { min: 1, max: limit.ACCEPTED_SLOTS_MAX },
     () => 0,

@@ -265,7 +265,7 @@ export interface ShownVotes {
   readonly votes: readonly { readonly hash: Hash; readonly signature: Bytes }[];
 }
 
-/** [PLACE-1] The sender's figures for the choice of a primary. Not binding. Answered by `echo`. */
+/** [POSITION-1] The sender's figures for the choice of a primary. Not binding. Answered by `echo`. */
 export interface Distances {
   readonly kind: 'distances';
   readonly epoch: Epoch;
@@ -346,7 +346,7 @@ export interface AcceptedMessage {
   readonly epoch: Epoch;
   readonly ballot: View;
   /** By strictly rising slot, 1 to 64. */
-  readonly places: readonly { readonly slot: Height; readonly hash: Hash }[];
+  readonly positions: readonly { readonly slot: Height; readonly hash: Hash }[];
 }
 
 /** Cheap Paxos: the mains that decide together in this ballot, above `floor`. Each holds all blocks up to `floor`. */
@@ -392,7 +392,7 @@ export interface FastAccepted {
   readonly epoch: Epoch;
   readonly ballot: View;
   /** By strictly rising slot, 1 to 64. */
-  readonly places: readonly { readonly slot: Height; readonly hash: Hash }[];
+  readonly positions: readonly { readonly slot: Height; readonly hash: Hash }[];
 }
 
 /** "I have promised this higher ballot": tells a proposer that its ballot is outdated (section 2.3). Not binding. */

@@ -22,14 +22,14 @@ export interface DiskContent {
 export const inEpoch = ({ epoch }: { readonly epoch: number }): string => (epoch === 0 ? '' : `epoch ${epoch} `);
 
 export class BallotChecks {
-  readonly #mark: (replica: ReplicaId, place: string, what: string) => void;
+  readonly #mark: (replica: ReplicaId, position: string, what: string) => void;
   /** Raft: hashes of entries by term and index, in hex. */
   readonly #entries = new Map<string, string>();
   /** Raft: the term of each entry in a leader's log, by the leader's term and the index. */
   readonly #logs = new Map<string, number>();
 
   /** @param mark records what a replica signed at a place, at which it may sign only one value */
-  constructor(mark: (replica: ReplicaId, place: string, what: string) => void) {
+  constructor(mark: (replica: ReplicaId, position: string, what: string) => void) {
     this.#mark = mark;
   }
 
@@ -61,9 +61,9 @@ export class BallotChecks {
       }
       case 'accepted':
       case 'fast-accepted': {
-        const { kind, ballot, places } = message;
+        const { kind, ballot, positions } = message;
         this.#risen(ballot, said.givenUp, `node-${replica} accepts in ballot`, 'it promised');
-        for (const { slot, hash } of places)
+        for (const { slot, hash } of positions)
           this.#mark(replica, `${inEpoch(message)}${kind} ${ballot} ${slot}`, toHex(hash));
         return;
       }
@@ -111,7 +111,7 @@ export class BallotChecks {
         const view = protocol === 'fast-paxos' ? round : message.ballot;
         // CHP-6: an auxiliary forgets the values that all mains hold.
         const forsaken = forsakenOn(disk, message.epoch);
-        for (const { slot: height, hash } of message.places)
+        for (const { slot: height, hash } of message.positions)
           must(height <= forsaken || holdsAccepted(disk, { height, view, hash }), 'its value');
         return;
       }
@@ -125,11 +125,11 @@ export class BallotChecks {
   }
 
   /** @param place term and index */
-  #entry(place: string, hash: string): void {
-    const before = this.#entries.get(place);
+  #entry(position: string, hash: string): void {
+    const before = this.#entries.get(position);
     if (before !== undefined && before !== hash)
-      fail('one-vote-per-place', `two entries of one term at one index: ${place}`);
-    this.#entries.set(place, hash);
+      fail('one-vote-per-position', `two entries of one term at one index: ${position}`);
+    this.#entries.set(position, hash);
   }
 }
 

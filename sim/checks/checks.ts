@@ -77,7 +77,7 @@ export class Checks {
   readonly #certified = new Map<string, string>();
   /** Caches the last verified certificate by phase and height: most replicas build identical ones. */
   readonly #proved = new Map<Certificate['phase'], Map<number, Certificate>>();
-  readonly #ballots = new BallotChecks((replica, place, what) => this.#mark(replica, place, what));
+  readonly #ballots = new BallotChecks((replica, position, what) => this.#mark(replica, position, what));
   /** The results that clients saw, in order of time. */
   readonly history = new Linearizability(() => this.chain.size);
   readonly #acknowledged = new Map<string, number>();
@@ -174,10 +174,10 @@ export class Checks {
     const said = this.#said[replica]!;
     const epoch = 'epoch' in message ? Number(message.epoch) : 0; // every binding message has one
     const [at, isOfNow] = [inEpoch({ epoch }), epoch === said.epoch];
-    const note = (place: string, what: string) => {
-      const before = said.votes.get(place);
+    const note = (position: string, what: string) => {
+      const before = said.votes.get(position);
       // After two different values, any further signature at this place fails the check.
-      said.votes.set(place, before === undefined || before === what ? what : 'two things');
+      said.votes.set(position, before === undefined || before === what ? what : 'two things');
     };
     switch (message.kind) {
       case 'pre-prepare': {
@@ -247,19 +247,19 @@ export class Checks {
       said.committed = { view, height };
   }
 
-  #mark(replica: ReplicaId, place: string, what: string): void {
+  #mark(replica: ReplicaId, position: string, what: string): void {
     const said = this.#said[replica]!;
     const { votes } = said;
     said.boundIn = said.epoch;
-    const before = votes.get(place);
+    const before = votes.get(position);
     if (before !== undefined && before !== what)
-      fail('one-vote-per-place', `node-${replica} signed two different things at one place: ${place}`);
-    votes.set(place, what);
+      fail('one-vote-per-position', `node-${replica} signed two different things at one place: ${position}`);
+    votes.set(position, what);
   }
 
   /** Returns what an honest replica signed at a place, if anything. Example: `prepare 1 2` for view 1 and height 2. */
-  signedBy(replica: ReplicaId, place: string): string | undefined {
-    return this.#said[replica]!.votes.get(place);
+  signedBy(replica: ReplicaId, position: string): string | undefined {
+    return this.#said[replica]!.votes.get(position);
   }
 
   /** PBFT-VC-2: a replica that signed a commit must show its prepared certificate, or a later one. */
@@ -295,13 +295,13 @@ export class Checks {
 
   /** Checks that all certificates of one place name the same block. */
   #certificate({ phase, epoch, view, height, hash }: Certificate): void {
-    const place = phase === 'prepare' ? `prepare ${inEpoch({ epoch })}${view} ${height}` : `decided ${height}`;
-    const before = this.#certified.get(place);
+    const position = phase === 'prepare' ? `prepare ${inEpoch({ epoch })}${view} ${height}` : `decided ${height}`;
+    const before = this.#certified.get(position);
     const name = toHex(hash);
     if (this.mayFork) return;
     if (before !== undefined && before !== name)
-      fail('one-certificate-per-place', `two certificates for different blocks: ${place}`);
-    this.#certified.set(place, name);
+      fail('one-certificate-per-position', `two certificates for different blocks: ${position}`);
+    this.#certified.set(position, name);
   }
 
   /** Checks that the certificates which an honest replica stores are valid. */

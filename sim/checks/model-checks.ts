@@ -36,7 +36,7 @@ export class ModelChecks {
   readonly #isFaulty: (node: number) => boolean;
   readonly #mayFork: () => boolean;
   readonly #blocks = new Map<string, TreeBlock>();
-  readonly #places = new Map<string, Votes>();
+  readonly #positions = new Map<string, Votes>();
   /** The values of `#places`. Searches begin with the newest. */
   readonly #votes: Votes[] = [];
   /** The start block, which counts as decided before view 0. */
@@ -193,14 +193,14 @@ export class ModelChecks {
   }
 
   /** Null is the lock of a member that has prepared nothing. */
-  #at(place: VotedBlock | null): Votes {
-    if (place === null) return this.#start;
-    const { view, height } = place;
-    const key = `${view} ${toHex(place.hash)}`;
-    let votes = this.#places.get(key);
+  #at(position: VotedBlock | null): Votes {
+    if (position === null) return this.#start;
+    const { view, height } = position;
+    const key = `${view} ${toHex(position.hash)}`;
+    let votes = this.#positions.get(key);
     if (votes === undefined) {
-      votes = { view, height, block: this.#block(place), prepare: new Set(), commit: new Set() };
-      this.#places.set(key, votes);
+      votes = { view, height, block: this.#block(position), prepare: new Set(), commit: new Set() };
+      this.#positions.set(key, votes);
       this.#votes.push(votes);
     }
     return votes;

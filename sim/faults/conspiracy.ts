@@ -126,8 +126,8 @@ export class Conspiracy {
   /** Sends the liars' matching votes to the honest voter, and to random other replicas. */
   #agree(voter: number, vote: Vote): void {
     this.#restart(voter, vote);
-    const place = `${vote.view}/${vote.height}`;
-    this.#prepared.set(place, (this.#prepared.get(place) ?? new Set()).add(toHex(vote.hash)));
+    const position = `${vote.view}/${vote.height}`;
+    this.#prepared.set(position, (this.#prepared.get(position) ?? new Set()).add(toHex(vote.hash)));
     for (const from of this.#members) {
       if (!this.#chance(0.6)) continue;
       const others = this.#honest.filter(() => this.#chance(0.2));

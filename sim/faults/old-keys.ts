@@ -39,7 +39,7 @@ export function tryOldKeys(cluster: Cluster, random: Random): void {
     };
     for (const height of [random.between(start.height + 1, end.height), end.height]) {
       const header = headers[height - 1]!; // not above the end
-      const inclusion = placeIn(headers, height);
+      const inclusion = inclusionIn(headers, height);
       const forged = { ...header, time: asWallTime(header.time + 1) };
       show('the true block', header, inclusion, true);
       show('a forged block', forged, null, false);
@@ -51,7 +51,7 @@ export function tryOldKeys(cluster: Cluster, random: Random): void {
 }
 
 /** Returns the proof that a block lies below the last of these headers; null for the last one. */
-export function placeIn(headers: readonly BlockHeader[], height: number): EpochInclusion | null {
+export function inclusionIn(headers: readonly BlockHeader[], height: number): EpochInclusion | null {
   const leaves = headers.map(logLeafData);
   const nextLeaf = leaves[height];
   if (nextLeaf === undefined) return null;

@@ -214,7 +214,7 @@ export function tallyAt(run: Run, at: number): { readonly need: number; readonly
     // The thief rewrites what a victim tells a liar.
     if (sentAt > at || (stolen.includes(to) && !stolen.includes(from))) continue;
     const block = message.kind === 'pre-prepare' ? { ...message.block.header, hash: message.block.hash } : null;
-    const vote = block ?? (message.kind !== counted ? null : 'places' in message ? message.places[0] : message);
+    const vote = block ?? (message.kind !== counted ? null : 'positions' in message ? message.positions[0] : message);
     if (!vote || !('hash' in vote) || ('slot' in vote ? vote.slot : vote.height) !== 1) continue;
     const name = heldIn(run, vote.hash);
     votes.set(name, [...new Set([...(votes.get(name) ?? []), from])]);

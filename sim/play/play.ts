@@ -328,7 +328,7 @@ class Player {
 
   #collect(): void {
     for (const each of this.#transactions)
-      if (each.doneAt === null && this.#cluster.placeOf(toHex(each.bundle.digest)) !== undefined)
+      if (each.doneAt === null && this.#cluster.positionOf(toHex(each.bundle.digest)) !== undefined)
         each.doneAt = this.#now;
   }
 

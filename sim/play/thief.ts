@@ -106,11 +106,11 @@ export class Thief {
         return { ...message, value: this.#other(message.value) };
       case 'accepted':
       case 'fast-accepted': {
-        const places = message.places.map((each) => ({
+        const positions = message.positions.map((each) => ({
           ...each,
           hash: this.#values.get(toHex(each.hash)) ?? each.hash,
         }));
-        return { ...message, places };
+        return { ...message, positions };
       }
       case 'append-entries': {
         const { entry } = message;

@@ -115,8 +115,8 @@ class RealLog {
     const [block, end] = [await store.readDecided(lowest), await store.readDecided(head)];
     assert(block !== undefined && end !== undefined, 'the log holds its oldest block and its head');
     const { logRoot } = decodeHeader(end.bytes.header)!; // the log has checked it
-    const place = (await store.readInclusionProof(lowest, head)) ?? null;
-    assert(isIncluded(sha256, block, place, { ...end, logRoot }), `block ${lowest} has a place below block ${head}`);
+    const position = (await store.readInclusionProof(lowest, head)) ?? null;
+    assert(isIncluded(sha256, block, position, { ...end, logRoot }), `block ${lowest} has a place below block ${head}`);
   }
 }
 

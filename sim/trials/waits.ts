@@ -36,7 +36,7 @@ export function watchWaits(cluster: Cluster, faulty: ReadonlySet<number>): void 
       const wait = known?.digest === digest ? known : { digest, since: cluster.now, away };
       oldest.set(id, wait);
       wait.away = Math.max(wait.away, away);
-      if (found === null || cluster.placeOf(digest) !== undefined) continue;
+      if (found === null || cluster.positionOf(digest) !== undefined) continue;
       const bytes = core?.pooled(found)?.payload.length ?? 0;
       const most = waitMsMax({ timeoutMs, faultyPrimaries: wait.away, n: members.length, bytes });
       if (cluster.now - wait.since > most)

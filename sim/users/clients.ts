@@ -56,7 +56,7 @@ export interface Service {
   submit(to: number, bundle: SignedBundle): void;
   height(id: number): number;
   /** Returns the bundle's height in the shared chain; undefined if it is not decided. */
-  placeOf(digest: string): number | undefined;
+  positionOf(digest: string): number | undefined;
   acknowledge(digest: string, height: number): void;
 }
 
@@ -154,7 +154,7 @@ export class PatientClient {
   #settle(live: readonly number[]): void {
     const height = Math.max(0, ...live.map((id) => this.#service.height(id)));
     this.#open = this.#open.filter((open) => {
-      const at = this.#service.placeOf(open.digest);
+      const at = this.#service.positionOf(open.digest);
       if (at === undefined) return true;
       const { session, validUntil } = open.bundle;
       if (session === this.#session) this.#knownUntil = Math.max(this.#knownUntil ?? 0, validUntil);
@@ -164,7 +164,7 @@ export class PatientClient {
       if (this.#old.length > OLD_MAX) this.#old.splice(this.#random.between(0, OLD_MAX - 1), 1);
       return false;
     });
-    const waiting = this.#open.filter(({ digest }) => this.#service.placeOf(digest) === undefined);
+    const waiting = this.#open.filter(({ digest }) => this.#service.positionOf(digest) === undefined);
     const isForgotten = this.#knownUntil !== null && this.#knownUntil <= height;
     if (!isForgotten && waiting.every(({ bundle }) => bundle.validUntil > height)) return;
     // If the session is forgotten (SES-3) or a bundle has expired, the rest cannot be ordered (SES-1). Resend all in a new session.

@@ -33,7 +33,7 @@ export class Courier {
     const cluster = this.#cluster;
     let bundle = this.wrap(transaction);
     const look = () => {
-      const height = cluster.placeOf(toHex(bundle.digest));
+      const height = cluster.positionOf(toHex(bundle.digest));
       if (height !== undefined || this.#isVoid(signedIn)) return done(height ?? null);
       if (bundle.validUntil <= cluster.chain.size) bundle = this.wrap(transaction);
       cluster.submitToAll(bundle);

@@ -70,7 +70,7 @@ export class Issuers {
   /** [GRANT-5] Fails if a watched bundle was decided without a grant. Call only if `isDone`. */
   check(): void {
     for (const [digest, key] of this.#clients) {
-      const at = this.#cluster.placeOf(digest);
+      const at = this.#cluster.positionOf(digest);
       if (at === undefined) continue;
       const last = this.#decided.findLast(({ client, height }) => height < at && equalBytes(client, key));
       if ((last?.share ?? 0) === 0)

@@ -589,7 +589,7 @@ export class Cluster {
 
   /** Returns the height at which this replica itself executed a bundle, even before a restart; undefined if it never did. */
   executedAt(id: number, bundle: SignedBundle): number | undefined {
-    const at = this.placeOf(toHex(bundle.digest));
+    const at = this.positionOf(toHex(bundle.digest));
     return at !== undefined && this.#deliveredEver[id]!.has(at) ? at : undefined;
   }
 
@@ -614,7 +614,7 @@ export class Cluster {
   }
 
   /** Returns the bundle's height in the shared chain. */
-  placeOf(digest: string): number | undefined {
+  positionOf(digest: string): number | undefined {
     return this.checks.executed.get(digest);
   }
 }

@@ -18,7 +18,7 @@ import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { type PinOwner, RetentionPins } from '../../storage/retention-pins.ts';
 
 interface StoredCheckpoint {
-  readonly place: Bytes;
+  readonly content: Bytes;
   readonly certificate: Bytes | null;
   /** The header at this height; the block itself may be deleted. */
   readonly header: Bytes;
@@ -275,7 +275,7 @@ export class SimDisk {
     const header = this.headerAt(height);
     return {
       height,
-      place: stored.place,
+      content: stored.content,
       certificate: stored.certificate,
       header: header.length === 0 ? null : header,
     };
@@ -317,7 +317,7 @@ export class SimDisk {
           ? null
           : {
               height: asHeight(from),
-              place: stored.place,
+              content: stored.content,
               certificate: stored.certificate,
               header: this.headerAt(from),
               chunks,
@@ -325,7 +325,7 @@ export class SimDisk {
       stable:
         stable === undefined
           ? null
-          : { height: asHeight(this.#stable), place: stable.place, certificate: stable.certificate },
+          : { height: asHeight(this.#stable), content: stable.content, certificate: stable.certificate },
       decided: rising(this.decided, from).map(([height, { hash, certificate }]) => ({
         height: asHeight(height),
         hash,

@@ -48,7 +48,7 @@ export class SimGuard {
     const { chainId } = owner;
     this.#layouts = {
       chainId,
-      checkpointSigningBytes: (place) => checkpointSigningBytes(chainId, place),
+      checkpointSigningBytes: (position) => checkpointSigningBytes(chainId, position),
       frameSigningBytes: (kind, payload) => frameSigningBytes(chainId, kind, payload),
     };
     const state = firstState(owner, asEpoch(0), false);

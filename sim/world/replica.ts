@@ -84,7 +84,7 @@ export interface Surroundings {
   /** Decodes and verifies. On failure, records the refusal and returns null. */
   verifyBytes(replica: ReplicaId, bytes: Bytes): Verified<ReplicaMessage> | null;
   /** Returns the replica's signature that a block is decided. */
-  signDecided(replica: ReplicaId, place: Parameters<BlockSigner['sign']>[0]): Bytes;
+  signDecided(replica: ReplicaId, position: Parameters<BlockSigner['sign']>[0]): Bytes;
   /** `to` are members of the sender's epoch. */
   send(from: SimReplica, to: Audience, signed: SignedMessage<ReplicaMessage>): void;
   /** `to` is the node that sent the request. */
@@ -323,7 +323,7 @@ export class SimReplica {
       log: disk,
       blockSigner: isByzantine(protocol)
         ? undefined
-        : { self, epoch, sign: (place) => world.signDecided(this.id, place) },
+        : { self, epoch, sign: (position) => world.signDecided(this.id, position) },
       wallAheadMs: () => clock.wallAheadMs(),
       isDiskLow: () => this.isDiskLow,
       stalls: () => {

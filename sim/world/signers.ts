@@ -46,7 +46,7 @@ export class Signers {
       sign: (id, message, payload, bytes) => this.sign(id, message, payload, bytes),
       verify: (id, signed) => this.verified(id, signed),
       verifyBytes: (id, bytes) => this.verifiedBytes(id, bytes),
-      signDecided: (id, place) => this.keyOf(id).sign(decidedSigningBytes(this.#options.chainId, place)),
+      signDecided: (id, position) => this.keyOf(id).sign(decidedSigningBytes(this.#options.chainId, position)),
     };
   }
 

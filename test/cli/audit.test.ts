@@ -71,13 +71,13 @@ class Forger {
     signers: readonly number[],
     phase: VotePhase = 'commit',
   ): Certificate {
-    const place = { phase, epoch, view: asView(view), height: header.height, hash };
-    const bytes = voteSigningBytes(this.network.genesis.chainId, place);
+    const position = { phase, epoch, view: asView(view), height: header.height, hash };
+    const bytes = voteSigningBytes(this.network.genesis.chainId, position);
     const signatures = signers.map((id) => ({
       replica: asReplicaId(id),
       signature: this.network.keys[id]!.sign(bytes),
     }));
-    return { ...place, signatures };
+    return { ...position, signatures };
   }
 
   /** A chain file; `certificates` by height. */

@@ -354,9 +354,9 @@ tap.test(
       const copy = join(net, `spoilt ${name}`);
       cpSync(out, copy, { recursive: true });
       spoil(copy);
-      const place = join(net, 'place');
-      complains(t, await synod(['restore', copy, '--to', place]), 'not-a-backup', 2, why);
-      t.notOk(existsSync(place), 'what is refused leaves nothing');
+      const position = join(net, 'place');
+      complains(t, await synod(['restore', copy, '--to', position]), 'not-a-backup', 2, why);
+      t.notOk(existsSync(position), 'what is refused leaves nothing');
     }
 
     // On another host: the passphrase of encrypted keys is not there yet, an archive has changed the modes, and the network is another one.

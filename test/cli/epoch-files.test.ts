@@ -404,21 +404,21 @@ t.test('[EPO-25] the address of a config is good until an epoch names another on
     t.notOk('refused' in epochs.add(world.links.at(-1)!));
   };
   const moving = (name: string, address: string | null): Change => ({ change: 'change-address', name, address });
-  const places = () =>
+  const positions = () =>
     Object.fromEntries(addressesOf({ peers, member: 'a' }, epochs).map(({ name, url }) => [name, url]));
   const [b, c, d] = [2, 3, 4].map((i) => `ws://10.0.0.${i}:7000`);
   const tunnel = { b: 'ws://b.tunnel:1', e: 'ws://e.tunnel:1' };
-  t.strictSame(places(), { b: tunnel.b, c, d }, 'as long as it is the first epoch');
+  t.strictSame(positions(), { b: tunnel.b, c, d }, 'as long as it is the first epoch');
   next([moving('c', 'ws://10.0.1.3:7000'), moving('d', null)]);
-  t.strictSame(places(), { b: tunnel.b, c: 'ws://10.0.1.3:7000' }, 'of others');
+  t.strictSame(positions(), { b: tunnel.b, c: 'ws://10.0.1.3:7000' }, 'of others');
   next([moving('b', 'ws://10.0.1.2:7000'), adding('e')], { e: 0 });
-  t.strictSame(places(), { b: 'ws://10.0.1.2:7000', c: 'ws://10.0.1.3:7000', e: tunnel.e });
+  t.strictSame(positions(), { b: 'ws://10.0.1.2:7000', c: 'ws://10.0.1.3:7000', e: tunnel.e });
   next([moving('e', 'ws://10.0.1.5:7000'), moving('b', null)]);
-  t.match(places(), { b: tunnel.b, e: 'ws://10.0.1.5:7000' }, 'no address is no other one');
+  t.match(positions(), { b: tunnel.b, e: 'ws://10.0.1.5:7000' }, 'no address is no other one');
   next([moving('b', b!)]);
-  t.match(places(), { b: tunnel.b, e: 'ws://10.0.1.5:7000' }, 'back where it came from');
+  t.match(positions(), { b: tunnel.b, e: 'ws://10.0.1.5:7000' }, 'back where it came from');
   next([{ change: 'remove-member', name: 'b' }]);
-  t.match(places(), { b: tunnel.b }, 'whoever was a member may know of the next ones');
+  t.match(positions(), { b: tunnel.b }, 'whoever was a member may know of the next ones');
 });
 
 t.test('[EVD-2] [EVD-4] evidence and statements of a later epoch verify if its members are known', async (t) => {

@@ -112,8 +112,8 @@ t.test('concurrent transactions share bundles, in order', async (t) => {
     receipts.map(({ transaction }) => textOf(transaction)),
     names,
   );
-  const places = receipts.map(({ height, index }) => height * 10_000 + index);
-  t.ok(places.every((place, i) => i === 0 || place > places[i - 1]!));
+  const positions = receipts.map(({ height, index }) => height * 10_000 + index);
+  t.ok(positions.every((position, i) => i === 0 || position > positions[i - 1]!));
   t.ok(receipts[2999]!.verify());
   t.equal(
     textOf(must(verifyReceiptFile(JSON.stringify(receipts[1500]), { genesis, crypto: native })).transaction),

@@ -247,13 +247,13 @@ t.test('[OUT-3] a place is found in an earlier run, before later copies, until i
   const database = openSqlite(':memory:');
   const hash = toHex(sha('paid'));
   const flood = (height: number) => Array<string>(1 << 17).fill(entryOf(hash, false, height, 0));
-  let places = new TransactionIndex(database);
-  places.add(1, [entryOf(hash, true, 1, 2, 0)], 0);
-  places = new TransactionIndex(database);
-  for (const height of [2, 3]) places.add(height, flood(height), 2);
-  t.same(places.find(hash), { height: 1, place: 2, number: 0 });
-  places.add(4, flood(4), 3);
-  t.same([places.find(hash)?.height, places.find(toHex(sha('other')))], [4, undefined]);
+  let positions = new TransactionIndex(database);
+  positions.add(1, [entryOf(hash, true, 1, 2, 0)], 0);
+  positions = new TransactionIndex(database);
+  for (const height of [2, 3]) positions.add(height, flood(height), 2);
+  t.same(positions.find(hash), { height: 1, position: 2, number: 0 });
+  positions.add(4, flood(4), 3);
+  t.same([positions.find(hash)?.height, positions.find(toHex(sha('other')))], [4, undefined]);
 });
 
 t.test('[MAP-6] [MAP-7] odd values and exceptions refuse one transaction, and use up its nonce', async (t) => {

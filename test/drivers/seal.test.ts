@@ -278,20 +278,20 @@ t.test('DRV-13: a driver that lags ticks once', async (t) => {
 });
 
 t.test('DRV-9: an ABCI liar loses only its own transactions, and buys few calls', async (t) => {
-  const choose = async (submitters: number[], isBad: (place: number) => boolean) => {
+  const choose = async (submitters: number[], isBad: (position: number) => boolean) => {
     const calls: (readonly number[])[] = [];
-    const places = await acceptedOf({ submitters: submitters.map(keyOf) }, async (tried) => {
+    const positions = await acceptedOf({ submitters: submitters.map(keyOf) }, async (tried) => {
       calls.push(tried);
       return !tried.some(isBad);
     });
-    t.strictSame(calls.at(-1), places, 'the last call is for the chosen list');
-    return { places, calls: calls.length };
+    t.strictSame(calls.at(-1), positions, 'the last call is for the chosen list');
+    return { positions, calls: calls.length };
   };
-  t.strictSame(await choose([1, 2, 1], () => false), { places: [0, 1, 2], calls: 1 });
-  t.strictSame((await choose([1, 1, 1, 1, 1], (place) => place === 1)).places, [0, 2, 3, 4]);
+  t.strictSame(await choose([1, 2, 1], () => false), { positions: [0, 1, 2], calls: 1 });
+  t.strictSame((await choose([1, 1, 1, 1, 1], (position) => position === 1)).positions, [0, 2, 3, 4]);
   const flood = [...Array(5_000).fill(1), 2, 2];
-  t.strictSame(await choose(flood, (place) => place < 5_000), { places: [5_000, 5_001], calls: 19 });
-  const many = Array.from({ length: 2_000 }, (_, place) => place % 250);
+  t.strictSame(await choose(flood, (position) => position < 5_000), { positions: [5_000, 5_001], calls: 19 });
+  const many = Array.from({ length: 2_000 }, (_, position) => position % 250);
   t.equal((await choose(many, () => true)).calls, 258);
   await t.rejects(
     acceptedOf({ submitters: [] }, async () => false),

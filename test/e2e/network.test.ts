@@ -268,8 +268,8 @@ tap.test('why: two of four are stopped, and it says which; nothing is ordered, a
   t.equal(json.causes.length, 1, 'and no other');
 
   const stuck = begun(['submit', ...net, 'stuck'], dir);
-  const place = createHash('sha256').update('stuck').digest('hex');
-  const explain = () => synod(['explain', place, ...net, ...patient], dir);
+  const position = createHash('sha256').update('stuck').digest('hex');
+  const explain = () => synod(['explain', position, ...net, ...patient], dir);
   const waits = /is in a block that is not decided yet: block 2 is proposed, .*2 of 4 prepares|waits in the pool/;
   await eventually(async () => waits.test((await explain()).stdout), 30_000);
   t.match((await explain()).stdout, /Why not yet: 2 of 4 replicas answer, 3 are needed/);

@@ -16,8 +16,8 @@ const { hash, height } = fx.document.start;
 /** Returns two votes in the name of `culprit`, which `signer` has signed. */
 function piece(culprit: number, signer = culprit, at = 1): Bytes {
   const [one, other] = [1, 2].map((block) => {
-    const place = { epoch: fx.epoch, view: asView(0), height: asHeight(at), hash: fx.hashOf(block) };
-    return { ...fx.signed({ kind: 'prepare', ...place }, signer), sender: asReplicaId(culprit) };
+    const position = { epoch: fx.epoch, view: asView(0), height: asHeight(at), hash: fx.hashOf(block) };
+    return { ...fx.signed({ kind: 'prepare', ...position }, signer), sender: asReplicaId(culprit) };
   });
   return encodeEvidence(evidenceOf(fx.document, one!, other!));
 }

@@ -29,7 +29,7 @@ t.test('the outage is found, and names the killed primary', async (t) => {
   t.strictSame(problems, []);
   const { outage, timeline } = overview;
   t.strictSame([...outage!.members].sort(), ['node-1', 'node-2', 'node-3']);
-  const moment = (await new Player(tracks).moment(outage!.settled.place, go))!;
+  const moment = (await new Player(tracks).moment(outage!.settled.position, go))!;
   t.match(moment.healthStatus, { tone: 'warn', words: /node-0/ });
   t.strictSame([...moment.frames.keys()].sort(), ['node-1', 'node-2', 'node-3']);
   t.strictSame(timeline.views.map(({ primary }) => primary).slice(-3), [0, null, 1]);
@@ -43,7 +43,7 @@ t.test('two replicas are killed: no moment blames a survivor, and the page opens
     const { tracks } = (await load(chosen.map(fileAt), go))!;
     const { outage } = overviewOf(tracks);
     const player = new Player(tracks);
-    const { healthStatus, at } = (await player.moment(outage!.settled.place, go))!;
+    const { healthStatus, at } = (await player.moment(outage!.settled.position, go))!;
     t.match(healthStatus, {
       tone: 'bad',
       words: /nothing .* ordered.*node-0.*node-1/,
@@ -51,9 +51,13 @@ t.test('two replicas are killed: no moment blames a survivor, and the page opens
     });
     t.ok(at > outage!.at + 500);
     const said = new Set<string>();
-    let place: TrackPosition | null = player.placeAt(outage!.at - 100);
-    for (; place !== null && timeOf(tracks[place.track]!, place.step) < at; place = player.beside(place, 1, false))
-      said.add(`${(await player.moment(place, go))!.healthStatus.action}`);
+    let position: TrackPosition | null = player.positionAt(outage!.at - 100);
+    for (
+      ;
+      position !== null && timeOf(tracks[position.track]!, position.step) < at;
+      position = player.beside(position, 1, false)
+    )
+      said.add(`${(await player.moment(position, go))!.healthStatus.action}`);
     t.strictSame(
       [...said].filter((action) => /repair|node-[23]/.test(action)),
       [],
@@ -69,14 +73,14 @@ t.test('a replica with a wrong clock is moved to the time of the others', async 
 t.test('stepping visits every step once, in order of time, in both directions', async (t) => {
   const player = new Player(tracks);
   const walk = (at: number, direction: 1 | -1, skipQuiet: boolean) => {
-    const places: TrackPosition[] = [];
+    const positions: TrackPosition[] = [];
     for (
-      let place: TrackPosition | null = player.placeAt(at);
-      place;
-      place = player.beside(place, direction, skipQuiet)
+      let position: TrackPosition | null = player.positionAt(at);
+      position;
+      position = player.beside(position, direction, skipQuiet)
     )
-      places.push(place);
-    return places;
+      positions.push(position);
+    return positions;
   };
   const all = tracks
     .flatMap(({ survey }, track) => survey.times.map((_, index) => ({ track, step: index + 1 })))

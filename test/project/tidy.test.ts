@@ -115,12 +115,12 @@ t.test('tests get their directories from support/testdir.ts', async (t) => {
 
 t.test('the tree contains nothing specific to one machine', async (t) => {
   // Built from parts, so that this file does not match.
-  const places = new RegExp(
+  const positions = new RegExp(
     `(?<![\\w.])/(${['wo' + 'rk', 'ro' + 'ot', 'Us' + 'ers', 'ho' + 'me/\\w+', 'tm' + 'p/\\w'].join('|')})/`,
   );
   const found: string[] = [];
   for (const path of handWritten)
-    for (const line of linesWith(readFileSync(join(root, path), 'utf8'), places)) found.push(`${path}:${line}`);
+    for (const line of linesWith(readFileSync(join(root, path), 'utf8'), positions)) found.push(`${path}:${line}`);
   t.strictSame(found, [], 'absolute paths of a developer machine');
   const lock = readFileSync(join(root, 'package-lock.json'), 'utf8');
   t.strictSame(linesWith(lock, /"resolved"/), [], 'package-lock.json names no registry');

@@ -112,9 +112,9 @@ const afterStep = (s: State<string>, { sets }: Step<string>) => ({ ...s, ...sets
 const areEqual = ({ variables }: Model, one: State<string>, other: State<string>) =>
   and(
     ...Object.entries(variables).map(([name, sorts]) => {
-      const places = sorts.slice(0, -1).map((sort, i) => `${SORTS[sort as Sort].charAt(0).toUpperCase()}_${i}`); // only the result is Bool
-      const same = equal(one[name]!(...places), other[name]!(...places));
-      return places.length === 0 ? same : forAll(places, same);
+      const positions = sorts.slice(0, -1).map((sort, i) => `${SORTS[sort as Sort].charAt(0).toUpperCase()}_${i}`); // only the result is Bool
+      const same = equal(one[name]!(...positions), other[name]!(...positions));
+      return positions.length === 0 ? same : forAll(positions, same);
     }),
   );
 

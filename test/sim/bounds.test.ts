@@ -165,7 +165,7 @@ t.test(
       validUntil: cluster.chain.size + 3_000,
     });
     cluster.submit(3, bundle);
-    const isDecided = () => cluster.placeOf(toHex(bundle.digest)) !== undefined;
+    const isDecided = () => cluster.positionOf(toHex(bundle.digest)) !== undefined;
     const at = cluster.now;
     t.ok(cluster.until(isDecided, waitMsMax({ timeoutMs, faultyPrimaries: 1, n: 4, bytes: 0 })));
     t.comment(`decided after ${(cluster.now - at) / timeoutMs} T`);

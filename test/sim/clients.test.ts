@@ -19,7 +19,7 @@ t.test('SES-3: a client whose session the chain has forgotten begins another one
     live: () => [0],
     submit: (_, bundle) => said.push(bundle),
     height: () => height,
-    placeOf: (digest) => placed.get(digest),
+    positionOf: (digest) => placed.get(digest),
     acknowledge: () => {},
   };
   const habits = { everyMs: 10, ahead: 2, bytesMax: 64, validFor: 10, replay: 0, sessionBundles: 100, clients: 1 };
@@ -58,7 +58,7 @@ t.test('LINK-40: a client that spreads its bundles gives them to different repli
     live: () => [0, 1, 2, 3],
     submit: (to) => asked.add(to),
     height: () => 0,
-    placeOf: () => undefined,
+    positionOf: () => undefined,
     acknowledge: () => {},
   };
   const habits = {

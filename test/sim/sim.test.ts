@@ -264,13 +264,13 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
       decided: asHeight(0),
     });
     nodes[0]!.guard.settle();
-    nodes[0]!.disk.checkpoints.set(64, { place: digest, certificate: null, header: new Uint8Array(0) });
+    nodes[0]!.disk.checkpoints.set(64, { content: digest, certificate: null, header: new Uint8Array(0) });
     checks[first](a, cluster.sign(a, { ...vote, stateDigest: hash }));
     checks.said(a, cluster.sign(a, { ...vote, stateDigest: asHash(digest) }));
   };
-  breaks('one-vote-per-place', (cluster) => checkpointTwice(cluster, 'said'));
+  breaks('one-vote-per-position', (cluster) => checkpointTwice(cluster, 'said'));
   // A signature made on an older disk was not counted as a violation, but still binds the replica.
-  breaks('one-vote-per-place', (cluster) => checkpointTwice(cluster, 'saidUnknowing'));
+  breaks('one-vote-per-position', (cluster) => checkpointTwice(cluster, 'saidUnknowing'));
   breaks('views-never-run-back', (cluster) => {
     const status = {
       kind: 'status',
@@ -288,13 +288,13 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
     cluster.checks.said(a, cluster.sign(a, { ...status, view: asView(3) }));
     cluster.checks.said(a, cluster.sign(a, { ...status, view: asView(2) }));
   });
-  breaks('one-certificate-per-place', (cluster) => {
+  breaks('one-certificate-per-position', (cluster) => {
     const { lock } = cluster.nodes[0]!.guard;
     const ready = cluster.nodes[0]!.core!.step([], cluster.nodes[0]!.clock.now());
-    const place = { ...lock!, hash };
-    const bytes = voteSigningBytes(cluster.genesis.chainId, place);
+    const position = { ...lock!, hash };
+    const bytes = voteSigningBytes(cluster.genesis.chainId, position);
     const signatures = [0, 1, 2].map((id) => ({ replica: asReplicaId(id), signature: cluster.keys[id]!.sign(bytes) }));
-    cluster.checks.kept(a, { ...ready, lock: { ...place, signatures } });
+    cluster.checks.kept(a, { ...ready, lock: { ...position, signatures } });
   });
   breaks('readmitted-above-votes', ({ checks }, { block }) =>
     checks.readmitted(a, { view: asView(9), height: asHeight(block.header.height - 1) }),

@@ -86,9 +86,9 @@ async function placed(log: LogStore, ...heights: number[]): Promise<number[]> {
   const end = { ...at(log.head), logRoot: asHash(frontiers[log.head - 1]!.root()) };
   const proved: number[] = [];
   for (const height of heights) {
-    const place = await log.readInclusionProof(asHeight(height), log.head);
-    if (place === undefined) continue;
-    if (!isIncluded(sha256, at(height), place, end)) throw new Error(`a wrong place of ${height}`);
+    const position = await log.readInclusionProof(asHeight(height), log.head);
+    if (position === undefined) continue;
+    if (!isIncluded(sha256, at(height), position, end)) throw new Error(`a wrong place of ${height}`);
     proved.push(height);
   }
   return proved;

@@ -129,8 +129,8 @@ class Written {
     const out: number[] = [];
     for (let at = from; at < end; at++) {
       const block = this.blocks[at - 1]!;
-      const place = await log.readInclusionProof(block.height, height);
-      if (place === undefined || !isIncluded(sha256, block, place, epochEnd)) out.push(at);
+      const position = await log.readInclusionProof(block.height, height);
+      if (position === undefined || !isIncluded(sha256, block, position, epochEnd)) out.push(at);
     }
     return out;
   }

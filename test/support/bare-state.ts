@@ -28,6 +28,6 @@ export class BareState<Value = unknown> extends State<Value> {
       if (result !== 'applied') store.undo(0);
       return result;
     };
-    return store.execute(block, () => block.transactions.map((_, place) => store.step(place, step)));
+    return store.execute(block, () => block.transactions.map((_, position) => store.step(position, step)));
   }
 }

@@ -31,8 +31,8 @@ export const none = new Uint8Array(0);
 export const A = filled(0xaa);
 export const B = filled(0xbb);
 
-export const checkpointSigningBytes: GuardOptions['checkpointSigningBytes'] = (place) =>
-  ascii(`synod test\n${place.height}\n${toHex(place.hash)}\n`);
+export const checkpointSigningBytes: GuardOptions['checkpointSigningBytes'] = (position) =>
+  ascii(`synod test\n${position.height}\n${toHex(position.hash)}\n`);
 export const optionsFor = (path: string, more: Partial<GuardOptions> = {}): GuardOptions => ({
   path,
   secret,

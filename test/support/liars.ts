@@ -80,7 +80,7 @@ export const NEW_VIEW_FORGERIES: readonly {
   },
   {
     name: 'takes them from another view',
-    refused: 'view-change-place',
+    refused: 'view-change-position',
     forge: (m) => ({ ...m, viewChanges: m.viewChanges.map((vc) => altered(vc, { view: asView(m.view + 1) })) }),
   },
 ];

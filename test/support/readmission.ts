@@ -41,17 +41,17 @@ export class Witness {
   readonly doubles: string[] = [];
   /** Each replica's pledges, in the order of sending. */
   readonly said = new Map<number, ReplicaPledge[]>();
-  readonly #places = new Map<string, string>();
+  readonly #positions = new Map<string, string>();
 
   /** To be called with everything that is sent. */
   heard(from: number, message: ReplicaMessage): void {
     const word = wordOf(message);
     if (word === null) return;
-    const place = `${from} ${word.place}`;
-    const before = this.#places.get(place);
+    const position = `${from} ${word.position}`;
+    const before = this.#positions.get(position);
     if (before === word.digest) return;
-    if (before === undefined) this.#places.set(place, word.digest);
-    else this.doubles.push(place);
+    if (before === undefined) this.#positions.set(position, word.digest);
+    else this.doubles.push(position);
     const said = this.said.get(from) ?? [];
     if (message.kind === 'view-change' && said.some((before) => before.kind === 'commit' && denies(message, before)))
       this.doubles.push(`${from} denies a commit`);
@@ -75,20 +75,20 @@ function isPledge(message: ReplicaMessage): message is ReplicaPledge {
   return ['prepare', 'commit', 'view-change', 'new-view', 'checkpoint'].includes(message.kind);
 }
 
-function wordOf(message: ReplicaMessage): { readonly place: string; readonly digest: string } | null {
+function wordOf(message: ReplicaMessage): { readonly position: string; readonly digest: string } | null {
   switch (message.kind) {
     case 'pre-prepare': {
       const { header, hash } = message.block;
-      return { place: `prepare ${message.view} ${header.height}`, digest: toHex(hash) };
+      return { position: `prepare ${message.view} ${header.height}`, digest: toHex(hash) };
     }
     case 'prepare':
     case 'commit':
-      return { place: `${message.kind} ${message.view} ${message.height}`, digest: toHex(message.hash) };
+      return { position: `${message.kind} ${message.view} ${message.height}`, digest: toHex(message.hash) };
     case 'checkpoint':
-      return { place: `checkpoint ${message.height}`, digest: toHex(message.stateDigest) };
+      return { position: `checkpoint ${message.height}`, digest: toHex(message.stateDigest) };
     case 'view-change':
     case 'new-view':
-      return { place: `${message.kind} ${message.view}`, digest: toHex(native.sha256(encodePayload(message))) };
+      return { position: `${message.kind} ${message.view}`, digest: toHex(native.sha256(encodePayload(message))) };
     default:
       return null;
   }

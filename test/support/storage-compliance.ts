@@ -75,13 +75,13 @@ export function chunk(height: number, number: number, text = `chunk ${number} at
 }
 
 export function checkpoint(height: number, certificate: Bytes | null = ascii(`stable ${height}`)): LogRecord {
-  return { type: 'checkpoint', height: asHeight(height), place: ascii(`place ${height}`), certificate };
+  return { type: 'checkpoint', height: asHeight(height), content: ascii(`place ${height}`), certificate };
 }
 
 export function reset(to: BlockRecord): LogRecord {
   const certificate = ascii(`peers ${to.height}`);
-  const place = ascii(`place ${to.height}`);
-  return { type: 'reset-to-checkpoint', height: to.height, header: to.bytes.header, place, certificate };
+  const content = ascii(`place ${to.height}`);
+  return { type: 'reset-to-checkpoint', height: to.height, header: to.bytes.header, content, certificate };
 }
 
 export function options(more: Partial<LogOptions> = {}): LogOptions {

@@ -144,18 +144,18 @@ t.test('BUD-5: addresses that take all they can leave room in the pool', async (
 // ---- places -----------------------------------------------------------------------------------------------------------------
 
 t.test('NET-4: a newcomer displaces the idlest stranger of the fullest address', async (t) => {
-  const places = new ClientSlots({ clientsMax: 4, connectionsPerAddressMax: 3, regularAfterMs: 10 });
+  const positions = new ClientSlots({ clientsMax: 4, connectionsPerAddressMax: 3, regularAfterMs: 10 });
   const from = (host: string, merit = 0, isNamed = false) => ({ host, isNamed, since: 0, merit: () => merit });
   const [lone, busy, idle, lazy] = [from('b'), from('a', 9), from('a'), from('a', 1)];
-  for (const each of [lone, busy, idle, lazy]) t.equal(places.add(each), null);
-  t.equal(places.add(from('c')), idle);
-  places.promote(10);
-  for (let i = 0; i < 20; i++) places.add(from('a', 99));
-  t.ok(places.all.has(busy), 'a regular client stays');
-  for (let i = 0; i < 3; i++) t.not(places.add(from('a', 0, true)), busy);
+  for (const each of [lone, busy, idle, lazy]) t.equal(positions.add(each), null);
+  t.equal(positions.add(from('c')), idle);
+  positions.promote(10);
+  for (let i = 0; i < 20; i++) positions.add(from('a', 99));
+  t.ok(positions.all.has(busy), 'a regular client stays');
+  for (let i = 0; i < 3; i++) t.not(positions.add(from('a', 0, true)), busy);
   const stranger = from('d');
-  t.equal(places.add(stranger), stranger, 'only strangers leave for a stranger');
-  t.equal(places.add(from('a', 0, true)), busy, 'named clients come first');
+  t.equal(positions.add(stranger), stranger, 'only strangers leave for a stranger');
+  t.equal(positions.add(from('a', 0, true)), busy, 'named clients come first');
 
   const node = await Node.open(zero, [], { options: { clientsMax: 2 } });
   t.teardown(() => node.close());

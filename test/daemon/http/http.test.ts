@@ -930,7 +930,7 @@ t.test('openapi.json describes exactly the routes, their parameters and the code
   t.strictSame(documented.sort(), http.routes.map(({ method, path }) => `${method} ${path}`).sort());
   for (const { method, path, query } of http.routes) {
     const { parameters = [], responses } = paths[path]![method.toLowerCase()]!;
-    const named = (place: string) => parameters.filter((each) => each.in === place).map(({ name }) => name);
+    const named = (position: string) => parameters.filter((each) => each.in === position).map(({ name }) => name);
     t.strictSame(named('query'), [...query], `${path}: query`);
     t.strictSame(
       named('path'),

@@ -210,8 +210,8 @@ class TestGuard implements Guard {
 
   signProposal({ epoch, view, height, hash }: ProposalPosition): Bytes {
     if (this.refusesProposals !== null) throw new GuardRefusal(this.refusesProposals, { view, height });
-    const place = { phase: 'prepare', epoch, view, height, hash } as const;
-    return this.#stage.keys[this.#stage.self]!.sign(voteSigningBytes(this.#stage.solo.genesis.chainId, place));
+    const position = { phase: 'prepare', epoch, view, height, hash } as const;
+    return this.#stage.keys[this.#stage.self]!.sign(voteSigningBytes(this.#stage.solo.genesis.chainId, position));
   }
 
   signStatement(): Bytes {
@@ -609,7 +609,7 @@ t.test('[EPO-13] [EPO-22] messages of another epoch are skipped, and kept for th
   const later = altered(stage.solo.block(), { epoch: asEpoch(1) });
   const certificate = { ...stage.solo.certificate('commit', later), epoch: asEpoch(1) };
   const { height, logRoot } = later.header;
-  const place = {
+  const position = {
     epoch: asEpoch(1),
     height,
     hash: later.hash,
@@ -622,7 +622,7 @@ t.test('[EPO-13] [EPO-22] messages of another epoch are skipped, and kept for th
     { kind: 'block-data', block: later },
     {
       kind: 'checkpoint-proof',
-      checkpoint: { ...place, signatures: certificate.signatures },
+      checkpoint: { ...position, signatures: certificate.signatures },
       headerBytes: later.headerBytes,
     },
   ];
@@ -709,15 +709,15 @@ for (const when of ['in epoch 0', 'where headers name a document'] as const)
       const block = stage.solo.block();
       const { hash, header } = block;
       if (when !== 'in epoch 0') Object.assign(stage.verify, { memberSetHash: header.memberSetHash });
-      const place = { phase: 'commit', epoch, view: asView(0), height: header.height, hash } as const;
+      const position = { phase: 'commit', epoch, view: asView(0), height: header.height, hash } as const;
       const voteBy = (id: number, key = stage.keys[id]!) => ({
         replica: asReplicaId(id),
-        signature: key.sign(voteSigningBytes(chainId, place)),
+        signature: key.sign(voteSigningBytes(chainId, position)),
       });
       const answer = (...signatures: ReturnType<typeof voteBy>[]): Bytes => {
         const message: Blocks = {
           kind: 'blocks',
-          blocks: [{ block, certificate: { ...place, signatures } }],
+          blocks: [{ block, certificate: { ...position, signatures } }],
           tail: null,
         };
         const payload = encodePayload(message);
@@ -754,9 +754,9 @@ t.test('[EPO-22] [EPO-23] at the switch, frames are assigned to the member that 
   const [newOfOne, newOfTwo] = [simulationKey('1 in the next epoch'), simulationKey('2 in the next epoch')];
   const { document } = before;
   // 0 leaves, 1 changes its key, 2 and 3 stay. 2 has also announced a new key.
-  const members = document.members.slice(1).map((member, place) => ({
+  const members = document.members.slice(1).map((member, position) => ({
     ...member,
-    id: asReplicaId(place),
+    id: asReplicaId(position),
     ...(member.id === 1 ? { publicKey: newOfOne.publicKey } : {}),
   }));
   const after = (await Stage.open(t)).replica(t, new TestCore());

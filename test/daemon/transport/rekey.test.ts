@@ -196,8 +196,8 @@ function epochOf(
   { epoch, ids = [zero, one], keys = new Map(), ports = new Map() }: Change,
 ): TransportEpoch {
   const keyIn = (id: ReplicaId) => keys.get(id) ?? memberKey(id);
-  const all: readonly Member[] = ids.map((id, place) => ({
-    id: asReplicaId(place),
+  const all: readonly Member[] = ids.map((id, position) => ({
+    id: asReplicaId(position),
     name: `r${id}`,
     publicKey: keyIn(id).publicKey,
   }));

@@ -299,8 +299,8 @@ function tests(): void {
           chainId,
           epoch: () => asEpoch(1),
           members: () =>
-            ids.map((id, place) => ({
-              id: asReplicaId(place),
+            ids.map((id, position) => ({
+              id: asReplicaId(position),
               name: `r${id}`,
               publicKey: memberKey(id).publicKey,
             })),

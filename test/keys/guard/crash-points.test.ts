@@ -107,8 +107,8 @@ class Play {
   }
 
   #proposes(view: ReturnType<typeof asView>): string | null {
-    const place = proposal(view, this.#random.between(1, 3), A);
-    if (!allowed(() => this.#guard.proposalBytes(place))) return null;
+    const position = proposal(view, this.#random.between(1, 3), A);
+    if (!allowed(() => this.#guard.proposalBytes(position))) return null;
     return allowed(() => this.#opened().lead(view)) ? `view ${view} could be led again after a crash` : null;
   }
 }
@@ -169,8 +169,8 @@ t.test('GRD-19: the first floor above 0 is written at once, so that the loss of 
 
 t.test('GRD-1: every allowed pledge of a batch can be signed, however many a slow disk has collected', async (t) => {
   const pledgeOf = (ballot: number, slot: number): PledgePayload => {
-    const places = [{ slot: asHeight(slot), hash: A }];
-    const pledge = { kind: 'accepted', epoch: asEpoch(0), ballot: asView(ballot), places } as const;
+    const positions = [{ slot: asHeight(slot), hash: A }];
+    const pledge = { kind: 'accepted', epoch: asEpoch(0), ballot: asView(ballot), positions } as const;
     return { pledge, payload: encodePayload(pledge) };
   };
   const pledges = Array.from({ length: 4 * GUARDED_HEIGHTS_MAX + 2 }, (_, i) => pledgeOf(2, i + 1));

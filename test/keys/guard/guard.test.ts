@@ -402,8 +402,8 @@ t.test('GRD-11: a statement does not restrict later signatures', async (t) => {
   for (const kind of ['', 'toString', 'approve'])
     t.throws(() => guard.signStatement(kind, A), { code: 'guard-unknown-kind' });
   await guard.close();
-  const place = { phase: 'commit', ...proposal(0, 1, A) } as const;
-  for (const bytes of [voteSigningBytes(chainId, place), bundleSigningBytes(chainId, A)]) {
+  const position = { phase: 'commit', ...proposal(0, 1, A) } as const;
+  for (const bytes of [voteSigningBytes(chainId, position), bundleSigningBytes(chainId, A)]) {
     const odd = await openGuard(optionsFor(newPath(), { create: true, frameSigningBytes: () => bytes }));
     t.throws(() => odd.signStatement('status', A), { code: 'guard-binding-kind' }, 'whatever it is called');
     await t.rejects(promise(odd, viewChange(1, A)), { code: 'guard-binding-kind' });

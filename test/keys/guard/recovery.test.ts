@@ -169,7 +169,7 @@ t.test('REC-6: a lost log costs a key its view, unless the key has never signed'
 t.test('REC-12: a running quarantine can be undone, with exactly the memory that it replaced', async (t) => {
   const path = newPath();
   const owner = { publicKey: optionsFor(path).secret.publicKey, chainId };
-  const place = { path, owner };
+  const position = { path, owner };
   let asides = 0;
   /** As `synod repair --readmit` does it. */
   const readmit = async () => {
@@ -185,46 +185,46 @@ t.test('REC-12: a running quarantine can be undone, with exactly the memory that
   await promiseAndSign(guard, prepare(3, 8, A));
   await guard.remember({ pledges: [commit(3, 8, A)], lock: A, log: { sequence: 9, hash: filled(9) } });
   await guard.close();
-  t.notOk(await undoQuarantine(place, [path]), 'there is no quarantine');
+  t.notOk(await undoQuarantine(position, [path]), 'there is no quarantine');
 
   const aside = await readmit();
   const other = newPath();
   await (await freshGuard(other)).close();
-  t.notOk(await undoQuarantine(place, [other, newPath()]), 'another memory of the same key, or none');
+  t.notOk(await undoQuarantine(position, [other, newPath()]), 'another memory of the same key, or none');
   guard = await openGuard(optionsFor(path));
   await guard.abstain({ view: asView(5), height: asHeight(20) });
-  await t.rejects(undoQuarantine(place, [aside]), { code: 'guard-locked' }, 'while the replica runs');
+  await t.rejects(undoQuarantine(position, [aside]), { code: 'guard-locked' }, 'while the replica runs');
   await guard.close();
   await copyFile(aside, other);
-  await t.rejects(undoQuarantine(place, [other]), { code: 'guard-copied' }, 'it may be older than what was signed');
+  await t.rejects(undoQuarantine(position, [other]), { code: 'guard-copied' }, 'it may be older than what was signed');
   guard = await openGuard(optionsFor(aside));
   await t.rejects(
-    undoQuarantine(place, [aside]),
+    undoQuarantine(position, [aside]),
     { code: 'guard-locked' },
     'while a process signs by the earlier file',
   );
   await guard.close();
-  t.ok(await undoQuarantine(place, [aside]));
+  t.ok(await undoQuarantine(position, [aside]));
   guard = await openGuard(optionsFor(path));
   t.match(guard.state, { quarantined: false, view: 3, abstained: { view: 3 }, floor: { sequence: 0 } });
   t.strictSame(guard.state.lock, A, 'what its view-changes show');
   await t.rejects(promise(guard, prepare(3, 9, A)), { code: 'guard-view-burned' }, 'the log was written on meanwhile');
   await promiseAndSign(guard, prepare(4, 9, A));
   await guard.close();
-  t.notOk(await undoQuarantine(place, [aside]), 'once is enough');
+  t.notOk(await undoQuarantine(position, [aside]), 'once is enough');
 
   // The replica has signed since, so the first file stays outdated, whatever is lost next.
   const second = await readmit();
-  t.notOk(await undoQuarantine(place, [aside]));
+  t.notOk(await undoQuarantine(position, [aside]));
   guard = await openGuard(optionsFor(path));
   await guard.readmit({ view: asView(6), height: asHeight(40), lock: A });
   await guard.close();
-  t.notOk(await undoQuarantine(place, [aside, second]), 'the quarantine has ended');
+  t.notOk(await undoQuarantine(position, [aside, second]), 'the quarantine has ended');
   await rm(path);
   await createQuarantined(path, owner, asEpoch(0));
-  t.notOk(await undoQuarantine(place, [aside, second]), 'it has replaced nothing');
+  t.notOk(await undoQuarantine(position, [aside, second]), 'it has replaced nothing');
   await rm(path);
-  await t.rejects(undoQuarantine(place, [aside, second]), { code: 'guard-missing' });
+  await t.rejects(undoQuarantine(position, [aside, second]), { code: 'guard-missing' });
 });
 
 t.test('REC-12: the digest of the replaced memory ends with the quarantine', async (t) => {

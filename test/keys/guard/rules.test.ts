@@ -73,7 +73,7 @@ t.test('GRD-2: at one view, height and phase a key signs one hash', async (t) =>
 });
 
 /** Returns the place and the content of a pledge, as peers see them. */
-function placeOf({ pledge, payload }: PledgePayload): [string, Bytes] {
+function positionOf({ pledge, payload }: PledgePayload): [string, Bytes] {
   switch (pledge.kind) {
     case 'prepare':
     case 'commit':
@@ -291,14 +291,14 @@ t.test(
         const path = newPath();
         let guard = await freshGuard(path);
         const signed = new Map<string, string>();
-        const record = (place: string, said: Bytes) => {
-          if ((signed.get(place) ?? toHex(said)) !== toHex(said)) throw new Error(`two signatures at ${place}`);
-          signed.set(place, toHex(said));
+        const record = (position: string, said: Bytes) => {
+          if ((signed.get(position) ?? toHex(said)) !== toHex(said)) throw new Error(`two signatures at ${position}`);
+          signed.set(position, toHex(said));
         };
         const trySign = (wanted: PledgePayload) =>
           refusable(() => {
             sign(guard, wanted);
-            record(...placeOf(wanted));
+            record(...positionOf(wanted));
           });
         const model = new VoteModel(guard.state);
         for (const step of steps.flat()) {
@@ -321,12 +321,12 @@ t.test(
               break;
             }
             case 'propose': {
-              const place = proposal(Math.max(view + step.ahead, 0), step.height, step.hash);
+              const position = proposal(Math.max(view + step.ahead, 0), step.height, step.hash);
               const refusal = refusable(() => {
-                guard.signProposal(place);
-                record(...placeOf(prepare(place.view, place.height, place.hash)));
+                guard.signProposal(position);
+                record(...positionOf(prepare(position.view, position.height, position.hash)));
               });
-              model.propose(place, refusal);
+              model.propose(position, refusal);
               break;
             }
             case 'restart':

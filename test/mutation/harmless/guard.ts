@@ -30,7 +30,7 @@ export const guard: Readonly<Record<string, readonly string[]>> = {
   'The heights are the keys of a map, so no two are equal.': [
     'keys/guard/marks.ts dropLowestHeights: height < lowest => height <= lowest',
   ],
-  'The switch has an arm for every kind of place.': ['keys/guard/marks.ts mark: unreachable(place); => nothing'],
+  'The switch has an arm for every kind of place.': ['keys/guard/marks.ts mark: unreachable(position); => nothing'],
   'Only saves bytes: the same hash is written twice, and the slot has room for two hashes at each height.': [
     'keys/guard/marks.ts vote: other !== null && equalBytes(other, digest) => false',
     "keys/guard/marks.ts vote: phase === 'prepare' => false #2",

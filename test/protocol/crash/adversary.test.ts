@@ -45,7 +45,7 @@ function electionMs(cluster: Cluster): number {
 
 const elections = (cluster: Cluster) => cluster.events.filter(({ type }) => type === 'view-change-started').length;
 const ids = (cluster: Cluster) => cluster.nodes.map(({ id }) => Number(id));
-const placeOf = (cluster: Cluster, { digest }: SignedBundle) => cluster.placeOf(toHex(digest));
+const positionOf = (cluster: Cluster, { digest }: SignedBundle) => cluster.positionOf(toHex(digest));
 const planted = (bugs: readonly PlantedBug[], name: RegExp) => bugs.find((bug) => name.test(bug.name))!.plant!;
 
 /** Runs a scenario twice. The second run lacks the rule, and must fail. */
@@ -177,7 +177,7 @@ function collision(t: Test): void {
   cluster.submit(a, chosen!);
   cluster.submit(b, other!);
   cluster.until(() => cluster.has(a, chosen!), T / 8);
-  const height = placeOf(cluster, chosen!);
+  const height = positionOf(cluster, chosen!);
   t.ok(height !== undefined, 'chosen in the fast round');
   cluster.crash(leader);
   cluster.crash(a);
@@ -188,7 +188,7 @@ function collision(t: Test): void {
   const both = () => rest.every((id) => cluster.has(id, chosen!) && cluster.has(id, other!));
   const took = msUntil(cluster, both, 2 * electionMs(cluster));
   t.ok(took !== null, `both are ordered after ${took} ms`);
-  t.equal(placeOf(cluster, chosen!), height);
+  t.equal(positionOf(cluster, chosen!), height);
   cluster.boot(a);
   t.ok(cluster.until(() => cluster.has(a, other!), 4 * T));
 }
@@ -239,7 +239,7 @@ t.test('A31 two changes of the members, by two leaders, while the first is still
     const took = msUntil(cluster, () => hasChanged(cluster), 4 * electionMs(cluster));
     t.ok(took !== null, `${protocol}: then one of them is, after ${took} ms`);
     t.equal(documents(cluster), 1, 'of which there is one');
-    t.equal([add, remove].filter((bundle) => placeOf(cluster, bundle) !== undefined).length, 1);
+    t.equal([add, remove].filter((bundle) => positionOf(cluster, bundle) !== undefined).length, 1);
   }
 });
 
@@ -253,7 +253,7 @@ t.test('A31 two changes at once, at two replicas: one of them ends the epoch', a
     const took = msUntil(cluster, () => hasChanged(cluster), 2 * electionMs(cluster));
     t.ok(took !== null, `${protocol}: after ${took} ms`);
     t.equal(documents(cluster), 1, 'one document');
-    t.equal(changes.filter((bundle) => placeOf(cluster, bundle) !== undefined).length, 1, 'of one of them');
+    t.equal(changes.filter((bundle) => positionOf(cluster, bundle) !== undefined).length, 1, 'of one of them');
   }
 });
 
@@ -337,7 +337,7 @@ function laterBallot(t: Test, protocol: 'multi-paxos' | 'basic-paxos'): void {
     cluster.until(() => cluster.has(leader, bundle), 2 * T),
     'chosen, and one replica knows',
   );
-  const height = placeOf(cluster, bundle);
+  const height = positionOf(cluster, bundle);
   cluster.crash(leader);
   cluster.tamper = (from, _to, message) =>
     message.kind === 'paxos-prepare' && from !== next && from !== last ? null : message;
@@ -346,7 +346,7 @@ function laterBallot(t: Test, protocol: 'multi-paxos' | 'basic-paxos'): void {
   const rest = ids(cluster).filter((id) => id !== leader);
   const took = msUntil(cluster, () => rest.every((id) => cluster.has(id, other)), 3 * electionMs(cluster));
   t.ok(took !== null, `after ${took} ms`);
-  t.equal(placeOf(cluster, bundle), height, 'a later ballot proposes what was chosen');
+  t.equal(positionOf(cluster, bundle), height, 'a later ballot proposes what was chosen');
   t.ok(rest.every((id) => cluster.has(id, bundle)));
 }
 

@@ -43,7 +43,7 @@ for (const protocol of CRASH_FAULT) {
     t.ok(cluster.until(isDecided, 5 * T));
     t.same(copies.filter((to) => to === 1).length, 1);
     t.equal(cluster.viewChanges, before);
-    t.notOk(cluster.placeOf(Buffer.from(rival.digest).toString('hex')), 'another proposer waits');
+    t.notOk(cluster.positionOf(Buffer.from(rival.digest).toString('hex')), 'another proposer waits');
   });
 
   t.test(`LINK-11: ${protocol} sends a lost value again`, async (t) => {

@@ -13,7 +13,7 @@ t.test('CFT-PR-1: only the decision of a delivered block gets the proof', async 
   const decided = { type: 'decided', height: asHeight(1), hash: block.hash, certificate: null, bundles: [] } as const;
   const others = [
     { ...decided, height: asHeight(2) },
-    { type: 'checkpoint', height: asHeight(1), place: A, certificate: null },
+    { type: 'checkpoint', height: asHeight(1), content: A, certificate: null },
   ] as const;
   host.out.deliver.push({ block, certificate: null });
   host.out.records.push(decided, ...others);

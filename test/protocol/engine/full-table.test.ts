@@ -15,14 +15,14 @@ import { standInKey } from '../../../sim/world/signatures.ts';
 import { begin, type Options, text } from '../../support/core/cluster-world.ts';
 import { EpochWorld, start } from '../../support/core/epoch-world.ts';
 
-const PLACES = 6;
+const POSITIONS = 6;
 const VALID_BLOCKS = 60;
 const parameters = { window: 2, checkpointInterval: 8 };
 
 // Only the first bucket has places, and only a few.
 const { sizeOf } = SessionTable.prototype;
 SessionTable.prototype.sizeOf = function (bucket) {
-  return BUCKET_SESSIONS_MAX + (bucket === 0 ? sizeOf.call(this, bucket) - PLACES : 0);
+  return BUCKET_SESSIONS_MAX + (bucket === 0 ? sizeOf.call(this, bucket) - POSITIONS : 0);
 };
 
 const firstOf = (
@@ -59,7 +59,7 @@ t.test('SES-11: a full table empties by itself, and then the fillers stop', asyn
   const closed = { issuers: [toHex(standInKey('issuer').publicKey)] };
   for (const options of [...protocols.map((protocol) => ({ protocol })), closed]) {
     const { cluster, isServed } = filled(options);
-    t.equal(cluster.checks.executed.size, PLACES);
+    t.equal(cluster.checks.executed.size, POSITIONS);
     fillWhileQuiet(cluster, standInKey);
     cluster.run(10_000);
     const height = cluster.chain.size;
@@ -79,7 +79,7 @@ t.test('SES-11: a primary that omits the fillers is replaced', async (t) => {
 });
 
 t.test('SES-10: only in its last block does a bundle need no place, and only once', async (t) => {
-  const w = new EpochWorld().idle(PLACES);
+  const w = new EpochWorld().idle(POSITIONS);
   const next = w.height + 1;
   const [last, twin, later] = [firstOf(w, 1, next), firstOf(w, 1, next, text('y')), firstOf(w, 2, next + 1)];
   const built = w.chainState.build([], {

@@ -69,12 +69,12 @@ function goingOn(world: EpochWorld, count: number): Block[] {
 }
 
 function certified(epoch: EpochDocument, { header, hash }: Block, view: number, names: readonly string[]): Certificate {
-  const place = { phase: 'commit', epoch: epoch.epoch, view: asView(view), height: header.height, hash } as const;
-  const message = voteSigningBytes(epoch.chainId, place);
+  const position = { phase: 'commit', epoch: epoch.epoch, view: asView(view), height: header.height, hash } as const;
+  const message = voteSigningBytes(epoch.chainId, position);
   const signatures = epoch.members
     .filter(({ name }) => names.includes(name))
     .map(({ id, publicKey }) => ({ replica: id, signature: signerOf(publicKey).sign(message) }));
-  return { ...place, signatures };
+  return { ...position, signatures };
 }
 
 interface Written {

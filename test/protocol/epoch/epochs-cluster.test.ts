@@ -84,7 +84,7 @@ t.test('[EPO-12] a change of the limits: every replica begins the next epoch, an
     cluster.submit(1, change);
     t.ok(inEpoch(1), 'all of them');
     for (const { epoch } of cluster.nodes) t.equal(epoch.parameters.window, 2);
-    t.equal(cluster.nodes[0]!.epoch.start.height, cluster.placeOf(toHex(change.digest)));
+    t.equal(cluster.nodes[0]!.epoch.start.height, cluster.positionOf(toHex(change.digest)));
     t.ok(everywhere(order('after')));
     t.ok(
       cluster.until(() => cluster.nodes.every(({ disk }) => disk.stable === 2), 2_000),
@@ -107,12 +107,12 @@ t.test('[EPO-9] blocks in flight are decided with the change or after it, withou
   }
   t.ok(inEpoch(1));
   t.ok(cluster.until(() => bundles.every((bundle) => cluster.live().every((id) => cluster.has(id, bundle))), 20_000));
-  const at = cluster.placeOf(toHex(change.digest))!;
+  const at = cluster.positionOf(toHex(change.digest))!;
   t.ok(
-    bundles.some((bundle) => cluster.placeOf(toHex(bundle.digest))! > at),
+    bundles.some((bundle) => cluster.positionOf(toHex(bundle.digest))! > at),
     'some of them in the next epoch, out of the pool',
   );
-  t.equal(cluster.placeOf(toHex(bundles[59]!.digest))! > at, true);
+  t.equal(cluster.positionOf(toHex(bundles[59]!.digest))! > at, true);
 });
 
 t.test(
@@ -205,7 +205,7 @@ t.test('[EPO-15] a waiting bundle stays in the pool under the new limits, or its
   for (const bundle of [large, small]) cluster.submit(0, bundle);
   t.ok(inEpoch(1));
   t.ok(cluster.until(() => cluster.live().every((id) => cluster.has(id, small)), 5_000));
-  t.equal(cluster.placeOf(toHex(large.digest)), undefined);
+  t.equal(cluster.positionOf(toHex(large.digest)), undefined);
 });
 
 t.test('[EPO-17] from four to seven and back to four under load: all original members leave', async (t) => {
@@ -214,7 +214,7 @@ t.test('[EPO-17] from four to seven and back to four under load: all original me
     cluster.run(20);
     const drive = { clients: 3, everyMs: 20, untilMs: Number.POSITIVE_INFINITY };
     const sent = load(cluster, drive);
-    const isIncluded = (bundle: SignedBundle) => cluster.placeOf(toHex(bundle.digest)) !== undefined;
+    const isIncluded = (bundle: SignedBundle) => cluster.positionOf(toHex(bundle.digest)) !== undefined;
     /** A client's bundle above this height, at every member. */
     const ordered = (above: number) =>
       cluster.until(
@@ -412,7 +412,7 @@ t.test(
           const end = cluster.delivered[id]!.find(({ block }) => block.header.height === last.height);
           t.ok((end?.certificate?.view ?? 0) > 0, 'and in a later view');
         }
-        t.ok(cluster.placeOf(toHex(inFlight.digest))! < last.height);
+        t.ok(cluster.positionOf(toHex(inFlight.digest))! < last.height);
         cluster.boot(0);
         t.ok(inEpoch(1), 'all of them');
         t.ok(everywhere(order('after', 2)));
@@ -572,7 +572,7 @@ t.test('[EPO-12] everybody crashes at the end of the epoch', async (t) => {
     cluster.submit(1, change);
     // The client retries, because pools are not durable.
     const again = () => {
-      if (cluster.placeOf(toHex(change.digest)) !== undefined) return;
+      if (cluster.positionOf(toHex(change.digest)) !== undefined) return;
       for (const id of cluster.live()) cluster.submit(id, change);
       cluster.after(1_000, again);
     };
@@ -616,7 +616,7 @@ t.test('[EPO-17] members join and leave under faults of all kinds, from seeds', 
       return (
         members.every((id) => cluster.live().includes(id) && cluster.nodes[id]!.epoch.epoch === epoch.epoch) &&
         new Set(members.map((id) => cluster.height(id))).size === 1 &&
-        sent.every((bundle) => cluster.placeOf(toHex(bundle.digest)) !== undefined)
+        sent.every((bundle) => cluster.positionOf(toHex(bundle.digest)) !== undefined)
       );
     };
     const standing = () =>
@@ -667,7 +667,7 @@ t.test('[EPO-12] [ACC-4] changes and faults of all kinds together, from seeds', 
       cluster.live().length === 4 &&
       cluster.nodes.every(({ epoch }) => epoch.epoch === last()) &&
       new Set(cluster.nodes.map(({ id }) => cluster.height(id))).size === 1 &&
-      sent.every((bundle) => cluster.placeOf(toHex(bundle.digest)) !== undefined);
+      sent.every((bundle) => cluster.positionOf(toHex(bundle.digest)) !== undefined);
     t.ok(
       cluster.until(settled, 60_000),
       `SEED=${seed}: epochs ${cluster.nodes.map(({ epoch }) => epoch.epoch)}, heights ${cluster.nodes.map(({ id }) => cluster.height(id))}`,

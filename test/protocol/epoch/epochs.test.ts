@@ -266,15 +266,15 @@ t.test('[EPO-10] the checkpoint at the start of an epoch is proved by its own me
   world.idle(1).end({ changes: [rekey('a', 'a2')], by: abc, joins: { a2: 0 } });
   const { epoch, chainState } = world;
   const { stateDigest, logRoot } = chainState.checkpoint();
-  const place = { epoch: epoch.epoch, ...epoch.start, logRoot, memberSetHash: epoch.hash, stateDigest };
-  const text = checkpointSigningBytes(world.genesis.chainId, place);
+  const position = { epoch: epoch.epoch, ...epoch.start, logRoot, memberSetHash: epoch.hash, stateDigest };
+  const text = checkpointSigningBytes(world.genesis.chainId, position);
   const signed = (signer: number) => signerOf(epoch.members[signer]!.publicKey).sign(text);
   const signatures = [0, 1, 2].map((replica) => ({ replica: asReplicaId(replica), signature: signed(replica) }));
   const { block } = world.blocks[1]!;
   const context = { ...signersOf(epoch, native), parameters: epoch.parameters, document: epoch };
   const message = {
     kind: 'checkpoint-proof',
-    checkpoint: { ...place, signatures },
+    checkpoint: { ...position, signatures },
     headerBytes: block.headerBytes,
   } as const;
   const payload = encodePayload(message);

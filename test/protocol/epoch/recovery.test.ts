@@ -336,9 +336,9 @@ t.test('[REC-24] a log goes on from the base, which it had accepted and not deci
   };
   const inEpoch = async (kv: Awaited<ReturnType<typeof logWith>>, by = options) => {
     const { log, recovered } = await openOwnLog(kv, by);
-    const place = [epochOf(sha256, genesis, recovered).epoch, log.head];
+    const position = [epochOf(sha256, genesis, recovered).epoch, log.head];
     await log.close();
-    return place;
+    return position;
   };
   t.strictSame(await inEpoch(await logWith('early', 4, 6)), [0, 4], 'no recovery is known');
   await write();

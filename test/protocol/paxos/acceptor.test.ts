@@ -259,7 +259,9 @@ t.test('PXS-A-4: an acceptance from before a restart is sent when it is requeste
   acceptor.forget(asHeight(1));
   const said = () => {
     acceptor.flush(host);
-    return pledges.splice(0).map(({ pledge }) => ('places' in pledge ? pledge.places.map(({ slot }) => slot) : []));
+    return pledges
+      .splice(0)
+      .map(({ pledge }) => ('positions' in pledge ? pledge.positions.map(({ slot }) => slot) : []));
   };
   t.same(said(), [], 'unasked it says nothing');
   t.equal(acceptor.accept(host, asView(4), valueIn(2)), 'again');
@@ -309,7 +311,7 @@ t.test(
       const said = pledges.map(({ pledge }) => [
         pledge.kind,
         'ballot' in pledge ? pledge.ballot : null,
-        'places' in pledge ? pledge.places.map(({ slot }) => slot) : [],
+        'positions' in pledge ? pledge.positions.map(({ slot }) => slot) : [],
       ]);
       const ended = [[], [['promise', 5, []]], [['configured', 5, []]]][number]!;
       t.same(said, [['accepted', 4, [1]], ...ended, ['accepted', 5, number === 0 ? [2, 3] : [3]]]);
@@ -321,7 +323,7 @@ t.test('PBFT-HB-2: an acceptor retransmits for open slots only', async (t) => {
   const { acceptor, host, out } = bareAcceptor();
   for (const slot of [1, 2, 3].map(asHeight))
     acceptor.said(
-      signedBy<AcceptedMessage>(0, { kind: 'accepted', epoch, ballot: four, places: [{ slot, hash: other(1) }] }),
+      signedBy<AcceptedMessage>(0, { kind: 'accepted', epoch, ballot: four, positions: [{ slot, hash: other(1) }] }),
       one,
     );
   acceptor.repeat(host, 'all');

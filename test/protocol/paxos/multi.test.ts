@@ -42,7 +42,7 @@ t.test('PXS-M-1 CFT-V-3: a free slot below a bound one becomes a no-op, which is
   const blocks = cluster.delivered[third]!;
   const [second, next] = [2, 3].map((height) => blocks.find(({ block }) => block.header.height === height)?.block);
   t.equal(second?.bundles.length, 0, 'a no-op');
-  t.equal(cluster.placeOf(toHexOf(kept.digest)), 3);
+  t.equal(cluster.positionOf(toHexOf(kept.digest)), 3);
   t.ok(equalBytes(next!.header.parent, second!.hash), 'CFT-V-2: chained like every block');
   // [REQ-3] The lost bundle is ordered when it is retransmitted.
   cluster.submit(third, lost);
@@ -218,7 +218,7 @@ t.test('PXS-M-7: a leader resigns if it cannot fetch a block that a promise repo
 });
 
 t.test('CFT-E-1: after a promise a replica waits again, by its place after that proposer', async (t) => {
-  for (const [proposer, place] of [
+  for (const [proposer, position] of [
     [1, 0],
     [0, 1],
   ] as const) {
@@ -226,6 +226,6 @@ t.test('CFT-E-1: after a promise a replica waits again, by its place after that 
     r.alive();
     r.wait(HEARTBEAT);
     r.hear(proposer, `prepare ${3 + proposer}`);
-    t.equal(r.until(/prepare 5/), T + T / 4 + (place * T) / 2);
+    t.equal(r.until(/prepare 5/), T + T / 4 + (position * T) / 2);
   }
 });

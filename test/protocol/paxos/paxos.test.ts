@@ -101,7 +101,7 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one statement per height', 
     kind: 'accepted',
     epoch,
     ballot: asView(ballot),
-    places: [{ slot: asHeight(slot), hash: asHash(new Uint8Array(32)) }],
+    positions: [{ slot: asHeight(slot), hash: asHash(new Uint8Array(32)) }],
   });
   const made = (pledges: readonly PaxosPledge[]) =>
     pledges.map((pledge) => ({ pledge, payload: encodePayload(pledge) }));
@@ -118,12 +118,12 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one statement per height', 
   guard = await open(false);
   await t.rejects(promise({ ...promiseOf([]), ballot: asView(6) }), { code: 'guard-view-passed' }, 'over a restart');
   const hash = (fill: number) => asHash(new Uint8Array(32).fill(fill));
-  const place = { epoch, height: asHeight(4), hash: hash(1) };
-  const signature = guard.signDecided(place);
-  t.ok(native.verify(secret.publicKey, decidedSigningBytes(chainId, place), signature));
-  t.same(guard.signDecided(place), signature, 'as often as wanted');
-  t.throws(() => guard.signDecided({ ...place, hash: hash(2) }), { code: 'guard-conflict' });
-  t.throws(() => guard.signDecided({ ...place, epoch: asEpoch(1) }), { code: 'guard-wrong-epoch' });
+  const position = { epoch, height: asHeight(4), hash: hash(1) };
+  const signature = guard.signDecided(position);
+  t.ok(native.verify(secret.publicKey, decidedSigningBytes(chainId, position), signature));
+  t.same(guard.signDecided(position), signature, 'as often as wanted');
+  t.throws(() => guard.signDecided({ ...position, hash: hash(2) }), { code: 'guard-conflict' });
+  t.throws(() => guard.signDecided({ ...position, epoch: asEpoch(1) }), { code: 'guard-wrong-epoch' });
   // Once a ballot is written, it needs no further write as the log grows. The floor still follows the log.
   await promise(accepted(7));
   const accept = (slot: number) =>

@@ -146,8 +146,8 @@ function signedBy<M extends ReplicaMessage>(
   return { sender: asReplicaId(sender), message, payload, signature };
 }
 
-function certified(cluster: Cluster, place: Vote, signers: readonly number[]): Certificate {
-  const { kind: phase, ...rest } = place;
+function certified(cluster: Cluster, position: Vote, signers: readonly number[]): Certificate {
+  const { kind: phase, ...rest } = position;
   const bytes = voteSigningBytes(cluster.genesis.chainId, { phase, ...rest });
   const signatures = signers.map((id) => ({ replica: asReplicaId(id), signature: cluster.keys[id]!.sign(bytes) }));
   return { phase, ...rest, signatures };
@@ -383,8 +383,8 @@ t.test('ACC-1: two checkpoints of one height', async (t) => {
   const [x] = rivalBlocks(cluster, 0);
   const { logRoot, memberSetHash } = x.header;
   const height = asHeight(cluster.genesis.initial.parameters.checkpointInterval);
-  const place = { epoch, height, hash: x.hash, logRoot, memberSetHash };
-  const at = (state: number): CheckpointVote => ({ kind: 'checkpoint', ...place, stateDigest: fx.hashOf(state) });
+  const position = { epoch, height, hash: x.hash, logRoot, memberSetHash };
+  const at = (state: number): CheckpointVote => ({ kind: 'checkpoint', ...position, stateDigest: fx.hashOf(state) });
   says(cluster, 3, 2, at(1), at(1), at(2));
   t.strictSame(offencesIn(cluster, seen), ['2: 3 two-checkpoints']);
 });

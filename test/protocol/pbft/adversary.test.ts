@@ -87,7 +87,7 @@ t.test('A1 two blocks to two halves: at most one is prepared, and the primary is
     const hashes = new Set(
       ids.flatMap(
         (id) =>
-          cluster.checks.signedBy(cluster.nodes[id]!.id, `commit 0 ${cluster.placeOf(toHex(bundle.digest))}`) ?? [],
+          cluster.checks.signedBy(cluster.nodes[id]!.id, `commit 0 ${cluster.positionOf(toHex(bundle.digest))}`) ?? [],
       ),
     );
     t.ok(hashes.size <= 1, `n = ${n}: commits for ${hashes.size} blocks`);

@@ -123,12 +123,12 @@ function viewChange(cluster: Cluster, sender: number, message: ViewChange): Sign
 
 function certificate(
   { keys, genesis }: Pick<Cluster, 'keys' | 'genesis'>,
-  place: Omit<Certificate, 'signatures'>,
+  position: Omit<Certificate, 'signatures'>,
   signers: readonly number[],
 ): Certificate {
-  const bytes = voteSigningBytes(genesis.chainId, place);
+  const bytes = voteSigningBytes(genesis.chainId, position);
   const signatures = signers.map((id) => ({ replica: asReplicaId(id), signature: keys[id]!.sign(bytes) }));
-  return { ...place, signatures };
+  return { ...position, signatures };
 }
 
 // ---- two blocks at one height -----------------------------------------------------------------------------------------------
@@ -217,8 +217,8 @@ t.test('PBFT-NV-2, GEN-1: two valid new-views of one primary stop no honest repl
   cluster.run(20);
   const puppet = new Puppet(cluster, liar);
   const x2 = acceptedBy(cluster, b, 2);
-  const place = { phase: 'prepare', epoch, view: asView(0), height: asHeight(2), hash: x2.hash } as const;
-  const prepared = certificate(cluster, place, [a, liar, b]);
+  const position = { phase: 'prepare', epoch, view: asView(0), height: asHeight(2), hash: x2.hash } as const;
+  const prepared = certificate(cluster, position, [a, liar, b]);
   const view = asView(1);
   const asking = (sender: number, certificate: Certificate | null = null) =>
     viewChange(cluster, sender, { kind: 'view-change', epoch, view, commit: null, prepared: certificate });
@@ -409,8 +409,8 @@ t.test(
       chainState.apply(extension);
       const { hash, header, headerBytes } = extension.block;
       const { height } = header;
-      const place = { phase: 'commit', epoch, view: asView(0), height, hash } as const;
-      const proof = at < top ? null : encodeCertificate(certificate(cluster, place, [0, 1, 2]));
+      const position = { phase: 'commit', epoch, view: asView(0), height, hash } as const;
+      const proof = at < top ? null : encodeCertificate(certificate(cluster, position, [0, 1, 2]));
       records.push({ type: 'block', height, hash, bytes: { header: headerBytes, body: encodeBody(bundles) } });
       records.push({ type: 'decided', height, hash, certificate: proof, bundles: bundles.map(({ digest }) => digest) });
     }

@@ -34,7 +34,7 @@ function busy(cluster: Cluster, { clients, ahead, bytes = 32 }: Load, seed = 1) 
     const open: string[] = [];
     const look = () => {
       for (const digest of [...open]) {
-        if (cluster.placeOf(digest) === undefined) continue;
+        if (cluster.positionOf(digest) === undefined) continue;
         open.splice(open.indexOf(digest), 1);
         tally.done += 1;
         tally.of.set(name, (tally.of.get(name) ?? 0) + 1);
@@ -115,7 +115,7 @@ t.test('A4, PACE-2: a primary that adapts its delay to the accounts keeps the me
     open.set(toHex(bundle.digest), cluster.now);
     cluster.run(T / 10);
     for (const [digest, at] of open)
-      if (cluster.placeOf(digest) !== undefined && open.delete(digest)) waits.push(cluster.now - at);
+      if (cluster.positionOf(digest) !== undefined && open.delete(digest)) waits.push(cluster.now - at);
   }
   waits.sort((a, b) => a - b);
   t.ok(waits.length > 1_100 && waits.at(-1)! <= BOUND_MS, `${waits.length} decided, within ${waits.at(-1)} ms`);
@@ -179,7 +179,7 @@ t.test('A5, PACE-1: a primary that always delays one session of a client is repl
   const more = () => {
     for (const [i, client] of slow.entries()) {
       const waiting = open[i] ?? null;
-      if (waiting !== null && cluster.placeOf(waiting) === undefined) continue;
+      if (waiting !== null && cluster.positionOf(waiting) === undefined) continue;
       const bundle = client.bundle([Buffer.from('v')], { validUntil: 4_000 });
       open[i] = toHex(bundle.digest);
       for (const at of [1, 2, 3]) cluster.submit(at, bundle);
@@ -322,7 +322,8 @@ function honestLife(seed: number, n: number): { readonly cluster: Cluster; reado
     const client = new SimClient(cluster.genesis, `client-${i}`);
     const open: string[] = [];
     const look = () => {
-      for (const digest of [...open]) if (cluster.placeOf(digest) !== undefined) open.splice(open.indexOf(digest), 1);
+      for (const digest of [...open])
+        if (cluster.positionOf(digest) !== undefined) open.splice(open.indexOf(digest), 1);
       const count = bursts ? (open.length === 0 && random.chance(0.05) ? 4 * load.ahead : 0) : load.ahead - open.length;
       for (let k = 0; k < count; k++) {
         const bundle = client.bundle([Buffer.alloc(load.bytes, i)], { validUntil: 4_000 });

@@ -121,9 +121,9 @@ t.test('PBFT-VC-2: a restart keeps both certificates and the accepted blocks for
 
 t.test('PBFT-VC-2: a restart gives the commit certificates of the log back to the core', async (t) => {
   const block = new Host().decide();
-  const place = { height: block.header.height, hash: block.hash };
-  const certificate: Certificate = { phase: 'commit', epoch, view: asView(2), ...place, signatures };
-  const decided = [{ ...place, bytes: encodeStoredBlock(block), certificate: encodeCertificate(certificate) }];
+  const position = { height: block.header.height, hash: block.hash };
+  const certificate: Certificate = { phase: 'commit', epoch, view: asView(2), ...position, signatures };
+  const decided = [{ ...position, bytes: encodeStoredBlock(block), certificate: encodeCertificate(certificate) }];
   const views: number[] = [];
   recoverChainState(new Host(), { ...new SimDisk().recover(), decided }, ({ view }) => views.push(view));
   t.same(views, [2]);

@@ -231,7 +231,7 @@ t.test('RAFT-E-3: a replica that lacks a committed entry leads only if the rule 
     cluster.until(() => cluster.has(candidate, bundle) && cluster.has(holder, bundle), 6 * T);
     cluster.boot(leader);
     cluster.run(4 * T);
-    return cluster.placeOf(Buffer.from(bundle.digest).toString('hex')) === height && cluster.has(candidate, bundle);
+    return cluster.positionOf(Buffer.from(bundle.digest).toString('hex')) === height && cluster.has(candidate, bundle);
   };
   t.ok(play());
   const takeOut = anyLogIsUpToDate();
@@ -360,7 +360,7 @@ t.test('CFT-E-1: a failed candidate waits according to its own number, so ties d
   const elections = [0, 1, 2].map(() => new Election(asMillis(0)));
   const dueAt = (round: number) => elections.map((one, id) => one.dueAt(state(id), { rank: 0, round, first: false }));
   const { viewTimeoutMs } = genesis.initial.parameters;
-  const waits = (...places: readonly number[]) => places.map((place) => viewTimeoutMs * (place + 1 / 4));
+  const waits = (...positions: readonly number[]) => positions.map((position) => viewTimeoutMs * (position + 1 / 4));
   t.same(dueAt(0), waits(0, 0, 0), 'each is the first after the leader that it knows of');
   for (const [id, one] of elections.entries()) one.failed(state(id));
   t.same(dueAt(3), waits(0, 1, 2), 'half of T for each place, twice as much after a failure');

@@ -68,7 +68,12 @@ t.test('[EPO-11] [WIRE-34] from the genesis document alone to the members of any
       t.equal(
         codeOf(
           verifyDecided(
-            { headerBytes: block.headerBytes, links: [], certificate, inclusion: world.placeAt(block.header.height) },
+            {
+              headerBytes: block.headerBytes,
+              links: [],
+              certificate,
+              inclusion: world.positionAt(block.header.height),
+            },
             { genesis: world.genesis, crypto, epochs: chain },
           ),
         ),
@@ -163,8 +168,8 @@ t.test('[WIRE-34] an epoch proof needs a header of a known epoch, and its commit
   t.equal(add(link2), 'certificate-epoch');
   t.equal(add(linkOf(altered(4, { chainId: other }), ending)), 'chain-mismatch');
   t.equal(under(world.prepare(block(4), epoch0)), 'certificate-phase');
-  t.equal(under(certify({ ...block(4), hash: other })), 'certificate-place');
-  t.equal(under(certify({ ...block(3), hash: block(4).hash })), 'certificate-place');
+  t.equal(under(certify({ ...block(4), hash: other })), 'certificate-position');
+  t.equal(under(certify({ ...block(3), hash: block(4).hash })), 'certificate-position');
   t.equal(under(weakened(entry(4).certificate)), 'certificate-below-quorum');
 });
 

@@ -146,26 +146,26 @@ t.test('EVD-3: messages that an honest replica may sign are not evidence', async
 });
 
 t.test('EVD-3: a view-change denies exactly the commits that its sender could not have forgotten', async (t) => {
-  const place = (view: number, height: number, hash = 1) => vote('commit', view, height, hash);
+  const position = (view: number, height: number, hash = 1) => vote('commit', view, height, hash);
   const showing = (view: number, height: number, hash: number): Certificate => ({
-    ...place(view, height, hash),
+    ...position(view, height, hash),
     phase: 'prepare',
     signatures: [],
   });
   const table: readonly (readonly [Vote, number, Certificate | null, boolean])[] = [
-    [place(3, 7), 4, null, true],
-    [place(3, 7), 3, null, false],
-    [place(3, 7), 2, null, false],
-    [place(3, 7), 4, showing(3, 6, 9), true],
-    [place(3, 7), 4, showing(3, 7, 1), false],
-    [place(3, 7), 4, showing(3, 7, 9), true],
-    [place(3, 7), 4, showing(3, 8, 9), false],
-    [place(3, 7), 9, showing(2, 99, 9), true],
-    [place(3, 7), 9, showing(4, 1, 9), false],
+    [position(3, 7), 4, null, true],
+    [position(3, 7), 3, null, false],
+    [position(3, 7), 2, null, false],
+    [position(3, 7), 4, showing(3, 6, 9), true],
+    [position(3, 7), 4, showing(3, 7, 1), false],
+    [position(3, 7), 4, showing(3, 7, 9), true],
+    [position(3, 7), 4, showing(3, 8, 9), false],
+    [position(3, 7), 9, showing(2, 99, 9), true],
+    [position(3, 7), 9, showing(4, 1, 9), false],
   ];
   for (const [commit, view, prepared, expected] of table)
     t.equal(denies(viewChangeOf(view, prepared), commit), expected, `${commit.view}/${commit.height} in ${view}`);
-  t.notOk(denies({ ...viewChangeOf(4, null), epoch: asEpoch(1) }, place(3, 7)), 'of another epoch');
+  t.notOk(denies({ ...viewChangeOf(4, null), epoch: asEpoch(1) }, position(3, 7)), 'of another epoch');
 });
 
 t.test('EVD-3: two pledges conflict at one place, or if a view-change denies a commit', async (t) => {

@@ -42,12 +42,12 @@ t.test('[WIRE-11] [WIRE-17] a certificate has exactly a quorum of different memb
 });
 
 t.test('WIRE-15 WIRE-16: a stable checkpoint is a C2SP signed note', async (t) => {
-  const place = fx.placeOf(b1);
+  const position = fx.positionOf(b1);
   const chain = toHex(fx.chainId);
-  const textOf = checkpointSigningText(fx.chainId, place);
+  const textOf = checkpointSigningText(fx.chainId, position);
   t.equal(
     textOf,
-    `synod/${chain}\n1\n${Buffer.from(place.logRoot).toString('base64')}\nepoch 0\nblock ${toHex(place.hash)}\nmembers ${toHex(place.memberSetHash)}\nstate ${toHex(place.stateDigest)}\n`,
+    `synod/${chain}\n1\n${Buffer.from(position.logRoot).toString('base64')}\nepoch 0\nblock ${toHex(position.hash)}\nmembers ${toHex(position.memberSetHash)}\nstate ${toHex(position.stateDigest)}\n`,
   );
   const checkpoint = fx.checkpoint(b1);
   const signers = context;
@@ -91,7 +91,7 @@ t.test('WIRE-15 WIRE-16: a stable checkpoint is a C2SP signed note', async (t) =
       signers,
     ),
   );
-  t.equal(decodeHeader(b1.headerBytes)?.logRoot.length, asHash(place.logRoot).length);
+  t.equal(decodeHeader(b1.headerBytes)?.logRoot.length, asHash(position.logRoot).length);
 });
 
 t.test('WIRE-17: certificates', async (t) => {
@@ -225,9 +225,9 @@ t.test('EPO-29: signatures count above the start of their epoch, and up to its e
 
 t.test("[CFT-PR-1] one member's statement of a decision has view 0", async (t) => {
   const inView = (view: number) => {
-    const place = { phase: 'decided', epoch, view: asView(view), height: asHeight(1), hash: first.hash } as const;
-    const signature = fx.replicas[0]!.sign(voteSigningBytes(fx.chainId, place));
-    return codeOf(verifyVotes({ ...place, signatures: [{ replica: asReplicaId(0), signature }] }, raft));
+    const position = { phase: 'decided', epoch, view: asView(view), height: asHeight(1), hash: first.hash } as const;
+    const signature = fx.replicas[0]!.sign(voteSigningBytes(fx.chainId, position));
+    return codeOf(verifyVotes({ ...position, signatures: [{ replica: asReplicaId(0), signature }] }, raft));
   };
   t.strictSame([0, 1].map(inView), ['ok', 'certificate-malformed']);
 });

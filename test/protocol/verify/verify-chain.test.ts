@@ -74,7 +74,7 @@ const headerOnly = ({ headerBytes }: Block, certificate: Certificate | null = nu
 });
 const bare = (height: number) => headerOnly(block(height));
 const certified = (height: number) => headerOnly(block(height), entry(height).certificate);
-const placed = (height: number) => ({ ...certified(height), inclusion: world.placeAt(height) });
+const placed = (height: number) => ({ ...certified(height), inclusion: world.positionAt(height) });
 
 /** Returns for each block the heights that it proves, or the code of its refusal. */
 const fed = (verifier: ChainVerifier, ...blocks: Parameters<ChainVerifier['feed']>[0][]) =>
@@ -231,7 +231,7 @@ t.test('WIRE-23: a follower refuses invalid blocks, and keeps its state', async 
     },
     'block-body-mismatch',
   );
-  bad('the certificate of another block', followed(b1, fx.certificate(b2)), 'certificate-place');
+  bad('the certificate of another block', followed(b1, fx.certificate(b2)), 'certificate-position');
   bad('a prepared certificate', followed(b1, fx.certificate(b1, 'prepare')), 'certificate-phase');
   bad('too few signatures', followed(b1, fx.certificate(b1, 'commit', 0, [1, 2])), 'certificate-below-quorum');
   bad(
@@ -265,8 +265,8 @@ t.test('[WIRE-23] a follower refuses a block with one flaw, and then takes the r
     [headerOnly(altered(2, { height: asHeight(3) })), 'chain-broken'],
     [headerOnly(altered(2, { parent: other })), 'chain-broken'],
     [headerOnly(block(2), prepared2), 'certificate-phase'],
-    [headerOnly(block(2), certify({ ...block(2), hash: other })), 'certificate-place'],
-    [headerOnly(block(2), certify({ ...block(3), hash: block(2).hash })), 'certificate-place'],
+    [headerOnly(block(2), certify({ ...block(2), hash: other })), 'certificate-position'],
+    [headerOnly(block(2), certify({ ...block(3), hash: block(2).hash })), 'certificate-position'],
     [headerOnly(block(2), weakened(entry(2).certificate)), 'certificate-below-quorum'],
     [{ ...certified(2), bundles: block(1).bundles }, 'block-body-mismatch'],
   ];

@@ -80,7 +80,7 @@ const messages: readonly ReplicaMessage[] = [
   { kind: 'blocks', blocks: [], tail: null },
   { kind: 'fetch-block', height: asHeight(5), hash: fx.hashOf(2) },
   { kind: 'block-data', block: b1 },
-  { kind: 'checkpoint', ...fx.placeOf(b1) },
+  { kind: 'checkpoint', ...fx.positionOf(b1) },
   { kind: 'fetch-checkpoint' },
   { kind: 'checkpoint-proof', checkpoint: fx.checkpoint(b1), headerBytes: b1.headerBytes },
   { kind: 'fetch-state', height: asHeight(64), chunk: 1 },
@@ -193,8 +193,8 @@ t.test('WIRE-18 WIRE-19: a frame is accepted only from its sender, on its chain,
   });
   t.equal(toHex(proposal.signature), toHex(prepare.signature));
   t.equal(
-    toHex(signingBytes(fx.chainId, fx.signed({ kind: 'checkpoint', ...fx.placeOf(b1) }).message, new Uint8Array(0))),
-    toHex(fx.text(checkpointSigningText(fx.chainId, fx.placeOf(b1)))),
+    toHex(signingBytes(fx.chainId, fx.signed({ kind: 'checkpoint', ...fx.positionOf(b1) }).message, new Uint8Array(0))),
+    toHex(fx.text(checkpointSigningText(fx.chainId, fx.positionOf(b1)))),
   );
 });
 
@@ -357,7 +357,7 @@ t.test('WIRE-20: bundles and client messages', async (t) => {
   t.equal(verdict(tailed([b2, b3], fx.certificate(b3))), 'ok', 'headers up to a certified one prove what lies below');
   t.equal(verdict(tailed([], fx.certificate(b1))), 'ok');
   t.equal(verdict(tailed([b3], fx.certificate(b3))), 'chain-broken', 'a gap in the headers');
-  t.equal(verdict(tailed([b2], fx.certificate(b3))), 'certificate-place');
+  t.equal(verdict(tailed([b2], fx.certificate(b3))), 'certificate-position');
   t.equal(verdict(tailed([b2], fx.certificate(b2, 'prepare'))), 'certificate-phase');
   t.equal(verdict(tailed([b2], fx.certificate(b2, 'commit', 0, [0, 1]))), 'certificate-below-quorum');
   const elsewhere = fx.block(b1.bundles, { chainId: fx.hashOf(5) });
@@ -398,7 +398,7 @@ t.test('WIRE-21: decided blocks from a peer', async (t) => {
     'chain-broken',
     'another parent',
   );
-  t.equal(verdict(part([b1, fx.certificate(b2)])), 'certificate-place');
+  t.equal(verdict(part([b1, fx.certificate(b2)])), 'certificate-position');
   t.equal(verdict(part([b1, fx.certificate(b1, 'prepare')])), 'certificate-phase');
   t.equal(verdict(part([b1, fx.certificate(b1, 'commit', 0, [0, 1])])), 'certificate-below-quorum');
   t.equal(verdict(part([b1, { ...fx.certificate(b1), view: asView(1) }])), 'certificate-signature');
@@ -416,7 +416,7 @@ t.test('WIRE-21: decided blocks from a peer', async (t) => {
   t.equal(verdict(tailed([b2, b3], fx.certificate(b3))), 'ok', 'headers up to a certified one prove what lies below');
   t.equal(verdict(tailed([], fx.certificate(b1))), 'ok');
   t.equal(verdict(tailed([b3], fx.certificate(b3))), 'chain-broken', 'a gap in the headers');
-  t.equal(verdict(tailed([b2], fx.certificate(b3))), 'certificate-place');
+  t.equal(verdict(tailed([b2], fx.certificate(b3))), 'certificate-position');
   t.equal(verdict(tailed([b2], fx.certificate(b2, 'prepare'))), 'certificate-phase');
   t.equal(verdict(tailed([b2], fx.certificate(b2, 'commit', 0, [0, 1]))), 'certificate-below-quorum');
   const elsewhere = fx.block(b1.bundles, { chainId: fx.hashOf(5) });
@@ -424,8 +424,8 @@ t.test('WIRE-21: decided blocks from a peer', async (t) => {
   // A certificate proves one block, and not the height: forged history would come with the certificate of the real block.
   const forged = fx.block(b1.bundles, { time: 5 });
   t.equal(forged.header.height, b1.header.height);
-  t.equal(verdict(part([forged, fx.certificate(b1)])), 'certificate-place', 'of another block of this height');
-  t.equal(verdict(tailed([], fx.certificate(forged))), 'certificate-place', 'at the end of the headers, too');
+  t.equal(verdict(part([forged, fx.certificate(b1)])), 'certificate-position', 'of another block of this height');
+  t.equal(verdict(tailed([], fx.certificate(forged))), 'certificate-position', 'at the end of the headers, too');
   const leaping = fx.block(b2.bundles, { height: 3, parent: b1.hash });
   t.equal(verdict(part([b1, null], [leaping, fx.certificate(leaping)])), 'chain-broken', 'a height is left out');
   t.equal(verdict(tailed([leaping], fx.certificate(leaping))), 'chain-broken', 'in the headers, too');
@@ -445,7 +445,7 @@ t.test('[WIRE-21] the tail of an answer links its last block to a certificate', 
   const certificate = fx.certificate(second);
   t.equal(answer([uncertified], { links: [noHeader], certificate }), 'chain-broken');
   t.equal(answer([], { links: [second.headerBytes], certificate }), 'chain-broken');
-  t.equal(answer([], { links: [], certificate }), 'certificate-place');
+  t.equal(answer([], { links: [], certificate }), 'certificate-position');
 });
 
 t.test('WIRE-22: view changes', async (t) => {
@@ -459,7 +459,7 @@ t.test('WIRE-22: view changes', async (t) => {
     'certificate-signature',
     'an invented base',
   );
-  t.equal(verdict(change({ epoch: asEpoch(1) })), 'view-change-place');
+  t.equal(verdict(change({ epoch: asEpoch(1) })), 'view-change-position');
   const opens = (viewChanges: typeof three, changes: object = {}): ReplicaMessage => ({
     kind: 'new-view',
     epoch: fx.epoch,
@@ -474,9 +474,9 @@ t.test('WIRE-22: view changes', async (t) => {
   t.equal(verdict(opens([v0, v1, v1])), 'view-change-twice');
   t.equal(verdict(opens([v0, v1, { ...v2, sender: asReplicaId(9) }])), 'sender-unknown');
   t.equal(verdict(opens([v0, v1, { ...v2, sender: asReplicaId(3) }])), 'view-change-signature', 'in another’s name');
-  t.equal(verdict(opens([v0, v1, fx.viewChange(6, 2, null)])), 'view-change-place', 'for another view');
-  t.equal(verdict(opens([v0, v1, v2], { view: asView(6) })), 'view-change-place');
-  t.equal(verdict(opens([v0, v1, v2], { epoch: asEpoch(1) })), 'view-change-place', 'for another epoch');
+  t.equal(verdict(opens([v0, v1, fx.viewChange(6, 2, null)])), 'view-change-position', 'for another view');
+  t.equal(verdict(opens([v0, v1, v2], { view: asView(6) })), 'view-change-position');
+  t.equal(verdict(opens([v0, v1, v2], { epoch: asEpoch(1) })), 'view-change-position', 'for another epoch');
   t.equal(verdict(opens([v0, v1, { ...v2, signature: v1.signature }])), 'view-change-signature');
   const hollow = fx.signed(change({ prepared: fx.certificate(b1, 'prepare', 0, [0, 1]) }) as typeof v0.message, 2);
   t.equal(verdict(opens([v0, v1, hollow])), 'certificate-below-quorum', 'signed, and unsound inside');
@@ -486,8 +486,8 @@ t.test('[WIRE-22] view-changes are of this epoch, and of the epoch of their new-
   const viewChanges = [0, 1, 2].map((sender) => fx.viewChange(1, sender, null));
   const newView = { kind: 'new-view', epoch, view: asView(1), viewChanges } as const;
   t.equal(check(newView), 'ok');
-  t.equal(check({ ...newView, epoch: asEpoch(1) }), 'view-change-place');
-  t.equal(check({ ...viewChanges[0]!.message, epoch: asEpoch(1) }), 'view-change-place');
+  t.equal(check({ ...newView, epoch: asEpoch(1) }), 'view-change-position');
+  t.equal(check({ ...viewChanges[0]!.message, epoch: asEpoch(1) }), 'view-change-position');
 });
 
 t.test('WIRE-29: the proofs of a peer’s position', async (t) => {
@@ -500,7 +500,7 @@ t.test('WIRE-29: the proofs of a peer’s position', async (t) => {
   const asked = three[1]!;
   t.equal(verdict(standing({ asked: { ...asked, sender: asReplicaId(9) } })), 'sender-unknown');
   t.equal(verdict(standing({ asked: { ...asked, sender: asReplicaId(2) } })), 'view-change-signature', 'made up');
-  t.equal(verdict(standing({ epoch: asEpoch(1) })), 'view-change-place', 'of another epoch');
+  t.equal(verdict(standing({ epoch: asEpoch(1) })), 'view-change-position', 'of another epoch');
 });
 
 t.test('[WIRE-29] the checkpoint and the view-change in a standing hold', async (t) => {

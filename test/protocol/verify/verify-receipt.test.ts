@@ -74,7 +74,7 @@ t.test('WIRE-24: receipts of bundles', async (t) => {
   t.equal(refused(good, [...list].reverse()), 'receipt-range', 'another order');
   t.equal(refused({ ...good, transactionCount: 2 }, list.slice(0, 2)), 'receipt-range', 'less than the proof is for');
   t.equal(refused({ ...good, links: blocksAbove.slice(1).map(({ headerBytes }) => headerBytes) }), 'chain-broken');
-  t.equal(refused({ ...good, links: [] }), 'certificate-place');
+  t.equal(refused({ ...good, links: [] }), 'certificate-position');
   t.equal(refused({ ...good, links: Array(65).fill(blocksAbove[0]!.headerBytes) }), 'receipt-malformed');
   t.equal(refused({ ...good, certificate: fx.certificate(blocksAbove[1]!, 'prepare') }), 'certificate-phase');
   const strangers = {
@@ -243,7 +243,7 @@ t.test('[WIRE-40] a receipt has the last epoch proofs up to its epoch, in order,
 t.test('[EPO-28] [WIRE-40] a receipt holds the place of its block or of its last header', async (t) => {
   const above = { links: [block(2).headerBytes], certificate: entry(2).certificate };
   const codes = [1, 2, 3].map((height) =>
-    checkFile(fileAt(1, { ...above, inclusion: world.placeAt(height) }, []), link1),
+    checkFile(fileAt(1, { ...above, inclusion: world.positionAt(height) }, []), link1),
   );
   t.strictSame(codes, ['ok', 'ok', 'inclusion-unproven']);
 });
@@ -286,12 +286,12 @@ t.test('CFT-PR-1 WIRE-26: a receipt states exactly how far the members must be t
     ...receiptContext,
     genesis: { ...fx.genesis, initial: { ...fx.genesis.initial, protocol: 'raft' } },
   } as const;
-  const place = { epoch: fx.epoch, height: base.header.height, hash: base.hash };
-  const signature = fx.replicas[2]!.sign(decidedSigningBytes(fx.chainId, place));
+  const position = { epoch: fx.epoch, height: base.header.height, hash: base.hash };
+  const signature = fx.replicas[2]!.sign(decidedSigningBytes(fx.chainId, position));
   const word: Certificate = {
     phase: 'decided',
     view: asView(0),
-    ...place,
+    ...position,
     signatures: [{ replica: asReplicaId(2), signature }],
   };
   const list = bundles[0]!.transactions;

@@ -67,11 +67,14 @@ function largestOf(n: number, protocol: Protocol): Message[] {
     return { phase, epoch, view, height, hash, signatures };
   };
   const commit = certified(isByzantine(protocol) ? 'commit' : 'decided');
-  const place = { epoch, height, hash, logRoot: hash, memberSetHash: hash, stateDigest: hash };
-  const checkpoint: CheckpointCertificate = { ...place, signatures: signedBy(checkpointQuorum({ protocol }, quorum)) };
+  const position = { epoch, height, hash, logRoot: hash, memberSetHash: hash, stateDigest: hash };
+  const checkpoint: CheckpointCertificate = {
+    ...position,
+    signatures: signedBy(checkpointQuorum({ protocol }, quorum)),
+  };
   const links = Array.from({ length: LINKS_MAX }, () => headerBytes);
   const receipt = { digest: hash, headerBytes, links, certificate: commit, proof: hashes(106) };
-  const places = (count: number) =>
+  const positions = (count: number) =>
     Array.from({ length: count }, (_, i) => ({ slot: asHeight(most - count + 1 + i), ballot: view, hash }));
   const members = Array.from({ length: n }, (_, i) => asReplicaId(i));
   const shared: Message[] = [
@@ -103,7 +106,7 @@ function largestOf(n: number, protocol: Protocol): Message[] {
         epoch,
         ballot: view,
         decided: asHeight(0),
-        accepted: places(HORIZON_MAX),
+        accepted: positions(HORIZON_MAX),
         working: { ballot: view, floor: height, members },
       },
       { kind: 'configure', epoch, ballot: view, floor: height, members },

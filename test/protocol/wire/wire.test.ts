@@ -972,14 +972,14 @@ t.test('WIRE-2: hand-written encodings match the encoder at every length boundar
   const hash = asHash(new Uint8Array(32).fill(7));
   for (const a of [0, 0x7f, 0x80, 0xff, 0x100, 0xffff, 0x10000, 0xffffffff, 0x100000000, 2 ** 53 - 1])
     for (const count of [0, 1, 15, 16, 31, 32, 255, 256, 65_535, 65_536]) {
-      const place = { epoch: asEpoch(a), view: asView(count), height: asHeight(a), hash };
+      const position = { epoch: asEpoch(a), view: asView(count), height: asHeight(a), hash };
       const rest = { stable: asHeight(count), lowest: asHeight(a), time: asWallTime(a), voting: a > 1, diskLow: a > 2 };
-      const status = { kind: 'status' as const, ...place, active: a > 0, ...rest, suspects: count > 1 };
+      const status = { kind: 'status' as const, ...position, active: a > 0, ...rest, suspects: count > 1 };
       const values = [a, count, a > 0, a, hash, count, a, a, a > 1, a > 2, count > 1];
       t.strictSame(encodePayload(status), encodeMsgpack(values), `status ${a} ${count}`);
       const one = { replica: asReplicaId(a % 7), signature: new Uint8Array(64) };
       const signatures = Array.from({ length: a === 0 ? count : count % 300 }, () => one);
-      const certificate = { phase: 'commit' as const, ...place, signatures };
+      const certificate = { phase: 'commit' as const, ...position, signatures };
       t.ok(equalBytes(encodeCertificate(certificate), encodeMsgpack(certificateField.write(certificate))));
     }
 });
@@ -1137,8 +1137,8 @@ t.test('WIRE-10 WIRE-11: stored forms', async (t) => {
   t.ok(same(decodeCertificate(encodeCertificate(certificate)), certificate));
   const checkpoint = fx.checkpoint(first);
   t.ok(same(decodeCheckpointCertificate(encodeCheckpointCertificate(checkpoint)), checkpoint));
-  const place = fx.placeOf(first);
-  t.ok(same(decodeCheckpointContent(encodeCheckpointContent(place)), place));
+  const position = fx.positionOf(first);
+  t.ok(same(decodeCheckpointContent(encodeCheckpointContent(position)), position));
   t.match(decodeCheckpointContent(encodeCheckpointCertificate(checkpoint)), {
     refused: 'payload-malformed',
     kind: 'checkpoint-place',
@@ -1165,13 +1165,19 @@ t.test('the sizes that senders compute are exact, and the largest messages fit i
   );
   // The largest new-view: 86 of 128 members, each with two certificates of 86 signatures.
   const many = Array.from({ length: 86 }, (_, i) => ({ replica: asReplicaId(42 + i), signature: bin(64) }));
-  const place = { epoch: asEpoch(max), view: asView(max), height: asHeight(max), hash: fx.hashOf(1), signatures: many };
+  const position = {
+    epoch: asEpoch(max),
+    view: asView(max),
+    height: asHeight(max),
+    hash: fx.hashOf(1),
+    signatures: many,
+  };
   const message = {
     kind: 'view-change',
     epoch: asEpoch(max),
     view: asView(max),
-    commit: { ...place, phase: 'commit' },
-    prepared: { ...place, phase: 'prepare' },
+    commit: { ...position, phase: 'commit' },
+    prepared: { ...position, phase: 'prepare' },
   } as const;
   const payload = encodePayload(message);
   const viewChanges = many.map(({ replica }) => ({ sender: replica, message, payload, signature: bin(64) }));
@@ -1299,7 +1305,7 @@ function workedExample(): string {
       'frame signing bytes of a query-head',
       frameSigningBytes(fx.chainId, 'query-head', encodePayload({ kind: 'query-head' })),
     ),
-    line('checkpoint text, as UTF-8', fx.text(checkpointSigningText(fx.chainId, fx.placeOf(made)))),
+    line('checkpoint text, as UTF-8', fx.text(checkpointSigningText(fx.chainId, fx.positionOf(made)))),
   ].join('\n');
 }
 

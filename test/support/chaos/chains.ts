@@ -14,7 +14,7 @@ export interface ReadChain {
   /** One for each block: the header's bytes, and every bundle's payload and signature. */
   readonly digests: string[];
   /** The position of each transaction, by its text. For duplicates (`twice`), the last position. */
-  readonly places: Map<string, { readonly height: number; readonly index: number; readonly order: number }>;
+  readonly positions: Map<string, { readonly height: number; readonly index: number; readonly order: number }>;
   readonly twice: string[];
   /** Sequences that do not rise by one in a session. */
   readonly gaps: string[];
@@ -37,7 +37,7 @@ export async function readChain(network: Network, name: string, to: number): Pro
   let reached = { height: 0, at: performance.now() };
   try {
     while (performance.now() - reached.at < settleMsMax) {
-      const chain: ReadChain = { from: 0, digests: [], places: new Map(), twice: [], gaps: [] };
+      const chain: ReadChain = { from: 0, digests: [], positions: new Map(), twice: [], gaps: [] };
       const sequences = new Map<string, number>();
       const stream = client.follow({ from: 'oldest', to });
       for (;;) {
@@ -68,12 +68,12 @@ function addBlock(chain: ReadChain, { header, headerBytes, bundles }: FollowedBl
     if (sequence !== last + 1) chain.gaps.push(`${key}: ${sequence} after ${last} at height ${header.height}`);
     sequences.set(key, sequence);
     for (const transaction of transactions) {
-      const place = { height: header.height, index, order: chain.places.size };
+      const position = { height: header.height, index, order: chain.positions.size };
       index += 1;
       if (isOfFlood(transaction)) continue;
       const text = textOf(transaction);
-      if (chain.places.has(text)) chain.twice.push(text);
-      chain.places.set(text, place);
+      if (chain.positions.has(text)) chain.twice.push(text);
+      chain.positions.set(text, position);
     }
   }
   chain.digests.push(toHex(native.sha256(Buffer.concat(parts))));
@@ -121,16 +121,16 @@ export function brokenPromises(chain: ReadChain, submitters: readonly Submitter[
       if (problem !== null) broken.push(`${each.text}: ${problem}`);
     }
   }
-  for (const text of chain.places.keys()) if (!known.has(text)) broken.push(`${text}: never submitted`);
+  for (const text of chain.positions.keys()) if (!known.has(text)) broken.push(`${text}: never submitted`);
   return [...broken, ...chain.twice.map((text) => `${text}: twice`), ...chain.gaps, ...outOfOrder(chain)];
 }
 
 function problemOf(chain: ReadChain, { text, height, index }: Acknowledged): string | null {
   if (height < chain.from) return null;
-  const place = chain.places.get(text);
-  if (place === undefined) return `acknowledged at ${height}/${index} and missing`;
-  if (place.height !== height || place.index !== index)
-    return `acknowledged at ${height}/${index}, stands at ${place.height}/${place.index}`;
+  const position = chain.positions.get(text);
+  if (position === undefined) return `acknowledged at ${height}/${index} and missing`;
+  if (position.height !== height || position.index !== index)
+    return `acknowledged at ${height}/${index}, stands at ${position.height}/${position.index}`;
   return null;
 }
 
@@ -138,7 +138,7 @@ function problemOf(chain: ReadChain, { text, height, index }: Acknowledged): str
 function outOfOrder(chain: ReadChain): string[] {
   const last = new Map<string, number>();
   const wrong: string[] = [];
-  for (const text of chain.places.keys()) {
+  for (const text of chain.positions.keys()) {
     const { stream, number } = readText(text);
     const before = last.get(stream) ?? (chain.from === 1 ? 0 : number - 1);
     if (number !== before + 1) wrong.push(`${text}: after number ${before}`);

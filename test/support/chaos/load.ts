@@ -144,7 +144,7 @@ export class Submitter {
     const all = Array.from({ length: count }, () => this.#next());
     this.#client?.submitBundle(all.map(({ bytes }) => bytes)).then(
       (receipt) => {
-        for (const [place, { text }] of all.entries()) this.#acknowledge(text, receipt.receipt(place));
+        for (const [position, { text }] of all.entries()) this.#acknowledge(text, receipt.receipt(position));
       },
       (error: unknown) =>
         this.#refused(
@@ -162,9 +162,9 @@ export class Submitter {
     const { height, index } = receipt;
     this.acknowledged.push({ text, height, index });
     // Reservoir sampling: each receipt has the same chance to be kept.
-    const place = Math.floor(this.#random() * this.acknowledged.length);
+    const position = Math.floor(this.#random() * this.acknowledged.length);
     if (this.receipts.length < receiptsKeptMax) this.receipts.push(receipt);
-    else if (place < receiptsKeptMax) this.receipts[place] = receipt;
+    else if (position < receiptsKeptMax) this.receipts[position] = receipt;
   }
 
   #refused(texts: readonly string[], error: unknown): void {

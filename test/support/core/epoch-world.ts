@@ -28,7 +28,7 @@ import {
 } from '../../../protocol/verify/verify.ts';
 import type { StateHere } from '../../../protocol/wire/client-messages.ts';
 import { decodeBundle, encodeBundlePayload } from '../../../protocol/wire/codec.ts';
-import { placeIn } from '../../../sim/faults/old-keys.ts';
+import { inclusionIn } from '../../../sim/faults/old-keys.ts';
 
 export const { sha256 } = native;
 export const start = 1_700_000_000_000;
@@ -191,7 +191,7 @@ export class EpochWorld {
     const { document, head, height } = this.chainState;
     const { stateDigest, logRoot, changed } = this.chainState.checkpoint();
     for (const { chunk, bytes } of changed) this.#chunks.set(chunk, bytes);
-    const place = {
+    const position = {
       epoch: document.epoch,
       height,
       hash: head.hash,
@@ -199,14 +199,14 @@ export class EpochWorld {
       memberSetHash: document.hash,
       stateDigest,
     };
-    const message = checkpointSigningBytes(document.chainId, place);
+    const message = checkpointSigningBytes(document.chainId, position);
     const { quorum } = quorumsOf(document);
     const signatures = document.members.slice(0, quorum).map(({ id, publicKey }) => ({
       replica: id,
       signature: signerOf(publicKey).sign(message),
     }));
     const { headerBytes } = this.blocks.at(-1)!.block;
-    this.state = { certificate: { ...place, signatures }, headerBytes, chunks: new Map(this.#chunks) };
+    this.state = { certificate: { ...position, signatures }, headerBytes, chunks: new Map(this.#chunks) };
     return this.state;
   }
 
@@ -256,11 +256,11 @@ export class EpochWorld {
   }
 
   #signed(phase: 'prepare' | 'commit', { header, hash }: Block, epoch: EpochDocument, view: number): Certificate {
-    const place = { phase, epoch: epoch.epoch, view: asView(view), height: header.height, hash };
-    const message = voteSigningBytes(epoch.chainId, place);
+    const position = { phase, epoch: epoch.epoch, view: asView(view), height: header.height, hash };
+    const message = voteSigningBytes(epoch.chainId, position);
     const { quorum } = quorumsOf(epoch);
     return {
-      ...place,
+      ...position,
       signatures: epoch.members.slice(0, quorum).map(({ id, publicKey }) => ({
         replica: id,
         signature: signerOf(publicKey).sign(message),
@@ -269,10 +269,10 @@ export class EpochWorld {
   }
 
   /** [EPO-28] Returns a block's place, given the epoch proofs up to `known`. Null if none is needed or possible. */
-  placeAt(height: number, known: number = this.epoch.epoch): EpochInclusion | null {
+  positionAt(height: number, known: number = this.epoch.epoch): EpochInclusion | null {
     const end = this.documents[this.blocks[height - 1]!.epoch.epoch + 1];
     if (end === undefined || end.epoch > known || end.start.height === height) return null;
-    return placeIn(
+    return inclusionIn(
       this.blocks.slice(0, end.start.height).map(({ block }) => block.header),
       height,
     );

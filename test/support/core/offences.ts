@@ -26,7 +26,7 @@ export const vote = (kind: Vote['kind'], view: number, height: number, hash: num
 export const one = fx.chain(1)[0]!;
 export const checkpoint = (state: number): CheckpointVote => ({
   kind: 'checkpoint',
-  ...fx.placeOf(one),
+  ...fx.positionOf(one),
   stateDigest: fx.hashOf(state),
 });
 export const proposal = (of: Block): PrePrepare => ({ kind: 'pre-prepare', epoch, view: asView(4), block: of });

@@ -81,7 +81,7 @@ class Door {
     const latencies: number[] = [];
     if (height > this.#height)
       this.#flights = this.#flights.filter(({ session, digest, since }) => {
-        if ((cluster.placeOf(digest) ?? height + 1) > height) return true;
+        if ((cluster.positionOf(digest) ?? height + 1) > height) return true;
         this.#idle.push(session);
         for (const at of since) {
           latencies.push(cluster.now - at);

@@ -247,7 +247,7 @@ export class PaxosSolo {
     if (kind === 'block-data') return { kind, block: this.value(first) };
     const field = (name: string) => rest.find((word) => word.startsWith(`${name}=`))?.split('=')[1];
     const height = (name: string) => asHeight(Number(field(name) ?? 0));
-    const place = (name: string) => ({ slot: this.value(name).header.height, hash: this.value(name).hash });
+    const position = (name: string) => ({ slot: this.value(name).header.height, hash: this.value(name).hash });
     const ballot = asView(Number(first));
     switch (kind) {
       case 'prepare':
@@ -258,7 +258,7 @@ export class PaxosSolo {
         return { kind, epoch, ballot };
       case 'promise': {
         const reports = rest.filter((word) => word.includes('@')).map((word) => word.split('@'));
-        const accepted = reports.map(([name = '', number]) => ({ ...place(name), ballot: asView(Number(number)) }));
+        const accepted = reports.map(([name = '', number]) => ({ ...position(name), ballot: asView(Number(number)) }));
         const set = field('set');
         return { kind, epoch, ballot, decided: height('decided'), accepted, working: set ? workingSetOf(set) : null };
       }
@@ -267,7 +267,7 @@ export class PaxosSolo {
         return { kind, epoch, ballot, value: this.value(rest.join()) };
       case 'accepted':
       case 'fast-accepted':
-        return { kind, epoch, ballot, places: rest.map(place) };
+        return { kind, epoch, ballot, positions: rest.map(position) };
       case 'configure':
         return { kind, epoch, ballot, floor: height('floor'), members: idsOf(field('members') ?? '') };
       case 'open-round':
@@ -289,7 +289,7 @@ export class PaxosSolo {
         return ['prepare', message.ballot];
       case 'promise': {
         const { kind, ballot, decided, accepted, working } = message;
-        const reports = accepted.map((place) => `${this.#nameOf(place.hash)}@${place.ballot}`);
+        const reports = accepted.map((position) => `${this.#nameOf(position.hash)}@${position.ballot}`);
         const set = working === null ? [] : [`set=${working.ballot}/${working.floor}/${working.members}`];
         return [kind, ballot, ...(decided > 0 ? [`decided=${decided}`] : []), ...reports, ...set];
       }
@@ -298,7 +298,7 @@ export class PaxosSolo {
         return [message.kind, message.ballot, this.#remember(message.value)];
       case 'accepted':
       case 'fast-accepted':
-        return [message.kind, message.ballot, ...message.places.map(({ hash }) => this.#nameOf(hash))];
+        return [message.kind, message.ballot, ...message.positions.map(({ hash }) => this.#nameOf(hash))];
       case 'configure':
         return [message.kind, message.ballot, `floor=${message.floor}`, `members=${message.members}`];
       case 'open-round':
@@ -341,7 +341,7 @@ export function bareAcceptor() {
   const values = new PaxosSolo('multi-paxos');
   const host = { epoch, self: asReplicaId(0), chainState: { height: asHeight(0) }, out };
   const slotsSaid = () =>
-    out.pledges.map(({ pledge }) => ('places' in pledge ? pledge.places.map(({ slot }) => slot) : []));
+    out.pledges.map(({ pledge }) => ('positions' in pledge ? pledge.positions.map(({ slot }) => slot) : []));
   return { acceptor: new Acceptor(), host, out, slotsSaid, value: (slot: number) => values.value(`_${slot}`) };
 }
 

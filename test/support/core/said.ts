@@ -2,7 +2,7 @@
 
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
-import { conflictOf, denies, placeName } from '../../../protocol/verify/conflict.ts';
+import { conflictOf, denies, positionName } from '../../../protocol/verify/conflict.ts';
 import { controlIn } from '../../../protocol/verify/epoch-chain.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
 import type { ReplicaMessage, ReplicaPledge, ViewChange, Vote } from '../../../protocol/wire/replica-messages.ts';
@@ -10,7 +10,7 @@ import type { Cluster } from '../../../sim/world/cluster.ts';
 
 /** Checks that no two pledges of a replica conflict, across all receivers and restarts. */
 export class EverythingSaid {
-  readonly #places = new Map<string, Bytes>();
+  readonly #positions = new Map<string, Bytes>();
   readonly #commits = new Map<number, Vote[]>();
   readonly #viewChanges = new Map<number, ViewChange[]>();
   /** Votes by replica and view. */
@@ -38,11 +38,11 @@ export class EverythingSaid {
     // Other replicas also forward a new-view.
     if (pledge === null || (pledge.kind === 'new-view' && pledge.view % this.n !== from)) return;
     const payload = encodePayload(pledge);
-    const place = `${from} ${placeName(pledge)}`;
-    const before = this.#places.get(place);
+    const position = `${from} ${positionName(pledge)}`;
+    const before = this.#positions.get(position);
     if (before === undefined) {
       this.statements += 1;
-      this.#places.set(place, payload);
+      this.#positions.set(position, payload);
       if (pledge.kind === 'prepare' || pledge.kind === 'commit') {
         const votes = this.#votes.get(`${from} ${pledge.view}`) ?? new Map<string, Vote>();
         this.#votes.set(`${from} ${pledge.view}`, votes.set(toHex(pledge.hash), pledge));
@@ -50,7 +50,7 @@ export class EverythingSaid {
       if (pledge.kind === 'commit') this.#commits.set(from, [...(this.#commits.get(from) ?? []), pledge]);
       if (pledge.kind === 'view-change') this.#viewChanges.set(from, [...(this.#viewChanges.get(from) ?? []), pledge]);
     } else if (conflictOf({ message: pledge, payload }, { message: pledge, payload: before }) !== null)
-      this.conflicts.push(place);
+      this.conflicts.push(position);
   }
 
   /** A block that somebody may vote for. */
@@ -64,19 +64,19 @@ export class EverythingSaid {
       for (const commit of commits)
         for (const viewChange of this.#viewChanges.get(from) ?? [])
           if (denies(viewChange, commit))
-            this.conflicts.push(`${from} ${placeName(commit)} / ${placeName(viewChange)}`);
+            this.conflicts.push(`${from} ${positionName(commit)} / ${positionName(viewChange)}`);
   }
 
   /** [PBFT-PP-9] Checks that the blocks that a replica voted for in a view form one chain. */
   #endChains(): void {
-    for (const [place, votes] of this.#votes) {
+    for (const [position, votes] of this.#votes) {
       const highest = [...votes.values()].sort((a, b) => b.height - a.height)[0]!;
       const lowest = Math.min(...[...votes.values()].map(({ height }) => height));
       const chain = new Set<string>();
       for (let hash = toHex(highest.hash), height: number = highest.height; height >= lowest; height--) {
         chain.add(hash);
         if (height === lowest)
-          for (const [voted, vote] of votes) if (!chain.has(voted)) this.conflicts.push(`${place}: ${vote.height}`);
+          for (const [voted, vote] of votes) if (!chain.has(voted)) this.conflicts.push(`${position}: ${vote.height}`);
         const block = this.#blocks.get(hash);
         // The block is unknown, so its ancestors cannot be checked.
         if (block === undefined) break;

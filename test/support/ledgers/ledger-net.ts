@@ -115,9 +115,9 @@ export class LedgerNet extends EpochNet {
     const serve = ['app', 'serve', app, '--state', `${name}.state`, '--socket', `${name}.sock`, '--'];
     const rpc = ['--rpc', this.rpc(name).slice('http://'.length)];
     // A killed driver leaves its temporary folder behind.
-    const place = { cwd: this.dir, env: { TMPDIR: this.dir } };
+    const position = { cwd: this.dir, env: { TMPDIR: this.dir } };
     if (isGone(this.supervisors.get(name)))
-      this.supervisors.set(name, new Program([...serve, ...rpc, ...options], place));
+      this.supervisors.set(name, new Program([...serve, ...rpc, ...options], position));
     if (!isGone(this.nodes.get(name))) return;
     const lie = name === LIAR && this.isLying ? ['equivocates'] : [];
     const main = programPath(lie.length > 0 ? 'test/support/lying-replica.ts' : 'test/support/hosts/short-log.ts');

@@ -18,7 +18,7 @@ const cheap = CheapPaxos as unknown as { readonly prototype: Record<string, unkn
 
 const LOST: PlantedBug['by'] = [
   'one-block-per-height',
-  'one-certificate-per-place',
+  'one-certificate-per-position',
   'no-invariant-breaks',
   'exactly-once',
   'acknowledged-stays',

@@ -14,7 +14,7 @@ const { accept } = Acceptor.prototype;
 
 const FORKS: PlantedBug['by'] = [
   'one-block-per-height',
-  'one-certificate-per-place',
+  'one-certificate-per-position',
   'no-invariant-breaks',
   'exactly-once',
 ];
@@ -65,6 +65,6 @@ export const PLANTED_FAST: readonly PlantedBug[] = [
       },
     }),
     seedsMax: 20,
-    by: ['one-vote-per-place', 'durable-before-spoken', ...FORKS],
+    by: ['one-vote-per-position', 'durable-before-spoken', ...FORKS],
   },
 ];

@@ -88,8 +88,8 @@ export const PLANTED_HAND_OVER: readonly PlantedBug[] = [
     seedsMax: 60,
     by: [
       'one-block-per-height',
-      'one-certificate-per-place',
-      'one-vote-per-place',
+      'one-certificate-per-position',
+      'one-vote-per-position',
       'no-invariant-breaks',
       'views-never-run-back',
       'acknowledged-stays',

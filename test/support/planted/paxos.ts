@@ -56,7 +56,7 @@ const EVERYWHERE: readonly PlantedPaxosBug[] = (['basic-paxos', 'multi-paxos'] a
       },
     }),
     seedsMax: 60,
-    by: ['one-block-per-height', 'one-certificate-per-place', 'no-invariant-breaks', 'exactly-once'],
+    by: ['one-block-per-height', 'one-certificate-per-position', 'no-invariant-breaks', 'exactly-once'],
   },
 ]);
 
@@ -70,8 +70,8 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
       'durable-before-spoken',
       'views-never-run-back',
       'one-block-per-height',
-      'one-certificate-per-place',
-      'one-vote-per-place',
+      'one-certificate-per-position',
+      'one-vote-per-position',
       'no-invariant-breaks',
     ],
   },
@@ -83,7 +83,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
     by: [
       'reads-linearizable',
       'one-block-per-height',
-      'one-certificate-per-place',
+      'one-certificate-per-position',
       'acknowledged-stays',
       'no-invariant-breaks',
       'durable-before-spoken',
@@ -99,7 +99,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
     }),
     seed: 13,
     seedsMax: 60,
-    by: ['one-block-per-height', 'one-certificate-per-place', 'no-invariant-breaks', 'reads-linearizable'],
+    by: ['one-block-per-height', 'one-certificate-per-position', 'no-invariant-breaks', 'reads-linearizable'],
   },
   {
     name: 'a promise is not kept',
@@ -117,7 +117,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
     by: [
       'views-never-run-back',
       'one-block-per-height',
-      'one-certificate-per-place',
+      'one-certificate-per-position',
       'no-invariant-breaks',
       'durable-before-spoken',
     ],
@@ -137,7 +137,7 @@ export const PLANTED_PAXOS: readonly PlantedPaxosBug[] = [
     by: [
       'views-never-run-back',
       'one-block-per-height',
-      'one-certificate-per-place',
+      'one-certificate-per-position',
       'no-invariant-breaks',
       'durable-before-spoken',
       'everything-is-ordered',

@@ -578,7 +578,7 @@ export const PLANTED: readonly PlantedBug[] = [
     Replica: ForgetfulGuard,
     seedsMax: 10,
     by: [
-      'one-vote-per-place',
+      'one-vote-per-position',
       'views-never-run-back',
       'lock-is-kept',
       'durable-before-spoken',
@@ -591,7 +591,7 @@ export const PLANTED: readonly PlantedBug[] = [
     Replica: LeadsAgain,
     seed: 13,
     seedsMax: 20,
-    by: ['one-vote-per-place', 'no-invariant-breaks', 'step-of-the-model'],
+    by: ['one-vote-per-position', 'no-invariant-breaks', 'step-of-the-model'],
   },
   {
     name: 'the base of a new view is not recomputed',
@@ -601,7 +601,7 @@ export const PLANTED: readonly PlantedBug[] = [
     by: [
       'base-is-kept',
       'one-block-per-height',
-      'one-certificate-per-place',
+      'one-certificate-per-position',
       'no-invariant-breaks',
       'step-of-the-model',
     ],
@@ -611,7 +611,7 @@ export const PLANTED: readonly PlantedBug[] = [
     name: 'a second proposal is accepted, and the guard not asked',
     Replica: EquivocationAccepted,
     seedsMax: 10,
-    by: ['one-vote-per-place', 'durable-before-spoken', 'step-of-the-model'],
+    by: ['one-vote-per-position', 'durable-before-spoken', 'step-of-the-model'],
   },
   {
     name: 'a checkpoint is stable with f + 1 votes',
@@ -650,7 +650,7 @@ export const PLANTED: readonly PlantedBug[] = [
     Replica: NoQuarantine,
     seed: 9,
     seedsMax: 30,
-    by: ['one-vote-per-place', 'views-never-run-back', 'lock-is-kept', 'no-invariant-breaks', 'step-of-the-model'],
+    by: ['one-vote-per-position', 'views-never-run-back', 'lock-is-kept', 'no-invariant-breaks', 'step-of-the-model'],
   },
   {
     name: 'a quarantine ends when the others have answered, and not later',
@@ -685,7 +685,7 @@ export const PLANTED: readonly PlantedBug[] = [
     changes: true,
     seed: 13,
     seedsMax: 80,
-    by: ['one-vote-per-place', 'views-never-run-back', 'lock-is-kept', 'no-invariant-breaks', 'step-of-the-model'],
+    by: ['one-vote-per-position', 'views-never-run-back', 'lock-is-kept', 'no-invariant-breaks', 'step-of-the-model'],
   },
   {
     name: 'a view is asked for before a quorum wants the one below',

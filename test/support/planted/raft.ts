@@ -54,9 +54,9 @@ export const PLANTED_RAFT: readonly PlantedBug[] = [
     seedsMax: 30,
     by: [
       'views-never-run-back',
-      'one-vote-per-place',
+      'one-vote-per-position',
       'one-block-per-height',
-      'one-certificate-per-place',
+      'one-certificate-per-position',
       'durable-before-spoken',
       'no-invariant-breaks',
     ],
@@ -71,6 +71,6 @@ export const PLANTED_RAFT: readonly PlantedBug[] = [
     }),
     seed: 27,
     seedsMax: 60,
-    by: ['one-block-per-height', 'one-certificate-per-place', 'no-invariant-breaks', 'acknowledged-stays'],
+    by: ['one-block-per-height', 'one-certificate-per-position', 'no-invariant-breaks', 'acknowledged-stays'],
   },
 ];

@@ -52,7 +52,7 @@ const genesisHash = genesisBlock({
 export class Log {
   readonly blocks: Block[] = [];
   readonly pool: SignedBundle[] = [];
-  readonly places = new Map<string, { readonly block: Block; readonly index: number }>();
+  readonly positions = new Map<string, { readonly block: Block; readonly index: number }>();
   readonly #sessions = new Map<string, number>();
   /** If false, bundles wait for `order`. */
   automatic = true;
@@ -69,7 +69,7 @@ export class Log {
   }
 
   admit(bundle: SignedBundle): api.BundleAdmission['code'] {
-    if (this.places.has(toHex(bundle.digest))) return 'known';
+    if (this.positions.has(toHex(bundle.digest))) return 'known';
     if (this.pool.some(({ digest }) => equalBytes(digest, bundle.digest))) return 'known';
     const session = `${toHex(bundle.client)}.${bundle.session}`;
     const waiting = this.pool.filter((each) => `${toHex(each.client)}.${each.session}` === session).length;
@@ -92,7 +92,7 @@ export class Log {
     for (const { client, session, sequence } of bundles) this.#sessions.set(`${toHex(client)}.${session}`, sequence);
     const parent = this.blocks.at(-1)?.hash ?? genesisHash;
     const made = block(bundles, { height: this.height + 1, parent });
-    for (const [index, { digest }] of bundles.entries()) this.places.set(toHex(digest), { block: made, index });
+    for (const [index, { digest }] of bundles.entries()) this.positions.set(toHex(digest), { block: made, index });
     this.blocks.push(made);
     for (const tell of this.onBlock) tell();
   }
@@ -103,8 +103,8 @@ export class Log {
   }
 
   receiptOf(digest: Bytes): api.WireReceipt | undefined {
-    const place = this.places.get(toHex(digest));
-    return place && receipt(place.block, place.index);
+    const position = this.positions.get(toHex(digest));
+    return position && receipt(position.block, position.index);
   }
 }
 
@@ -338,11 +338,11 @@ export class Replica {
     if (!this.answers) return;
     const ready: api.WireReceipt[] = [];
     for (const digest of api.waiting) {
-      const place = this.log.places.get(digest);
-      if (place === undefined) continue;
+      const position = this.log.positions.get(digest);
+      if (position === undefined) continue;
       api.waiting.delete(digest);
-      const bundle = place.block.bundles[place.index]!;
-      ready.push(this.changesReceipt(receipt(place.block, place.index), bundle));
+      const bundle = position.block.bundles[position.index]!;
+      ready.push(this.changesReceipt(receipt(position.block, position.index), bundle));
     }
     if (ready.length > 0) api.send({ kind: 'receipts', answer: null, receipts: ready });
   }

@@ -235,10 +235,10 @@ export class FakeReplica implements ReplicaPort {
   async resetTo(height: number): Promise<void> {
     const block = fixture.block([bundleOf(height)], { height });
     const checkpoint = fixture.checkpoint(block);
-    const place = encodeCheckpointContent(fixture.placeOf(block));
+    const content = encodeCheckpointContent(fixture.positionOf(block));
     const certificate = encodeCheckpointCertificate(checkpoint);
     const header = block.headerBytes;
-    await this.log.write([{ type: 'reset-to-checkpoint', height: asHeight(height), header, place, certificate }]);
+    await this.log.write([{ type: 'reset-to-checkpoint', height: asHeight(height), header, content, certificate }]);
     this.#head = { height: asHeight(height), hash: block.hash, certificate: null };
   }
 }

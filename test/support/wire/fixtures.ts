@@ -199,10 +199,10 @@ export function certificate(
   view = 0,
   signers: readonly number[] = [0, 1, 3],
 ): Certificate {
-  const place = { phase, epoch: of.header.epoch, view: asView(view), height: of.header.height, hash: of.hash };
-  const message = voteSigningBytes(chainId, place);
+  const position = { phase, epoch: of.header.epoch, view: asView(view), height: of.header.height, hash: of.hash };
+  const message = voteSigningBytes(chainId, position);
   return {
-    ...place,
+    ...position,
     signatures: signers.map((i) => ({ replica: asReplicaId(i), signature: replicas[i]!.sign(message) })),
   };
 }
@@ -235,16 +235,16 @@ export function shownVotes(blocks: readonly Block[], signer = 0): ShownVotes {
   return { kind: 'shown-votes', epoch, signer: asReplicaId(signer), phase: 'prepare', view: asView(0), height, votes };
 }
 
-export function placeOf({ header, hash }: Block): CheckpointContent {
+export function positionOf({ header, hash }: Block): CheckpointContent {
   const { height, logRoot } = header;
   return { epoch, height, hash, logRoot, memberSetHash: header.memberSetHash, stateDigest: hashOf(0x5d) };
 }
 
 export function checkpoint(of: Block, signers: readonly number[] = [0, 1, 3]): CheckpointCertificate {
-  const place = placeOf(of);
-  const message = checkpointSigningBytes(chainId, place);
+  const position = positionOf(of);
+  const message = checkpointSigningBytes(chainId, position);
   return {
-    ...place,
+    ...position,
     signatures: signers.map((i) => ({ replica: asReplicaId(i), signature: replicas[i]!.sign(message) })),
   };
 }

@@ -59,13 +59,13 @@ export const successors = [
     name: 'votes for another hash',
     block: second,
     votes: fx.certificate({ ...second, hash: other }),
-    code: 'certificate-place',
+    code: 'certificate-position',
   },
   {
     name: 'votes for another height',
     block: second,
     votes: fx.certificate({ ...first, hash: second.hash }),
-    code: 'certificate-place',
+    code: 'certificate-position',
   },
   { name: 'prepares', block: second, votes: fx.certificate(second, 'prepare'), code: 'certificate-phase' },
   {
