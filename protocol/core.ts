@@ -104,7 +104,7 @@ export type Input =
   | { readonly type: 'refused'; readonly pledge: ReplicaPledge }
   /**
    * An authenticated connection to a peer has opened. The core retransmits what the peer may have missed.
-   * `secret` is 32 bytes that no peer can guess. Without it, a PBFT core measures no distances, and never moves the lead (POSITION-1).
+   * `secret` is 32 bytes that no peer can guess. Without it, a PBFT core measures no distances, and never moves the lead (PLACE-1).
    */
   | { readonly type: 'connected'; readonly peer: ReplicaId; readonly secret?: Bytes }
   /** The connection has closed. This is only a hint, never a reason to distrust the peer. */
@@ -237,7 +237,7 @@ export interface Evidence {
 export type CoreEvent =
   | { readonly type: 'view-change-started'; readonly view: View; readonly reason: string }
   | { readonly type: 'view-entered'; readonly view: View; readonly primary: ReplicaId }
-  /** This replica is transferring leadership. The lead may pass other members on its way (POSITION-4). */
+  /** This replica is transferring leadership. The lead may pass other members on its way (PLACE-4). */
   | { readonly type: 'handing-over'; readonly to: ReplicaId }
   | { readonly type: 'prepared'; readonly view: View; readonly height: Height }
   | { readonly type: 'checkpoint-stable'; readonly height: Height }

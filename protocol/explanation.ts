@@ -21,7 +21,7 @@ export interface Explanation {
   /** Blocks accepted and not yet decided. */
   readonly inFlight: number;
   readonly waits: readonly Wait[];
-  /** View changes begun since the start, except those of a move (POSITION-4). */
+  /** View changes begun since the start, except those of a move (PLACE-4). */
   readonly viewChanges: number;
   /** The view timeout with its back-off, and without. */
   readonly timeoutMs: number;
@@ -69,7 +69,7 @@ export interface PaceView {
   readonly owedSince: Millis | null;
 }
 
-/** [POSITION-2] How far the members are, and what follows from that. */
+/** [PLACE-2] How far the members are, and what follows from that. */
 export interface DistanceView {
   /** The shortest round trip to each member, by id. Null for a peer that is silent or not measured yet. */
   readonly tripsMs: readonly (number | null)[];

@@ -7,12 +7,12 @@ import { UserKey } from '../../keys/user-key.ts';
 import type { OrderedBlock } from '../../ledger/application.ts';
 import { UNNAMED } from '../../protocol/chain/app.ts';
 
-export type Random = (below: number) => number;
+export type DrawBelow = (below: number) => number;
 
 /** `samples` has the places of the samples in a generated block. A recorded block lacks it. */
 export type CheckedBlock = OrderedBlock & { readonly samples?: readonly number[] };
 
-export function seeded(seed: string): Random {
+export function seeded(seed: string): DrawBelow {
   let count = 0;
   return (below) => Buffer.from(native.sha256(Buffer.from(`${seed}/${count++}`))).readUIntBE(0, 6) % below;
 }
@@ -28,7 +28,7 @@ export async function* blocksOf(source: {
   readonly samples: Iterator<Bytes> | AsyncIterator<Bytes> | undefined;
   readonly chainId: Bytes;
   readonly count: number;
-  readonly random: Random;
+  readonly random: DrawBelow;
 }): AsyncGenerator<CheckedBlock> {
   const { recorded, samples, count, random } = source;
   const seen: Bytes[] = [];
@@ -75,13 +75,13 @@ export async function* blocksOf(source: {
   }
 }
 
-const noise = (length: number, random: Random): Bytes => Uint8Array.from({ length }, () => random(256));
-const oddValue = (random: Random): string => ODD_VALUES[random(ODD_VALUES.length)]!;
-const garbage = (random: Random): Bytes =>
+const noise = (length: number, random: DrawBelow): Bytes => Uint8Array.from({ length }, () => random(256));
+const oddValue = (random: DrawBelow): string => ODD_VALUES[random(ODD_VALUES.length)]!;
+const garbage = (random: DrawBelow): Bytes =>
   random(2) === 0 ? Buffer.from(oddValue(random)) : noise(1 + random(200), random);
 
 /** A mutation breaks a signature. So a stranger signs the body with one field odd or missing. Null if the transaction has no signed body. */
-function signedNonsense(transaction: Bytes, chainId: Bytes, random: Random): Bytes | null {
+function signedNonsense(transaction: Bytes, chainId: Bytes, random: DrawBelow): Bytes | null {
   const signed = readSigned(transaction, chainId);
   // A recorded body may be too deep to write again.
   if ('refused' in signed || transaction.length > 2_000) return null;
@@ -94,7 +94,7 @@ function signedNonsense(transaction: Bytes, chainId: Bytes, random: Random): Byt
   });
 }
 
-function mutated(bytes: Bytes, random: Random): Bytes {
+function mutated(bytes: Bytes, random: DrawBelow): Bytes {
   const at = random(bytes.length);
   switch (random(4)) {
     case 0:

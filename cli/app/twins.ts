@@ -16,7 +16,7 @@ import { moduleUrl } from '../../daemon/own-files.ts';
 import type { Executed, OrderedBlock, Position } from '../../ledger/application.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { Complaint } from '../shared/errors.ts';
-import { type CheckedBlock, type Random, seeded } from './blocks.ts';
+import { type CheckedBlock, type DrawBelow, seeded } from './blocks.ts';
 import { describeDivergence, stepWords } from './divergence.ts';
 import { traceIn } from './watched.ts';
 
@@ -59,7 +59,7 @@ export interface TwinPlan {
 export class Twins {
   readonly counts = { blocks: 0, transactions: 0, changes: 0, kills: 0, snapshots: 0 };
   readonly #plan: TwinPlan;
-  readonly #random: Random;
+  readonly #random: DrawBelow;
   readonly #referenceChain: OpenFacts;
   /** The number of samples with each result. */
   readonly #samples = new Map<string, number>();

@@ -29,7 +29,7 @@ Examples:
 
 export const transferLeadershipCommand = () => define().action(transferLeadership);
 
-/** [POSITION-6] */
+/** [PLACE-6] */
 async function transferLeadership(node: string | undefined, { timeout }: OptionsOf<typeof define>): Promise<void> {
   const config = findNode(node);
   becomeUserOf(config);

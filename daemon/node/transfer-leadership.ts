@@ -1,4 +1,4 @@
-// [POSITION-6] Carries `synod transfer-leadership` to the running node, through two files in the data directory.
+// [PLACE-6] Carries `synod transfer-leadership` to the running node, through two files in the data directory.
 // So the right to give the command is the right to write there, and the node needs no port or token for it.
 
 import { existsSync, rmSync } from 'node:fs';

@@ -404,7 +404,7 @@ export class Replica implements PeerEvents {
     };
   }
 
-  /** [POSITION-6] Gives up the lead. Returns the primary's names before and after, when another member leads, or else after 4 T. */
+  /** [PLACE-6] Gives up the lead. Returns the primary's names before and after, when another member leads, or else after 4 T. */
   async transferLeadership(): Promise<{ before: string | null; after: string | null }> {
     const leader = () => {
       const { phase, primary } = this.view.core.explain();

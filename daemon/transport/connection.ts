@@ -43,7 +43,7 @@ export interface ConnectionParts {
 }
 
 /** Why reading is paused: the budget for this second is spent, or the owner asked for it. */
-export type PauseReason = 'budget' | 'owner';
+export type ReadPause = 'budget' | 'owner';
 
 export class Connection {
   /** The remote address, for display. */
@@ -73,7 +73,7 @@ export class Connection {
   #open = true;
   #stranger = true;
   #code: string | undefined;
-  readonly #paused = new Set<PauseReason>();
+  readonly #paused = new Set<ReadPause>();
   /** The flusher's count of turns when this socket was corked. */
   #corkedIn = -1;
 
@@ -160,12 +160,12 @@ export class Connection {
     this.#ws.send(frame, binary);
   }
 
-  pause(reason: PauseReason): void {
+  pause(reason: ReadPause): void {
     if (this.#paused.size === 0) this.#ws.pause();
     this.#paused.add(reason);
   }
 
-  resume(reason: PauseReason): void {
+  resume(reason: ReadPause): void {
     if (!this.#paused.delete(reason) || this.#paused.size > 0) return;
     const now = this.#now();
     this.#meter.resumed(now);

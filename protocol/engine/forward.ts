@@ -112,7 +112,7 @@ export class Forwarder {
   /** [REQ-2] The others' height at some time, and the latest such time whose blocks are all decided here. */
   others = { height: 0, at: 0 };
   knownUntil = 0;
-  /** [POSITION-1] The transactions of this member's users since its last report. */
+  /** [PLACE-1] The transactions of this member's users since its last report. */
   submitted = 0;
   /** [LINK-4] How late this replica's event loop usually is. */
   lagMs = 0;

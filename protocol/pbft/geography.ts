@@ -1,4 +1,4 @@
-// Predicts from round trips how long a receipt takes under each primary, and finds the better primaries (POSITION-2, POSITION-3).
+// Predicts from round trips how long a receipt takes under each primary, and finds the better primaries (PLACE-2, PLACE-3).
 // The prediction is that of AWARE (Berger et al., IEEE TDSC 2022, section 4.3). placement.ts gathers the figures and acts on the result.
 //
 // A liar can make its own round trips longer, and can claim any load. So a better primary must pass two tests:
@@ -26,7 +26,7 @@ const GAIN_SHARE_MIN = 0.1;
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 const ascending = (values: readonly number[]): number[] => [...values].sort((a, b) => a - b);
 
-/** [POSITION-2] Returns, for each member, the ms from a bundle's arrival there to its decision there. Only the network counts. */
+/** [PLACE-2] Returns, for each member, the ms from a bundle's arrival there to its decision there. Only the network counts. */
 export function receiptTimes({ trips, quorum }: Geography, primary: number): number[] {
   const proposedAt = trips[primary]!.map((trip) => trip / 2); // a member's id, as are all indexes in this file
   /** Each member votes at its own time. Returns when each member has the proposal and a quorum of those votes. */
@@ -38,14 +38,14 @@ export function receiptTimes({ trips, quorum }: Geography, primary: number): num
   return quorumAt(quorumAt(proposedAt)).map((decidedAt, member) => proposedAt[member]! + decidedAt);
 }
 
-/** [POSITION-2] Returns the mean of `receiptTimes` over all users. */
+/** [PLACE-2] Returns the mean of `receiptTimes` over all users. */
 export function meanReceiptMs(geography: Geography, primary: number): number {
   const { weights } = geography;
   return sum(receiptTimes(geography, primary).map((ms, member) => ms * weights[member]!)) / sum(weights);
 }
 
 /**
- * [POSITION-3] Returns the best of the candidates that pass both tests against `primary`, or null.
+ * [PLACE-3] Returns the best of the candidates that pass both tests against `primary`, or null.
  * @param noiseMs the difference between two round trips that means nothing
  */
 export function betterPrimary(

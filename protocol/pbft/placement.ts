@@ -1,4 +1,4 @@
-// Moves the lead to a member that is near the users (POSITION-1 to POSITION-5). geography.ts has the arithmetic.
+// Moves the lead to a member that is near the users (PLACE-1 to PLACE-5). geography.ts has the arithmetic.
 //
 // Every four seconds each member sends its `distances`: its round trips, its load, and a challenge. The peers send the challenge back in an
 // `echo`. Nobody can guess a challenge, so a liar cannot answer early. The longer of two reports counts, so a liar can only seem farther.
@@ -59,14 +59,14 @@ export class Placement {
 
 // ---- measuring ------------------------------------------------------------------------------------------------------
 
-/** [POSITION-1] Call it when a connection opens, because the path may be another one. */
+/** [PLACE-1] Call it when a connection opens, because the path may be another one. */
 export function remeasure({ placement }: PbftState, peer: ReplicaId, secret: Bytes | undefined): void {
   placement.shortestMs.delete(peer);
   placement.secret = secret ?? placement.secret;
   placement.reportAt = Math.min(placement.reportAt, (placement.probe?.at ?? 0) + REPORT.soonestMs);
 }
 
-/** [POSITION-1] True if the message is worth a signature check. So a peer gets two echoes a second at most. */
+/** [PLACE-1] True if the message is worth a signature check. So a peer gets two echoes a second at most. */
 export function wantsDistance({ placement, now }: PbftState, message: Distances | Echo, sender: ReplicaId): boolean {
   const { probe, reports } = placement;
   if (message.kind === 'distances') return now - (reports.get(sender)?.at ?? -Infinity) >= REPORT.soonestMs / 2;
@@ -93,7 +93,7 @@ function ownTrips(s: PbftState): (number | null)[] {
   return s.members.map(({ id }) => (id === s.self ? 0 : tripTo(id)));
 }
 
-/** [POSITION-1] Sends this member's figures with a new challenge. */
+/** [PLACE-1] Sends this member's figures with a new challenge. */
 function report(s: PbftState, secret: Bytes): void {
   const { placement, forwarder, now } = s;
   const figures = {
@@ -127,7 +127,7 @@ function geographyOf(s: PbftState): Geography {
 
 // ---- moving ---------------------------------------------------------------------------------------------------------
 
-/** [POSITION-4] True if the member could lead at the time `at`, as far as this replica knows now. */
+/** [PLACE-4] True if the member could lead at the time `at`, as far as this replica knows now. */
 function isFit(s: PbftState, member: ReplicaId, at: number): boolean {
   const { placement } = s;
   if ((placement.bars.get(member)?.until ?? 0) > at || s.accused.has(member)) return false;
@@ -137,7 +137,7 @@ function isFit(s: PbftState, member: ReplicaId, at: number): boolean {
   return status?.voting === true && status.height >= placement.heightBefore && votes.silentSince === null;
 }
 
-/** [POSITION-3] [POSITION-4] Looks for a better primary among the members that a move can reach. */
+/** [PLACE-3] [PLACE-4] Looks for a better primary among the members that a move can reach. */
 function review(s: PbftState): void {
   const { placement, view, now } = s;
   const geography = geographyOf(s);
@@ -161,7 +161,7 @@ function review(s: PbftState): void {
 export const isMoving = ({ placement: { move }, view, now }: PbftState): boolean =>
   move !== null && view.number < move.to && now - move.since >= STEADY_MS / 2;
 
-/** [POSITION-1] [POSITION-4] Call it at each heartbeat. Returns the better primary if this replica must now give up its view, or else null. */
+/** [PLACE-1] [PLACE-4] Call it at each heartbeat. Returns the better primary if this replica must now give up its view, or else null. */
 export function tendPlacement(s: PbftState): ReplicaId | null {
   const { placement, view, now } = s;
   const isReviewed = placement.secret !== null && now >= placement.reportAt;
@@ -182,7 +182,7 @@ export function declineLead({ placement, now }: PbftState): void {
   placement.declinesUntil = now + DECLINES_MS;
 }
 
-/** [POSITION-5] Notes that this replica leaves its view. The primary is barred, unless the lead has only passed it. */
+/** [PLACE-5] Notes that this replica leaves its view. The primary is barred, unless the lead has only passed it. */
 export function barPrimary(s: PbftState, isBlamed: boolean): void {
   const { placement, view, now } = s;
   const { move, bars } = placement;
@@ -197,7 +197,7 @@ export function barPrimary(s: PbftState, isBlamed: boolean): void {
   bars.set(primary, { until: now + ms, ms });
 }
 
-/** [POSITION-5] Takes over the bars from the core of the previous epoch. Members keep their names across epochs, and may get other ids. */
+/** [PLACE-5] Takes over the bars from the core of the previous epoch. Members keep their names across epochs, and may get other ids. */
 export function inheritPlacement({ placement, members }: PbftState, before: PbftState): void {
   const { secret, probe, declinesUntil, bars } = before.placement;
   Object.assign(placement, { secret, probe, declinesUntil, reportAt: (probe?.at ?? 0) + REPORT.soonestMs });

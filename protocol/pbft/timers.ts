@@ -91,7 +91,7 @@ export function onTransferRequest(s: PbftState): void {
   transferLeadership(s, primaryOf(s, next.view(s.view.number)), 'this primary hands over');
 }
 
-/** [STALL-2] [POSITION-4] Gives up the view, so that the lead moves towards `to`. The others follow at once. */
+/** [STALL-2] [PLACE-4] Gives up the view, so that the lead moves towards `to`. The others follow at once. */
 function transferLeadership(s: PbftState, to: ReplicaId, reason: string): void {
   if (s.view.mode !== 'active' || s.quarantine !== null || !isPrimary(s) || !seesQuorum(s)) return;
   s.out.events.push({ type: 'handing-over', to });

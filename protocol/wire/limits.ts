@@ -49,5 +49,5 @@ export const RANGE_PROOF_HASHES_MAX = 106;
 export const OUTLINE_BODIES_MAX = 32;
 export const OUTLINE_BODY_BYTES_MAX = 4096;
 
-/** [POSITION-1] The round trip that a member reports if it has measured none, or a longer one. */
+/** [PLACE-1] The round trip that a member reports if it has measured none, or a longer one. */
 export const TRIP_MS_UNKNOWN = 10_000;

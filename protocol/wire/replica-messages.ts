@@ -265,7 +265,7 @@ export interface ShownVotes {
   readonly votes: readonly { readonly hash: Hash; readonly signature: Bytes }[];
 }
 
-/** [POSITION-1] The sender's figures for the choice of a primary. Not binding. Answered by `echo`. */
+/** [PLACE-1] The sender's figures for the choice of a primary. Not binding. Answered by `echo`. */
 export interface Distances {
   readonly kind: 'distances';
   readonly epoch: Epoch;

@@ -1,4 +1,4 @@
-// What a network promises to its users, tried at the end of every run. `valid` are the members without a permanent fault.
+// What a network promises to its users, tried at the end of every run. `sound` are the members without a permanent fault.
 
 import { fail } from '../failure.ts';
 import type { Changes } from '../faults/changes.ts';

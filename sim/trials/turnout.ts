@@ -10,7 +10,7 @@ import { sampled } from '../world/timeline.ts';
 const KNOWN_MS_MAX = 30_000;
 
 /**
- * First checks that no replica in `valid` is reported as silent. Then the backup `mute` withholds its votes, and all others must report it. They
+ * First checks that no replica in `sound` is reported as silent. Then the backup `mute` withholds its votes, and all others must report it. They
  * must stop soon after it votes again. Clients must keep submitting.
  */
 export function holdTurnout(cluster: Cluster, sound: readonly number[], mute: number): void {

@@ -14,7 +14,7 @@ import { testdir } from '../support/testdir.ts';
 t.setTimeout(0);
 
 for (const protocol of ['pbft', 'raft'] as const)
-  t.test(`[POSITION-6] ${protocol}: the leader hands over on its operator's command, and keeps running`, async (t) => {
+  t.test(`[PLACE-6] ${protocol}: the leader hands over on its operator's command, and keeps running`, async (t) => {
     const directory = join(testdir(t), 'net');
     // Long enough that a busy machine causes no timeout.
     const stage = await ChaosStage.create({ directory, protocol, parameters: { viewTimeoutMs: 5_000 } });

@@ -24,11 +24,11 @@ function restart(cluster: Cluster, id: number): void {
   cluster.boot(id);
 }
 
-t.test('[POSITION-2] a receipt takes three delays at the primary, and four at a backup', async (t) => {
+t.test('[PLACE-2] a receipt takes three delays at the primary, and four at a backup', async (t) => {
   t.same(receiptTimes(ofFour(even(4, 40)), 1), [80, 60, 80, 80]);
 });
 
-t.test('[POSITION-3] a better primary follows distance and load, but not the load of one member', async (t) => {
+t.test('[PLACE-3] a better primary follows distance and load, but not the load of one member', async (t) => {
   t.equal(betterPrimary(ofFour(tripsBetween(OUTLIER)), 1, [2, 3, 0], NOISE_MS), 2);
   t.equal(betterPrimary(ofFour(tripsBetween(OUTLIER)), 0, [1, 2, 3], NOISE_MS), null);
   const world = tripsBetween(['Frankfurt', 'Virginia', 'Tokyo', 'Singapore']);
@@ -37,7 +37,7 @@ t.test('[POSITION-3] a better primary follows distance and load, but not the loa
   t.equal(betterPrimary(ofFour(even(4, 100), [1, 1, 9_999, 1]), 0, [1, 2, 3], NOISE_MS), null);
 });
 
-t.test('[POSITION-3] whatever f liars report, no move leaves a primary that is as good as any other', async (t) => {
+t.test('[PLACE-3] whatever f liars report, no move leaves a primary that is as good as any other', async (t) => {
   const random = new Random(1);
   const moves = [];
   for (let trial = 0; trial < 4_000; trial++) {
@@ -57,7 +57,7 @@ t.test('[POSITION-3] whatever f liars report, no move leaves a primary that is a
   t.same(moves.flat(), []);
 });
 
-t.test('[POSITION-1] [POSITION-4] a minute after a restart, the users wait as long as before', async (t) => {
+t.test('[PLACE-1] [PLACE-4] a minute after a restart, the users wait as long as before', async (t) => {
   const { cluster, load } = spread(OUTLIER, { perSecond: 3, at: [2, 3] });
   const before = load.measure(10_000).medianMs;
   t.same(distanceAt(cluster, 0).tripsMs, [0, 162, 18, 12]);
@@ -71,7 +71,7 @@ t.test('[POSITION-1] [POSITION-4] a minute after a restart, the users wait as lo
   t.equal(cluster.nodes[2]!.core!.explain().viewChanges, 1, 'the move is not counted'); // it runs
 });
 
-t.test('[POSITION-4] the lead passes the members in between, but none that is down', async (t) => {
+t.test('[PLACE-4] the lead passes the members in between, but none that is down', async (t) => {
   const regions: Region[] = ['Singapore', 'Tokyo', 'Oregon', 'Frankfurt', 'London', 'Paris', 'Virginia'];
   const { cluster, load } = spread(regions, { perSecond: 2, at: [3, 4, 5] });
   cluster.crash(1);
@@ -83,7 +83,7 @@ t.test('[POSITION-4] the lead passes the members in between, but none that is do
   t.ok([3, 4, 5].includes(cluster.primary), 'the members in between have not waited 20 s each');
 });
 
-t.test('[POSITION-5] a deposed member gets the lead back after 30 s, and the next time after 60 s', async (t) => {
+t.test('[PLACE-5] a deposed member gets the lead back after 30 s, and the next time after 60 s', async (t) => {
   // Frankfurt and London decline the lead, so it must pass them on its way from Tokyo back to Paris.
   const { cluster } = spread(['Paris', 'Tokyo', 'Frankfurt', 'London'], { perSecond: 1, at: [2, 3] });
   for (const id of [2, 3]) cluster.nodes[id]!.input({ type: 'transfer-leadership' }); // a member
@@ -101,7 +101,7 @@ t.test('[POSITION-5] a deposed member gets the lead back after 30 s, and the nex
 });
 
 t.test(
-  '[POSITION-1] an echo counts only with the challenge, and a peer gets at most two echoes a second',
+  '[PLACE-1] an echo counts only with the challenge, and a peer gets at most two echoes a second',
   async (t) => {
     const { cluster } = spread(OUTLIER, { perSecond: 1 });
     const [epoch, challenge] = [asEpoch(0), new Uint8Array(32)];
