@@ -1,6 +1,7 @@
 // `synod verify`: checks a receipt, a certified answer, a chain file or evidence against the genesis document. Works offline, except to complete a receipt.
 
 import { readFileSync, statSync } from 'node:fs';
+import { z } from 'zod';
 import { ClientError } from '../../client/errors.ts';
 import { accepting } from '../../client/genesis.ts';
 import { bytesOf, certifiedAnswerSchema, parseAs } from '../../client/ledger/state-statement.ts';
@@ -91,9 +92,14 @@ async function complete(file: string, options: Options): Promise<EpochChain> {
   });
 }
 
+const submissionAnswerSchema = z.object({ status: z.literal('committed'), receipts: z.tuple([z.unknown()]) });
+
+/** Returns the file's text. If the file is an answer of `POST /v1/transactions` with one receipt, returns that receipt. */
 function readReceipt(file: string): string {
   if (statSync(file).size > RECEIPT_CHARS_MAX) throw notProved(file, 'receipt-malformed', 'larger than any receipt');
-  return readTextFile(file);
+  const text = readTextFile(file);
+  const answer = parseAs(submissionAnswerSchema, text);
+  return answer === null ? text : JSON.stringify(answer.receipts[0]);
 }
 
 interface Facts {
