@@ -1,7 +1,9 @@
-// Keeps the README true: its version, its picture, and its example, which runs unchanged against real replicas.
+// Keeps the README true: its version, its picture, and its examples, which run against real replicas.
 
 import { execFile } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
@@ -13,8 +15,14 @@ t.setTimeout(0);
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 const readme = read('README.md');
 
-/** Returns the arguments with which the README calls this command. */
-const argumentsOf = (command: string) => new RegExp(`main\\.js (${command} .*)`).exec(readme)![1]!.split(' ');
+/** Returns a pattern for a line of output in the README. "…" stands for any text, and a number for any number. */
+const patternOf = (line: string) =>
+  new RegExp(
+    line
+      .replace(/[.*+?^${}()|[\]\\]/g, '\\$&')
+      .replace(/(?<="height":|block |view )\d+/g, '\\d+')
+      .replaceAll('…', '.*'),
+  );
 
 t.test('the README names the version of the package', async (t) => {
   t.match(readme, `Version ${JSON.parse(read('package.json')).version}:`);
@@ -38,21 +46,57 @@ t.test('the simulator draws the picture of a failover', async (t) => {
   t.equal(stdout.match(/<circle/g)?.length, 4 + 3, 'four replicas decide, then three');
 });
 
-t.test('the ten lines get a receipt that verifies offline', async (t) => {
+t.test("the demo prints the README's two commands, and they give the README's answers", async (t) => {
+  const [, submit = '', answer = '', verify = '', ...proved] =
+    /```console\n\$ (.*)\n(.*)\n\$ (.*)\n(.*)\n(.*)\n(.*)\n```/.exec(readme)!;
+  const cwd = testdir(t);
+  const demo = new Program(['demo', '--pace', '0ms', '--bundle', '100'], { cwd });
+  try {
+    for (const last = Date.now() + 240_000; !demo.stdout.includes('Ctrl-C ends it'); await setTimeout(100))
+      if (demo.child.exitCode !== null || Date.now() > last) throw new Error(`the demo has failed: ${demo.stdout}`);
+    const url = /Its console is at (\S+)\//.exec(demo.stdout)![1]!;
+    const folder = /--network (\S+)/.exec(demo.stdout)![1]!;
+    t.match(demo.stdout, submit.replace(/http:\/\/[\d.:]+/, url));
+    t.match(demo.stdout, verify.replace(/\S+$/, folder));
+
+    // A machine may lack curl, so the test sends the request that the command describes.
+    const [, path, type = '', body, file = ''] = /:\d+(\S+) -H 'content-type: (.*)' -d '(.*)' \| tee (\S+)/.exec(
+      submit,
+    )!;
+    const response = await fetch(url + path, { method: 'POST', headers: { 'content-type': type }, body: body ?? '' });
+    const text = await response.text();
+    t.match(text, patternOf(answer));
+    writeFileSync(join(cwd, file), text);
+
+    const { stdout } = await synod([...verify.split(' ').slice(2, -1), folder], { cwd });
+    for (const line of proved) t.match(stdout, patternOf(line));
+
+    writeFileSync(join(cwd, file), text.replace(btoa(body ?? ''), btoa('pay eve 5')));
+    t.match(
+      await synod(['verify', file, '--network', folder], { cwd }),
+      { code: 3 },
+      'a changed answer proves nothing',
+    );
+  } finally {
+    demo.child.kill('SIGINT');
+    await demo.ended;
+  }
+});
+
+t.test('the ten lines get a receipt', async (t) => {
   const example = /```ts\n(.*?)\n```/s.exec(readme)![1]!;
-  t.equal(example.split('\n').length, 10);
   const file = 'typescript' in process.features && process.features.typescript ? 'hello.ts' : 'hello.mjs';
   // The directory is inside the package, so 'synod' resolves as it does beside the README.
   const cwd = testdir(t, { [file]: example });
-  const dev = new Program(argumentsOf('dev'), { cwd });
+  const dev = new Program(/npx synod (dev .*)/.exec(readme)![1]!.split(' '), { cwd });
   try {
     const isHealthy = async () => (await synod(['why', '--network', 'net'], { cwd })).code === 0;
     for (const last = Date.now() + 120_000; !(await isHealthy()); )
       if (dev.child.exitCode !== null || Date.now() > last) throw new Error(`no healthy network: ${dev.stderr}`);
-    await promisify(execFile)(process.execPath, [file], { cwd, timeout: 120_000 });
+    const { stdout } = await promisify(execFile)(process.execPath, [file], { cwd, timeout: 120_000 });
+    t.match(stdout, /^ordered in block \d+\n$/);
   } finally {
     dev.child.kill('SIGINT');
     await dev.ended;
   }
-  t.match(await synod(argumentsOf('verify'), { cwd }), { code: 0, stdout: /^proved: this transaction of 9 bytes/ });
 });

@@ -213,9 +213,10 @@ function tellHints(display: Display, { network, directory }: Stage): void {
   display.line(`
 The network keeps running. Its console is at ${http}/
 Try, in another terminal:
+  curl -s ${http}/v1/transactions -H 'content-type: application/octet-stream' -d 'pay bob 5' | tee hello.json
+  npx synod verify hello.json --network ${directory}
   curl ${http}/v1/status
   curl ${http}/v1/blocks/1
-  curl -X POST -H 'content-type: application/octet-stream' --data-binary 'hello' ${http}/v1/transactions
   npx synod status --network ${directory}
   npx synod why --network ${directory}
   npx synod submit --network ${directory} "pay 5 to bob"
