@@ -24,6 +24,7 @@ import { checkAgainstGenesis, loadConfig, loadGenesis } from '../../daemon/confi
 import { projectPath } from '../../daemon/own-files.ts';
 import { encodePayload } from '../../protocol/wire/codec.ts';
 import { type Run, synod } from '../support/program.ts';
+import { step } from '../support/step.ts';
 import { testdir } from '../support/testdir.ts';
 import * as fx from '../support/wire/fixtures.ts';
 
@@ -308,6 +309,7 @@ tap.test(
     const looked = await synod(['repair', config]);
     t.match(looked, { code: 0, stdout: /sign-state: sound, has signed nothing yet\nlog: none yet\nnothing to repair/ });
 
+    step(t, 'a backup has the evidence, and no marks');
     const out = join(net, 'copy');
     const evidence = join(home, 'data', 'evidence');
     mkdirSync(evidence, { recursive: true });
@@ -359,6 +361,7 @@ tap.test(
       t.notOk(existsSync(position), 'what is refused leaves nothing');
     }
 
+    step(t, 'the backup is restored on another host');
     // On another host: the passphrase of encrypted keys is not there yet, an archive has changed the modes, and the network is another one.
     const passphrase = join(net, 'passphrase');
     writeFileSync(passphrase, 'correct horse');
@@ -386,6 +389,7 @@ tap.test(
     t.equal(both.code, 1, 'there is no log yet');
     t.notOk(existsSync(join(net, 'both')), 'a backup that fails leaves nothing');
 
+    step(t, 'repair tells a moved sign-state from a copy');
     const bytes = readFileSync(signState);
     const { ino, birthtimeNs } = statSync(signState, { bigint: true });
     writeFileSync(`${signState}.home`, `${ino} ${birthtimeNs}\n`);
@@ -412,6 +416,7 @@ tap.test(
     t.match(await synod(['repair', config]), { code: 0 }, 'from now on');
     t.same(readFileSync(signState), marks, 'its marks are what they were');
 
+    step(t, 'a damaged or missing sign-state leads to quarantine');
     writeFileSync(signState, bytes.subarray(1));
     t.match(await synod(['repair', config]), { code: 1, stdout: /damaged \[guard-damaged\][\s\S]*next: .* --readmit/ });
     complains(t, await synod(['repair', config, '--readmit']), 'votes-unknown', 4, /--force/);

@@ -116,12 +116,9 @@ function isSuper(node: Expression): boolean {
 }
 
 function nameOf(node: AnyNode): string | null {
-  const named =
-    node.type === 'FunctionDeclaration' || node.type === 'VariableDeclarator'
-      ? node.id
-      : node.type === 'MethodDefinition'
-        ? node.key
-        : null;
+  let named: AnyNode | null = null;
+  if (node.type === 'FunctionDeclaration' || node.type === 'VariableDeclarator') named = node.id;
+  if (node.type === 'MethodDefinition') named = node.key;
   return named !== null && 'name' in named ? named.name : null;
 }
 

@@ -11,6 +11,7 @@ import { SecretKey } from '../../../keys/keypair.ts';
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { SteadyLoad } from '../../support/hosts/steady-load.ts';
+import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -83,6 +84,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
     await more(50);
   };
 
+  step(t, 'the network grows to seven members, while one is down for a time');
   await more(50);
   await grow('node-4');
   // Four of five, and then of six, are a quorum.
@@ -98,6 +100,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   await grow('node-6');
   t.equal(members.length, 7, 'seven');
 
+  step(t, 'the first four members leave');
   // The primary stays in each new epoch, and the next member follows one that leaves. So a removal usually hits the current primary.
   const removed: string[] = [];
   const led: string[] = [];
@@ -116,6 +119,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   t.same(removed.toSorted(), originals, 'all of the first');
   t.ok(led.length > 0, `the primary of the moment was removed: ${led}`);
 
+  step(t, 'a member restarts with outdated addresses');
   // No member is left at any address in this node's config.
   await stop('node-5');
   start('node-5');
@@ -124,6 +128,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   await load.end();
   t.comment(`${load.receipts.size} transactions, ${load.height} blocks, ${epoch} epochs`);
 
+  step(t, 'a new client and every log show one whole history');
   const late = await join_(members);
   t.equal(late.epochs.last.epoch, epoch, 'from the genesis document and addresses of later members alone');
   t.same(await load.wrongs(late), [], 'nothing is lost, nothing is doubled');

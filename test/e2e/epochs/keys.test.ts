@@ -6,6 +6,7 @@ import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
+import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -44,6 +45,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   await net.observer('node-4', { peers });
   await order();
 
+  step(t, 'an operator replaces the key of their own replica');
   // The replica's own operator signs alone, which is refused in the first blocks of an epoch.
   const own = ['--key', 'net/node-2/new.key'];
   const alone = await change('node-2', [operatorOf(2)], ['member', 'rotate', 'node-2', ...own], [...own, '--at', '1']);
@@ -67,6 +69,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   t.match(shown.stdout, /control-unauthorised/, 'one of another member does not do');
   t.equal(shown.code, 3);
 
+  step(t, 'an operator key is replaced');
   // An operator key is replaced. From then on only the new key counts.
   await ok('keys', 'generate', 'operator.key', '--unencrypted');
   const operator = ['member', 'operator', 'node-1', '--key', 'operator.key'];
@@ -80,6 +83,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   t.match((await submit('node-0', await change('node-0', signers, larger))).stdout, /^epoch 3 began/);
   await inEpoch(3, four);
 
+  step(t, 'the other operators replace a lost key');
   // A key is lost, and nothing else of that replica. docs/how-to/change-members.md: "If the old key is lost, make the new one `key`, start with `--observe`, and let
   // the other operators sign."
   nodes.get('node-3')!.child.kill('SIGKILL');
@@ -105,6 +109,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   start('node-3');
   await inEpoch(4, four);
 
+  step(t, 'an observer serves receipts of all these epochs');
   // Besides blocks, an observer serves headers, and the receipts of every epoch that it has followed.
   await order();
   await isClose('node-4', 'node-0');

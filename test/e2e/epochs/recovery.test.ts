@@ -11,6 +11,7 @@ import { native } from '../../../crypto/native.ts';
 import { openState } from '../../../daemon/node/recovery-state.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { FEW_BLOCKS } from '../../support/program.ts';
+import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -27,6 +28,8 @@ t.test(
     const read = (file: string) => readFileSync(join(net.dir, file));
     for (const name of four)
       writeFileSync(join(net.dir, config(name)), JSON.stringify({ ...net.config(name), retainBlocks: FEW_BLOCKS }));
+
+    step(t, 'a working network refuses to freeze');
     const early = await synod('recover', 'freeze', config('node-0'), '--out', 'x');
     t.match(early, { stderr: /\[recovery-impossible\]/ }, 'a chain without a block has no base');
     for (const name of four) start(name);
@@ -50,6 +53,7 @@ t.test(
     });
     await Promise.all(four.map(stop));
 
+    step(t, 'two hosts are lost, and the survivors freeze their epoch');
     // [REC-32] [REC-33] Two hosts are destroyed. Their backups are older than the change.
     const lost = ['node-2', 'node-3'];
     const burn = async (name: string) => {
@@ -69,6 +73,7 @@ t.test(
       'a survivor does not go on in the old epoch',
     );
 
+    step(t, 'the operators draft a recovery');
     const memories = ['node-0.memory', 'node-1.memory'];
     const keys = lost.flatMap((name) => ['--key', `${name}=net/${name}/new.key`]);
     const draft = ['recover', 'draft', ...memories, 'two.receipt', ...keys, ...GENESIS];
@@ -89,6 +94,7 @@ t.test(
     t.equal(openState(state, epochs, 3), null, 'old keys vouch for no state');
     for (const at of [150, state.indexOf('pbft')]) t.equal(openState(state.with(at, state[at]! ^ 1), epochs, 1), null);
 
+    step(t, 'the operators sign and accept the recovery');
     const accept = (name: string) => synod('recover', 'accept', 'recovery.json', '--network', config(name));
     for (const name of lost)
       await ok('member', 'promote', 'recovery.json', '--key', `net/${name}/new.key`, '--at', '0');
@@ -102,6 +108,7 @@ t.test(
     t.match(wrong, { stderr: /\[recovery-other-key\]/ });
     t.match(await synod('recover', 'freeze', config('node-0'), '--out', 'x'), { stderr: /has accepted a recovery/ });
 
+    step(t, 'the network runs again, for users who accept the recovery');
     for (const name of four) start(name);
     await inEpoch(2, four);
     // [REC-36]
@@ -113,6 +120,7 @@ t.test(
     await ok('recover', 'accept', hash, '--network', 'net/genesis.json');
     await ok('submit', '--network', 'net', 'seven', '--receipt', 'seven.receipt');
 
+    step(t, 'a lost host returns');
     // [WHY-20] A lost host turns up, and knows nothing of the recovery.
     await stop('node-2');
     renameSync(join(net.dir, 'burnt-node-2'), join(net.dir, 'net/burnt'));
@@ -123,6 +131,7 @@ t.test(
     });
     await stop('burnt');
 
+    step(t, 'a verifier must be told of the recovery');
     await ok('export', '--network', 'net', '--out', 'net.chain');
     const stranger = ['--network', 'net/node-9.json'];
     writeFileSync(join(net.dir, 'net/node-9.json'), readFileSync(join(net.dir, 'net/genesis.json')));
@@ -134,6 +143,7 @@ t.test(
     }
     t.match(await ok('verify', 'one.receipt', ...stranger), { stdout: /^proved/ });
 
+    step(t, 'a second recovery loses blocks');
     // [REC-34] Only node-0 survives. The backups know nothing of the first recovery.
     renameSync(join(net.dir, 'recoveries'), join(net.dir, 'net/recoveries'));
     await Promise.all(four.map(stop));

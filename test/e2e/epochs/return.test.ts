@@ -11,6 +11,7 @@ import { loadGenesis } from '../../../daemon/config.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { FEW_BLOCKS } from '../../support/program.ts';
+import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -55,6 +56,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   })().catch(() => undefined);
   const first = await lasting.submit(Buffer.from('first'));
 
+  step(t, 'three members change their keys');
   // This replica is down while the other three change their keys, one by one.
   await stop('node-3');
   for (const [index, name] of four.slice(0, 3).entries()) {
@@ -66,6 +68,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   }
   t.equal(lasting.epochs.last.epoch, 3, 'the client has crossed all three');
 
+  step(t, 'the fourth member returns');
   // The replica knows no current key, and returns without a flag or a file.
   start('node-3');
   await inEpoch(3, four);
@@ -77,6 +80,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   start('node-0');
   await inEpoch(3, four);
 
+  step(t, 'a new client finds the network');
   // A client with the genesis document and old addresses alone.
   const late = await join_();
   t.equal(late.epochs.last.epoch, 3);
@@ -86,6 +90,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
     'offline, from genesis',
   );
 
+  step(t, 'the logs are pruned, and observers join');
   // More blocks than any of them keeps.
   while ((await status('node-1'))!.height < FEW_BLOCKS + 100)
     for (let i = 0; i < 100; i++) await late.submit(Buffer.from(`block ${i}`));
@@ -123,6 +128,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
     break;
   }
 
+  step(t, 'an observer becomes a member');
   // A node is promoted only when it has nearly caught up. An old height is refused, and the error gives the distance.
   await ok('keys', 'generate', 'fifth.key', '--unencrypted');
   const add = ['member', 'add', 'node-4', '--key', 'net/node-4/replica.key', '--operator', 'fifth.key'];
@@ -139,6 +145,7 @@ t.test('[EPO-18] [EPO-19] [EPO-20] [EPO-21] replicas and clients return after a 
   t.ok((await late.submit(Buffer.from('four of five'))).height > height, 'with its vote');
   await isClose('node-5', 'node-1');
 
+  step(t, 'the first stream has missed no block');
   await eventually('the stream has all', async () => heights.at(-1) === lasting.head().height, 30_000);
   t.strictSame(
     heights,

@@ -12,6 +12,7 @@ import { SecretKey } from '../../../keys/keypair.ts';
 import { hashOf } from '../../support/counter-app.ts';
 import { EpochNet, GENESIS } from '../../support/hosts/epoch-net.ts';
 import { Program, programPath } from '../../support/program.ts';
+import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -56,6 +57,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   const held = async (name: string) =>
     (await get(name, 'why')).causes.find(({ code }: { code: string }) => code === 'log-pinned');
 
+  step(t, 'an application that lacks a durable state or snapshots pins the log');
   await order(40);
   for (const name of names) await executed(name);
   await eventually('pruned', async () => (await lowest('node-0')) > 16 && (await lowest('node-1')) > 16);
@@ -64,6 +66,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   t.match([await lowest('node-3'), await held('node-3')], [1, { stage: 'whole' }], 'APP-22');
   rmSync(path('net/node-2/data/app/durable'));
 
+  step(t, 'each kind of backup says what it holds');
   const [old, plain, whole] = await Promise.all([
     ok('backup', 'net/node-1', '--out', 'backup/node-1', '--with-log'),
     ok('backup', 'net/node-2', '--out', 'backup/node-2'),
@@ -73,6 +76,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   t.match(plain.stdout, /without its log and its application's state/);
   t.match(whole.stdout, /blocks 1 to .* builds its state again .* would restore/);
 
+  step(t, 'backups rotate under load');
   await order(40);
   await eventually('APP-21: durable now', async () => (await lowest('node-2')) > 48);
   const rotate = ['backup', 'net/node-0', '--out', 'backup/node-0', '--keep', '1'];
@@ -88,6 +92,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   const newest = 'backup/node-0/backup-000002/data';
   const manifest = readManifest(path(newest))!;
 
+  step(t, 'a changed backup is refused');
   cpSync(path('backup/node-1'), path('forged'), { recursive: true });
   const chunk = path('forged/data/app/1');
   writeFileSync(chunk, readFileSync(chunk, 'utf8').replace('"count":', '"count":1'));
@@ -95,6 +100,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   await writeManifest(path('forged/data'), readManifest(path('forged/data'))!, []);
   t.match(await synod('backup', '--check', 'forged'), { code: 3, stderr: /\[backup-unproven\]/ }, 'REC-27');
 
+  step(t, 'a state is set aside, and comes back from a backup');
   await eventually('APP-25: the backup of node-1 holds its log no longer', async () => {
     await order(1);
     return (await lowest('node-1')) > 50;
@@ -115,6 +121,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   });
   await net.stop('node-1');
 
+  step(t, 'the network recovers from backups alone');
   // All hosts burn, and `stopped` with them.
   const last = manifest.log!.to;
   await Promise.all(

@@ -13,11 +13,12 @@ import { operatorSigner } from '../../../keys/operator-key.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { encodeControl, encodeControlBody } from '../../../protocol/verify/verify.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
 
-/** The hash is the sum itself. */
+/** A till that adds a price for each transaction. Every byte of its hash is the sum, so a proof shows the sum. */
 const source = (versions: number[], price = 'version * JSON.parse(settings).fee') => `
 import fs from 'node:fs';
 let file, state = { height: 0, sum: 0 };
@@ -39,6 +40,9 @@ export default class {
   }
   query(path) { return path === 'crash' ? process.exit(1) : { value: null }; }
 }`;
+
+/** The price of a transaction is the version times the fee. The fee is 1 at first, and 5 from version 2 on. */
+const PRICE = { version1: 1 * 1, version2: 2 * 5, version3: 3 * 5 };
 
 t.test('the network knows which code it runs', async (t) => {
   const files = { 'v1.mjs': source([1]), 'one.json': '{ "fee": 1 }', 'five.json': '{ "fee": 5 }' };
@@ -65,7 +69,7 @@ t.test('the network knows which code it runs', async (t) => {
   const inTrouble = (want: string | undefined, ...some: string[]) =>
     net.eventually(`${some}: ${want}`, async () => {
       const all = await Promise.all(some.map((name) => get(name, 'why')));
-      return all.every((why) => why !== null && (why.app?.hold ?? why.app?.stage) === want);
+      return all.every((why) => why !== null && (why.app?.pauseReason ?? why.app?.stage) === want);
     });
   await install(source([1]), ...names);
   await net.inEpoch(0, names);
@@ -103,8 +107,12 @@ t.test('the network knows which code it runs', async (t) => {
     const { stdout } = await net.ok('control', 'submit', 'switch.json', ...where);
     return { stderr, body: control.body, height: Number(/at height (\d+)/.exec(stdout)?.[1]) };
   };
-  t.equal(await proved(await pay()), 1, 'APP-28: the genesis document has the settings');
 
+  step(t, 'version 1 runs with the settings of the genesis document');
+  let sum = PRICE.version1;
+  t.equal(await proved(await pay()), sum, 'APP-28: the genesis document has the settings');
+
+  step(t, 'changed code under the same version waits, and code with a further version runs');
   const changed = source([1], '7');
   writeFileSync(path('node-3.mjs'), changed);
   await get('node-3', 'query/crash');
@@ -112,8 +120,10 @@ t.test('the network knows which code it runs', async (t) => {
   await install(changed, 'node-3');
   await inTrouble('code', 'node-3'); // APP-31
   await install(source([1, 2]), 'node-0', 'node-1');
-  t.equal(await proved(await pay()), 2, 'APP-31: a higher version runs at once');
+  sum += PRICE.version1;
+  t.equal(await proved(await pay()), sum, 'APP-31: a higher version runs at once');
 
+  step(t, 'the operators switch to version 2, and leave two members behind');
   t.match((await net.ok('status', ...where)).stdout, /till, versions 1, 2, code \w+: node-0, node-1\n/, 'APP-30');
   const early = await net.synod('app', 'switch', '2', ...where, '--plan');
   t.match(early.stderr, /node-1 has versions 1, 2 .*node-2 has versions 1 .*\[app-code-unconfirmed\]/, 'APP-30 APP-35');
@@ -127,8 +137,10 @@ t.test('the network knows which code it runs', async (t) => {
     'and it votes',
   );
   await install(source([1, 2]), 'node-2', 'node-3');
-  t.equal(await proved(paid), 12, 'APP-29');
+  sum += PRICE.version2;
+  t.equal(await proved(paid), sum, 'APP-29');
 
+  step(t, 'a transaction crashes every copy, and version 3 repairs that');
   await net.eventually('APP-33', async () => readCertified(path('net/node-0/data'))?.height === paid);
   copyFileSync(path(`net/node-0/data/${CERTIFIED_FILE}`), path(CERTIFIED_FILE));
   await inTrouble(undefined, ...names);
@@ -146,9 +158,12 @@ t.test('the network knows which code it runs', async (t) => {
   await inTrouble('failed', ...names);
   const repair = await switchBy('3', '--repair');
   t.match(repair.body.changes, [{ from: poisoned }], 'APP-32');
-  t.equal(await proved(repair.height), 27);
+  sum += PRICE.version3; // the repaired code has executed the poisoned transaction
+  t.equal(await proved(repair.height), sum);
+  sum += PRICE.version3;
+  t.equal(await proved(await pay()), sum);
 
-  t.equal(await proved(await pay()), 42);
+  step(t, 'a repair of certified history is refused, or undone');
   const { chainId, epoch, hash: epochHash, app } = client.epochs.last;
   const changes = [{ change: 'set-app', app: app!, from: asHeight(1) }] as const;
   const low = signed(encodeControlBody({ chainId, epoch, epochHash, validUntil: asHeight(99), changes }));
@@ -161,8 +176,9 @@ t.test('the network knows which code it runs', async (t) => {
     { error: { code: 'app-not-kept' } },
     'APP-32: nobody follows',
   );
-  t.equal(await proved((await switchBy('--undo')).height), 42, 'APP-32: the history is the same again');
+  t.equal(await proved((await switchBy('--undo')).height), sum, 'APP-32: the history is the same again');
 
+  step(t, 'a backup and a replay check the history of versions');
   await net.stop('node-3');
   await net.ok('backup', 'net/node-3', '--out', 'saved', '--with-log');
   writeFileSync(path('v3.mjs'), source([1, 2, 3], '3'));
@@ -171,9 +187,10 @@ t.test('the network knows which code it runs', async (t) => {
   rmSync(path('net/node-3/data/app'), { recursive: true });
   await install(source([1, 2, 3]), 'node-3');
   const last = await pay();
+  sum += PRICE.version3;
   t.match(
     await get('node-3', `statements/${last}`),
-    { hash: /^(39)+$/ },
+    { hash: Buffer.alloc(32, sum).toString('hex') },
     'APP-29: a replay has every version in its place',
   );
 });

@@ -10,6 +10,7 @@ import t from 'tap';
 import type { NetworkSnapshot, Update } from '../../../inspect/reports/feed.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -55,6 +56,7 @@ t.test('the console of a network', async (t) => {
     t.ok(await page.evaluate('document.documentElement.scrollWidth <= innerWidth'), `${name}: fits the width`);
   };
 
+  step(t, 'a healthy network has a small first view');
   t.match((await page.goto(url))?.headers()['content-security-policy'], /default-src 'none'/);
   await headline(/^Healthy.*4 of 4 vote/);
   await page.getByText('served by node-0, which you must trust').waitFor();
@@ -72,6 +74,8 @@ t.test('the console of a network', async (t) => {
   t.ok(bytes < 150_000, `the first view has ${bytes} bytes compressed`);
   const firstFiles = downloads.length;
   await page.evaluate(axe.source);
+
+  step(t, 'a user follows a transaction, and checks its receipt by keyboard');
   const { bundle, receipts } = await submit('pay 5 to bob');
   await page.getByRole('img', { name: /Blocks up to \d/ }).waitFor();
   await page.getByRole('button', { name: '15 s' }).click();
@@ -93,6 +97,7 @@ t.test('the console of a network', async (t) => {
   t.ok(downloads.length > firstFiles, 'the verifier loads on first use');
   await inspect('light');
 
+  step(t, 'a wrong genesis document or a changed receipt proves nothing');
   const genesis = readFileSync(join(net.dir, 'net/genesis.json'), 'utf8');
   await page.getByLabel('Your genesis').setInputFiles(file(genesis.replace('node-3', 'node-9')));
   await shows('Check a receipt', /Not proved.*against your genesis/);
@@ -101,6 +106,7 @@ t.test('the console of a network', async (t) => {
   await chooser.setFiles(file(JSON.stringify({ ...receipts[0], transaction: btoa('pay 9 to bob') })));
   await shows('Check a receipt', 'Not proved [receipt-range]');
 
+  step(t, 'two members die, and one returns');
   signal('node-3', 'SIGKILL');
   await shows('node-3', 'does not answer');
   await page.getByText('no more may fail').last().waitFor();
@@ -116,6 +122,7 @@ t.test('the console of a network', async (t) => {
   await shows('Follow a transaction', /Decided in block \d/);
   await shows('Incidents at node-0', /node-3/);
 
+  step(t, 'the source of the page hangs');
   // The source hangs, returns and dies.
   const update = await page.evaluate<Update>(`new Promise((resolve) => {
     new EventSource('v1/events').onmessage = ({ data, target }) => { target.close(); resolve(JSON.parse(data)); };
@@ -129,6 +136,7 @@ t.test('the console of a network', async (t) => {
   for (const name of names) signal(name, 'SIGKILL');
   await headline(/^No answer from node-0/);
 
+  step(t, 'the page shows rare facts, and runs no markup');
   // The page reconnects to a source with facts that this network lacks, and with markup in its words.
   const words = '<img src=x onerror=violated(1)>';
   const snapshot: NetworkSnapshot = {

@@ -5,7 +5,7 @@ import type { Block } from '../../../protocol/chain/block.ts';
 import { conflictOf, denies, positionName } from '../../../protocol/verify/conflict.ts';
 import { controlIn } from '../../../protocol/verify/epoch-chain.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
-import type { ReplicaMessage, ReplicaPledge, ViewChange, Vote } from '../../../protocol/wire/replica-messages.ts';
+import type { PbftPledge, ReplicaMessage, ViewChange, Vote } from '../../../protocol/wire/replica-messages.ts';
 import type { Cluster } from '../../../sim/world/cluster.ts';
 
 /** Checks that no two pledges of a replica conflict, across all receivers and restarts. */
@@ -21,20 +21,7 @@ export class EverythingSaid {
 
   hear(from: number, message: ReplicaMessage): void {
     if (message.kind === 'pre-prepare' || message.kind === 'block-data') this.know(message.block);
-    const pledge: ReplicaPledge | null =
-      message.kind === 'pre-prepare'
-        ? {
-            kind: 'prepare',
-            epoch: message.epoch,
-            view: message.view,
-            height: message.block.header.height,
-            hash: message.block.hash,
-          }
-        : message.kind === 'prepare' || message.kind === 'commit' || message.kind === 'checkpoint'
-          ? message
-          : message.kind === 'view-change' || message.kind === 'new-view'
-            ? message
-            : null;
+    const pledge = pledgeIn(message);
     // Other replicas also forward a new-view.
     if (pledge === null || (pledge.kind === 'new-view' && pledge.view % this.n !== from)) return;
     const payload = encodePayload(pledge);
@@ -157,4 +144,22 @@ export function saidByHonest(cluster: Cluster, liars: readonly number[]): Everyt
     return passed;
   };
   return said;
+}
+
+/** Returns the statement by which this message binds its sender, or null. A pre-prepare counts as a prepare. */
+function pledgeIn(message: ReplicaMessage): PbftPledge | null {
+  switch (message.kind) {
+    case 'pre-prepare': {
+      const { epoch, view, block } = message;
+      return { kind: 'prepare', epoch, view, height: block.header.height, hash: block.hash };
+    }
+    case 'prepare':
+    case 'commit':
+    case 'checkpoint':
+    case 'view-change':
+    case 'new-view':
+      return message;
+    default:
+      return null;
+  }
 }

@@ -102,7 +102,8 @@ export class WatchedRun {
     this.trouble = trouble;
     const { quorum } = quorumsAmong(protocol, n);
     const f = n - quorum;
-    const count = trouble === 'none' ? 0 : trouble === 'wiped' ? 1 : random.pick([1, f, f + 1, f + 1, n - 1]);
+    const fixedCount: Partial<Record<typeof trouble, number>> = { none: 0, wiped: 1 };
+    const count = fixedCount[trouble] ?? random.pick([1, f, f + 1, f + 1, n - 1]);
     const drawn = random.shuffled(cluster.live());
     // Member 0 is the first primary.
     this.victims = [...new Set(random.chance(0.4) ? [0, ...drawn] : drawn)].slice(0, count).sort();

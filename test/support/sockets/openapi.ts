@@ -55,7 +55,8 @@ export async function described(url: string, sent?: Buffer | object) {
   if (!('route' in matched)) throw new Error(`${method} ${url} is not in openapi.json`);
   const { requestBody, responses } = paths[matched.route.path]![method.toLowerCase()]!;
   const headers = new Headers();
-  const upload = sent === undefined ? null : Buffer.isBuffer(sent) ? sent : Buffer.from(JSON.stringify(sent));
+  const encode = (body: unknown) => (Buffer.isBuffer(body) ? body : Buffer.from(JSON.stringify(body)));
+  const upload = sent === undefined ? null : encode(sent);
   if (upload !== null) {
     headers.set('content-type', upload === sent ? 'application/octet-stream' : 'application/json');
     check(`request to ${url}`, requestBody?.content, headers, upload);
