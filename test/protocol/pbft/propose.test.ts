@@ -1,7 +1,10 @@
 // Which bundles a PBFT primary proposes, when it does so, and whether they travel as bodies or as references.
 
 import t from 'tap';
+import { native } from '../../../crypto/native.ts';
+import { asReplicaId } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
+import { Pbft } from '../../../protocol/pbft/pbft.ts';
 import { heldBy, newSession, offer, sized, traffic, unanswered } from '../../support/core/offers.ts';
 import { proposed, replica, submit, votes } from '../../support/core/pbft-kit.ts';
 import { heard, holding, type Out, referencesOf, type Solo, type Step, T } from '../../support/core/solo.ts';
@@ -127,6 +130,31 @@ t.test('BODY-9: no such bundle is proposed while an earlier block with such bund
   };
   // A round may take T/4 and two of the assumed round trips.
   t.strictSame([825, 826].map(sizesAfter), [[1], []]);
+});
+
+t.test('BODY-9, FLR-1: after a long stall, no sender gets a very large bundle at risk for as long again', async (t) => {
+  // Three copies of this size take longer than T at the first rate.
+  const VERY_LARGE = 120_000;
+  const holders = [3, 4, 5, 6, 7];
+  const afterStall = (bytes: number) => {
+    const solo = unanswered(0, 10);
+    const bundles = [sized(solo, VERY_LARGE)];
+    const [block] = proposed(solo.all(...offered(1, bundles, holders)));
+    solo.hear(9, holding(3, { lacked: referencesOf(bundles) }));
+    solo.wait(2_000);
+    solo.decide(block!);
+    const restored = Pbft.restore(
+      { genesis: solo.genesis, self: asReplicaId(0), sha256: native.sha256 },
+      solo.core.snapshot(),
+    );
+    if ('refused' in restored) throw new Error(restored.problem);
+    Object.assign(solo, { core: restored });
+    // The block has lost 1,475 ms beyond one and a half of the assumed round trip: more than the allowance.
+    const outs = [solo.all(...offered(2, [sized(solo, bytes)], holders)), solo.wait(1_400), solo.wait(200)];
+    return ['at once', 'too soon', 'after the gap'][outs.findIndex((out) => sizes(out).length > 0)];
+  };
+  t.equal(afterStall(VERY_LARGE), 'after the gap');
+  t.equal(afterStall(LARGE), 'at once');
 });
 
 t.test(

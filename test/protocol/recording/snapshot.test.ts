@@ -242,10 +242,11 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
 t.test('FLR-1: the coverage of the runs above', async (t) => {
   const still = [...tally.first.keys()].filter((path) => !tally.moved.has(path)).sort();
   // These chains are open: grants.test.ts takes grants through a snapshot.
-  // The other field is settled inside every step: see leaveContradicted.
+  // The second field is settled inside every step: see leaveContradicted.
+  // The third needs ten members and a long stall: propose.test.ts takes it through a snapshot.
   t.same(
     still,
-    ['chainState.grants', 'view.contradicted'],
+    ['chainState.grants', 'view.contradicted', 'view.largeAt'],
     'every other field of the state was more than one thing in snapshots',
   );
   const messages = 'status forward offer holding outline blocks block-data checkpoint checkpoint-proof state-chunk';
