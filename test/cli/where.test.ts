@@ -40,6 +40,7 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   'app switch': ['2', '--plan'],
   start: ['--app', 'none.js'],
   probe: [],
+  'transfer-leadership': [],
   submit: ['hello'],
   follow: [],
   export: ['--out', 'net.chain'],
