@@ -1,4 +1,12 @@
-// Decides who may use the routes of the HTTP API, and who may read through the client API.
+// Decides who may use the routes of the HTTP API (`admit`), and who may read through the client API (`mayRead`). The
+// right to write is a different matter: grants (allowlist entries) on the chain decide it, see gateway/write-access.ts.
+//
+// The defaults follow the chain. While the chain has no issuers, everything is open. Once it has issuers, it is a
+// closed chain (permissioned network): every HTTP role except `probe` needs a token, and only known keys may read. The
+// config file can override both defaults.
+//
+// No decision is cached. Callers ask again for each request and for each frame of a stream, so a revocation applies at
+// once.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Epoch } from '../../protocol/base/types.ts';

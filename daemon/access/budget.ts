@@ -1,7 +1,42 @@
-// The share of the event loop that clients and strangers get. Each step is charged to an account, and an account that owes too much waits.
-// Time pays the debts: evenly among the addresses that owe something, and evenly among the accounts of one address (max-min fairness).
-// On a closed chain, all strangers together count as one address.
-// Charges only delay work. They never decide whether a bundle or a block is valid.
+// The time budget: each client's share of the event loop. This file also shows how a node divides its other resources.
+//
+// One thread votes and serves clients. Keys cost nothing, and a request of 150 bytes can cost 35 ms (ADR 15). So limits
+// on bytes or counts cannot protect the votes from a stranger (an unauthenticated client). Instead, each piece of work
+// is charged to an account, in microseconds (prices.ts). Passing time pays the debts, and an account that owes more
+// than 50 ms waits.
+//
+//   - While blocks are being decided, each second pays 600 ms of debts. At other times clients may use the whole event
+//     loop.
+//   - Work that orders nothing, such as a query or a refused bundle (batch), is charged six times: the surcharge.
+//   - The payment is divided evenly among the addresses that owe something, and then among the accounts of each
+//     address. No debtor gets more than it owes, and the other debtors share the rest (max-min fairness).
+//   - A known key counts as an address of its own, weighted by the share in its grant (allowlist entry). On a closed
+//     chain (permissioned network), all strangers together count as one address.
+//
+// Invariants: a debt outlives its connection, so reconnecting does not help. An account saves nothing while it is idle.
+// Charges only delay work, and never decide whether a bundle or a block is valid.
+//
+// Example: on a busy node, address A floods queries of 1 ms each, and address B submits bundles that cost 50 ms a
+// second. B gets its 50 ms and never waits. A gets the other 550 ms, which at six times the price buy about 92 queries
+// a second.
+//
+// Ten files divide resources. A submission meets them in this order; "SDK" and "HTTP" mark those of one API only.
+//
+//     file                             resource               rule                                    over the limit
+//  1  node/sockets.ts                  open files             the log and the members come first      fewer slots
+//  2  transport/admission.ts (SDK)     slots for handshakes   the most crowded address loses one      disconnected
+//  3  transport/client-slots.ts (SDK)  slots for clients      known keys, then regulars, strangers    disconnected
+//  4  gateway/round-robin.ts (SDK)     the order of frames    one frame for each connection           waits
+//  5  access/budget.ts                 processor time         see above; handshakes pay too           waits
+//  6  gateway/pool-shares.ts           memory, open requests  an address gets a part of what is free  `busy`
+//  7  app/fair-queue.ts                the application's time by the weights of the accounts          waits, or `busy`
+//  8  http/request-queue.ts (HTTP)     room in a bundle       equal bytes for each address            waits, or `busy`
+//  9  gateway/uplink-queue.ts          the uplink, when full  equal bytes for each sender             waits
+// 10  protocol/engine/pool.ts          the pool (mempool)     a quota for each key, and a total       refused
+//
+// HTTP counts its open requests and their bodies (6) before it asks for time (5). The traffic of members meets none of
+// 3 to 9: loop/shares.ts gives each peer its share. In this folder, access.ts, roles.ts and tokens.ts decide who may
+// use the APIs at all.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { calibrate, type Prices } from './prices.ts';

@@ -1,5 +1,8 @@
-// The prices of work for a client or a stranger, in microseconds. Three operations are timed when the process starts, and every price is made of them.
-// A stopwatch around each step would bill clients for the load of the host.
+// The prices of work for a client or a stranger (an unauthenticated client), in microseconds. budget.ts charges them.
+//
+// Three operations are timed when the process starts: a signature check, a small hash and a large hash. Every price is
+// a multiple of one of them, so the prices follow the speed of the host. The steps themselves are not timed, because a
+// stopwatch would bill clients for the load of the host.
 
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';

@@ -1,4 +1,8 @@
-// The roles of the HTTP API, and their settings in the config file.
+// The roles of the HTTP API, their settings in the config file, and the ports that follow from those settings.
+//
+// Every route is public or has one role. An operator can open a role, require a token for it, turn it off, or move it
+// to another port. For example, metrics can listen on an internal address while `read` and `submit` face the users.
+// This file only says which port serves which role; access.ts checks the tokens.
 
 import { z } from 'zod';
 

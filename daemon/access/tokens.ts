@@ -1,4 +1,10 @@
-// The tokens of one node. Each has its own file, so commands need no lock, and a running node sees every change at once.
+// The bearer tokens of one node's HTTP API. `synod token` creates and revokes them, and access.ts checks them.
+//
+// A token has the form `synod_NAME_SECRET`, and belongs to the file `tokens/NAME` in the data directory. That file is
+// read for each request. So commands need no lock, and a running node sees every change at once.
+//
+// The file holds a hash of the token and a salt, never the token. The key that signs the holder's bundles is derived
+// from the token and the salt together. So neither a stolen disk nor the token alone gives that key.
 
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
