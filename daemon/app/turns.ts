@@ -1,5 +1,25 @@
-// [APP-37] [APP-38] Divides the application's time among clients by their shares (start-time fair queueing: Goyal et al., SIGCOMM 1996).
-// The application answers one call at a time, and executes blocks in the order of the chain. So the queue must form here, before both.
+// [APP-37] [APP-38] Divides the application's time among clients by their shares (start-time fair queueing: Goyal et
+// al., SIGCOMM 1996). app-service.ts sends every `admit` and `query` of a client through this queue.
+//
+// The application answers one call at a time, and executes blocks in the order of the chain. Once a transaction is
+// ordered, nothing can overtake it. So the queue must form here, before the calls and before ordering.
+//
+// Each account (access/budget.ts) has one queue for queries and one for submissions. A queue's `served` is the time
+// that it has had, divided by the account's weight. The queue with the least `served` starts its next call. The cost is
+// known only afterwards: a call is billed its measured time, and an admitted transaction also the mean time that recent
+// transactions took to execute.
+//
+// Invariants:
+//   - An idle account saves no time: its `served` is raised to that of the queue that started last.
+//   - At most eight calls are in the application's process, so a newcomer waits behind few others.
+//   - Submissions wait while the application has more than 100 ms of blocks to execute. One passes each second anyway,
+//     because the clients of other members may keep the application busy. Queries do not wait for that backlog.
+//   - The memory of waiting submissions is bounded, for each account and in total. Beyond the bound the answer is
+//     `busy`.
+//
+// Example: a transaction takes 1 ms to execute, and A keeps submitting 100 at a time. Each submission adds 100 ms to
+// A's `served`. B, with the same weight, arrives with one transaction. B has the lower `served`, so it passes before
+// the submissions that A has queued.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';

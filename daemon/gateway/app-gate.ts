@@ -1,4 +1,8 @@
-// The application, as far as submissions and the client API need it.
+// The application, as far as submissions and the client API need it. app/app-service.ts implements this interface, so
+// the gateway knows nothing of the application's process.
+//
+// `admit` corresponds to CheckTx of ABCI. It is this node's own check before ordering: a refusal binds no other member,
+// and an admitted transaction can still fail when it is executed.
 
 import type { StateStatement } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';

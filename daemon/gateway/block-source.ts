@@ -1,4 +1,9 @@
-// Decided blocks as the APIs need them: bytes to stream, and receipts for their bundles. Blocks come from the replica or from the log.
+// A decided block with its proof, and the receipts that are made from it. receipt-tracker.ts makes one `ReceiptMaker`
+// for each block, whether the block comes from the replica or from the log.
+//
+// A receipt is a chain of three proofs. A Merkle range proof ties the bundle's transactions to the block's header. The
+// `links` are the headers from there up to a certified block, because not every block has a certificate of its own. The
+// certificate shows that this last block is decided.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

@@ -1,5 +1,25 @@
-// One authenticated client of the gateway. Checks the client's frames in turn, and reports the outcome of its bundles. No input causes a
-// throw: a frame that no honest client sends closes the connection with a code.
+// One authenticated client of the gateway. The connection checks the client's frames one by one, and reports what
+// becomes of its bundles (signed batches of transactions).
+//
+// The transport only queues a frame here. round-robin.ts calls `step`, which handles one frame. The connection stops
+// reading its socket if too many frames wait, if its account owes too much time, or if the client does not read its
+// answers. Further frames then wait in the client's memory, not in ours.
+//
+// A bundle is in one of three states:
+//   - The application is checking it. The bundle already counts against the client's share of the pool (mempool).
+//   - It waits for the uplink (uplink-queue.ts). The client has been told `queued`.
+//   - The replica has it. The connection waits for the receipt or a final refusal from receipt-tracker.ts.
+//
+// Invariants:
+//   - No input causes a throw. A frame that no honest client sends closes the connection with a code.
+//   - The replica gets only bundles with a verified signature. Its peers would punish it for a forged one.
+//   - Anybody may relay a bundle, but every other frame must be signed by the key that this connection has proved.
+//   - A fault of the frame never causes a signed refusal of the bundle. Otherwise a relay could damage the signature,
+//     and show the refusal to the bundle's client.
+//   - The right to read is checked again before each answer, because a query or a stream can outlast a revocation.
+//
+// Example: a client sends a bundle twice, because the receipt is late. The second copy equals the first byte for byte,
+// so it is neither hashed nor verified again. The connection still has one entry for the bundle, and sends one receipt.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';

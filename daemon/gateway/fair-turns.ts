@@ -1,5 +1,8 @@
-// Runs workers round-robin, one step each. So a client with a thousand waiting frames delays another client by only one step. When the time
-// of a turn is used up, the rest waits until the event loop has served the peers.
+// Decides whose frame the gateway handles next. Each connection with waiting frames is a worker, and the workers run
+// round-robin, one step each. So a client with a thousand waiting frames delays another client by only one step.
+//
+// A run ends when its time slice is used up, and goes on in the next turn of the event loop. The votes of peers are
+// read in between. This queue counts steps, not their cost: access/budget.ts stops a client whose steps are expensive.
 
 export interface Worker {
   /** Does one small piece of work. Returns true if there is more. Never throws. */

@@ -1,4 +1,9 @@
-// Blocks by height for all streams of this replica: from memory near the head, from the log below, as signed frames of a bounded size.
+// Makes the frames of blocks for all streams of this replica (follow-stream.ts). Blocks near the head come from memory
+// (recent-blocks.ts), and older blocks from the log. Each frame has a bounded size.
+//
+// A follower trusts only blocks that a certificate covers, so a frame ends at a certified block if it can. Followers at
+// the head share one cached frame, and pay little for it. A frame from the log is made for one follower, in a turn of
+// the event loop of its own, and that follower pays the surcharge.
 
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import { nextHeld } from '../../protocol/chain/gaps.ts';

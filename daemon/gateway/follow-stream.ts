@@ -1,6 +1,9 @@
-// One client's stream of decided blocks. It always reads by height, from memory or else from the log, so old and new blocks join without a
-// gap or a duplicate. At most one bounded read runs, and none while the client has a backlog or no credit. So a slow client uses the memory
-// of one frame.
+// One client's stream of decided blocks. The stream always asks follow-source.ts for its next height, and a new block
+// only wakes it. So old and new blocks join without a gap or a duplicate.
+//
+// The client controls the flow by granting credit, in blocks. At most one bounded read runs, and none while the client
+// has a backlog or no credit. So a slow client uses the memory of one frame. The stream ends when it reaches its last
+// height, when its next block is pruned, or when the node drains.
 
 import { asHeight, type Height } from '../../protocol/base/types.ts';
 import type { Follow, FollowEnd } from '../../protocol/wire/client-messages.ts';

@@ -1,5 +1,9 @@
-// Builds the frames for clients. A signature takes about 50 us, the most expensive part of an answer. So callers put the output of one turn
-// of the event loop into one message, and all readers of a stream share its frames.
+// Encodes and signs the frames for clients. A message that proves itself, such as a certified block, carries zeros
+// instead of a signature.
+//
+// A signature takes about 50 us, the most expensive part of an answer. So callers put the output of one turn of the
+// event loop into one message (outbox.ts). The node's key signs these frames as statements, which the vote guard
+// (double-sign protection) need not record.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type GatewayMessage, provesItself } from '../../protocol/wire/client-messages.ts';

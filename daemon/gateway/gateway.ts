@@ -1,4 +1,29 @@
-// The gateway takes authenticated client connections from the transport, and serves them from the replica and its log.
+// The gateway is the server of the client API, the WebSocket protocol that the SDK speaks. It takes authenticated
+// connections from the transport, and serves them from the replica and its log. Clients submit bundles (signed batches
+// of transactions), get receipts, follow the chain and ask queries.
+//
+// Any key can connect, and the same thread must keep voting. So the gateway keeps three rules:
+//   - Work for a client is charged to its account (access/budget.ts), and every queue has a limit (limits.ts).
+//   - A slow client delays only itself. The gateway stops reading from it, and finally disconnects it.
+//   - The gateway orders nothing and stores nothing. A client verifies every receipt and block, and may retry at any
+//     replica.
+//
+// This file builds the parts that all connections share. A bundle passes them in this order:
+//   1. client-connection.ts queues the frame, and round-robin.ts decides when the frame is handled.
+//   2. The connection checks the room (pool-shares.ts), the signature and the grant (write-access.ts). Then it asks the
+//      application (app-gate.ts).
+//   3. The connection registers with receipt-tracker.ts, and gives the bundle to the replica's pool (mempool). While
+//      the uplink is full, the bundle first waits in uplink-queue.ts.
+//   4. When the block is decided, the tracker makes the receipt (block-source.ts). outbox.ts collects the answers, and
+//      frame-signer.ts makes frames of them.
+//
+// A follower's stream (follow-stream.ts) gets its frames from follow-source.ts, which reads recent-blocks.ts or
+// log-reader.ts. statement-stream.ts pushes the application's signed states. The HTTP API shares the budget, the
+// tracker, the log reader and the uplink queue.
+//
+// A gateway is open, then draining, then closed. While it drains, it answers new bundles with `busy` and ends the
+// streams, but bundles in flight still get their receipts. The gateway outlives epochs: `enter` sends the epoch proof
+// to every client before anything that the new members sign.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { FetchServer } from '../../loop/server.ts';

@@ -1,5 +1,10 @@
-// [WIRE-39] The proof that a block lies below the end of its epoch. Old keys may have been stolen since, so a client that knows the end does not believe a
-// certificate of that epoch alone. The proof is made out of the log when the block is served.
+// [WIRE-39] Makes inclusion proofs, which show that a block lies below the last block of its epoch.
+//
+// The keys of an ended epoch may have been stolen since, and could then certify any block (a long-range attack). So a
+// client that knows the end of an epoch does not believe a certificate of that epoch alone. An inclusion proof ties the
+// block to the log root in the epoch's last header, which the epoch proof has fixed.
+//
+// The end is unknown when a block is stored, so the proof is made from the log when the block is served.
 
 import { type BlockHeader, decodeHeader, type EpochInclusion } from '../../protocol/chain/block.ts';
 import { type EpochChain, inclusionForm } from '../../protocol/verify/verify.ts';

@@ -1,4 +1,8 @@
-// All limits of the gateway. They are local to this replica; limits that all replicas must share are in the genesis document.
+// All limits of the gateway, with their defaults. They are local to this replica, and decide nothing about the validity
+// of a block. Limits that all replicas must share are in the genesis document.
+//
+// A running node replaces `connectionsMax` and `bufferedBytesMax` by values that follow from its config file and its
+// limit of open files (node/sockets.ts).
 
 import { POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
 

@@ -1,5 +1,10 @@
-// Reads blocks and their proofs from the log, for the APIs. Like the store, it throws if the log is inconsistent. Such an error is a reason
-// to stop the replica, and no client can cause one.
+// Reads blocks and their proofs from the log, for the client API and the HTTP API.
+//
+// There are two ways to read. For a stream, `followed` only splits the stored bytes, because the follower verifies
+// everything. For a receipt, `certifiedChain` decodes the block and builds its Merkle tree again. That takes long for a
+// large block, so it runs in short turns of the event loop, and votes are read in between.
+//
+// Like the store, the reader throws if the log is inconsistent. No client can cause that error.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Steps } from '../../crypto/tree.ts';

@@ -1,5 +1,8 @@
-// Collects one connection's verdicts and receipts during a turn of the event loop. Sends them in as few frames as possible, because each
-// frame costs a signature.
+// Collects one connection's admissions and receipts during a turn of the event loop, and sends them in as few frames as
+// possible, because a frame can cost a signature.
+//
+// A flush sends the admissions before the receipts. The answer to a query flushes first, so it never overtakes a
+// receipt that was made earlier.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHeight, type Height } from '../../protocol/base/types.ts';

@@ -1,4 +1,12 @@
-// How much of the pool the clients of one address may fill through this replica. The pool's own quota is for each key, and keys cost nothing.
+// Divides a fixed room among addresses. The gateway uses it for the pool (mempool): the pool's own quota is for each
+// key, and keys cost nothing. The HTTP API uses it for open requests, for their bodies and for its queue of
+// submissions.
+//
+// An address may take more only while it holds less than a multiple of the room that is still free. So the rule needs
+// no count of the addresses, and the room fills only slowly as they become more. With factor 1, one flooding address
+// gets half of the room, three get a quarter each, and a newcomer finds the last quarter free.
+//
+// `hasRoom` does not know the size of the next item, so an address can exceed its share by one item.
 
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { costOf, POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';

@@ -1,6 +1,21 @@
-// Tracks which clients of the gateway and the HTTP API wait for which bundles. It receives the replica's verdicts and decided blocks, and
-// builds only the receipts that clients wait for. A retry of a decided bundle gets the stored receipt, so the bundle is ordered exactly
-// once.
+// Tracks which clients wait for which bundles (signed batches of transactions), for the gateway and the HTTP API. The
+// tracker hears the replica's admissions and decided blocks, and builds only the receipts that somebody waits for.
+//
+// A client that misses its receipt sends the bundle again, perhaps to another replica. The core then refuses the
+// bundle, because its sequence number has passed or it has expired. If the client believed that refusal, it would sign
+// the transactions anew, and they would be ordered twice. So the tracker searches for the bundle before it passes on
+// such a refusal, and sends the stored receipt if there is one. If the search fails, the answer is `busy`.
+//
+// A decided block passes three stages here, and a receipt is possible from the second on:
+//   1. Uncertified: the block waits for the certificate of a later block.
+//   2. Fresh: a certificate covers the block, but the log does not show it yet. The tracker keeps it in memory.
+//   3. Stored: the block is found through the log's index of bundles, and read again at the asker's expense.
+//
+// Invariants: a waiter gets at most one final answer for each `wait`, either a receipt or a refusal. A search that
+// finds nothing names the heights that it has covered, and leaves out pruned blocks and gaps.
+//
+// Example: a bundle is decided in block 90, and the connection breaks before the receipt is sent. At height 95 the
+// client sends the bundle again. The tracker finds it in block 90, and the client gets `known` and the receipt.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';

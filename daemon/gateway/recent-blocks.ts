@@ -1,4 +1,8 @@
-// Caches the last decided blocks and their frames for all streams. So one more follower at the head costs no read, encoding or signature.
+// Caches the last decided blocks and their frames for all streams (follow-source.ts). So one more follower at the head
+// costs no read of the log and no encoding.
+//
+// The cached heights are always consecutive, so a height is found by subtraction. If the replica skips heights by a
+// state transfer, the cache starts again. A miss is no error: the caller then reads the log.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Height } from '../../protocol/base/types.ts';

@@ -1,4 +1,7 @@
-// The last verdicts against bundles at this replica: the core forgets what it refuses, and `synod explain` is asked afterwards.
+// Remembers why this replica refused the most recent bundles. The core forgets what it refuses, but `synod explain` is
+// asked afterwards (http/why.ts).
+//
+// The record is only for diagnosis. It is bounded, lives in memory, and never decides about a bundle that comes again.
 
 import { asMillis, type Hash, type Millis } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';

@@ -1,5 +1,8 @@
-// [APP-45] Pushes this member's statements to one subscriber. daemon/app/peers.ts is the other end, and explains the design.
+// [APP-45] Pushes this member's statements to one subscriber. A statement is the signed hash of the application's state
+// at one height. daemon/app/peers.ts is the other end, and explains the design.
+//
 // A subscription is a range of heights, not a time. So it needs no timer, and costs nothing while the chain is quiet.
+// Each statement is charged to the subscriber's account, and the stream pauses while that account owes too much.
 
 import { bytesOf, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';

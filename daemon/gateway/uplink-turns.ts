@@ -1,4 +1,21 @@
-// Keeps the pool's backlog short while the uplink is full. Bundles then wait in the APIs, where they cost the other members nothing.
+// Divides a full uplink among the senders of bundles (signed batches of transactions). A sender is a connection of the
+// SDK, or a submitter of the HTTP API.
+//
+// The replica must send each bundle in its pool (mempool) to other members. If clients bring more than the uplink
+// carries, the pool becomes one long queue, in which a light user waits behind a flood. So the queue is kept in the
+// APIs instead, where it can be fair and costs the other members nothing.
+//
+// The queue has two states:
+//   - Free: the uplink is not full, and no sender waits. Callers give their bundles straight to the replica.
+//   - Queueing: senders `join`. Every 5 ms the queue tops the pool's unsent bundles up to 100 ms of the uplink, by
+//     calling `sendBundle` of the sender that is next.
+//
+// The bundles themselves stay with their senders, which therefore keep the order of their sessions. The senders get
+// equal bytes by deficit round robin: a sender pays for a bundle after sending it, and each round forgives 4 KiB of
+// every debt. A sender with a debt stays listed, so leaving and joining again gains nothing.
+//
+// Example: A sends bundles of 64 KiB, and B bundles of 4 KiB. After one bundle A must wait for 16 rounds, and B sends
+// one bundle in each of those rounds.
 
 import type { ReplicaPort } from '../ports.ts';
 

@@ -1,4 +1,9 @@
-// Decides whether both APIs take a client's transactions. The chain state has the last word; this check spares it and the application.
+// Decides whether the client API and the HTTP API take a client's transactions. On a closed chain (permissioned
+// network), the client's key needs a grant (allowlist entry), unless the bundle carries its own authority.
+//
+// The chain state makes the final decision when the bundle is ordered. This early check spares the pool and the
+// application. One part is more than a shortcut: the core relies on this file to verify the issuer's signature in a
+// grant transaction.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Bundle } from '../../protocol/chain/bundle.ts';
