@@ -1,5 +1,17 @@
-// Accepts a burst of connections at a busy node. Since libuv 1.45, a listening handle accepts one connection in each turn of the event loop.
-// With turns of 20 ms, 3,000 users would need a minute. So further handles listen on copies of the same socket.
+// Accepts a burst of HTTP connections at a busy node.
+//
+// Since libuv 1.45, a listening handle accepts one connection in each turn of the event loop. A busy replica has long
+// turns, and was seen to need minutes for a few thousand users. With turns of 20 ms, 3,000 users need a minute. So 32
+// further handles listen on copies of the same socket, and each accepts one connection in a turn. Every copy passes its
+// connections to the one HTTP server.
+//
+// Node has no dup(2), but a handle that is sent to another process and back is a copy. So a short-lived child process
+// echoes the handle 32 times. http/http-api.ts starts that only when the node first has more than 32 connections.
+//
+// The child must get the bare handle, `server._handle`: given the server itself, the child would accept connections
+// too. That field is not a documented API, but Node's own cluster module sends it in the same way. The test of HTTP-6
+// checks it under Node 20 and Node 24, and fails if a later Node breaks it. A running node would then log the error,
+// and go on accepting one connection in a turn.
 
 import { spawn } from 'node:child_process';
 import { createServer, type Server } from 'node:net';

@@ -1,4 +1,20 @@
-// Places for sockets that have not finished their handshake. Strangers displace only strangers; each member that has knocked has places of its own.
+// Connection slots for sockets that have not finished their handshake. server.ts adds every accepted socket here.
+//
+// Until the handshake ends, a member looks like any stranger (an unauthenticated client). If a full table refused
+// newcomers, a few hundred idle sockets would lock the members out. So a newcomer always gets a slot, and another
+// socket loses its slot. The loser comes from the newcomer's own address if that is at its limit, and otherwise from
+// the most crowded address.
+//
+// A socket is in one of three states:
+//   - Stranger: it counts against its address, and other strangers can displace it.
+//   - Member: its first bytes had a member's signed key hint. It has one of that member's four slots, and only that
+//     member's own connections can displace it.
+//   - Authenticated: it has left these slots. A client then needs a slot of client-slots.ts.
+// A socket in the first two states is closed at its deadline.
+//
+// Example: an attacker opens sockets from the address of a member, behind the same NAT, and sends nothing. The
+// attacker's new sockets displace its own silent ones. The member sends its key hint in its first packet, and is safe
+// from then on.
 
 import type { Socket } from 'node:net';
 import { Crowd } from './crowd.ts';

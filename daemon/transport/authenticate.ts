@@ -1,5 +1,9 @@
-// Runs the pure handshake (protocol/wire/handshake.ts) over one connection: decodes, signs, sends, and closes on failure. Everything runs
-// in the connection's callbacks, so no frame can arrive between the handshake and the next handler. The caller enforces the deadline.
+// Runs the handshake over one connection, for the side that dialled and for the side that accepted. The rules are a
+// pure state machine in protocol/wire/handshake.ts; this file decodes, signs, sends, and closes on failure.
+//
+// Everything runs in the connection's callbacks, without a promise. So no frame can arrive between the end of the
+// handshake and the next handler. `admit` lets the server postpone the signature checks until the caller's account can
+// pay for them. There is no timer here: the caller enforces the deadline.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

@@ -1,4 +1,21 @@
-// Places for clients that have proved a key. Named clients come first, then regular ones, then strangers. Members need none of these places.
+// Connection slots for clients that have proved a key. Keys cost nothing, so a proved key alone earns no slot. If slots
+// are short, this file chooses the client that must leave. Members need none of these slots.
+//
+// Clients have four ranks:
+//   - Named in the config file: never displaced.
+//   - Granted, which means any other known key: never displaced while the key stays known. This rank has at most 40 %
+//     of the slots, and four for each key. Further connections of such keys count as strangers.
+//   - Regular: a stranger that has been served, and has been connected for a minute. Only a named or granted client
+//     displaces a regular one, and only if no stranger is left. An attacker can wait too, so regulars get at most half
+//     of the slots.
+//   - Stranger: any newcomer can displace it.
+//
+// The client that leaves comes from the most crowded address, or from the newcomer's address if that is at its limit.
+// Among those clients it has the least merit, which counts the receipts and the frames of blocks that it has been
+// given.
+//
+// Example: all slots are taken, most of them by idle connections from one address. A user connects from another
+// address, and the oldest of those idle connections is closed.
 
 import { Crowd } from './crowd.ts';
 import type { TransportOptions } from './options.ts';

@@ -1,5 +1,24 @@
-// One incoming or outgoing WebSocket connection, with limits. Text frames, floods, silence and unfinished messages close it. Reading can be
-// paused for several reasons at once.
+// One incoming or outgoing WebSocket connection, to a peer or a client. The `ws` library parses the frames. This class
+// adds the defences against a dead or hostile other end (the numbers are in options.ts):
+//
+//   the other end                                     the connection
+//   sends too many frames or bytes in a second        is not read until that second is over
+//   sends text, or too many control frames            is closed
+//   sends a large message before it is authenticated  is closed
+//   trickles a message (slow loris)                   is closed
+//   neither answers pings nor reads our backlog       is closed
+//
+// No deadline has a timer of its own: the owner calls `sweep` four times a second.
+//
+// Invariants:
+//   - The other end is never blamed for this side's delay. If this process stalls or pauses reading, the deadlines
+//     move.
+//   - A ping has an unpredictable payload, so its pong proves that the other end has read all earlier data.
+//   - Reading can be paused for several reasons at once, and resumes when the last reason is gone.
+//   - `onClose` is called exactly once, and no frame is delivered after this side has closed.
+//
+// Example: a peer on a thin link has megabytes of blocks to read, and our ping waits behind them. No pong comes, but
+// each sweep sees that more of the backlog has left. So the connection stays open.
 
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';

@@ -1,4 +1,9 @@
-// The things that all parts of the transport share: options, clock, randomness, metrics, log, and a factory for connections.
+// The things that all parts of one transport share: options, clock, randomness, metrics and log. Tests replace the
+// clock and the randomness here.
+//
+// The context also makes every `Connection`, so that each gets the limits and counters of its channel. And it reports
+// refused handshakes, whose codes may be text from the other side: no such text reaches a log line or a label
+// unchecked.
 
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';

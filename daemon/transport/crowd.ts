@@ -1,4 +1,7 @@
-// Connections by the address that they come from. If a place is needed, the address that holds most gives one up.
+// A set of connections, grouped by the address that they come from. admission.ts and client-slots.ts use it to find the
+// address that must give up a connection slot: the one that has most.
+//
+// An entry is filed under its `host`. To change the host, delete the entry first and add it again afterwards.
 
 export class Crowd<Entry extends { readonly host: string }> {
   /** Each set has its oldest entry first. */

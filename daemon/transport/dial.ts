@@ -1,4 +1,11 @@
-// Opens one connection to another replica, up to the point where the handshake can begin.
+// Opens one connection to another replica, up to the point where the handshake can begin: TCP, TLS and the WebSocket
+// upgrade. peer-connection.ts decides when to dial.
+//
+// A member always dials with TLS, even for a ws:// address. On a direct connection the certificate is not checked,
+// because the handshake signs the TLS session with the members' keys. A wss:// address means a proxy, whose certificate
+// is checked as usual. The caller's signed key hint travels in the ALPN list, or in a header if there is a proxy.
+//
+// `losesLargePackets` dials only to test the path for a wrong MTU.
 
 import type { IncomingMessage } from 'node:http';
 import { WebSocket } from 'ws';

@@ -1,4 +1,9 @@
-// Finds out why the connection to one peer fails, for the log and for the replica's report.
+// Finds out why the connection to one peer fails, for the log and for `synod why`. It changes nothing about the
+// connection.
+//
+// Several signs may exist at once, and the first of these wins: the peer's version is incompatible; the owner knows a
+// reason, such as a missing address; the path loses large packets; the error of the last dial. A reason is logged when
+// it changes, not at each dial.
 
 import type { Report } from '../../inspect/why/diagnosis.ts';
 import { reasonOf } from '../../inspect/why/reasons.ts';

@@ -1,5 +1,9 @@
-// Tracks the frame boundaries of a WebSocket byte stream (RFC 6455 section 5.2). We must limit how long a message stays unfinished and how
-// many control frames arrive. The library's parser reports neither.
+// Tracks the frame boundaries of a WebSocket byte stream (RFC 6455 section 5.2). connection.ts must limit how long a
+// message stays unfinished, and how many control frames arrive. The parser of the `ws` library reports neither.
+//
+// The meter sees the same chunks as that parser, and a chunk may end anywhere, even inside a header. The meter reads
+// the headers and skips the payloads, so it copies nothing. It validates nothing either: the parser refuses malformed
+// frames.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 

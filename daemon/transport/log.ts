@@ -1,4 +1,5 @@
-// The transport's logging. Messages that strangers cause are rate-limited.
+// The logger that the transport needs, and a rate limit for it. Anybody who reaches the port can cause a refused
+// handshake. Without the limit, such a stranger could fill the operator's disk with log lines.
 
 export interface Log {
   debug(fields: Readonly<Record<string, unknown>>, message: string): void;

@@ -1,5 +1,9 @@
-// All limits and timeouts of the transport, with their defaults. Limits for strangers are tight. Limits for peers are generous, because a
-// member has proved its key. A peer that exceeds them is throttled, not punished.
+// All limits and timeouts of the transport, with their defaults. Limits for strangers (unauthenticated clients) are
+// tight. Limits for peers are generous, because a member has proved its key. A peer that exceeds its rate is throttled,
+// not punished.
+//
+// A running node takes the numbers of connection slots from node/sockets.ts, which fits them to the limit of open
+// files.
 
 import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
 import type { Lane } from '../ports.ts';

@@ -1,12 +1,23 @@
 // One lane to one peer: at most one live connection, dialled by either side, and the frames that wait for it.
 //
-// Both sides dial when they have no connection. So the lane works despite one side's restart, wrong address or one-way firewall. Of two
-// connections, both sides keep the one that the lower replica id dialled. If one side dialled both, the newer one stays, because that side
-// must have lost the older one. If the old connection stays, it is probed. So a dead one (after a power loss at the other end) does not
-// block the next attempt.
+// Both sides dial when they have no connection. So the lane works despite one side's restart, wrong address or one-way
+// firewall. A lane is in one of three states: waiting for its next dial, dialling (`#attempt`), or connected (`#live`).
+// The pause between dials grows while they fail.
 //
-// [EPO-23] A connection survives a change of either key. After its own switch, this side first announces its new key. If the peer must
-// prove a new key, incoming frames are ignored and outgoing frames wait until it has done so.
+// Two connections can therefore appear at once, and both sides must keep the same one:
+//   - If each side dialled one, the connection that the lower replica id dialled stays.
+//   - If one side dialled both, the newer one stays, because that side must have lost the older one.
+//   - If the old connection stays, it is probed. So a dead connection does not block the next attempt.
+// The side that dialled uses a connection only after the other side has sent WELCOME. A replaced connection is reported
+// as a disconnect, because its last frames may be lost and the core must retransmit.
+//
+// Example: replica 1 has dialled replica 3, which then loses power, restarts and dials. Replica 1 still believes in its
+// own connection, so it refuses the new one and probes the old one. The probe fails within about a second, and the next
+// dial of either side succeeds.
+//
+// [EPO-23] A connection survives a change of either key. After its own epoch change (reconfiguration), this side first
+// announces its new key. If the peer must prove a new key, incoming frames are ignored and outgoing frames wait until
+// the peer has done so.
 
 import { keyHintFor } from '../../client/net/key-hint.ts';
 import { isProxied } from '../../client/net/tls.ts';

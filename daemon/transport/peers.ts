@@ -1,5 +1,33 @@
-// The PeerTransport for the replica's loop. Each peer has two lanes on separate connections. So a block never delays a vote, in our queues
-// or in the kernel's.
+// The transport: authenticated WebSocket connections to the other members, and one port on which members and clients
+// arrive. This file is the `PeerTransport` (ports.ts) that the replica's loop sends through. It knows members and
+// frames, and nothing of consensus.
+//
+// Each peer has two lanes, `vote` and `bulk`, on separate TCP connections. So a block never delays a vote, in our
+// queues or in the kernel's. A peer counts as connected while its vote lane is up.
+//
+// The contract with the replica:
+//   - A frame is delivered only from a connection that has proved the member's key.
+//   - Delivery is at most once, and in order within a lane. `send` never blocks: without a connection or room, frames
+//     are dropped. The core retransmits what matters, and hears of every new vote lane for that purpose.
+//   - If the replica cannot take a peer's frames, the lane is not read, and the frames wait at the sender.
+//   - A peer that breaks the protocol is refused for a time that doubles with each offence (`Penalty`).
+//
+// The transport outlives an epoch change (reconfiguration). `enter` renumbers the peers and keeps their connections.
+// Handshakes with new members wait for `meet`, so that they do not delay the first block of the epoch.
+//
+// Example: node-2 loses power. Its vote lane answers no ping for six seconds and is closed, and the core hears
+// `disconnected`. The bulk lane is probed at once, and closed too. Both lanes dial with growing pauses until node-2 is
+// back.
+//
+// The files of this folder:
+//   server.ts           accepts connections; admission.ts and client-slots.ts decide who stays (crowd.ts)
+//   dial.ts             opens a connection; failure.ts finds out why that fails
+//   authenticate.ts     runs the handshake on either side; processes.ts notices two processes with one key
+//   connection.ts       one WebSocket with its limits and pings (frame-meter.ts, options.ts)
+//   peer-connection.ts  one lane to one peer, across reconnections
+//   client.ts           a client's connection, as the gateway gets it
+//   context.ts          what all these parts share, with log.ts and tally.ts
+//   acceptors.ts and minor-gc.ts work around Node, for the HTTP API and for streams of blocks
 
 import { randomBytes } from 'node:crypto';
 import { isProxied } from '../../client/net/tls.ts';

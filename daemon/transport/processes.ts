@@ -1,4 +1,9 @@
-// Notices that two processes use one member's key. Each process begins its handshake nonces with its own random mark, which the key signs.
+// Notices that two processes use one member's key, for example after a host was cloned. Such twins can sign conflicting
+// votes. This file only reports them, and refuses no connection.
+//
+// Each process begins its handshake nonces with its own random mark, which the key signs. Two marks alone prove
+// nothing, because a restart also brings a new mark. Two processes count as concurrent only if each has answered a
+// challenge that was made after the other one was first seen.
 
 import { randomBytes } from 'node:crypto';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';

@@ -1,5 +1,26 @@
-// The listener: one port for replicas and clients. It admits a limited number of strangers. After authentication, it passes replicas to
-// peers.ts and clients to the gateway.
+// The listener: one port for members and clients, with or without TLS. After the handshake it passes members to
+// peers.ts, and clients to the gateway.
+//
+// Anybody can reach this port, and a handshake costs the node more than it costs the caller. Members must get through
+// even during a flood. So each expensive step is charged to an account (access/budget.ts), and an incoming connection
+// goes through these steps:
+//   1. TCP. The socket gets a slot for its handshake, and a deadline (admission.ts).
+//   2. The first bytes. They may carry a key hint, signed by a member or another known key. A member's hint moves the
+//      socket to a reserved slot, and makes all further steps free.
+//   3. TLS, if the first byte asks for it. The step waits until the hinted key's account, or else the address's, can
+//      pay.
+//   4. The WebSocket upgrade. The URL path chooses a lane or the client API. This step is charged, but never waits,
+//      because a known key may be behind the same address as a flood.
+//   5. The handshake (authenticate.ts). The key that the caller claims chooses the account to wait for. A known key
+//      pays only after its proof, so nobody else can spend its share.
+//   6. The proved role must fit the path. A client also needs a connection slot (client-slots.ts).
+//
+// A key hint only gives priority; the handshake alone authenticates. The nonces of recent hints are remembered, so a
+// copied hint gives nothing.
+//
+// Example: a stranger floods the port with TLS handshakes. Its address soon owes too much, and its sockets wait at step
+// 3 until they are displaced or time out. A restarted member at the same address sends its key hint, and connects
+// without waiting.
 
 import { createServer, type Server as HttpServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { createServer as createTcpServer, type Socket, type Server as TcpServer } from 'node:net';

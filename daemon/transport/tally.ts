@@ -1,5 +1,6 @@
-// Accumulates the transport's metrics in plain numbers, and passes them to the meter at every sweep. Updating a labelled counter would cost
-// more than sending the frame.
+// Accumulates the transport's metrics in plain numbers, and passes them to the meter at every sweep. Updating a
+// labelled counter would cost more than sending the frame. So the transport's counters in a scrape can be one sweep
+// old, a quarter of a second.
 
 import type { Lane, Meter } from '../ports.ts';
 import type { SeriesName } from '../series.ts';
