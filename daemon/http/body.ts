@@ -1,4 +1,9 @@
-// Reads request bodies. One limit applies to each body and one to all together, so that many slow uploads cannot fill the memory.
+// Reads request bodies. One limit applies to each body and one to all bodies together, so that many slow uploads cannot
+// fill the memory.
+//
+// The memory is reserved against the sender's address before the first byte is read: the announced length, or the
+// largest allowed body if no length is announced. Compressed bodies are refused, so a body never grows after it has
+// been counted.
 
 import type { IncomingMessage } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -1,4 +1,9 @@
-// GET /v1/events: server-sent updates for the console. No timer runs while there is no reader.
+// GET /v1/events: server-sent events for the console. Twice a second, each reader gets the network snapshot and the
+// entries of the feed that it has not seen yet.
+//
+// Nothing is queued for a slow reader. An update is skipped while the previous one is unsent, or while the reader's
+// account owes too much. The next update makes up for it, as far as the feed's ring still has the entries. A reader
+// that misses 20 updates in a row is disconnected. No timer runs while there is no reader.
 
 import type { ServerResponse } from 'node:http';
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';

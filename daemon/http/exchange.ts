@@ -1,4 +1,8 @@
-// One request as the routes see it, and what they answer.
+// One request as the routes see it (`Exchange`), and what they answer. A handler never writes to the socket. It returns
+// a `Reply` or a `Problem`, and http-api.ts counts the memory and sends it. Only an endless reply gets the response
+// object, through `stream`.
+//
+// A bad request is a returned `Problem`, which callers recognise by `isFault`. A throw means a bug or a failed read.
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -1,4 +1,9 @@
-// Values of the protocol as JSON: hashes, keys and signatures in hex, transactions in the encoding that was asked for.
+// Values of the protocol as JSON: headers, blocks, receipts, grants and evidence. Hashes, keys and signatures are in
+// hex, and the transactions of a block are in the encoding that was asked for. schemas.ts describes the same shapes.
+//
+// The decoded fields of a header are for people. A verifier hashes `headerBytes`, or the `header` of a receipt, and so
+// depends on no detail of JSON. Each receipt is a complete file for `synod verify`, and therefore repeats the
+// certificate and the epoch proofs.
 
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';

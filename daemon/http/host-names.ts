@@ -1,5 +1,9 @@
-// Protects the HTTP API from web pages. An open role trusts anyone who reaches its port. A browser on the same host or behind
-// the same firewall reaches the port too, and runs untrusted pages.
+// Protects the HTTP API from web pages. An open role trusts anyone who reaches its port. A browser on the same host or
+// behind the same firewall reaches the port too, and runs untrusted pages.
+//
+// Two checks stop such a page. The `Origin` header must be this node's own, or have a name from `http.names`, which
+// stops requests across sites. The `Host` header must be an IP address or a name of this node, which stops DNS
+// rebinding. Neither check is authentication, because a program other than a browser can send any header.
 
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';

@@ -1,5 +1,29 @@
-// The HTTP API: a small JSON interface for programs without the client SDK, with probes and metrics for operators. It has its own port, so
-// that monitoring needs no access to the peers' port.
+// The HTTP API: a JSON interface for programs without the client SDK, with probes and metrics for operators. It has its
+// own port, so that monitoring needs no access to the peers' port. A user need not trust the node's answers about the
+// chain: blocks and receipts carry their proofs.
+//
+// This file has the servers, and everything that is the same for all routes. A request passes these steps:
+//   1. Its connection needs a slot. If none is free, the connection that has been idle longest is closed.
+//   2. router.ts finds the route in the table of routes.ts, and host-names.ts refuses pages of other sites.
+//   3. The port must serve the route's role, and the role may need a token (access/access.ts).
+//   4. The address, or the token, needs room for one more open request, and time in its budget (access/budget.ts).
+//   5. The route's handler returns a reply (exchange.ts) or a problem (problem.ts).
+//   6. The reply needs room among the unsent answers. Otherwise it is shortened, or replaced by `busy`.
+//
+// Invariants:
+//   - The memory of requests, bodies and answers is bounded for all connections together (limits.ts).
+//   - Probes skip step 4 and have spare connections. So a flood of users does not make a supervisor restart a healthy
+//     node.
+//   - An error in a handler is logged and answered as `internal`. The client never sees its cause.
+//
+// Example: POST /v1/transactions goes to transactions.ts, which reads the body (body.ts), parses it (submission.ts) and
+// checks for a repetition (idempotency.ts). The token's submitter (submitters.ts, submitter.ts) queues the request
+// (request-queue.ts), and signs a bundle (a batch) for several requests. When the block is decided, forms.ts makes the
+// receipts.
+//
+// The GET routes are in reads.ts and tiled-log.ts (the log), app-routes.ts (the application), status.ts, why.ts and
+// events.ts (diagnosis), and page.ts (the console). parameters.ts and schemas.ts describe the input and output of the
+// routes, and openapi.ts makes the OpenAPI document from them.
 
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';

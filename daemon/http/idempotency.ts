@@ -1,5 +1,10 @@
-// Idempotency-Key: a repeated POST with the same key and body gets the first one's answer, and is not ordered twice. Only this process
-// remembers the recent keys. For a guarantee across restarts, use the client SDK: the chain itself deduplicates its bundles.
+// The `Idempotency-Key` header: a repeated POST with the same key and body joins the first request's job, and is not
+// ordered twice. The same key with another body is refused. If the first job was refused, nothing was ordered, so the
+// key may start a new job.
+//
+// Each token has its own keys, and all requests without a token share theirs. Only this process remembers the keys:
+// those of all unfinished jobs, and 1,024 more. For a guarantee across restarts and nodes, use the client SDK: the
+// chain itself deduplicates its bundles.
 
 import { parameters } from './parameters.ts';
 import { type Problem, plainProblem } from './problem.ts';

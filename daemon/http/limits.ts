@@ -1,4 +1,9 @@
-// All limits of the HTTP API.
+// All limits of the HTTP API, with their defaults. A node takes thousands of connections, so a limit for each
+// connection alone would not bound the memory. Bodies, queued submissions and unsent answers therefore each have a
+// limit for all connections together.
+//
+// A running node takes the numbers of connections and requests from node/sockets.ts, which fits them to the limit of
+// open files.
 
 export interface HttpLimits {
   readonly connectionsMax: number;

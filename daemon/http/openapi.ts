@@ -1,4 +1,6 @@
-// Builds the OpenAPI document from the table of routes.
+// Builds the OpenAPI 3.1 document that GET /v1/openapi.json serves. No route is described a second time here. The
+// operations come from the table in routes.ts, which also drives the router. The parameters, bodies and error codes
+// come from parameters.ts, schemas.ts and problem.ts. So the document changes with the code.
 
 import { z } from 'zod';
 import type { Route } from './exchange.ts';

@@ -1,4 +1,7 @@
-// The parameters of the routes. The handlers read them by these limits, and the OpenAPI document shows the same.
+// The parameters of the routes, in paths, queries and headers, and the functions that parse them. The handlers parse by
+// the limits and defaults in this table, and openapi.ts publishes the same table. The `about` texts reach users.
+//
+// A parser returns a `Problem` that names the field, and never throws.
 
 import { type Problem, problem } from './problem.ts';
 

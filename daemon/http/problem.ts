@@ -1,4 +1,7 @@
-// The errors of the HTTP API. Codes never change their meaning. Messages are for people and may change.
+// The errors of the HTTP API. Every error is answered as `{"error": {"code", "message", "field"?}}`, with the status
+// from this table. The OpenAPI document lists the same texts.
+//
+// Programs decide by the code, which never changes its meaning. Messages are for people and may change.
 
 /** For each code, the status and the meaning. The meaning is also the message, unless the caller has a better one. */
 export const problems = {

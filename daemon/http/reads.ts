@@ -1,4 +1,8 @@
-// The GET routes about the log: blocks, headers, and the receipts of decided bundles.
+// The GET routes about the log: blocks, headers, the receipts of decided bundles, and read points.
+//
+// Blocks and receipts come with their proofs, so a reader need not trust this node. "Not found" is only this node's
+// view: the node may be behind, or may have pruned the block. One block can be megabytes of JSON, so only a few are
+// rendered at once, and further requests get `busy`.
 
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';

@@ -1,4 +1,8 @@
-// The requests that wait for a bundle of one submitter. Addresses take turns, and the queue measures how fast it moves.
+// The HTTP requests that wait for a bundle (a batch) of one submitter (submitter.ts). This is a fair queue: addresses
+// get equal bytes of the bundles, by deficit round robin. The requests of one address keep their order.
+//
+// The queue also measures how fast it moves while it is not empty. From that rate, `waitMs` estimates how long a new
+// request would wait. So the submitter can refuse a request at once, instead of letting it time out.
 
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import { Rotation } from '../gateway/uplink-turns.ts';

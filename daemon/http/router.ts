@@ -1,4 +1,8 @@
-// Finds the route for a request.
+// Finds the route for a request's method and URL, by comparing the path with each route segment by segment. A segment
+// in braces, such as `{height}`, matches any text. A final `{path}` takes all remaining segments.
+//
+// The router neither decodes nor validates these values: the handlers do. If the path exists with another method, the
+// answer is 405 and names the allowed methods.
 
 import type { Route } from './exchange.ts';
 import { type Problem, problem } from './problem.ts';

@@ -1,4 +1,10 @@
-// The table of all routes of the HTTP API. It drives the router and the OpenAPI document.
+// The table of all routes of the HTTP API. A row has the route's role, parameters, schemas, error codes and handler.
+// The table drives both the router and the OpenAPI document, and the compiler checks each handler's JSON against the
+// row's schemas.
+//
+// To add a route, add a row and run `npm run docs`. http-api.ts checks the role, charges the account, and refuses query
+// parameters that the row does not list. The row's `problems` are only documentation: keep them equal to what the
+// handler returns.
 
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -1,5 +1,8 @@
-// The JSON of the HTTP API. These schemas type the handlers' answers (routes.ts), and each export becomes a named
-// schema of the OpenAPI document. The node never parses with them.
+// The JSON of the HTTP API, as zod schemas. They type the handlers' answers (routes.ts), and their descriptions reach
+// users through the OpenAPI document. Each export becomes a named schema of that document, so renaming an export
+// renames a type in generated clients.
+//
+// The node never parses with these schemas. submission.ts parses the only request body by hand, to bound the cost.
 
 import { z } from 'zod';
 import { answerSchema, certifiedAnswerSchema, servedSchema, stateSchema } from '../../client/ledger/state-statement.ts';

@@ -1,4 +1,9 @@
-// This replica's status, for people and probes: explain() with the members' names, and whether the replica is ready, or why not.
+// The answers of /v1/status, /readyz and /healthz.
+//
+// The two probes ask different questions. /healthz asks whether the event loop responds (`LoopHealth`); if not, a
+// restart may help. /readyz asks whether this node can serve a user now (`notReady`); if not, a load balancer should
+// choose another node, and a restart does not help. Readiness comes from the same diagnosis as /v1/why, so both give
+// the same reason.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { diagnose, notReadyOf, type Report } from '../../inspect/why/diagnosis.ts';

@@ -1,4 +1,8 @@
-// Parses the untrusted body of POST /v1/transactions into transactions within the chain's limits.
+// Parses the untrusted body of POST /v1/transactions: one raw transaction, or JSON with a list in hex or base64.
+//
+// A `Submission` that this file returns fits into one bundle (a batch) under the given parameters. JSON.parse cannot be
+// interrupted, and is slow on hostile input. So a cheap scan first refuses a body with more commas or brackets than a
+// valid one can have.
 
 import { isUtf8 } from 'node:buffer';
 import { fromBase64 } from '../../crypto/base64.ts';

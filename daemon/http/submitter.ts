@@ -1,13 +1,20 @@
-// Submits transactions from HTTP as bundles, signed with one client key (submitters.ts). Requests that arrive together share a bundle and
-// its signature.
+// Submits transactions from HTTP as bundles (batches), signed with one client key (submitters.ts). The submitter does
+// for an HTTP user what the SDK does for its caller. Requests that arrive together share a bundle and its signature.
 //
-// Each session has at most one bundle in flight. So a refused bundle leaves no gap: the next bundle reuses its sequence, and
-// nothing is submitted twice. A refused client will retry. So a request is refused only if its transactions certainly were not ordered and
-// never will be.
+// A request is a `Job`. It waits in the queue, is then *in flight* in a signed bundle, and ends in one of three ways:
+//   - Delivered: the bundle is decided, and the job has its receipt.
+//   - Refused: the transactions certainly were not ordered and never will be. A refused client will retry, so nothing
+//     less than certainty allows a refusal.
+//   - Unknown: the bundle may be in blocks that this replica lacks. The client is told where to ask for the receipt,
+//     and the session is abandoned.
 //
-// Eight bundles may be in flight. That suits short paths and full uplinks, which need few and large bundles. On a long path a light load
-// would wait for one of the eight to land, so further bundles are *paced*: one leaves in each gap (LINK-31). Only distance earns them,
-// because their number follows the shortest flight, which has met no queue.
+// Each session has at most one bundle in flight. So a refused bundle leaves no gap: the next bundle reuses its sequence
+// number, and nothing is submitted twice. More bundles in flight need more sessions.
+//
+// Eight bundles may be in flight, and more if they are full. That suits short paths and full uplinks, which need few
+// and large bundles. On a long path a light load would wait for one of the eight to land, so further bundles are
+// *paced*: one leaves in each gap (LINK-31). Only distance earns them, because their number follows the shortest
+// flight, which has met no queue.
 //
 // Example: four members, and a shortest flight of 200 ms. A bundle may leave every 10 ms, and 40 may be in flight.
 

@@ -1,4 +1,8 @@
-// One submitter for each token, and one for requests without a token. So a bundle never mixes the transactions of two tokens.
+// Keeps one submitter for each token, and one for requests without a token. Each token has its own client key, so a
+// bundle never mixes the transactions of two tokens. The chain can therefore grant and revoke each token's key
+// separately.
+//
+// A token's submitter is made at the token's first request, because its key cannot be derived without the token.
 
 import { clientSigner } from '../../keys/client-key.ts';
 import { type Bearer, TOKENS_MAX } from '../access/tokens.ts';

@@ -1,4 +1,8 @@
-// The GET routes that serve the log as a tiled transparency log (c2sp.org/tlog-tiles).
+// The GET routes that serve the log as a tiled transparency log (c2sp.org/tlog-tiles), for the tools of that standard.
+//
+// Every header has the root of a Merkle tree with one leaf for each block. A checkpoint is the size and root of that
+// tree, as a note that the members have signed. A tile is a run of up to 256 hashes from the tree. A reader computes
+// its own proofs from the tiles and compares them with the checkpoint, so tiles need no signature.
 
 import { concat } from '../../crypto/bytes.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';

@@ -1,4 +1,14 @@
-// POST /v1/transactions: takes transactions, and answers when they are accepted, or decided with a receipt for each.
+// POST /v1/transactions: takes transactions, and answers when they are accepted, decided, or executed, as `wait` asks.
+// The request is parsed, checked against the grants, admitted by the application, and queued in its submitter
+// (submitter.ts).
+//
+// The status tells the user whether a retry is safe:
+//   200    The transactions are decided. If the receipts would need too much memory, the answer leaves them out.
+//   202    They are in a signed bundle and may still be ordered. Do not send them again; ask at `location`.
+//   503    They were not ordered and never will be. A retry is safe.
+//
+// So a timeout has two answers. A request that is still queued is withdrawn, and gets 503. A request that is already in
+// a bundle cannot be withdrawn, and gets 202.
 
 import { createHash } from 'node:crypto';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';

@@ -1,5 +1,10 @@
-// GET /v1/why and /v1/explain/{subject}: what this replica waits for, and how far a height, a bundle or a transaction has come; in data
-// with stable codes, and in words (inspect/why/).
+// GET /v1/why and GET /v1/explain: what this replica waits for, and how far a height, a bundle or a transaction has
+// come. This file gathers the facts, and inspect/why/ turns them into causes with stable codes and into sentences. The
+// client API uses the same class for `synod explain`.
+//
+// A digest may be that of a bundle or of a transaction. It is looked up in the log's index of bundles, the
+// application's index of transactions, the core, the recent refusals, and finally the newest blocks. The searches are
+// bounded, so `unknown` does not prove that the transaction was never ordered.
 
 import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../inspect/why/diagnosis.ts';
