@@ -1,4 +1,8 @@
-// The blocks that a log has accepted and not decided, as a chain. A recovery may end its epoch at one of them (docs/explain/adr/0013-recovery.md).
+// Finds a chain among the blocks that a log has accepted and not yet decided. A recovery may end its epoch at such a
+// block (docs/explain/adr/0013-recovery.md), and own-log.ts must then decide all blocks up to that one.
+//
+// The log may have accepted several blocks for one height, in different views. So the search starts at the end's hash,
+// and follows the parent hashes down to the height of the decided head.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,4 +1,8 @@
-// [APP-40] Orders the transactions that this node's application submits. The application is untrusted, and never sees the key.
+// [APP-40] Orders the transactions that this node's application submits, through a submitter like that of the HTTP API.
+// Each call sends one bundle (a batch), and tells the application how many of its transactions the answer covers.
+//
+// The application is untrusted. It never sees the key, which is derived from the node's key, and it may submit no
+// control or grant transaction. The answer `unknown` means that the transactions may still be ordered.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';

@@ -1,5 +1,20 @@
-// [LOG-18] Fills the gaps of a node's log in the background. It follows one other node at a time, as a client does, so every block is
-// verified against the members of its epoch. No vote waits for this file.
+// [LOG-18] Fills the gaps of a node's log in the background.
+//
+// A node that is far behind takes a checkpoint and goes on from there (state transfer). It can vote again at once, but
+// its log lacks the blocks that it has skipped. Followers and receipts need those blocks, so this file fetches them
+// afterwards.
+//
+// The work goes in rounds. A round asks every known node once, in a random order, for at most ten seconds each. The
+// pause between rounds doubles while no node has a missing block.
+//
+// Invariants:
+//   - No node is trusted. This file follows one node at a time with the client SDK, so every block is verified against
+//     the members of its epoch. The log also checks that the blocks link to their stored neighbours.
+//   - No vote waits for this file. After each write it rests three times as long as those blocks took, up to a second.
+//   - Nothing is fetched while disk space is short, or after the retention has passed the gap.
+//
+// Example: the log lacks blocks 100 to 900. The first node has pruned everything below 500, and serves 500 to 900. The
+// gap is now 100 to 499, and the next node is asked for that.
 
 import { randomInt } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';

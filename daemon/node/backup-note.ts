@@ -1,4 +1,6 @@
-// The note that `synod backup` leaves in the data directory. The backup itself belongs on another host.
+// Reads the note that `synod backup` leaves in the data directory: when the last backup was made, and what it holds.
+// The backup itself belongs on another host, so the note is all that `synod doctor` and the metrics know of it. A
+// missing or damaged note counts as no backup.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

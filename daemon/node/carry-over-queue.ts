@@ -1,5 +1,9 @@
-// Bundles that waited when an epoch ended, on their way into the pool of the next one (EPO-15). A change from crash-fault mode to PBFT has to check all
-// their signatures (CFT-W-2). For a full pool that takes a second, so it is done in turns, and the next epoch's replica works in between.
+// The carry-over queue: bundles (batches) that waited when an epoch ended, on their way into the pool (mempool) of the
+// next epoch (EPO-15). Each bundle is checked against the new epoch. If it is no longer valid, its client is told.
+//
+// A change from crash-fault mode to PBFT must check all signatures (CFT-W-2). For a full pool that takes a second, so
+// the work is spread over turns of the event loop, and the new replica works in between. Until the queue is empty, new
+// bundles line up behind it, so that no bundle overtakes an earlier one of its session.
 
 import { LOOP_LIMITS } from '../../loop/limits.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';

@@ -1,4 +1,9 @@
-// A process runs one replica for each epoch. This class presents them as one to the transport, the APIs and the metrics (EPO-12, ADR 10).
+// A process runs one replica for each epoch (epoch-run.ts). This class presents them as one to the transport, the APIs
+// and the metrics (EPO-12, ADR 10). So connections and subscriptions survive an epoch change (reconfiguration).
+//
+// Nearly every method only delegates. The work is in `enter`, which switches synchronously, and passes on the input
+// that the old replica has not used. Bundles go through carry-over-queue.ts. Frames are readdressed by their sender's
+// key, because members may have other numbers in the new epoch.
 
 import { toHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

@@ -1,4 +1,20 @@
-// Watches the volume of the data directory. When space runs out, the flight recorder gives its files up first; then the replica tells the others.
+// Keeps a node from filling its disk. A failed write stops a replica, and all members store the same blocks, so their
+// disks tend to fill at the same time.
+//
+// `DiskWatch` looks at the volume of the data directory once a second, and compares the free space with a reserve, by
+// default 128 MiB:
+//   - Short: less than twice the reserve is free. The flight recorder pauses and its files are deleted. The log prunes
+//     and compacts at once, and backfill.ts waits.
+//   - Low: less than the reserve is free. The replica tells the other members. While f+1 members are low, only control
+//     and grant transactions are ordered (DISK-2). The state ends when 1.5 times the reserve is free, so that it does
+//     not flap.
+//
+// `BlockBudget` turns `retainMiB` into a number of blocks, which is the unit of the log's retention. It keeps a few
+// hundred marks of "so many bytes up to this height", and interpolates between them. The result is only an upper limit:
+// the chain's `retainBlocksMin` and the application's retention pins come first.
+//
+// Example: another program fills the volume. At 256 MiB free, the recordings go. At 128 MiB, `synod why` reports
+// `disk-low` for this member, which still votes. The report ends at 192 MiB.
 
 import { statfs } from 'node:fs/promises';
 import type { BlockHeader } from '../../protocol/chain/block.ts';

@@ -1,5 +1,10 @@
-// A replica's epoch proofs on disk. Only the log determines the epoch in which the replica starts (EPO-12). The epochs file exists to serve
-// others, and is completed from the log at each start.
+// Keeps a node's epoch proofs in the file `epochs` of the data directory. With the genesis document, these proofs show
+// who the members of every epoch are. Clients need them all, even after the log has pruned the blocks that they came
+// from.
+//
+// Only the log determines the epoch in which the replica starts (EPO-12). The file may be behind the log after a crash,
+// and is then completed from the log at the next start. It may also be ahead, if the node has learnt of later epochs
+// from others. If the file and the log disagree about the last block of an epoch, the node refuses to start.
 
 import { readFile } from 'node:fs/promises';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';

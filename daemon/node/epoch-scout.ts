@@ -1,5 +1,20 @@
-// If a replica reaches too few peers, the network may be in a later epoch with other members. The scout asks every known address for later
-// epoch proofs. Any node may answer, because the proofs are verified.
+// Finds out whether the network has left this member's epoch without it.
+//
+// A member normally learns of an epoch change (reconfiguration) by deciding the epoch's last block. That fails if the
+// member was cut off and its peers have moved or changed their keys. It also fails if former members keep the old epoch
+// alive for this member alone. So the scout asks every known address, one after the other, for later epoch proofs. Any
+// node may answer, because the proofs are verified.
+//
+// The scout has two modes:
+//   - Lonely: too few peers are connected to be sure that one is honest. The scout asks with pauses that grow up to 15
+//     s. If the epoch has ended and the height stands still, the member is `behind`.
+//   - Connected: the scout asks every 30 s. If the epoch has ended, the peers get a minute to lead this member to the
+//     last block. After that the member is `behind`.
+// A member that is behind stops voting, and catches up as an observer (life.ts). The scout also reports what only the
+// operator can resolve: a forked history, unknown rules, or a recovery that is not accepted here.
+//
+// Example: node-3 is cut off for an hour, and meanwhile the other members change their keys. Afterwards no handshake
+// with a peer succeeds. The scout asks node-0 as a client, verifies the proof of the next epoch, and reports `behind`.
 
 import { mkdir } from 'node:fs/promises';
 import { type Learnt, learnEpochs } from '../../client/net/epochs.ts';

@@ -1,4 +1,8 @@
-// A node cannot go on without its operator: [EPO-30] two histories of one epoch are signed, or [VER-8] an epoch has unknown rules.
+// The errors after which a node cannot go on without its operator: [EPO-30] two histories of one epoch are signed, or
+// [VER-8] an epoch has rules that this version does not know.
+//
+// A restart repairs neither, and a node that guessed could vote on the wrong history. So the node stops, and each error
+// carries a remedy for the operator.
 
 import { thisBuild } from '../../protocol/base/versions.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';

@@ -1,4 +1,30 @@
-// A node's process from its start to its end: one role after the other, as loop/role.ts decides (EPO-35).
+// A node's process from its start to its end. Read this file first in this folder, which assembles a node from the
+// other folders of daemon/.
+//
+// The members of a chain change from epoch to epoch, and a node may be offline while they do. So one process can have
+// two roles, one after the other:
+//   - A member (member.ts) runs a core, and votes.
+//   - An observer (observer.ts) only follows the chain and verifies it, until it reaches a goal such as "be a member".
+// loop/role.ts decides which role is next (EPO-35), and the simulator uses the same rules. This file only runs the
+// roles.
+//
+// Invariants:
+//   - One role runs at a time. Each role opens the log and the ports itself, and closes them before the next role
+//     starts.
+//   - The keys are loaded once, because the passphrase may be gone later.
+//   - Before it first starts as a member, the process asks all known addresses for later epochs (epoch-scout.ts).
+//     Otherwise former members could keep it in an epoch that has ended.
+//
+// Example: a member is down while the others go through two epoch changes (reconfigurations). At its start it learns
+// both epoch proofs, and finds that its log is in an ended epoch. It observes until its log is in the latest epoch, and
+// then starts as a member from that log.
+//
+// The other files:
+//   both roles  services.ts (APIs, metrics), own-log.ts, node-keys.ts, epoch-files.ts, disk.ts, backfill.ts,
+//               sockets.ts, app-submitter.ts, backup-note.ts, history-error.ts
+//   a member    epoch-run.ts, current-replica.ts, carry-over-queue.ts, transfer-leadership.ts
+//   an observer observer-port.ts
+//   recovery    accepted-chain.ts, recovery-state.ts
 
 import type { KeyError } from '../../keys/errors.ts';
 import { type Course, type Goal, goalWithoutFiles } from '../../loop/role.ts';

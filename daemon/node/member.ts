@@ -1,5 +1,27 @@
-// A member as a process. It has five phases: open the files, listen, run an epoch, enter the next epoch, stop.
-// daemon/node/services.ts opens the parts that observers have too.
+// A node in the role of a member: it opens its files, listens, runs one epoch after the other, and stops. life.ts
+// starts it, and services.ts opens the parts that observers have too.
+//
+// The order of opening matters. The vote guard (double-sign protection) comes first, because it knows how far the log
+// must reach: a log that has lost synced writes is refused. The log then gives the epoch, and the epoch gives this
+// member's number and key. If those say that the node is no member now, everything is closed again before any port
+// opens.
+//
+// An epoch change (reconfiguration) needs no restart. When the core has decided the last block, `#enterEpoch` takes
+// four steps:
+//   1. Choose the key and guard for the next epoch. If the node is no member there, the role ends.
+//   2. Prepare the next core from the state of the old one, while the last block is still being written.
+//   3. When that write is durable, switch the guard, the transport, the evidence, the replica and the gateway.
+//   4. After the first new block, or a view timeout, connect to new members, write the epochs file and close a replaced
+//      guard.
+//
+// Invariants:
+//   - Nothing is sent, signed or marked in the new epoch before the end of the old one is durable. After a crash the
+//     log therefore gives an epoch in which the guard still knows its votes.
+//   - Step 3 is synchronous, so no message finds the parts in different epochs.
+//   - Everything that is opened goes into `resources`, which closes it in reverse order, also after a failed start.
+//
+// Example: the members replace this node's key. The guard of `nextKey` has been open since the start, so step 1 reads
+// no file. In step 3 the node proves the new key on its existing connections, and then votes with it.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,4 +1,9 @@
-// The keys of a node and their vote guards: which key is a member's in an epoch, and which guard has signed last.
+// The keys of a node, and their vote guards (double-sign protection). A node has its key, and during a key rotation
+// also a next key. Each key that votes has its own sign-state file, which its guard keeps.
+//
+// The epoch's document chooses the key, not the config file: the node uses the key that the epoch lists under its
+// member name. A sign-state file is never created here. If a missing file were replaced by an empty one, the key could
+// vote twice.
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';

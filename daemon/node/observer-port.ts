@@ -1,4 +1,8 @@
-// An observer as the APIs and the metrics see it. It serves the blocks that it has followed, and accepts no bundles.
+// An observer as the APIs and the metrics see it. This class implements the same `ReplicaPort` as a member does, so the
+// gateway and the HTTP API serve both roles with the same code. observer.ts reports each block that it has verified.
+//
+// An observer has no core, pool or peers. So it accepts no bundles, and `explain` fills in neutral values: only the
+// epoch, the heights and the progress of catching up have a meaning.
 
 import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';

@@ -1,5 +1,24 @@
-// Runs a node that is not a member, or whose epoch has ended without it. The node follows members or other observers, verifies their blocks
-// as a client does, and stores and serves them. If an epoch change makes the node a member, it starts from that log.
+// Runs a node that does not vote: a read replica, a future member, or a member whose epoch has ended without it. The
+// observer follows members or other observers, stores their blocks, and serves them through the same APIs as a member.
+//
+// The observer trusts no node. It reads through the client SDK, which verifies every block against the members of its
+// epoch. It writes the log that a member would have (protocol/engine/observer.ts). So if an epoch change
+// (reconfiguration) makes the node a member, the member starts from that log.
+//
+// `observe` repeats these steps until it reaches its goal (loop/role.ts) or is stopped:
+//   1. Ask all known nodes for their epoch proofs. The keys of an ended epoch can sign any history of it, so the ends
+//      of the epochs must be known before any block is believed. The question is repeated every minute.
+//   2. Connect to the members and the configured sources.
+//   3. If the node is further behind than it would keep blocks, and has no application, install a certified checkpoint
+//      (state transfer). The same happens if the next blocks are pruned. backfill.ts fetches the skipped blocks later.
+//   4. Follow the blocks. Verifying and writing overlap, and the blocks that wait for the disk are bounded.
+//
+// A broken connection only starts the steps again. If nodes show two histories and nothing here can choose between
+// them, the observer throws (history-error.ts).
+//
+// Example: an operator starts a new node with `--observe`. It catches up, and follows the chain. Later the members add
+// it. The observer stores the last block of the old epoch, waits for one more block or a view timeout, and returns.
+// life.ts then starts the member.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, ClientError, connect, type ReplicaAddress, type SourceAddress } from '../../client/index.ts';

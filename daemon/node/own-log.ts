@@ -1,5 +1,9 @@
-// Opens the log that a node starts from. If a recovery has ended its epoch (docs/explain/adr/0013-recovery.md), this file moves the log to the next
-// epoch, without a core.
+// Opens the log that a member or an observer starts from.
+//
+// If the operator has accepted a recovery (docs/explain/adr/0013-recovery.md), the log's epoch has ended without a last
+// block that a core could decide. This file then moves the log to the next epoch before any core exists. It decides the
+// accepted blocks up to the recovery's end, and writes the state of the next epoch. If the log has decided a block that
+// the recovery leaves out, the node refuses to start.
 
 import { native } from '../../crypto/native.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';

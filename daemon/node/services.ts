@@ -1,5 +1,12 @@
-// The parts that members and observers both have: metrics, the disk watch, the client API, the listening socket and the HTTP API.
-// Attach a part that every node needs in `openServices`, and give it to `resources` for closing.
+// Opens and connects the parts that members and observers both have: metrics, the application, the reporter, the client
+// API, the listening socket and the HTTP API. A role brings its replica and its keys (`RoleParts`), and gets the
+// `Services` back.
+//
+// Some parts need each other, such as the reporter and the transport. The earlier part then gets a function that
+// reaches the later one, and must not call it while it is being built.
+//
+// Attach a part that every node needs in `openServices`, and give it to `resources`. That closes all parts in reverse
+// order, after a stop and after a failed start.
 
 import { mkdir } from 'node:fs/promises';
 import { toHex } from '../../crypto/bytes.ts';

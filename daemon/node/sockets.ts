@@ -1,4 +1,10 @@
-// How many sockets clients and strangers get. The log, the vote guard and the members must always be able to open a file.
+// Computes how many connection slots clients and strangers (unauthenticated clients) get. Each socket is an open file.
+// The log, the vote guard and the members must always be able to open a file, or a flood of connections could stop the
+// replica.
+//
+// So their files are set aside first. If the rest is too little for the configured limits, the slots shrink, and the
+// node logs the limit that it would need. Handshakes, probes, 1,024 clients and 512 HTTP connections are served first,
+// and shrink by one factor. Further slots share what is left.
 
 import { engineFilesMax, openFilesMax } from '../../storage/open-files.ts';
 import type { NodeConfig } from '../config.ts';
