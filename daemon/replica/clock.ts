@@ -1,5 +1,9 @@
-// The replica's two clocks (STALL-3). Timers use the monotonic clock, which nobody can set. Block times use the wall clock. Its value is
-// passed on uncorrected, because the core compares it with the peers' clocks (BLK-9).
+// The replica's two clocks (STALL-3). Timers use the monotonic clock, which nobody can set. So if NTP or an operator
+// sets the time, no timeout fires early or late.
+//
+// Block times use the wall clock. The core gets that clock as an offset from the monotonic one, as an input that the
+// flight recorder can keep. The value is passed on uncorrected, because the core compares it with the peers' clocks
+// (BLK-9).
 
 import { asMillis, type Millis } from '../../protocol/base/types.ts';
 

@@ -1,6 +1,22 @@
-// Stores evidence against other replicas, one evidence file for each piece. Each new-view that this replica entered also gets a file, which
-// an audit needs if the chain forked across a view change. No vote waits for these writes. A disk error is only logged here, because the
-// log's own writes will stop the replica.
+// Stores evidence (proofs of equivocation) against other replicas. A piece of evidence is a pair of conflicting
+// statements that one key has signed. The core finds such pairs, but forgets them at a restart. Operators need them
+// later, for `synod verify` and `synod audit`.
+//
+// The directory has one file for each piece. Each new-view that this replica entered also gets a file, which an audit
+// needs if the chain forked across a view change.
+//
+// Invariants:
+//   - Every piece is verified before it is stored, and again when it is loaded. So a bug or a damaged file accuses
+//     nobody.
+//   - A faulty member can make any amount of evidence, so the room for each member is bounded. The oldest pieces stay,
+//     because later offences prove nothing more. Of the new-views, the newest stay.
+//   - A file is written whole or not at all.
+//   - No vote waits for these writes. A disk error is only logged here, because the log's own writes will stop the
+//     replica.
+//
+// Example: node-2 signs prepares for two different blocks at one view and height. The core reports the pair, and the
+// book stores it under the piece's hash. A third prepare for that view and height is only counted. After a restart,
+// `synod why` still names node-2.
 
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';

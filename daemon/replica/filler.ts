@@ -1,4 +1,9 @@
-// Submits fillers (protocol/engine/filler.ts) as a client does, to end a quarantine on a quiet chain, or to let sessions expire.
+// Submits fillers (no-op transactions, protocol/engine/filler.ts) as a client does. A chain without users makes no
+// blocks, but two things need its height to grow:
+//   - A replica in quarantine (non-voting recovery after amnesia) votes again only when the chain has gone far enough.
+//   - A full table of sessions has room again only when sessions expire, and they expire by height.
+//
+// A filler is a bundle that the member's own key signs, and it is ordered like any other bundle.
 
 import type { Guard } from '../../keys/guard/guard.ts';
 import { assert } from '../../protocol/base/assert.ts';

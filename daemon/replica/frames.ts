@@ -1,4 +1,9 @@
-// Decodes and verifies the frames from peers, for the loop's inbox (loop/inbox.ts).
+// Decodes and verifies the frames from peers, for the loop's inbox (loop/inbox.ts). The inbox decides which frame is
+// next; this file supplies the codec and the cryptography.
+//
+// The work has two stages. `open` decodes a frame, and `check` verifies its signatures and certificates. In between,
+// the inbox asks whether the core still wants the message, so a late vote costs no signature check. A frame of another
+// epoch is reported as such, and is no offence.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type InboxParts, type Opener, PeerInbox } from '../../loop/inbox.ts';

@@ -1,5 +1,10 @@
-// Measures this process's own stalls, for the core's `stalled` inputs (STALL-1). It counts the waiting time of frames, and event loop
-// delays, which include garbage collection and pauses of the machine.
+// Measures this process's own stalls, for the core's `stalled` inputs (STALL-1). A replica that was stalled has heard
+// nothing for a while. Without these inputs it would blame the primary for that silence, and ask for a needless view
+// change.
+//
+// Two things count as a stall if they exceed a heartbeat: the waiting time of unread frames, and a delay of the event
+// loop. Such delays include garbage collection and pauses of the machine. The core sees by itself if a step is late, so
+// that stall is not reported a second time.
 
 import { LoopDelays, RESOLUTION_MS } from '../loop-delay.ts';
 

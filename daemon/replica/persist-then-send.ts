@@ -1,4 +1,12 @@
-// The daemon's output side. It drives the loop's persister (loop/persister.ts) with the real log, guard, timers and sockets.
+// The replica's output side: it writes, signs and sends. loop/persister.ts has the rules, without I/O. This file drives
+// that persister with the real log, vote guard (double-sign protection), timers and sockets.
+//
+// A pledge, such as a vote, is signed and sent only when the log and the guard's file are both durable. Otherwise a
+// crash could make the replica forget the pledge, and contradict it later. Other messages leave at once.
+//
+// One write runs at a time, to both files in parallel. Everything that arrives meanwhile shares the next write (group
+// commit). Records that nothing waits for are written a little later. If a write fails, its pledges are never signed,
+// and the replica stops.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { GuardRefusal } from '../../keys/errors.ts';

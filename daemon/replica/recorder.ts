@@ -1,6 +1,24 @@
-// The flight recorder writes the inputs of every core step to a ring of segments, so that `synod replay` can repeat the steps
-// (docs/explain/adr/0007-flight-recorder.md). The loop never waits for it: it buffers in memory, writes in the background, and never syncs. A
-// failure is counted and logged, and recording continues in a new segment.
+// The flight recorder writes the inputs of every core step to disk, so that `synod replay` can repeat the steps
+// (docs/explain/adr/0007-flight-recorder.md). A core is deterministic, so its state and its inputs are enough to
+// reproduce a bug. Of the output only a digest is kept, with which a replay checks itself.
+//
+// The files form a ring of segments. Each segment begins with a snapshot of the core, so it can be replayed alone, and
+// the oldest segment can be deleted.
+//
+// The recorder is in one of three states:
+//   - Recording: a segment is open. When it is full, the next one begins with a new snapshot.
+//   - Paused: steps are only counted. The disk is slow, short of space or failing, a snapshot or a step is too large,
+//     or snapshots would take too much time. The next segment says why, and how many steps are missing.
+//   - Closed: the node has stopped, or the core has thrown. The step that threw is the last record.
+//
+// Invariants:
+//   - The loop never waits for the disk. The recorder buffers in memory, writes in the background, and never syncs.
+//   - A failure is counted and logged, and never reaches the replica.
+//   - The steps of a segment are consecutive. If a step cannot be recorded, the segment ends.
+//   - The files, the buffer and the share of time for snapshots are bounded.
+//
+// Example: a snapshot takes 20 ms, so the next one may follow a second later. If the segment is full after 0.7 s, the
+// steps of 0.3 s are left out, and the replica keeps its speed.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import {

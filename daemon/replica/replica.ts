@@ -1,5 +1,27 @@
-// Drives the loop (loop/loop.ts) with real sockets, timers and files. In production, only this class calls a core. It takes a turn when
-// input arrives or the core's timer is due, and passes decided blocks to the APIs. docs/explain/architecture.md follows one transaction through it.
+// Drives the loop (loop/loop.ts) with real sockets, timers and files. In production, only this class steps a core. One
+// `Replica` lives for one epoch; node/current-replica.ts hides that from the APIs.
+//
+// The core and the loop have no I/O, so that the simulator can run the same code. This folder supplies what they lack:
+//   frames.ts             decodes and verifies the frames of peers
+//   persist-then-send.ts  writes the log and the vote guard, then signs and sends
+//   clock.ts              the time; loop-lag.ts measures stalls, and stopwatch.ts the work for a peer
+//   evidence-book.ts      stores evidence (proofs of equivocation)
+//   recorder.ts           the flight recorder, on the files of segment-files.ts
+//   filler.ts             submits fillers (no-ops)
+//
+// Frames, bundles and finished writes only queue an input. All input from one pass of the event loop shares one turn:
+// one step of the core. A timer causes a turn if nothing arrives before the core's `wakeAt`. Requests of peers that are
+// behind are served from the log, without the core.
+//
+// A replica runs from `start` until one of three things happens:
+//   - Its epoch ends. It takes no more turns, and `leave` returns the unused input for the next replica.
+//   - It drains. It refuses new bundles, transfers leadership if it leads, finishes its writes and stops.
+//   - A write fails or the core throws. It stops at once and sends nothing more, because going on could break
+//     agreement. The subscribers hear `fatal`, and the process must end.
+//
+// Example: a proposal and a status message arrive in one pass of the event loop. One turn verifies both and steps the
+// core, which asks for a record and a prepare. When the write is durable, the prepare is signed and sent, and becomes
+// an input of the next turn. docs/explain/architecture.md follows a whole transaction.
 
 import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';

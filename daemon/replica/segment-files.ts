@@ -1,5 +1,8 @@
-// The flight recorder's folder: one file for each segment, named by its number. Nothing is synced. Data in the kernel survives a killed
-// process, and surviving a power loss is not worth delaying every vote.
+// The flight recorder's folder: one file for each segment, named by its number, such as `0000000042.flight`.
+// recorder.ts writes through these interfaces, and node/disk.ts deletes through them when space is short.
+//
+// Nothing is synced. Data in the kernel survives a killed process, and surviving a power loss is not worth delaying
+// every vote.
 
 import { type FileHandle, mkdir, open, readdir, stat, unlink } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,8 @@
-// [SHARE-1] Times the work that a peer has caused. A peer must not pay for the load of the host, so long work counts by processor time.
+// [SHARE-1] Times the work that a peer has caused, so that loop/shares.ts can charge the peer for it.
+//
+// A peer must not pay for the load of the host: if the system suspends this process in the middle of the work, the
+// clock runs on. So long work counts by processor time. Short work counts by the clock, which is finer and cheaper to
+// read.
 
 /** Some systems count processor time in coarse ticks, so shorter times are taken from the clock. */
 const TICK_MS = 2;
