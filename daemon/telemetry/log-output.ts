@@ -1,5 +1,8 @@
-// Buffers log lines for a file or a pipe. If the reader stalls or the disk is full, lines are lost, but never votes. Pending lines must not
-// keep a failed process alive, because it is restarted only after it exits.
+// Writes log lines to a file or a pipe without blocking the event loop. The lines of one turn share one write. If the
+// reader stalls or the disk is full, up to 4 MiB wait and further lines are lost, but no vote is delayed.
+//
+// Pending lines must not keep a failed process alive, because it is restarted only after it exits. So the retry timer
+// does not hold the process, and the final `flush` gives up after a second.
 
 import { write, writeSync } from 'node:fs';
 

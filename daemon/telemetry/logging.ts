@@ -1,5 +1,8 @@
-// Structured logs on standard output: one JSON object per line, or a format for people. Writing never blocks the replica, so a stalled
-// reader costs log lines, not votes.
+// Makes the node's logger: structured lines on standard output, as one JSON object per line or in a format for people.
+// These are the lines for operators; the replicated log is in storage/.
+//
+// Writing never blocks the replica (log-output.ts), so a stalled reader costs log lines, not votes. The level is the
+// only setting that a running node reloads, on SIGHUP.
 
 import pino, { type Logger } from 'pino';
 import { prettyFactory } from 'pino-pretty';

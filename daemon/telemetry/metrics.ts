@@ -1,5 +1,11 @@
-// The daemon's Prometheus metrics. daemon/series.ts lists every series with its help text; any other name is a bug and throws. Callers
-// report times in milliseconds, under names that end in _ms. They are exported as _seconds, the base unit of Prometheus.
+// The daemon's Prometheus metrics: the `Meter` that all parts report to, and the text of GET /metrics. daemon/series.ts
+// lists every series with its help text; any other name is a bug and throws.
+//
+// Callers report times in milliseconds, under names that end in _ms. Those series are exported as _seconds, the base
+// unit of Prometheus.
+//
+// Events are counted when they happen, in plain numbers (fast-histogram.ts). The state of the replica, such as its
+// height, is read from `explain` at each scrape, and so costs nothing in between.
 
 import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
 import { answers, diagnose } from '../../inspect/why/diagnosis.ts';

@@ -1,4 +1,9 @@
-// Keeps asking one member for signed reports, and for the proofs of later epochs.
+// Keeps asking one member for signed reports about itself, and for the proofs of later epochs. watch.ts has one poller
+// for each member. A poller uses the client API, and dials again after any failure.
+//
+// Each query has a fresh nonce, and the answer must carry that nonce under the member's current key. So nobody on the
+// path can forge a report or replay an old one. A report also expires: if the member falls silent, `report` becomes
+// null and `problem` says why. The member itself may still lie, which the health checker allows for (inspect/reports/).
 
 import { Conversation, type ConversationRequest } from '../../client/net/conversation.ts';
 import { learnEpochs, learnProofs } from '../../client/net/epochs.ts';

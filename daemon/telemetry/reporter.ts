@@ -1,4 +1,27 @@
-// A node's report about itself, and its verdict on the network.
+// A node's report about itself, and its view of the network's health. This folder tells operators what happens; nothing
+// in it affects consensus.
+//
+// One node alone cannot tell whether the network is down or the node is cut off. So every node serves a report about
+// itself through the client API, and can ask the other members for theirs. The rules that turn reports into a health
+// status are in inspect/. This file gathers their input, and decides when to ask.
+//
+// The reporter has three products:
+//   - `report` and `encoded`: the core's explanation, with the state of the disk, the application and the connections.
+//     A few bundles a second are timed from admission to decision, to show what users get.
+//   - The network snapshot: the health status from all reports (watch.ts, poller.ts). The reporter makes one each
+//     second, for the metrics and the list of incidents (incident-file.ts).
+//   - `ring`: recent blocks, view changes and epochs, for the console.
+//
+// A healthy network pays for no polling. The other members are asked only in two cases, and for five seconds
+// afterwards: every 250 ms while somebody reads the snapshot, and every 2 s while something is wrong. An error in the
+// periodic check is logged, and never stops the replica.
+//
+// Example: node-1 dies. The own report of node-0 shows a missing peer, so node-0 begins to ask the other members. Their
+// reports agree, and node-0 records an incident that names node-1. Five seconds after all is well again, the polling
+// ends.
+//
+// The other files are the Prometheus metrics (metrics.ts, fast-histogram.ts) and the log lines (logging.ts,
+// log-output.ts).
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';

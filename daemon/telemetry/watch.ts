@@ -1,4 +1,9 @@
-// The one health checker: asks all members for signed reports, and makes the snapshot. The commands and each node use it.
+// Asks all members for signed reports (poller.ts), and makes the network snapshot from their answers. The commands,
+// such as `synod why`, and each node use this one class, so they all judge by the same rules. Those rules have no I/O,
+// and are in inspect/reports/.
+//
+// `look` returns at once, with the answers that have arrived. `examine` first waits for every member to answer or fail.
+// Inside a node, the node's own report needs no connection, and epochs are not learnt from the polled members.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openWebSocket } from '../../client/net/socket.ts';
