@@ -1,6 +1,12 @@
-// The local settings of one replica: paths, addresses, logging and retention. Settings that all replicas must share are in the genesis
-// document. The JSON file is read once and checked as a whole. An unknown field is an error, so that a misspelt limit is not silently
-// ignored.
+// The local settings of one node: paths, addresses, logging and retention. Settings that all replicas must share are in
+// the genesis document, which this file also loads.
+//
+// The JSON file is read once and checked as a whole. An unknown field is an error, so that a misspelt limit is not
+// silently ignored. Relative paths start at the folder of the config file, not at the working directory. A mistake is
+// returned as a `ConfigProblem` that names the field, and is not thrown.
+//
+// The descriptions in the schema reach users, in docs/reference/config.md and as hints in editors. Run `npm run docs`
+// after a change.
 
 import { isUtf8 } from 'node:buffer';
 import { existsSync, readFileSync } from 'node:fs';

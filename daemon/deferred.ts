@@ -1,4 +1,5 @@
-// A promise that someone else settles. Promise.withResolvers came with Node 22.
+// A promise together with the functions that settle it, for code that learns the result somewhere else. This is
+// `Promise.withResolvers`, which came with Node 22; synod also runs under Node 20.
 
 export interface Deferred<T> {
   readonly promise: Promise<T>;

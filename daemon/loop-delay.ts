@@ -1,8 +1,10 @@
-// Measures the delays of the event loop, with one timer for the whole process. A delay is the time by which that timer is late.
+// Measures the delays of the event loop, with one timer for the whole process. A delay is the time by which that timer
+// is late. The metrics, /healthz and the replica's detection of stalls each read their own histogram of these delays.
 //
-// Each tick wakes the process, which costs an idle replica more than most of its work. So the timer has two speeds. It ticks often
-// while the loop has work that could delay something, and seldom otherwise. A delay that begins during a rest may seem shorter, by a rest at
-// most. If work causes a long delay, the whole delay is measured, because Node counts the time that its loop has worked.
+// Each tick wakes the process, which costs an idle replica more than most of its work. So the timer has two speeds. It
+// ticks every 10 ms while the loop has work that could delay something, and otherwise rests for 100 ms. A delay that
+// begins during a rest may seem shorter, by a rest at most. If work causes a long delay, the whole delay is measured,
+// because Node counts the time that its loop has worked.
 
 import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';

@@ -1,4 +1,8 @@
-// Finds the project's own files. The code runs either as JavaScript from dist/, or as TypeScript without a build.
+// Finds the project's own files: documents, the built page, and modules that run in another process.
+//
+// The code runs either as JavaScript from dist/, or as TypeScript without a build. A module is then in a different
+// folder and has a different extension, so a path relative to `import.meta.url` would be right in only one case.
+// Callers name a file by its path in the repository, and this file translates it.
 
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -1,5 +1,23 @@
-// The interfaces between the daemon's parts. replica/replica.ts knows neither sockets nor HTTP. The transport and the APIs know
-// nothing of the protocol. node/member.ts connects them.
+// The interfaces between the daemon's parts. Read this file first in daemon/, which puts sockets, files and timers
+// around the deterministic code of protocol/ and loop/.
+//
+//   members ◀──▶ transport/ ◀── PeerTransport, PeerEvents ──▶ replica/ ──▶ loop/ ──▶ the core
+//                    │                                           ▲
+//   SDK clients ◀────┴──▶ gateway/ ──┐                           │
+//   HTTP users ◀────────▶ http/ ─────┼─ ReplicaPort, ReplicaEvents
+//   the application ◀───▶ app/ ──────┤
+//   operators ◀────────── telemetry/ ┘
+//
+// replica/ knows neither sockets nor HTTP. The transport and the APIs know nothing of the consensus protocol. node/
+// builds the parts and connects them, and access/ decides who may use the APIs and how much. An observer implements
+// `ReplicaPort` too, so the same APIs serve it.
+//
+// All parts share one thread with the votes. So a callback of these interfaces must not block, and no queue behind them
+// grows without a limit: `send` drops a frame, and `submit` returns false.
+//
+// Example: the gateway gives a client's bundle (a signed batch of transactions) to `submit`, and hears `admission` when
+// the pool (mempool) has it. The replica exchanges frames with its peers through `send` and `frame`. Then all
+// subscribers hear `decided`: the gateway makes the receipt, and the application executes the block.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';

@@ -1,4 +1,8 @@
 // Every Prometheus series of the daemon, with its help text. The compiler refuses a name that is not in this table.
+// telemetry/metrics.ts registers the series.
+//
+// The help texts reach users, in each scrape and in the generated reference. Run `npm run docs` after a change. The
+// alert rules and the dashboard in deploy/ use the names, so a new name needs a change there too.
 
 export interface SeriesShape {
   readonly type: 'counter' | 'gauge' | 'histogram';

@@ -1,5 +1,10 @@
-// Handles signals. Node opens its debugger on SIGUSR1, and any user of the host can then read the process's memory. Most other signals end
-// a process silently. The program loads this file first, so it imports nothing of ours.
+// Handles signals, for a process that has a secret key in its memory. Node opens its debugger on SIGUSR1, and any user
+// of the host can then read that memory. Most other signals end a process silently, and some also dump its memory to a
+// file.
+//
+// `takeSignals` gives these signals a listener, and closes any debugger that is already open. A node also defers the
+// signals that arrive while it starts, until `onSignals` names their handler. The program loads this file first, so the
+// file imports nothing of ours.
 
 import inspector from 'node:inspector';
 import { isatty } from 'node:tty';

@@ -1,4 +1,8 @@
-// The version of this program, and the formats that it knows.
+// The version of this program, and the formats that it knows: the wire formats, the log format and the rules of the
+// chain. The handshake, the status and the metrics report them.
+//
+// The version is only for people. The format numbers decide whether two builds can work together
+// (protocol/base/versions.ts).
 
 import { existsSync, readFileSync } from 'node:fs';
 import { z } from 'zod';
