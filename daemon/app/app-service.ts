@@ -27,13 +27,13 @@ import { Agreement } from './agreement.ts';
 import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
 import { CERTIFIED_FILE, HighWaterMarks } from './certified.ts';
 import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
+import { FairQueue } from './fair-queue.ts';
 import { OWN_READER, type OwnOffer } from './own-reader.ts';
 import { AppPauses } from './pauses.ts';
 import { Certifier, Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { areCodes } from './returns.ts';
 import { Offers } from './snapshots.ts';
-import { Turns } from './turns.ts';
 
 const CATCH_UP_MS = 2_000;
 /** A backup opens the log's files within this time after its snapshot. */
@@ -47,7 +47,7 @@ const BACKLOG_MAX = 512;
 /** After this many submissions without a proof, the node assumes that its users want only receipts. */
 const UNPROVED_MAX = 64;
 
-type Parts = Omit<ExecutorParts, 'peers' | 'pauses' | 'signal' | 'opened' | 'reached' | 'turns'> &
+type Parts = Omit<ExecutorParts, 'peers' | 'pauses' | 'signal' | 'opened' | 'reached' | 'fairQueue'> &
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
     readonly submitter: { readonly ungranted: string | undefined };
     readonly readingKey: () => SecretKey;
@@ -70,7 +70,7 @@ export class AppService implements AppGate {
   #offers: Offers | null = null;
   /** Submissions since a user last wanted a proof. */
   #unproved = 0;
-  readonly #turns = new Turns();
+  readonly #fairQueue = new FairQueue();
   #loggedPause: PauseReason | undefined;
 
   constructor(parts: Parts) {
@@ -98,7 +98,7 @@ export class AppService implements AppGate {
       peers,
       pauses,
       signal,
-      turns: this.#turns,
+      fairQueue: this.#fairQueue,
       opened: () => this.#agreement.readMark(),
       reached: (state) => this.#reached(state),
     });
@@ -168,7 +168,7 @@ export class AppService implements AppGate {
     // [APP-45] The SDK asks for an outcome only after the receipt. A subscription would then come too late.
     if (this.#unproved++ < UNPROVED_MAX) this.#peers.subscribe(this.height + 1);
     const own = transactions.filter(isForApp);
-    return this.#turns.submit(
+    return this.#fairQueue.submit(
       account,
       own,
       app.has.admit ? (bill) => app.admit(own, bill).catch(() => this.#busy()) : null,
@@ -236,7 +236,7 @@ export class AppService implements AppGate {
       const app = this.#agreement.difference?.isWrong || this.#pauses.statePause ? null : this.#available;
       return (await app?.query(path, data, bill).catch(() => null)) ?? null;
     };
-    return account.run(() => this.#turns.query(account, ask));
+    return account.run(() => this.#fairQueue.query(account, ask));
   }
 
   #reached(state: StateAtHeight): void {

@@ -18,13 +18,13 @@ import { LogReader } from '../gateway/log-reader.ts';
 import type { Logger, Meter, ReplicaPort } from '../ports.ts';
 import { AppError, type AppProcess } from './app-process.ts';
 import { checkChainBinding, ForeignState, noteChainBinding } from './chain-binding.ts';
+import type { FairQueue } from './fair-queue.ts';
 import { type AppHost, factsOf, type StartOptions } from './host.ts';
 import type { AppPauses } from './pauses.ts';
 import type { Peers } from './peers.ts';
 import { Recent } from './recent.ts';
 import { adoptPending, dropPending } from './saved-state.ts';
 import { restoreSnapshot } from './snapshots.ts';
-import type { Turns } from './turns.ts';
 
 const BLOCKS_IN_FLIGHT_MAX = 8;
 /** Blocks that wait in memory. The log supplies the others. */
@@ -96,7 +96,7 @@ export interface ExecutorParts {
   readonly submitter: Required<Pick<StartOptions, 'submit'>>;
   /** Runs after each start, before the first block. */
   readonly opened: () => Promise<void>;
-  readonly turns: Pick<Turns, 'decided' | 'executed'>;
+  readonly fairQueue: Pick<FairQueue, 'decided' | 'executed'>;
   readonly reached: (state: StateAtHeight) => void;
 }
 
@@ -187,7 +187,7 @@ export class Executor {
     const timer = setInterval(() => this.#wake(), LOOK_MS);
     const unsubscribe = replica.subscribe({
       decided: (blocks) => {
-        for (const { block } of blocks) this.#parts.turns.decided(block.header);
+        for (const { block } of blocks) this.#parts.fairQueue.decided(block.header);
         for (const { block } of blocks)
           this.#waiting.set(
             block.header.height,
@@ -308,7 +308,7 @@ export class Executor {
       const { header } = block;
       const bill = (micros: number) => {
         meter.count('synod_app_execute_seconds_total', {}, micros / 1e6);
-        this.#parts.turns.executed(header, micros);
+        this.#parts.fairQueue.executed(header, micros);
       };
       this.#busySince ??= performance.now();
       app.executeCompact(ordered, bill, replica.log.lowest).then(

@@ -53,7 +53,6 @@ import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import type { AppGate, AppVerdict } from './app-gate.ts';
 import type { Delivered } from './block-source.ts';
-import type { FairTurns, Worker } from './fair-turns.ts';
 import type { FollowSource } from './follow-source.ts';
 import { ServedStream } from './follow-stream.ts';
 import type { FrameSigner } from './frame-signer.ts';
@@ -61,8 +60,9 @@ import type { GatewayLimits } from './limits.ts';
 import { AnswerQueue } from './outbox.ts';
 import { type PoolShares, roomOf } from './pool-shares.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
+import type { RoundRobin, Worker } from './round-robin.ts';
 import { StatementStream } from './statement-stream.ts';
-import type { BundleSender, UplinkTurns } from './uplink-turns.ts';
+import type { BundleSender, UplinkQueue } from './uplink-queue.ts';
 import { writeProblem } from './write-access.ts';
 
 /** The parts that all connections share. */
@@ -77,8 +77,8 @@ export interface GatewayParts {
   readonly source: FollowSource;
   readonly budget: Budget;
   readonly shares: PoolShares;
-  readonly turns: FairTurns;
-  readonly uplink: UplinkTurns;
+  readonly roundRobin: RoundRobin;
+  readonly uplink: UplinkQueue;
   readonly now: () => number;
   mayRead(reader: Reader): boolean;
   draining(): boolean;
@@ -153,13 +153,13 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (!this.#open) return;
     this.#frames.push(bytes);
     this.#framesBytes += bytes.length;
-    this.#gateway.turns.add(this);
+    this.#gateway.roundRobin.add(this);
     if (this.#isFull()) this.#pause();
   }
 
   drained(): void {
     this.#stream?.wake();
-    if (this.#frames.length > 0) this.#gateway.turns.add(this);
+    if (this.#frames.length > 0) this.#gateway.roundRobin.add(this);
     else this.#resume();
   }
 
@@ -181,11 +181,11 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#waiting.clear();
     this.#held.clear();
     this.#gateway.uplink.leave(this);
-    this.#gateway.turns.remove(this);
+    this.#gateway.roundRobin.remove(this);
     this.#gateway.gone(this);
   }
 
-  // ---- in turn ----
+  // ---- from the round robin ----
 
   /** Handles one frame. Returns true if more are waiting. */
   step(): boolean {

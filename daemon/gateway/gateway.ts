@@ -44,7 +44,6 @@ import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import type { AppGate } from './app-gate.ts';
 import { ClientConnection, type GatewayParts } from './client-connection.ts';
-import { FairTurns } from './fair-turns.ts';
 import { FollowSource } from './follow-source.ts';
 import { type FrameSigner, frameSigner, type SignStatement } from './frame-signer.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
@@ -52,7 +51,8 @@ import { LogReader } from './log-reader.ts';
 import { PoolShares } from './pool-shares.ts';
 import { ReceiptTracker } from './receipt-tracker.ts';
 import { RecentRefusals } from './refused.ts';
-import { UplinkTurns } from './uplink-turns.ts';
+import { RoundRobin } from './round-robin.ts';
+import { UplinkQueue } from './uplink-queue.ts';
 
 export interface GatewayOptions {
   readonly replica: ReplicaPort;
@@ -86,7 +86,7 @@ export class Gateway {
   readonly tracker: ReceiptTracker;
   readonly refusals: RecentRefusals;
   readonly reader: LogReader;
-  readonly uplink: UplinkTurns;
+  readonly uplink: UplinkQueue;
   readonly now: () => number;
   readonly #parts: GatewayParts;
   readonly #connections = new Set<ClientConnection>();
@@ -110,7 +110,7 @@ export class Gateway {
     const stored: WireContext = { sha256, parameters: storedParameters };
     this.#replica = replica;
     this.#meter = meter;
-    this.uplink = new UplinkTurns(replica);
+    this.uplink = new UplinkQueue(replica);
     this.now = now;
     this.#publicKey = publicKey;
     const shareOf = (key: Bytes) => options.replica.grantOf(key)?.share;
@@ -159,7 +159,7 @@ export class Gateway {
       source,
       budget: this.budget,
       shares: new PoolShares(limits.poolRoom),
-      turns: new FairTurns({ turnMsMax: limits.turnMsMax, now }),
+      roundRobin: new RoundRobin({ turnMsMax: limits.turnMsMax, now }),
       uplink: this.uplink,
       now,
       draining: () => this.#draining,

@@ -9,7 +9,7 @@ import { POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
 export interface GatewayLimits {
   /** Client connections served at once. */
   readonly connectionsMax: number;
-  /** Frames of one connection that wait for their turn; above it the socket is not read. */
+  /** Frames of one connection that wait to be handled. Above this number, the socket is not read. */
   readonly queuedFramesMax: number;
   /** Bytes of those frames. */
   readonly queuedBytesMax: number;
@@ -19,7 +19,7 @@ export interface GatewayLimits {
   readonly waitingBundlesMax: number;
   /** Bytes of pool memory for all clients of this replica. Other replicas forward their clients' bundles too. */
   readonly poolRoom: number;
-  /** Time that client frames may take in one turn of the event loop, before peers get their turn again. */
+  /** Time that client frames may take in one turn of the event loop, before the frames of peers are read again. */
   readonly turnMsMax: number;
   /** Above this many unsent bytes, no blocks or frames are read for a connection. */
   readonly bufferedBytesHigh: number;

@@ -57,7 +57,7 @@ const freshBlocksMax = 512;
 const storedBlocksMax = 4;
 /** Up to this many waiters get their receipts without delay. */
 const promptMax = 8;
-/** Look-ups in the log at once; the others wait for their turn. */
+/** This many lookups in the log run at once. Further lookups wait in a queue. */
 const lookupsMax = 8;
 /** Above this many queued lookups, refused bundles are not looked up. Queries always are, since each client runs one at a time. */
 const lookupsWaitingMax = 4096;

@@ -5,7 +5,7 @@
 // request would wait. So the submitter can refuse a request at once, instead of letting it time out.
 
 import type { PoolShares } from '../gateway/pool-shares.ts';
-import { Rotation } from '../gateway/uplink-turns.ts';
+import { DeficitRoundRobin } from '../gateway/uplink-queue.ts';
 import type { Submission } from './submission.ts';
 
 /** The queue's rate is known after this time without a gap. Older measurements lose half of their weight in the same time. */
@@ -23,7 +23,7 @@ export class RequestQueue<Request extends Queued> {
   bytes = 0;
   /** By address, oldest first. No set is empty. */
   readonly #lanes = new Map<string, { readonly requests: Set<Request>; bytes: number }>();
-  readonly #turns = new Rotation<string>();
+  readonly #addresses = new DeficitRoundRobin<string>();
   readonly #shares: PoolShares;
   readonly #now: () => number;
   /** The bytes that were taken from `since` until `until`. The queue was never empty in that time. */
@@ -42,7 +42,7 @@ export class RequestQueue<Request extends Queued> {
     this.#lanes.set(address, lane);
     lane.requests.add(request);
     lane.bytes += bundleBytes;
-    this.#turns.charge(address, 0);
+    this.#addresses.charge(address, 0);
     this.#shares.hold(address, memoryOf(request));
     this.bytes += bundleBytes;
   }
@@ -55,7 +55,7 @@ export class RequestQueue<Request extends Queued> {
     lane.bytes -= bundleBytes;
     if (lane.requests.size === 0) {
       this.#lanes.delete(address);
-      this.#turns.leave(address);
+      this.#addresses.leave(address);
     }
     this.#shares.hold(address, -memoryOf(request));
     this.bytes -= bundleBytes;
@@ -70,7 +70,7 @@ export class RequestQueue<Request extends Queued> {
       transactions += request.transactions.length;
       if (taken.length > 0 && (bytes + request.bundleBytes > bytesMax || transactions > transactionsMax)) break;
       bytes += request.bundleBytes;
-      this.#turns.charge(request.address, request.bundleBytes);
+      this.#addresses.charge(request.address, request.bundleBytes);
       this.delete(request);
       taken.push(request);
     }
@@ -81,10 +81,10 @@ export class RequestQueue<Request extends Queued> {
   }
 
   #next(): Request | undefined {
-    for (let address = this.#turns.next(); address !== undefined; address = this.#turns.next()) {
+    for (let address = this.#addresses.next(); address !== undefined; address = this.#addresses.next()) {
       const [oldest] = this.#lanes.get(address)?.requests ?? [];
       if (oldest !== undefined) return oldest;
-      this.#turns.leave(address);
+      this.#addresses.leave(address);
     }
     return undefined;
   }

@@ -31,7 +31,7 @@ import { deferred } from '../deferred.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
 import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from '../gateway/receipt-tracker.ts';
-import type { BundleSender, UplinkTurns } from '../gateway/uplink-turns.ts';
+import type { BundleSender, UplinkQueue } from '../gateway/uplink-queue.ts';
 import { writeProblem } from '../gateway/write-access.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { type Queued, RequestQueue } from './request-queue.ts';
@@ -124,7 +124,7 @@ interface Landed extends Flight {
 export interface SubmitterParts {
   readonly replica: ReplicaPort;
   readonly tracker: ReceiptTracker;
-  readonly uplink: UplinkTurns;
+  readonly uplink: UplinkQueue;
   readonly signer: ClientSigner;
   /** The memory of queued requests, by address. */
   readonly shares: PoolShares;
@@ -298,7 +298,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
 
   #fill(): void {
     const { uplink } = this.#parts;
-    // [EPO-8] [LINK-34] A control or grant transaction waits for no turn. It gets its own bundle, so that no other request is refused with it.
+    // [EPO-8] [LINK-34] A control or grant transaction skips the fair queues. It gets its own bundle, so that no other request is refused with it.
     while (this.#urgent.bytes > 0 && this.#byDigest.size < flightsMax + flightsUsual)
       this.#send(this.#urgent.take(0, 0));
     while (this.#queue.bytes > 0 && uplink.isFree) if (this.sendBundle() === 0) return this.#awaitGap();

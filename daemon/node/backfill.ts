@@ -36,7 +36,7 @@ import type { Logger } from '../ports.ts';
 const ROUND_MS = { min: 1_000, max: 30_000 };
 const CONNECT_MS_MAX = 3_000;
 /** The time that one node gets in a round, so that a slow one cannot keep the others from serving. */
-const TURN_MS_MAX = 10_000;
+const NODE_MS_MAX = 10_000;
 /** A write holds this much, and the blocks up to the next certificate. */
 const [WRITE_BYTES, WRITE_BLOCKS] = [1 << 20, 128];
 /** The pause after a write, as a multiple of the time that its blocks took. */
@@ -111,11 +111,11 @@ export class Backfill {
     }
   }
 
-  /** Takes the missing blocks that this node has. Rejects if the node fails, or if its turn ends. */
+  /** Takes the missing blocks that this node has. Rejects if the node fails, or if its time is up. */
   async #ask(client: Client, source: string): Promise<void> {
     const { log } = this.#parts;
     const { signal } = this.#closing;
-    const endsAt = performance.now() + TURN_MS_MAX;
+    const endsAt = performance.now() + NODE_MS_MAX;
     for (let from = 1, isChasing = false; this.#isWanted && performance.now() < endsAt; ) {
       const gap = log.gaps.find(({ from: first, to }) => (log.gaps.length < SPLIT_GAPS_MAX ? to : first) >= from);
       if (gap === undefined) return;

@@ -37,7 +37,7 @@ export interface ClientSocket {
 export interface ClientSocketEvents {
   /** Receipts and blocks that the client has been given. If places are short, the client with the fewest leaves. */
   readonly merit?: number;
-  /** Bytes of received frames that wait for their turn. */
+  /** Bytes of received frames that wait to be handled. */
   readonly queuedBytes?: number;
   /** A whole frame, not yet decoded. The memory belongs to the receiver. */
   frame(bytes: Bytes): void;

@@ -3,7 +3,7 @@
 
 import t from 'tap';
 import { PoolShares } from '../../../daemon/gateway/pool-shares.ts';
-import { UplinkTurns } from '../../../daemon/gateway/uplink-turns.ts';
+import { UplinkQueue } from '../../../daemon/gateway/uplink-queue.ts';
 import { RequestQueue } from '../../../daemon/http/request-queue.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
@@ -69,7 +69,7 @@ async function finish({ replica }: World, answers: Promise<Response>[]): Promise
   return [...new Set(statuses)];
 }
 
-/** Resolves when the turns have been given out once more, and `submitted` stands still. */
+/** Resolves when the uplink queue has run once more, and `submitted` stands still. */
 async function settled({ replica }: World): Promise<number> {
   const { uplink } = replica;
   let looks = 0;
@@ -113,7 +113,7 @@ function settledAt({ replica, gateway }: World): true | undefined {
 }
 
 t.test('LINK-30: bundles are small if the uplink is full, or this replica sends them to all members', async (t) => {
-  const sizeAt = (load: object) => new UplinkTurns({ uplink: () => ({ ...thin, ...load }) }).bundleBytes;
+  const sizeAt = (load: object) => new UplinkQueue({ uplink: () => ({ ...thin, ...load }) }).bundleBytes;
   t.same([sizeAt({}), sizeAt({ isFull: false, isOffering: true }), sizeAt({ isFull: false })], [3_500, 3_500, 10_000]);
 });
 
@@ -124,7 +124,7 @@ t.test('[LINK-32] addresses get equal bytes of the queue, and senders of the upl
   const large = requests.take(1_000_000, 1).filter(({ address }) => address === 'large');
   t.equal(large.length, 10);
 
-  const turns = new UplinkTurns({ uplink: () => thin });
+  const queue = new UplinkQueue({ uplink: () => thin });
   const sent = new Map<number, number>();
   let left = 1_000_000;
   for (const bytes of [50_000, 1_000]) {
@@ -134,7 +134,7 @@ t.test('[LINK-32] addresses get equal bytes of the queue, and senders of the upl
       sent.set(bytes, (sent.get(bytes) ?? 0) + bytes);
       return bytes;
     };
-    turns.join({ sendBundle });
+    queue.join({ sendBundle });
   }
   await new Waits().until('all bytes', () => left <= 0 || undefined);
   t.ok(Math.abs(sent.get(1_000)! - sent.get(50_000)!) <= 55_000, JSON.stringify([...sent]));

@@ -25,7 +25,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import type { Account } from '../access/budget.ts';
 
-export const TURN_LIMITS = {
+export const FAIR_QUEUE_LIMITS = {
   /** Calls of clients in the application's process, and the transactions in them. One call may always be there. */
   callsMax: 8,
   transactionsMax: 256,
@@ -62,11 +62,11 @@ interface Queue {
   readonly starts: (() => void)[];
 }
 
-export class Turns {
+export class FairQueue {
   readonly #now: () => number;
   /** An account has one queue for queries and one for submissions, so that reads do not wait for writes. */
   readonly #queues = new Map<string, Queue>();
-  /** `served` of the queue whose turn it was last. An account saves no time while it is idle. */
+  /** `served` of the queue that started a call last. An account saves no time while it is idle. */
   #round = 0;
   #bytes = 0;
   readonly #running = { calls: 0, transactions: 0 };
@@ -96,7 +96,7 @@ export class Turns {
     this.#recent.transactions = DECAY * this.#recent.transactions + Math.max(1, transactionCount);
   }
 
-  /** Returns the verdict when it is this account's turn: at once if nothing has to wait. Returns `busy` if too much waits already. */
+  /** Returns the verdict, at once if nothing has to wait, and `busy` if too much waits already. */
   submit<Refusal>(
     account: Payer,
     submitted: readonly Bytes[],
@@ -104,7 +104,7 @@ export class Turns {
   ): 'valid' | 'busy' | Promise<'valid' | Refusal> {
     const { length: transactions } = submitted;
     const queue = this.#queueOf(account, false);
-    const { accountBytesMax, bytesMax } = TURN_LIMITS;
+    const { accountBytesMax, bytesMax } = FAIR_QUEUE_LIMITS;
     if (queue.bytes > accountBytesMax || this.#bytes > (queue.bytes === 0 ? 2 : 1) * bytesMax) return 'busy';
     const pass = () => {
       this.#passed += transactions;
@@ -123,7 +123,7 @@ export class Turns {
   }
 
   query<Result>(account: Payer, call: Call<Result>): Promise<Result> {
-    return this.#enqueue(this.#queueOf(account, true), account, TURN_LIMITS.queryTransactions, 0, call);
+    return this.#enqueue(this.#queueOf(account, true), account, FAIR_QUEUE_LIMITS.queryTransactions, 0, call);
   }
 
   get #transactionMicros(): number {
@@ -131,10 +131,10 @@ export class Turns {
   }
 
   #queueOf({ share }: Payer, isQuery: boolean): Queue {
-    // If nobody competes, earlier turns no longer matter.
+    // If nobody competes, earlier calls no longer matter.
     if (this.#bytes === 0 && this.#hasRoom()) this.#queues.clear();
     const own = `${isQuery} ${share.name}`;
-    const name = this.#queues.has(own) || this.#queues.size < TURN_LIMITS.queuesMax ? own : `${isQuery}`;
+    const name = this.#queues.has(own) || this.#queues.size < FAIR_QUEUE_LIMITS.queuesMax ? own : `${isQuery}`;
     const queue = this.#queues.get(name) ?? { served: 0, bytes: 0, starts: [], isQuery };
     this.#queues.set(name, queue);
     queue.served = Math.max(queue.served, this.#round);
@@ -177,12 +177,12 @@ export class Turns {
     this.#passed = Math.max(0, this.#passed - (now - this.#drainedAt) * perMs);
     this.#drainedAt = now;
     const ahead = Math.max(this.#passed, this.#decided - this.#executed);
-    return ahead <= TURN_LIMITS.aheadMs * perMs || now - this.#passedAt >= TURN_LIMITS.waitMsMax;
+    return ahead <= FAIR_QUEUE_LIMITS.aheadMs * perMs || now - this.#passedAt >= FAIR_QUEUE_LIMITS.waitMsMax;
   }
 
   #next(): void {
     const running = this.#running;
-    while (running.calls < TURN_LIMITS.callsMax && running.transactions < TURN_LIMITS.transactionsMax) {
+    while (running.calls < FAIR_QUEUE_LIMITS.callsMax && running.transactions < FAIR_QUEUE_LIMITS.transactionsMax) {
       const hasRoom = this.#hasRoom();
       let first: Queue | undefined;
       for (const [name, queue] of this.#queues) {

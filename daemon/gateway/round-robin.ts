@@ -3,17 +3,21 @@
 //
 // A run ends when its time slice is used up, and goes on in the next turn of the event loop. The votes of peers are
 // read in between. This queue counts steps, not their cost: access/budget.ts stops a client whose steps are expensive.
+//
+// The node has two other fair queues, for other kinds of cost. uplink-queue.ts counts bytes, and app/fair-queue.ts
+// counts weighted time that is known only afterwards. Neither rule suits frames: they are the most frequent work, and
+// with 4,096 busy connections those rules took 1.6 us and 31 us to choose one, against 0.1 us here.
 
 export interface Worker {
   /** Does one small piece of work. Returns true if there is more. Never throws. */
   step(): boolean;
 }
 
-export class FairTurns {
+export class RoundRobin {
   readonly #turnMsMax: number;
   readonly #now: () => number;
-  /** In the order of their turns. Each worker appears at most once, so connectionsMax bounds the size. */
-  readonly #rotation = new Set<Worker>();
+  /** In the order in which they run. Each worker appears at most once, so connectionsMax bounds the size. */
+  readonly #workers = new Set<Worker>();
   #scheduled = false;
 
   constructor(options: { readonly turnMsMax: number; readonly now: () => number }) {
@@ -22,26 +26,26 @@ export class FairTurns {
   }
 
   add(worker: Worker): void {
-    this.#rotation.add(worker);
+    this.#workers.add(worker);
     if (this.#scheduled) return;
     this.#scheduled = true;
     setImmediate(() => this.#run());
   }
 
   remove(worker: Worker): void {
-    this.#rotation.delete(worker);
+    this.#workers.delete(worker);
   }
 
   #run(): void {
     this.#scheduled = false;
     const until = this.#now() + this.#turnMsMax;
     // A set iterates in insertion order, and includes entries that are added meanwhile.
-    for (const worker of this.#rotation) {
-      this.#rotation.delete(worker);
-      if (worker.step()) this.#rotation.add(worker);
+    for (const worker of this.#workers) {
+      this.#workers.delete(worker);
+      if (worker.step()) this.#workers.add(worker);
       if (this.#now() >= until) break;
     }
-    if (this.#rotation.size === 0) return;
+    if (this.#workers.size === 0) return;
     this.#scheduled = true;
     setImmediate(() => this.#run());
   }

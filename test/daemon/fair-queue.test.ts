@@ -2,7 +2,7 @@
 
 import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
-import { TURN_LIMITS, Turns } from '../../daemon/app/turns.ts';
+import { FAIR_QUEUE_LIMITS, FairQueue } from '../../daemon/app/fair-queue.ts';
 
 const account = (name: string, weight: number) => ({ share: { name, weight }, charge() {}, surcharge() {} });
 const bundle = (count: number, bytes = 1) => new Array<Uint8Array>(count).fill(new Uint8Array(bytes));
@@ -13,7 +13,7 @@ function model() {
   const calls: (() => void)[] = [];
   const order: string[] = [];
   const clock = { ms: 0 };
-  const turns = new Turns(() => clock.ms);
+  const fairQueue = new FairQueue(() => clock.ms);
   const call = (name: string, ms: number) => (bill: (micros: number) => void) =>
     new Promise<'no'>((resolve) =>
       calls.push(() => {
@@ -29,32 +29,32 @@ function model() {
       await turn();
     }
   };
-  return { turns, clock, order, call, work };
+  return { fairQueue, clock, order, call, work };
 }
 
 t.test('[APP-37] a burst that is refused holds up another client for one call', async (t) => {
-  const { turns, order, call, work } = model();
-  for (let i = 0; i < 30; i++) void turns.submit(small, bundle(1_024), call('flood', 100));
+  const { fairQueue, order, call, work } = model();
+  for (let i = 0; i < 30; i++) void fairQueue.submit(small, bundle(1_024), call('flood', 100));
   await work(2);
-  void turns.submit(large, bundle(1), call('write', 1));
-  void turns.query(large, call('read', 1));
+  void fairQueue.submit(large, bundle(1), call('write', 1));
+  void fairQueue.query(large, call('read', 1));
   await work();
   t.strictSame(order.slice(2, 5).sort(), ['flood', 'read', 'write']);
   t.equal(order.length, 32, 'the burst is served too');
 });
 
 t.test('[APP-37] busy accounts get time in the ratio of their shares', async (t) => {
-  const { turns, order, call, work } = model();
+  const { fairQueue, order, call, work } = model();
   const four = account('four', 4);
-  for (let i = 0; i < 100; i++) for (const each of [small, four]) void turns.query(each, call(each.share.name, 10));
+  for (let i = 0; i < 100; i++) for (const each of [small, four]) void fairQueue.query(each, call(each.share.name, 10));
   await work();
   const had = order.slice(0, 100).filter((name) => name === 'four').length;
   t.ok(had >= 75 && had <= 85, `${had} of 100`);
 });
 
 t.test('[APP-37] one account cannot take all the room', async (t) => {
-  const { turns, call, work } = model();
-  const submit = (by: typeof small) => turns.submit(by, bundle(1, 1 << 20), call('', 1));
+  const { fairQueue, call, work } = model();
+  const submit = (by: typeof small) => fairQueue.submit(by, bundle(1, 1 << 20), call('', 1));
   const taken = (verdicts: unknown[]) => verdicts.filter((each) => each !== 'busy').length;
   t.equal(taken(Array.from({ length: 20 }, () => submit(small))), 4);
   t.equal(taken(Array.from({ length: 40 }, (_, i) => submit(account(`${i}`, 1)))), 28, 'nor do all exceed it');
@@ -62,13 +62,13 @@ t.test('[APP-37] one account cannot take all the room', async (t) => {
 });
 
 t.test('[APP-38] submissions wait for execution, and the larger share goes first', async (t) => {
-  const { turns, clock, call, work } = model();
+  const { fairQueue, clock, call, work } = model();
   const passed: string[] = [];
   const submit = (by: typeof small, count: number) =>
-    void Promise.resolve(turns.submit(by, bundle(count), null)).then(() => passed.push(by.share.name));
+    void Promise.resolve(fairQueue.submit(by, bundle(count), null)).then(() => passed.push(by.share.name));
   const after = async (ms: number) => {
     clock.ms += ms;
-    void turns.query(large, call('look', 0));
+    void fairQueue.query(large, call('look', 0));
     await turn();
     await work();
     return passed.splice(0);
@@ -76,14 +76,14 @@ t.test('[APP-38] submissions wait for execution, and the larger share goes first
   for (let i = 0; i < 3; i++) submit(small, 2_000);
   t.strictSame(await after(0), ['small'], 'one bundle is 200 ms of work');
   const block = { transactionTotal: 2_000, transactionCount: 2_000 };
-  turns.decided(block);
+  fairQueue.decided(block);
   submit(small, 2_000);
   submit(large, 1);
   t.strictSame(await after(500), [], 'the block is not executed yet');
-  turns.executed(block, 200_000);
+  fairQueue.executed(block, 200_000);
   t.strictSame(await after(0), ['large', 'small']);
-  turns.decided({ transactionTotal: 1e6, transactionCount: 1 });
-  t.strictSame(await after(TURN_LIMITS.waitMsMax), ['small'], 'other members keep the application busy');
-  t.strictSame(await after(TURN_LIMITS.waitMsMax), ['small']);
-  t.equal(model().turns.submit(small, bundle(1), null), 'valid', 'an idle application costs no wait');
+  fairQueue.decided({ transactionTotal: 1e6, transactionCount: 1 });
+  t.strictSame(await after(FAIR_QUEUE_LIMITS.waitMsMax), ['small'], 'other members keep the application busy');
+  t.strictSame(await after(FAIR_QUEUE_LIMITS.waitMsMax), ['small']);
+  t.equal(model().fairQueue.submit(small, bundle(1), null), 'valid', 'an idle application costs no wait');
 });

@@ -25,12 +25,12 @@ const BACKLOG_SECONDS = 0.1;
 const CHECK_MS = 5;
 /** [LINK-31] The least gap between paced bundles, for each member. Every replica then checks at most 400 of them in a second, for each key. */
 const GAP_MS_PER_MEMBER = 2.5;
-/** The bytes that each round of a rotation pays for. */
+/** The bytes that each round takes off every debt. */
 const ROUND_BYTES = 4_096;
 
 /** Gives its members equal bytes, however large their pieces are (deficit round robin; Shreedhar and Varghese, 1995). */
-export class Rotation<Member> {
-  /** In the order of their turns: the bytes that each member has had in advance. */
+export class DeficitRoundRobin<Member> {
+  /** The bytes that each member has had in advance. The first member is the next to be served. */
   readonly #debts = new Map<Member, number>();
 
   get size(): number {
@@ -47,7 +47,7 @@ export class Rotation<Member> {
     if ((this.#debts.get(member) ?? 0) <= 0) this.#debts.delete(member);
   }
 
-  /** Returns the member whose turn it is. The turn lasts until the member has a debt or leaves. */
+  /** Returns the member to serve. That is the same member until it has a debt or leaves. */
   next(): Member | undefined {
     for (const [member, debt] of this.#debts) {
       if (debt <= 0) return member;
@@ -63,16 +63,16 @@ export interface BundleSender {
   sendBundle(): number;
 }
 
-export class UplinkTurns {
+export class UplinkQueue {
   readonly #replica: Pick<ReplicaPort, 'uplink'>;
-  readonly #senders = new Rotation<BundleSender>();
+  readonly #senders = new DeficitRoundRobin<BundleSender>();
   #isScheduled = false;
 
   constructor(replica: Pick<ReplicaPort, 'uplink'>) {
     this.#replica = replica;
   }
 
-  /** True if a bundle may go to the replica without a turn. */
+  /** True if a bundle may go to the replica at once, without joining the queue. */
   get isFree(): boolean {
     return this.#senders.size === 0 && this.#replica.uplink?.().isFull !== true;
   }
@@ -92,7 +92,7 @@ export class UplinkTurns {
     return Math.max(GAP_MS_PER_MEMBER * members, 2 * load.lagMs);
   }
 
-  /** Gives the sender turns until it has nothing to send. */
+  /** Queues the sender. The queue calls its `sendBundle` until it has nothing to send. */
   join(sender: BundleSender): void {
     this.#senders.charge(sender, 0);
     if (this.#isScheduled) return;
