@@ -46,7 +46,8 @@ export const appQuery = (app: AppService | undefined, exchange: Exchange) =>
     const question = questionIn(exchange);
     if (isFault(question)) return question;
     const found = await app.read({ ...question, height }, exchange.account);
-    return found === null ? unavailable : 'refused' in found ? problem('app-refused', found.refused) : json(200, found);
+    if (found === null) return unavailable;
+    return 'refused' in found ? problem('app-refused', found.refused) : json(200, found);
   });
 
 export const appProof = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
@@ -74,7 +75,8 @@ export const appOutcomes = (app: AppService | undefined, exchange: Exchange, epo
     if (path.has('hash') && hash?.length !== 32)
       return problem('path-invalid', 'a hash is 64 characters of hex', { field: 'hash' });
     const found = await outcomesForm(app, hash?.length ? hash : from, height, account, epochs.proofs.slice(known));
-    return found === null ? unavailable : 'refused' in found ? problem('no-outcome', found.refused) : json(200, found);
+    if (found === null) return unavailable;
+    return 'refused' in found ? problem('no-outcome', found.refused) : json(200, found);
   });
 
 /** Returns the file that proves the outcome of the transaction with this hash, or the outcomes from this number on. */

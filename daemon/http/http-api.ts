@@ -442,18 +442,19 @@ export class HttpApi {
   }
 }
 
+function connectionProblem({ code }: NodeJS.ErrnoException): Problem {
+  if (code === 'HPE_HEADER_OVERFLOW') return problem('headers-too-large');
+  if (code === 'ERR_HTTP_REQUEST_TIMEOUT') return problem('request-timeout');
+  return problem('request-malformed', 'this is not an HTTP request');
+}
+
 /** Answers a parse error or a timeout. Node has no response object then, so this writes raw HTTP. */
 function refuseConnection(error: NodeJS.ErrnoException, socket: Duplex): void {
   if (!socket.writable || error.code === 'ECONNRESET') {
     socket.destroy();
     return;
   }
-  const refused =
-    error.code === 'HPE_HEADER_OVERFLOW'
-      ? problem('headers-too-large')
-      : error.code === 'ERR_HTTP_REQUEST_TIMEOUT'
-        ? problem('request-timeout')
-        : problem('request-malformed', 'this is not an HTTP request');
+  const refused = connectionProblem(error);
   const { status, body } = problemReply(refused);
   socket.end(
     `HTTP/1.1 ${status} ${refused.code}\r\ncontent-type: application/json\r\ncontent-length: ${Buffer.byteLength(String(body))}\r\nconnection: close\r\n\r\n${String(body)}`,

@@ -77,8 +77,12 @@ export const parameters = {
   },
 } as const satisfies Record<string, RouteParameter>;
 
-export const locationOf = (path: string, { name, isHeader }: RouteParameter) =>
-  isHeader ? 'header' : path.includes(`{${name}}`) ? 'path' : 'query';
+/** Returns the part of a request that carries the parameter, on the route with this path. */
+export function locationOf(path: string, { name, isHeader }: RouteParameter): 'header' | 'path' | 'query' {
+  if (isHeader) return 'header';
+  return path.includes(`{${name}}`) ? 'path' : 'query';
+}
+
 /** Refuses repeated and unknown parameters, so that a misspelt one is not silently ignored. */
 export function parseQuery(text: string, known: readonly string[]): ReadonlyMap<string, string> | Problem {
   const query = new Map<string, string>();

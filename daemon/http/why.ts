@@ -298,5 +298,6 @@ function decidedFacts({
 
 /** A bundle in a block has the stage of that block. */
 function stageIn({ explanation: { stage } }: HeightFacts): BundleStage {
-  return stage === 'unknown' ? 'proposed' : stage === 'pruned' ? 'decided' : stage;
+  if (stage === 'unknown') return 'proposed';
+  return stage === 'pruned' ? 'decided' : stage;
 }

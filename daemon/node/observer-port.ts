@@ -142,9 +142,12 @@ export class ObserverPort implements ReplicaPort {
   }
 
   explainHeight(height: Height): HeightExplanation {
-    const { height: head } = this.#head;
-    const stage = height > head ? 'unknown' : lacks(this.log, height) ? 'pruned' : 'decided';
-    return { height, stage, view: asView(0), candidates: [] };
+    return { height, stage: this.#stageOf(height), view: asView(0), candidates: [] };
+  }
+
+  #stageOf(height: Height): HeightExplanation['stage'] {
+    if (height > this.#head.height) return 'unknown';
+    return lacks(this.log, height) ? 'pruned' : 'decided';
   }
 
   explainBundle(): BundleExplanation {

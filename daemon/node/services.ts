@@ -111,11 +111,12 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
   if (replica.document.issuers === undefined)
     logger.info({}, 'the chain is open: anybody who reaches a replica may write; `synod param issuers` closes it');
   metrics.watch(replica, config.member);
-  // [OPS-9]
+  // [OPS-9] An observer needs no backup. With an application, only a backup that holds the log counts.
   metrics.backupAgeMs = () => {
+    if (role.transport.self === null) return 0;
     const noted = readNote(config);
     const counts = noted !== null && (noted.withLog === true || !hasApp(config));
-    return role.transport.self === null ? 0 : counts ? Math.abs(Date.now() - noted.at) : Number.POSITIVE_INFINITY;
+    return counts ? Math.abs(Date.now() - noted.at) : Number.POSITIVE_INFINITY;
   };
   metrics.gauge('synod_build_info', 1, {
     version: version(),

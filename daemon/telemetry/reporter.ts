@@ -185,14 +185,17 @@ export class Reporter {
   /** [CON-9] Asks the other members only for a reader, or while something is wrong. */
   #look(): NetworkSnapshot {
     const now = performance.now();
-    const isRecent = (at: number) => now - at < WATCH_MS;
     this.#noteEpoch();
-    const snapshot = this.#watch.look(
-      isRecent(this.#readAt) ? POLL_MS : isRecent(this.#troubleAt) ? TROUBLE_POLL_MS : null,
-    );
+    const snapshot = this.#watch.look(this.#pollMs(now));
     // An observer hears no members, so without their reports it knows nothing.
     if (this.#isMember && (snapshot.level !== 'well' || this.#watch.overview.isSettling)) this.#troubleAt = now;
     return snapshot;
+  }
+
+  /** Returns how often to ask the other members, or null if there is no reason to ask them. */
+  #pollMs(now: number): number | null {
+    if (now - this.#readAt < WATCH_MS) return POLL_MS;
+    return now - this.#troubleAt < WATCH_MS ? TROUBLE_POLL_MS : null;
   }
 
   #tick(): void {

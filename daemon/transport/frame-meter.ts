@@ -10,6 +10,14 @@ import type { Bytes } from '../../crypto/bytes.ts';
 const FIN = 0x80;
 const CONTROL = 0x08;
 const MASKED = 0x80;
+const LENGTH = 0x7f;
+const MASK_BYTES = 4;
+
+/** Returns how many further bytes hold the payload's length. Two values of the short length field announce them. */
+function extendedLengthBytes(shortLength: number): number {
+  if (shortLength === 126) return 2;
+  return shortLength === 127 ? 8 : 0;
+}
 
 export class FrameMeter {
   /** Control frames whose header has been seen. Only grows. */
@@ -82,10 +90,10 @@ export class FrameMeter {
       if ((byte & CONTROL) !== 0) this.controlFrames += 1;
       else this.#open = true;
     } else if (this.#headerRead === 2) {
-      const length = byte & 0x7f;
-      const extended = length === 126 ? 2 : length === 127 ? 8 : 0;
+      const length = byte & LENGTH;
+      const extended = extendedLengthBytes(length);
       this.#lengthEnd = 2 + extended;
-      this.#headerLength = this.#lengthEnd + ((byte & MASKED) !== 0 ? 4 : 0);
+      this.#headerLength = this.#lengthEnd + ((byte & MASKED) !== 0 ? MASK_BYTES : 0);
       this.#payload = extended === 0 ? length : 0;
     } else if (this.#headerRead <= this.#lengthEnd) {
       // A length beyond 2^53 loses precision here; the parser has refused the message by then.

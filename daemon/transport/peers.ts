@@ -360,7 +360,8 @@ export class Transport implements PeerTransport {
   }
 
   #findFailure({ url, failure, connections: { vote, bulk } }: Peer, now: number): void {
-    const known = this.lacksRecovery ? 'recovery-unknown' : url === undefined && !vote.isUp ? 'no-address' : null;
+    const addressProblem = url === undefined && !vote.isUp ? 'no-address' : null;
+    const known = this.lacksRecovery ? 'recovery-unknown' : addressProblem;
     failure.sweep(now, known, vote.isUp && (vote.isSilent(now) || bulk.isSilent(now)));
   }
 

@@ -811,13 +811,16 @@ function wsFrame(spec: {
 }): Buffer {
   const { fin, ping, masked } = spec;
   const size = ping ? spec.size % 126 : spec.size;
-  const head = ping ? 0x89 : fin ? 0x82 : 0x02;
+  const dataHead = fin ? 0x82 : 0x02;
+  const head = ping ? 0x89 : dataHead;
   const mask = masked ? 0x80 : 0;
-  const length =
-    size < 126
-      ? Buffer.of(mask | size)
-      : size < 65_536
-        ? Buffer.of(mask | 126, size >> 8, size & 0xff)
-        : Buffer.of(mask | 127, 0, 0, 0, 0, 0, size >> 16, (size >> 8) & 0xff, size & 0xff);
+  const length = lengthField(size, mask);
   return Buffer.concat([Buffer.of(head), length, Buffer.alloc(masked ? 4 : 0, 9), Buffer.alloc(size, 1)]);
+}
+
+/** Returns the length of a WebSocket frame in its shortest encoding, with the mask bit. */
+function lengthField(size: number, mask: number): Buffer {
+  if (size < 126) return Buffer.of(mask | size);
+  if (size < 65_536) return Buffer.of(mask | 126, size >> 8, size & 0xff);
+  return Buffer.of(mask | 127, 0, 0, 0, 0, 0, size >> 16, (size >> 8) & 0xff, size & 0xff);
 }
