@@ -158,7 +158,9 @@ export class Budget {
     const addresses = [...this.#debts.values()].map((accounts) => groupOf([...accounts.values()]));
     const strangers = groupOf(addresses.filter(({ isKnown }) => !isKnown));
     const debtors = isClosed() ? [strangers, ...addresses.filter(({ isKnown }) => isKnown)] : addresses;
-    payTo(groupOf(debtors), 1_000 * ms * (isBusy() ? share : surcharge));
+    // An idle node pays so fast that even surcharged work may take the whole event loop.
+    const rate = isBusy() ? share : surcharge;
+    payTo(groupOf(debtors), 1_000 * ms * rate);
     for (const [address, debts] of this.#debts) {
       for (const [name, { micros, waiting, jobs }] of debts)
         if (micros < 1 && waiting.size === 0 && jobs === 0) debts.delete(name);

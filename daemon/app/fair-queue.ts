@@ -44,6 +44,9 @@ export const FAIR_QUEUE_LIMITS = {
 
 /** The weight of the past in the mean time of a transaction, at each block. */
 const DECAY = 0.75;
+/** The mean time is a divisor, so it must stay above zero. */
+const TRANSACTION_MICROS_MIN = 0.01;
+/** How often waiting submissions check whether the application has caught up. */
 const LOOK_MS = 5;
 
 /** The memory of a waiting call, without its transactions. */
@@ -127,7 +130,7 @@ export class FairQueue {
   }
 
   get #transactionMicros(): number {
-    return Math.max(0.01, this.#recent.micros / this.#recent.transactions);
+    return Math.max(TRANSACTION_MICROS_MIN, this.#recent.micros / this.#recent.transactions);
   }
 
   #queueOf({ share }: Payer, isQuery: boolean): Queue {

@@ -102,9 +102,14 @@ export interface GatewayParts {
 const LEFT_BEHIND_MS = 5_000;
 /** The handshake has paid for this many sessions. */
 const SESSIONS_FREE = 1;
+/** Clients ask for the head once a second. A query that comes sooner than this pays the surcharge. */
 const POLL_MS_MIN = 900;
 /** A transaction costs two hashes however small it is. Below this size its bytes do not pay for them. */
 const TRANSACTION_BYTES_USUAL = 8;
+/** The least size of an encoded transaction. */
+const TRANSACTION_BYTES_MIN = 3;
+/** Each byte of an answer for one client is charged as this many hashed bytes. Signing alone hashes it twice. */
+const ANSWER_PASSES = 4;
 
 export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter, BundleSender {
   readonly account: Account;
@@ -286,9 +291,9 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { prices } = this.account;
     if (!equalBytes(frame.sender, this.#socket.clientKey)) this.account.surcharge(prices.key);
     const bundle = decodeBundle(frame, wire);
-    // The fault may have shown only after the last transaction, and each takes three bytes at least.
+    // The fault may have shown only after the last transaction, so charge for as many as fit.
     const transactions = isRefusal(bundle)
-      ? Math.min(frame.payload.length / 3, wire.parameters.bundleTransactionsMax)
+      ? Math.min(frame.payload.length / TRANSACTION_BYTES_MIN, wire.parameters.bundleTransactionsMax)
       : bundle.transactions.length;
     this.account.charge(transactions * prices.transaction);
     if (isRefusal(bundle)) {
@@ -301,11 +306,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (this.#gateway.draining()) return this.#answer(bundle.digest, 'busy');
     const key = keyOf(bundle.digest);
     const known = this.#waiting.has(key);
-    if (
-      !known &&
-      this.#waiting.size + this.#judging >= Math.min(limits.connectionBundlesMax, this.#gateway.evenShare())
-    )
-      return this.#answer(bundle.digest, 'busy');
+    const bundlesMax = Math.min(limits.connectionBundlesMax, this.#gateway.evenShare());
+    if (!known && this.#waiting.size + this.#judging >= bundlesMax) return this.#answer(bundle.digest, 'busy');
     const signed = bundleSigningBytes(replica.genesis.chainId, bundle.digest);
     // The check is as expensive as signing, and no honest client or relay sends a bad signature.
     if (!replica.crypto.verify(bundle.client, signed, bundle.signature)) return this.#end('bundle-signature');
@@ -419,12 +421,9 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { limits, state, app, signer, detail } = this.#gateway;
     const read = async () => {
       if (question.kind === 'query-detail') return detail(question, this.account);
-      return question.kind === 'query-app' || question.kind === 'query-proof'
-        ? signer.signFrame({
-            kind: 'app-here',
-            found: (await app?.answer(question, this.account, this.#socket.clientKey)) ?? null,
-          })
-        : state(question, this.#holder);
+      if (question.kind === 'query-checkpoint' || question.kind === 'query-state') return state(question, this.#holder);
+      const found = (await app?.answer(question, this.account, this.#socket.clientKey)) ?? null;
+      return signer.signFrame({ kind: 'app-here', found });
     };
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');
     this.#queriesOpen += 1;
@@ -443,9 +442,9 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#queries = this.#queries.then(run);
   }
 
-  /** Sends an answer that was read and signed for this client alone. Signing hashes it twice. */
+  /** Sends an answer that was read and signed for this client alone, and charges for it. */
   #sendAsked(frame: Bytes): void {
-    this.account.surcharge(4 * frame.length * this.account.prices.byte);
+    this.account.surcharge(ANSWER_PASSES * frame.length * this.account.prices.byte);
     this.send(frame);
   }
 

@@ -15,6 +15,9 @@ import type { FrameSigner } from './frame-signer.ts';
 import type { LogReader } from './log-reader.ts';
 import { FrameCache } from './recent-blocks.ts';
 
+/** The search for a certificate looks at this many cached blocks, and then goes to the log. */
+const CACHED_LINKS_MAX = 64;
+
 export interface FrameWanted {
   readonly from: Height;
   /** Included. */
@@ -108,7 +111,7 @@ export class FollowSource {
       from: asHeight(height + 1),
       to: head,
       bytesMax: Number.MAX_SAFE_INTEGER,
-      blocksMax: 64,
+      blocksMax: CACHED_LINKS_MAX,
     });
     const end = recent?.findIndex(({ certificate }) => certificate !== null) ?? -1;
     if (recent !== undefined && end >= 0) return recent.slice(0, end + 1).map((each) => followed(each, true));

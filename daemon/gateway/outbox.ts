@@ -81,7 +81,13 @@ export class AnswerQueue {
   }
 }
 
+/** Upper bounds of the encoding: a receipt's digest and numbers, the prefix of a header, and a hash with its prefix. */
+const RECEIPT_FIXED_BYTES = 64;
+const HEADER_PREFIX_BYTES = 3;
+const ENCODED_HASH_BYTES = 34;
+
 function receiptBytesMax({ links, certificate, proof }: WireReceipt): number {
   const certified = certificateBytesMax(certificate.signatures.length);
-  return 64 + (links.length + 1) * (HEADER_BYTES + 3) + certified + proof.length * 34;
+  const headers = (links.length + 1) * (HEADER_BYTES + HEADER_PREFIX_BYTES);
+  return RECEIPT_FIXED_BYTES + headers + certified + proof.length * ENCODED_HASH_BYTES;
 }

@@ -12,6 +12,8 @@ import { bodyBytes, certificateBytesMax } from '../../protocol/wire/codec.ts';
 
 /** Frames kept; followers at the head ask for the same one or two. */
 const framesMax = 8;
+/** An upper bound of the encoding around a block's header, body and certificate. */
+const PREFIX_BYTES = 8;
 
 export interface RangeWanted {
   readonly from: Height;
@@ -103,7 +105,7 @@ export class FrameCache {
 function sizeOf({ block, certificate }: Decided): number {
   return (
     HEADER_BYTES +
-    8 +
+    PREFIX_BYTES +
     bodyBytes(block.bundles) +
     (certificate === null ? 1 : certificateBytesMax(certificate.signatures.length))
   );

@@ -10,6 +10,7 @@ import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import type { Ring } from '../../inspect/reports/ring.ts';
 import { UPDATE_MS } from '../../inspect/reports/ring.ts';
 import type { Exchange, Reply } from './exchange.ts';
+import { ANSWER_PASSES } from './limits.ts';
 import { type Problem, problem } from './problem.ts';
 
 export const EVENT_LIMITS = { readersMax: 32, readersPerAddressMax: 8, stalledUpdatesMax: 20 } as const;
@@ -106,7 +107,7 @@ export class Events {
     const text = `data: {"first":${position === null},"snapshot":${this.#snapshot},"entries":${entries}}\n\n`;
     reader.position = this.#feed.ring.end;
     reader.missed = 0;
-    account.surcharge(account.prices.lookup + 4 * text.length * account.prices.byte);
+    account.surcharge(account.prices.lookup + ANSWER_PASSES * text.length * account.prices.byte);
     response.write(text);
   }
 }

@@ -56,7 +56,7 @@ import {
   writeReply,
 } from './exchange.ts';
 import { HostNames, preflightReply } from './host-names.ts';
-import { defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
+import { ANSWER_PASSES, defaultHttpLimits, type HttpLimits, SHARE_FACTOR } from './limits.ts';
 import { pageRoutes } from './page.ts';
 import { parseQuery } from './parameters.ts';
 import { type Problem, problem } from './problem.ts';
@@ -408,7 +408,7 @@ export class HttpApi {
       return problem('busy', 'too many requests from this address', { retryAfterSeconds: 1 });
     await whenSolvent(account, () => account.surcharge(account.prices.lookup));
     const answer = await route.answer(exchange);
-    if (!isFault(answer)) account.surcharge(4 * answer.body.length * account.prices.byte);
+    if (!isFault(answer)) account.surcharge(ANSWER_PASSES * answer.body.length * account.prices.byte);
     return answer;
   }
 

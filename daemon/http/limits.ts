@@ -41,6 +41,9 @@ export interface HttpLimits {
 /** [BUD-7] An address may hold this many times the free room. A load balancer is one address, and gets seven eighths. */
 export const SHARE_FACTOR = 7;
 
+/** Each byte of an answer to a GET is charged as this many hashed bytes, for encoding and copying it. */
+export const ANSWER_PASSES = 4;
+
 export const defaultHttpLimits: HttpLimits = {
   connectionsMax: 12_288,
   probeConnectionsMax: 64,

@@ -11,8 +11,12 @@ import type { Submission } from './submission.ts';
 /** The queue's rate is known after this time without a gap. Older measurements lose half of their weight in the same time. */
 const MEASURED_MS = 2_000;
 
-/** A request's memory in bytes. Each transaction is an object of its own. */
-const memoryOf = ({ bundleBytes, transactions }: Submission): number => bundleBytes + 256 * transactions.length;
+/** Each transaction is an object of its own, which takes about this much memory beside its bytes. */
+const TRANSACTION_OBJECT_BYTES = 256;
+
+/** Returns a request's memory in bytes. */
+const memoryOf = ({ bundleBytes, transactions }: Submission): number =>
+  bundleBytes + TRANSACTION_OBJECT_BYTES * transactions.length;
 
 export interface Queued extends Submission {
   readonly address: string;

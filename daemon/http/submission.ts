@@ -16,6 +16,9 @@ export const transactionOverheadBytes = 5;
 /** More than a valid body has, so that a small mistake gets a precise error. */
 const bracketsMax = 64;
 const fieldsMax = 16;
+const COMMA = 0x2c;
+const OPENING_BRACKET = 0x5b;
+const OPENING_BRACE = 0x7b;
 
 export interface Submission {
   readonly transactions: readonly Bytes[];
@@ -51,8 +54,8 @@ function tooRich(body: Bytes, { bundleTransactionsMax }: Parameters): Problem | 
   let brackets = 0;
   for (let i = 0; i < body.length; i++) {
     const byte = body[i];
-    if (byte === 0x2c) commas += 1;
-    else if (byte === 0x5b || byte === 0x7b) brackets += 1;
+    if (byte === COMMA) commas += 1;
+    else if (byte === OPENING_BRACKET || byte === OPENING_BRACE) brackets += 1;
   }
   if (brackets > bracketsMax) return problem('body-invalid', 'the body has too many lists or objects');
   if (commas <= bundleTransactionsMax + fieldsMax) return null;

@@ -31,6 +31,13 @@ const RESERVE_BYTES = 128 * MIB;
 const LOOK_MS = 1_000;
 const LOOKS_PER_MINUTE = 60_000 / LOOK_MS;
 const TREND_MINUTES = 60;
+/** The console shows no forecast from a shorter trend. */
+const TREND_MINUTES_MIN = 10;
+/** Space is short below this many reserves. A low disk has room again at the second number of reserves. */
+const SHORT_RESERVES = 2;
+const RECOVERED_RESERVES = 1.5;
+/** The flight recorder pauses for this long after each look that finds space short. */
+const RECORDER_REST_MS = 60_000;
 /** Bytes that the log keeps beside the payloads: header, certificate, signatures and index. */
 const [BLOCK_BYTES, BUNDLE_BYTES] = [1_024, 160];
 /** The byte budget is accurate to 1/MARKS. */
@@ -42,7 +49,7 @@ export async function spaceOf({ dataDir, diskReserveMiB }: DiskConfig) {
   const { bavail, blocks, bsize } = await statfs(dataDir);
   const reserve = diskReserveMiB === undefined ? Math.min(RESERVE_BYTES, (blocks * bsize) / 10) : diskReserveMiB * MIB;
   const free = bavail * bsize;
-  return { free, reserve, isShort: free < 2 * reserve };
+  return { free, reserve, isShort: free < SHORT_RESERVES * reserve };
 }
 
 /** [DISK-3] Deletes flight recordings, the oldest first, until twice the reserve is free. */
@@ -196,7 +203,7 @@ export class DiskWatch {
   async #look(): Promise<void> {
     const { config, log, recorder, meter, logger } = this.#parts;
     if ((await spaceOf(config)).isShort) {
-      await recorder?.rest(60 * LOOK_MS);
+      await recorder?.rest(RECORDER_REST_MS);
       await dropRecordings(config, logger);
     }
     const { free, reserve, isShort } = await spaceOf(config);
@@ -209,7 +216,7 @@ export class DiskWatch {
         });
     this.#head = log.head;
     const wasLow = this.isLow;
-    this.isLow = free < (wasLow ? 1.5 : 1) * reserve;
+    this.isLow = free < (wasLow ? RECOVERED_RESERVES : 1) * reserve;
     if (this.isLow && !wasLow)
       logger.warn({ free, reserve }, 'the disk is nearly full: free some space, or enlarge the volume');
     if (wasLow && !this.isLow) logger.info({ free }, 'the disk has room again');
@@ -220,7 +227,7 @@ export class DiskWatch {
     const perMinute = ((this.#trend[0] ?? free) - free) / Math.max(1, this.#trend.length);
     this.#trend = [...this.#trend, free].slice(-TREND_MINUTES);
     const days = perMinute > 0 ? free / perMinute / (24 * 60) : Number.POSITIVE_INFINITY;
-    this.outlook.daysToFull = perMinute > 0 && this.#trend.length > TREND_MINUTES / 6 ? Math.ceil(days) : null;
+    this.outlook.daysToFull = perMinute > 0 && this.#trend.length > TREND_MINUTES_MIN ? Math.ceil(days) : null;
     meter.gauge('synod_disk_days_to_full', days);
     meter.gauge('synod_log_bytes', await log.sizeBytes());
   }

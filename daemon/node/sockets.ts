@@ -39,7 +39,9 @@ export function socketLimits(
   const free = Math.min(wanted, filesMax - engineFilesMax(filesMax) - reserved);
   const fit = (slots: number, firstSlots = slots) => {
     const early = Math.min(slots, firstSlots);
-    const got = free <= first ? (early * free) / first : early + ((slots - early) * (free - first)) / (wanted - first);
+    const late = slots - early;
+    // If the files do not even cover the early slots, those shrink by one factor. Otherwise the late ones do.
+    const got = free <= first ? (early * free) / first : early + (late * (free - first)) / (wanted - first);
     return Math.min(slots, Math.max(SLOTS_MIN, Math.floor(got)));
   };
   const clientsMax = fit(limits.clientsMax, CLIENTS_FIRST);

@@ -284,9 +284,8 @@ export class EvidenceBook implements EvidenceSource {
     const { directory, genesis, epochs, crypto, logger } = this.#options;
     for (const { id, bytes, at } of await filesIn(directory)) {
       const evidence = readEvidenceFile(bytes, genesis, crypto, epochs);
-      const problem = 'refused' in evidence ? evidence : null;
-      if (problem !== null || 'refused' in evidence) {
-        logger.warn({ id, code: problem?.refused, problem: problem?.problem }, 'this evidence file is invalid');
+      if ('refused' in evidence) {
+        logger.warn({ id, code: evidence.refused, problem: evidence.problem }, 'this evidence file is invalid');
         continue;
       }
       for (const { proven, bytes: piece } of evidence.pieces) {

@@ -8,6 +8,10 @@
 
 import { LoopDelays, RESOLUTION_MS } from '../loop-delay.ts';
 
+/** The usual delay is a moving average over about this many heartbeats, while it rises and while it falls. */
+const RISE_HEARTBEATS = 2;
+const FALL_HEARTBEATS = 8;
+
 /** One histogram per process. It is never closed. */
 let ofThisLoop: LoopDelays | null = null;
 
@@ -69,7 +73,7 @@ export class LoopLag {
     this.#readAt = now;
     this.#histogram.reset();
     // Load arrives at once, and a single quiet heartbeat does not end it.
-    this.#usualMs += (ms - this.#usualMs) / (ms > this.#usualMs ? 2 : 8);
+    this.#usualMs += (ms - this.#usualMs) / (ms > this.#usualMs ? RISE_HEARTBEATS : FALL_HEARTBEATS);
     return ms > this.#quietMs && now > this.#ownedUntil ? ms : 0;
   }
 }

@@ -56,6 +56,11 @@ import { Speaker } from './persist-then-send.ts';
 import type { StepRecorder } from './recorder.ts';
 import { stopwatch } from './stopwatch.ts';
 
+/** How often a drain or a transfer of leadership checks whether it has finished. */
+const CHECK_MS = 10;
+/** A transfer of leadership is given up after this many view timeouts. */
+const TRANSFER_TIMEOUTS_MAX = 4;
+
 export interface ReplicaParts {
   readonly core: Core;
   readonly genesis: Genesis;
@@ -426,17 +431,17 @@ export class Replica implements PeerEvents {
     };
   }
 
-  /** [PLACE-6] Gives up the lead. Returns the primary's names before and after, when another member leads, or else after 4 T. */
+  /** [PLACE-6] Gives up the lead. Returns the primary's names before and after, when another member leads, or else after four view timeouts. */
   async transferLeadership(): Promise<{ before: string | null; after: string | null }> {
     const leader = () => {
       const { phase, primary } = this.view.core.explain();
       return phase === 'view-change' ? null : this.#nameOf(primary);
     };
     const before = leader();
-    const until = performance.now() + 4 * this.document.parameters.viewTimeoutMs;
+    const until = performance.now() + TRANSFER_TIMEOUTS_MAX * this.document.parameters.viewTimeoutMs;
     this.#input({ type: 'transfer-leadership' });
     const isLed = () => ![null, this.#nameOf(this.view.self)].includes(leader());
-    while (!this.#stopped && !isLed() && performance.now() < until) await pause(10);
+    while (!this.#stopped && !isLed() && performance.now() < until) await pause(CHECK_MS);
     return { before, after: leader() };
   }
 
@@ -455,7 +460,7 @@ export class Replica implements PeerEvents {
       const isLed = phase !== 'view-change' && primary !== this.view.self;
       return (inFlight > 0 && timeouts < 2) || (this.#isTransferring && !isLed && timeouts < 1);
     };
-    do await pause(10);
+    do await pause(CHECK_MS);
     while (!this.#stopped && isBusy());
     await this.#speaker.flush();
     this.stop();

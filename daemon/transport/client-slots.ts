@@ -32,6 +32,8 @@ export interface SlotClient {
 
 /** [GRANT-10] Connections of one granted key that count as named. Without a limit, one client could take all places. */
 const GRANTED_CONNECTIONS_MAX = 4;
+/** Regulars may take half of the slots. Some must stay for strangers, since an issuer needs one to revoke. */
+const GRANTED_PART_MAX = 0.4;
 
 type Limits = Pick<TransportOptions, 'clientsMax' | 'connectionsPerAddressMax' | 'regularAfterMs'>;
 
@@ -58,9 +60,10 @@ export class ClientSlots<Client extends SlotClient> {
     return leaves;
   }
 
-  /** Regulars may take half of the places. Some must stay for strangers, since an issuer needs one to revoke. */
+  /** True if the client has a grant, and both its key and all granted clients have room for one more slot. */
   #hasGrantedSlot({ isNamed, grant }: Client): boolean {
-    if (isNamed || grant === undefined || this.#granted.size >= 0.4 * this.#limits.clientsMax) return false;
+    if (isNamed || grant === undefined || this.#granted.size >= GRANTED_PART_MAX * this.#limits.clientsMax)
+      return false;
     return [...this.#granted].filter((other) => other.grant?.key === grant.key).length < GRANTED_CONNECTIONS_MAX;
   }
 

@@ -56,7 +56,6 @@ export interface PenaltyLimits {
   readonly punishForgetMs: number;
 }
 
-/** The penalty of one peer. */
 /**
  * Computes how long to refuse a peer that broke the protocol. A penalty expires, because the operator may have repaired
  * the peer. It grows with each further offence.
