@@ -149,7 +149,7 @@ export class FairQueue {
       this.#running.calls += sign;
       this.#running.transactions += sign * size;
     };
-    const hold = (sign: number) => {
+    const reserve = (sign: number) => {
       queue.bytes += sign * (JOB_BYTES + bytes);
       this.#bytes += sign * (JOB_BYTES + bytes);
     };
@@ -159,12 +159,12 @@ export class FairQueue {
       else account.charge(micros);
     };
     return new Promise((resolve) => {
-      hold(1);
+      reserve(1);
       queue.starts.push(() => {
         count(1);
         const ended = call(bill).finally(() => {
           count(-1);
-          hold(-1);
+          reserve(-1);
           this.#next();
         });
         resolve(ended);

@@ -115,7 +115,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   readonly account: Account;
   merit = 0;
   /** The owner of the pool share that this client uses: its address, or its key if that is named or granted. */
-  readonly #holder: string;
+  readonly #shareOwner: string;
   /** The bundles of `#waiting`, by signature. */
   readonly #checked = new Map<string, SignedBundle>();
   readonly #socket: ClientSocket;
@@ -129,7 +129,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   /** By digest in hex: the bundles whose receipt is outstanding, and since when. */
   readonly #waiting = new Map<string, { readonly bundle: SignedBundle; readonly since: number }>();
   /** The bundles of `#waiting` that wait for the uplink, oldest first, and the epoch that they were checked for. */
-  readonly #held = new Map<string, { readonly bundle: SignedBundle; readonly epoch: Epoch }>();
+  readonly #queued = new Map<string, { readonly bundle: SignedBundle; readonly epoch: Epoch }>();
   #stream: ServedStream | null = null;
   /** Queries for stored bundles are answered in order. */
   #queries: Promise<void> = Promise.resolve();
@@ -143,7 +143,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#socket = socket;
     this.#gateway = gateway;
     this.account = gateway.budget.ofClient(socket.host, socket.clientKey);
-    this.#holder = gateway.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
+    this.#shareOwner = gateway.budget.hasOwnShare(socket.clientKey) ? keyOf(socket.clientKey) : socket.host;
     this.#outbox = new AnswerQueue({ signer: gateway.signer, send: (frame) => this.send(frame) });
     this.#statements = gateway.app && new StatementStream(gateway.app, this.account, (frame) => this.#push(frame));
   }
@@ -176,15 +176,15 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#stopStream();
     this.#statements?.stop();
     this.#outbox.clear();
-    let held = 0;
+    let room = 0;
     for (const { bundle } of this.#waiting.values()) {
       this.#gateway.tracker.forget(bundle.digest, this);
-      held += roomOf(bundle);
+      room += roomOf(bundle);
     }
-    if (held > 0) setTimeout(() => this.#gateway.shares.hold(this.#holder, -held), LEFT_BEHIND_MS).unref();
+    if (room > 0) setTimeout(() => this.#gateway.shares.reserve(this.#shareOwner, -room), LEFT_BEHIND_MS).unref();
     this.#checked.clear();
     this.#waiting.clear();
-    this.#held.clear();
+    this.#queued.clear();
     this.#gateway.uplink.leave(this);
     this.#gateway.roundRobin.remove(this);
     this.#gateway.gone(this);
@@ -287,7 +287,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       Buffer.compare(again.payload, frame.payload) === 0
     )
       return this.#hand(again, keyOf(again.digest));
-    if (!this.#gateway.shares.hasRoom(this.#holder)) return this.#answer(digestOf(), 'busy');
+    if (!this.#gateway.shares.hasRoom(this.#shareOwner)) return this.#answer(digestOf(), 'busy');
     const { prices } = this.account;
     if (!equalBytes(frame.sender, this.#socket.clientKey)) this.account.surcharge(prices.key);
     const bundle = decodeBundle(frame, wire);
@@ -320,10 +320,10 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const verdict = this.#gateway.app?.admit(bundle.transactions, this.account) ?? 'valid';
     if (!(verdict instanceof Promise)) return this.#judged(bundle, key, verdict);
     this.#judging += 1;
-    this.#gateway.shares.hold(this.#holder, roomOf(bundle));
+    this.#gateway.shares.reserve(this.#shareOwner, roomOf(bundle));
     void verdict.then((found) => {
       this.#judging -= 1;
-      this.#gateway.shares.hold(this.#holder, -roomOf(bundle));
+      this.#gateway.shares.reserve(this.#shareOwner, -roomOf(bundle));
       if (this.#open) this.#judged(bundle, key, found);
     });
   }
@@ -349,33 +349,35 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (!tracker.wait(bundle.digest, this)) return this.#answer(bundle.digest, 'busy');
     if (this.#waiting.has(key)) {
       // If the replica is busy, the connection keeps waiting for the first copy.
-      if (!this.#held.has(key) && !replica.submit(bundle)) this.#answer(bundle.digest, 'busy');
+      if (!this.#queued.has(key) && !replica.submit(bundle)) this.#answer(bundle.digest, 'busy');
       return;
     }
     this.#waiting.set(key, { bundle, since: now() });
     this.#checked.set(keyOf(bundle.signature), bundle);
-    this.#gateway.shares.hold(this.#holder, roomOf(bundle));
+    this.#gateway.shares.reserve(this.#shareOwner, roomOf(bundle));
     if (uplink.isFree || this.#isUrgent(bundle)) {
       if (!replica.submit(bundle)) this.#giveBack(bundle);
       return;
     }
     // [LINK-35] A refusal would make the client send the bundle again. A socket that is not read would look dead to it.
-    this.#held.set(key, { bundle, epoch: replica.document.epoch });
+    this.#queued.set(key, { bundle, epoch: replica.document.epoch });
     uplink.join(this);
     this.#answer(bundle.digest, 'queued'); // LINK-43
   }
 
-  /** [LINK-34] True for a control or grant transaction, unless it must follow a held bundle of its session. */
+  /** [LINK-34] True for a control or grant transaction, unless it must follow a queued bundle of its session. */
   #isUrgent(bundle: SignedBundle): boolean {
-    return isSelfAuthorised(bundle) && ![...this.#held.values()].some((held) => held.bundle.session === bundle.session);
+    return (
+      isSelfAuthorised(bundle) && ![...this.#queued.values()].some((queued) => queued.bundle.session === bundle.session)
+    );
   }
 
   sendBundle(): number {
     const { replica } = this.#gateway;
-    const [oldest] = this.#held.values();
+    const [oldest] = this.#queued.values();
     if (oldest === undefined) return 0;
     const { bundle, epoch } = oldest;
-    this.#held.delete(keyOf(bundle.digest));
+    this.#queued.delete(keyOf(bundle.digest));
     // A later epoch may have lower limits, and its members would blame this replica for the bundle.
     if (epoch !== replica.document.epoch || !replica.submit(bundle)) this.#giveBack(bundle);
     return bundle.payload.length;
@@ -392,9 +394,9 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const bundle = this.#waiting.get(key)?.bundle;
     if (bundle === undefined) return;
     this.#waiting.delete(key);
-    this.#held.delete(key);
+    this.#queued.delete(key);
     this.#checked.delete(keyOf(bundle.signature));
-    this.#gateway.shares.hold(this.#holder, -roomOf(bundle));
+    this.#gateway.shares.reserve(this.#shareOwner, -roomOf(bundle));
   }
 
   /** [GRANT-9] A revoked client must learn which of its bundles were ordered. */
@@ -421,7 +423,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { limits, state, app, signer, detail } = this.#gateway;
     const read = async () => {
       if (question.kind === 'query-detail') return detail(question, this.account);
-      if (question.kind === 'query-checkpoint' || question.kind === 'query-state') return state(question, this.#holder);
+      if (question.kind === 'query-checkpoint' || question.kind === 'query-state')
+        return state(question, this.#shareOwner);
       const found = (await app?.answer(question, this.account, this.#socket.clientKey)) ?? null;
       return signer.signFrame({ kind: 'app-here', found });
     };
@@ -531,7 +534,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   }
 
   drain(): void {
-    for (const { bundle } of this.#held.values()) this.#giveBack(bundle);
+    for (const { bundle } of this.#queued.values()) this.#giveBack(bundle);
     this.#stream?.drain();
     this.#outbox.flush();
   }

@@ -32,8 +32,8 @@ export class PoolShares {
     return (this.#held.get(address) ?? 0) < this.#factor * this.#free;
   }
 
-  /** A negative cost gives room back. */
-  hold(address: string, cost: number): void {
+  /** Counts this much room against the address. A negative cost gives room back. */
+  reserve(address: string, cost: number): void {
     const held = (this.#held.get(address) ?? 0) + cost;
     this.#free -= cost;
     if (held > 0) this.#held.set(address, held);

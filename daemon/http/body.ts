@@ -27,13 +27,13 @@ export async function withBody<Result>(
     return plainProblem('content-encoding-unsupported', { field: 'content-encoding' });
   const reserved = length ?? bytesMax;
   if (!memory.hasRoom(address)) return problem('busy', 'too many uploads at once', { retryAfterSeconds: 1 });
-  memory.hold(address, reserved);
+  memory.reserve(address, reserved);
   try {
     const body = await collect(request, reserved, tooLarge);
     if (body === null) return problem('request-malformed', 'the body was cut off');
     return isFault(body) ? body : await use(body);
   } finally {
-    memory.hold(address, -reserved);
+    memory.reserve(address, -reserved);
   }
 }
 

@@ -377,11 +377,11 @@ export class HttpApi {
         ...exchange,
         account: this.#options.gateway.budget.ofAddress(rest.address, 'metrics'),
       });
-    this.#requests.hold(payer.address, 1);
+    this.#requests.reserve(payer.address, 1);
     try {
       return await (route.method === 'POST' ? route.answer(exchange) : this.#read(route, exchange));
     } finally {
-      this.#requests.hold(payer.address, -1);
+      this.#requests.reserve(payer.address, -1);
     }
   }
 

@@ -47,7 +47,7 @@ export class RequestQueue<Request extends Queued> {
     lane.requests.add(request);
     lane.bytes += bundleBytes;
     this.#addresses.charge(address, 0);
-    this.#shares.hold(address, memoryOf(request));
+    this.#shares.reserve(address, memoryOf(request));
     this.bytes += bundleBytes;
   }
 
@@ -61,7 +61,7 @@ export class RequestQueue<Request extends Queued> {
       this.#lanes.delete(address);
       this.#addresses.leave(address);
     }
-    this.#shares.hold(address, -memoryOf(request));
+    this.#shares.reserve(address, -memoryOf(request));
     this.bytes -= bundleBytes;
     return true;
   }

@@ -142,16 +142,16 @@ export class Backfill {
 
   /** Stores the stream's blocks while they are wanted. Returns the last height. */
   async #take(stream: AsyncIterable<FollowedBlock>): Promise<number> {
-    const held: FollowedBlock[] = [];
+    const unwritten: FollowedBlock[] = [];
     let [last, bytes, began] = [0, 0, performance.now()];
     try {
       for await (const block of stream) {
-        held.push(block);
+        unwritten.push(block);
         last = block.header.height;
         bytes += block.header.payloadBytes;
         // Stored blocks must end with a certificate, or else they could not be served.
-        if (block.certificate === null || (bytes < WRITE_BYTES && held.length < WRITE_BLOCKS)) continue;
-        await this.#store(held.splice(0));
+        if (block.certificate === null || (bytes < WRITE_BYTES && unwritten.length < WRITE_BLOCKS)) continue;
+        await this.#store(unwritten.splice(0));
         const restMs = Math.min(REST_FACTOR * (performance.now() - began), ROUND_MS.min);
         await pause(restMs, null, { signal: this.#closing.signal });
         [bytes, began] = [0, performance.now()];
@@ -160,7 +160,7 @@ export class Backfill {
       }
       return last;
     } finally {
-      await this.#store(held);
+      await this.#store(unwritten);
     }
   }
 

@@ -54,12 +54,12 @@ import { type NodeContext, openContext, openServices } from './services.ts';
 /** The interval between progress messages. */
 const progressMs = 2_000;
 /** Records that wait for a disk that does not keep up. */
-const HELD_RECORDS_MAX = 1_024;
+const UNWRITTEN_RECORDS_MAX = 1_024;
 /** Payload bytes of the blocks among them. */
-const HELD_BYTES_MAX = 16 << 20;
+const UNWRITTEN_BYTES_MAX = 16 << 20;
 /** The size of a write while the observer is far behind. Small writes are slow, because each step waits for a busy thread. */
 const BULK_BYTES = 4 * bulkBytesMin;
-const BULK_RECORDS = HELD_RECORDS_MAX / 2;
+const BULK_RECORDS = UNWRITTEN_RECORDS_MAX / 2;
 /** The pause before a retry, if no node is reachable or none has usable data. */
 const pauseMs = 1_000;
 /** The timeout for each step of a query for epochs. */
@@ -323,15 +323,15 @@ async function follow(following: Following): Promise<boolean> {
       end();
     });
   }, compareEveryMs);
-  const held: LogRecord[] = [];
-  /** Payload bytes of the blocks that are held or being written. */
+  const unwritten: LogRecord[] = [];
+  /** Payload bytes of the blocks that wait or are being written. */
   let bytes = 0;
   const spent = new SpentBytes();
   let writing: Promise<unknown> | null = null;
   const start = () => {
     port.writes(true);
     const taken = bytes;
-    writing = write(held.splice(0)).finally(() => {
+    writing = write(unwritten.splice(0)).finally(() => {
       bytes -= taken;
       writing = null;
       port.writes(false);
@@ -340,18 +340,18 @@ async function follow(following: Following): Promise<boolean> {
   };
   // Blocks that arrive during a write share the next write. When far behind, wait until the blocks are worth their own files.
   const pump = () => {
-    if (writing !== null || held.length === 0) return;
+    if (writing !== null || unwritten.length === 0) return;
     const isBehind = client.head().height > observer.height + observer.document.parameters.window;
-    if (!isBehind || bytes >= BULK_BYTES || held.length > BULK_RECORDS) start();
+    if (!isBehind || bytes >= BULK_BYTES || unwritten.length > BULK_RECORDS) start();
   };
   const flush = async () => {
     for (;;) {
-      if (writing === null && held.length > 0) start();
+      if (writing === null && unwritten.length > 0) start();
       if (writing === null) return;
       await writing;
     }
   };
-  const isFull = () => held.length > HELD_RECORDS_MAX || bytes > HELD_BYTES_MAX;
+  const isFull = () => unwritten.length > UNWRITTEN_RECORDS_MAX || bytes > UNWRITTEN_BYTES_MAX;
   let saidAt = performance.now();
   /** Set when the goal is reached. */
   let leaving: NodeJS.Timeout | null = null;
@@ -371,8 +371,8 @@ async function follow(following: Following): Promise<boolean> {
       if (bundles === null) throw new Error('a stream of whole blocks has bodies');
       const block: Block = { header, headerBytes, hash, bundles };
       const { epoch } = observer.document;
-      held.push(...observer.take(block, certificate, epochs.recoveredAt(epoch, { height: header.height, hash })));
-      held.push(...observer.recover(epochs));
+      unwritten.push(...observer.take(block, certificate, epochs.recoveredAt(epoch, { height: header.height, hash })));
+      unwritten.push(...observer.recover(epochs));
       bytes += header.payloadBytes;
       // The frame arrived in chunks, which are garbage now.
       spent.add(header.payloadBytes);

@@ -294,7 +294,7 @@ export class Recorder implements StepRecorder {
     const { steps } = this.#segment!; // a segment is open
     const state = snapshot === null ? null : this.#options.sha256(snapshot);
     this.#append(encodeEnd({ why, steps, state }));
-    this.#hold();
+    this.#queueParts();
     this.#segment = null;
   }
 
@@ -344,12 +344,12 @@ export class Recorder implements StepRecorder {
   #flush(): void {
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#timer = null;
-    this.#hold();
+    this.#queueParts();
     if (this.#work.length > 0) this.#write();
   }
 
   /** Moves the appended parts to the work queue. */
-  #hold(): void {
+  #queueParts(): void {
     if (this.#partBytes === 0) return;
     this.#work.push({ type: 'append', parts: this.#parts });
     this.#parts = [];

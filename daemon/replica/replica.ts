@@ -100,7 +100,7 @@ export class Replica implements PeerEvents {
 
   readonly #inbox: FrameInbox;
   readonly #shares: PeerShares | undefined;
-  /** [SHARE-5] The peers that were last reported as held back, and when. */
+  /** [SHARE-5] The peers that were last reported as throttled, and when. */
   #reported = { peers: [] as readonly ReplicaId[], at: Number.NEGATIVE_INFINITY };
   readonly #uplinks: UplinkWatch;
   readonly #loop: Loop<Bytes>;

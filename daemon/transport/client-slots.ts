@@ -24,7 +24,7 @@ export interface SlotClient {
   readonly host: string;
   readonly isNamed: boolean;
   /** Set if the client had a grant when it connected. */
-  readonly grant?: { readonly key: string; holds(): boolean } | undefined;
+  readonly grant?: { readonly key: string; isValid(): boolean } | undefined;
   readonly since: number;
   /** Receipts and blocks that it has been given. */
   merit(): number;
@@ -88,7 +88,7 @@ export class ClientSlots<Client extends SlotClient> {
   promote(now: number): void {
     const { clientsMax, connectionsPerAddressMax, regularAfterMs } = this.#limits;
     for (const client of this.#granted) {
-      if (client.grant?.holds() === true) continue;
+      if (client.grant?.isValid() === true) continue;
       this.#granted.delete(client);
       this.#strangers.add(client);
     }

@@ -171,7 +171,7 @@ export class Connection {
     if (!this.#open) return;
     if (this.#corkedIn !== this.#flusher.turn) {
       this.#corkedIn = this.#flusher.turn;
-      this.#flusher.hold(this.#socket);
+      this.#flusher.cork(this.#socket);
     }
     this.#sentBytes += frame.length;
     this.#flow.framesOut += 1;
@@ -390,7 +390,7 @@ export class Flusher {
   };
 
   /** The socket writes nothing until this turn is over. Once per socket and turn. */
-  hold(socket: Duplex): void {
+  cork(socket: Duplex): void {
     socket.cork();
     if (this.#corked.push(socket) === 1) process.nextTick(this.#flush);
   }

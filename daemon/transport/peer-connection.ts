@@ -55,7 +55,7 @@ export interface PeerConnectionParts {
   /** Returns how many more milliseconds the peer is refused, or 0. */
   readonly refusedFor: () => number;
   /** True if frames should be queued, not dropped, while there is no connection. */
-  readonly holds: () => boolean;
+  readonly queuesWhileDown: () => boolean;
   /** `key` is set if the peer uses its key of a later epoch. */
   readonly frame: (bytes: Bytes, key?: Bytes) => void;
   readonly overloaded: (lane: Lane) => boolean;
@@ -184,7 +184,7 @@ export class PeerConnection {
     const connection = this.#live?.connection;
     const flow = this.#context.tally.frames[this.#parts.lane];
     if (connection !== undefined && this.isUp && this.#queue.size === 0 && connection.writable) connection.send(frame);
-    else if (connection !== undefined || this.#parts.holds()) flow.dropped += this.#queue.push(frame);
+    else if (connection !== undefined || this.#parts.queuesWhileDown()) flow.dropped += this.#queue.push(frame);
     else flow.dropped += 1;
   }
 

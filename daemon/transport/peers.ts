@@ -224,8 +224,8 @@ export class Transport implements PeerTransport {
     clearTimeout(this.#meeting);
     // A member's address has changed. Connect now, because a quorum may need that member.
     if (this.#comers.some(({ name }) => before.some((peer) => peer.name === name))) return this.meet();
-    this.#server?.hold();
-    // Incoming connections would time out if they were held longer.
+    this.#server?.postponeHandshakes();
+    // Incoming connections would time out if they waited longer.
     this.#meeting = setTimeout(() => this.meet(), this.#context.options.handshakeMsMax / 2);
   }
 
@@ -237,7 +237,7 @@ export class Transport implements PeerTransport {
     const comers = this.#comers;
     this.#comers = [];
     for (const { connections } of comers) for (const lane of lanes) connections[lane].start();
-    this.#server?.release();
+    this.#server?.resumeHandshakes();
   }
 
   #cutLeavers(): void {
@@ -315,7 +315,7 @@ export class Transport implements PeerTransport {
       ...common,
       lane: 'vote',
       url: url === undefined ? undefined : laneUrl(url, 'vote'),
-      holds: () => false,
+      queuesWhileDown: () => false,
       failed: (problem) => failure.dialled(problem),
       up: () => {
         failure.dialled(null);
@@ -339,7 +339,7 @@ export class Transport implements PeerTransport {
       lane: 'bulk',
       url: url === undefined ? undefined : laneUrl(url, 'bulk'),
       // The peer is connected, so this lane should follow soon.
-      holds: () => vote.isUp,
+      queuesWhileDown: () => vote.isUp,
       failed: (problem) => vote.isUp && failure.dialled(problem),
       up: () => vote.isUp && failure.dialled(null),
       down: () => vote.probe(),

@@ -109,8 +109,8 @@ export class SocketServer {
   readonly #connections = new Set<Connection>();
   readonly #slots: ClientSlots<Client>;
   #closing = false;
-  /** Postponed handshakes. Null if handshakes are not being held. */
-  #held: (() => void)[] | null = null;
+  /** Postponed handshakes. Null while handshakes run at once. */
+  #postponed: (() => void)[] | null = null;
 
   /** Resolves when the server listens. Rejects if it cannot bind the address. */
   static async listen(parts: ServerParts): Promise<SocketServer> {
@@ -174,15 +174,15 @@ export class SocketServer {
     tally.gauge('synod_transport_clients', this.clients);
   }
 
-  /** [EPO-24] Postpones the handshakes of incoming replicas until `release`. */
-  hold(): void {
-    this.#held ??= [];
+  /** [EPO-24] Postpones the handshakes of incoming replicas until `resumeHandshakes`. */
+  postponeHandshakes(): void {
+    this.#postponed ??= [];
   }
 
-  release(): void {
-    const held = this.#held ?? [];
-    this.#held = null;
-    for (const greet of held) greet();
+  resumeHandshakes(): void {
+    const postponed = this.#postponed ?? [];
+    this.#postponed = null;
+    for (const greet of postponed) greet();
   }
 
   /** Closes all connections, and waits at most closeMsMax. */
@@ -266,10 +266,10 @@ export class SocketServer {
     this.#connections.add(connection);
     ws.once('close', () => this.#connections.delete(connection));
     const { unauthenticatedMax } = context.options;
-    if (this.#held === null || this.#held.length >= unauthenticatedMax || path === 'client')
+    if (this.#postponed === null || this.#postponed.length >= unauthenticatedMax || path === 'client')
       return this.#greet(connection, call);
     connection.pause('owner');
-    this.#held.push(() => {
+    this.#postponed.push(() => {
       this.#greet(connection, call);
       connection.resume('owner');
     });
@@ -318,12 +318,12 @@ export class SocketServer {
     const { onClient, context, credentials, budget } = this.#parts;
     let events: ClientSocketEvents | undefined;
     const isNamed = budget.isNamed(clientKey);
-    const holds = () => budget.hasOwnShare(clientKey);
+    const isValid = () => budget.hasOwnShare(clientKey);
     const client = {
       connection,
       host: connection.host,
       isNamed,
-      grant: holds() ? { key: Buffer.from(clientKey).toString('hex'), holds } : undefined,
+      grant: isValid() ? { key: Buffer.from(clientKey).toString('hex'), isValid } : undefined,
       since: context.now(),
       merit: () => events?.merit ?? 0,
       waitingBytes: () => connection.bufferedBytes + (events?.queuedBytes ?? 0),

@@ -133,11 +133,11 @@ t.test('BUD-5: addresses that take all they can leave room in the pool', async (
   const shares = new PoolShares(1_000);
   const takes = (address: string) => {
     let held = 0;
-    for (; shares.hasRoom(address); held++) shares.hold(address, 1);
+    for (; shares.hasRoom(address); held++) shares.reserve(address, 1);
     return held;
   };
   t.same(['a', 'b', 'c'].map(takes), [500, 250, 125]);
-  shares.hold('a', -500);
+  shares.reserve('a', -500);
   t.equal(takes('d'), 313);
 });
 

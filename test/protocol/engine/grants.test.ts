@@ -385,7 +385,7 @@ t.test('GRANT-10: a granted key has a few protected connections, while its grant
     isNamed: false,
     since: 0,
     merit: () => 0,
-    grant: { key, holds: () => key !== 'calm' || !isRevoked },
+    grant: { key, isValid: () => key !== 'calm' || !isRevoked },
   });
   const flood = () => Array.from({ length: 30 }, () => positions.add(from('flooder')));
   const calm = from('calm');
