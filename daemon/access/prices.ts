@@ -21,7 +21,7 @@ export interface Prices {
   readonly lookup: number;
   /** The socket from its start to its end, and the WebSocket upgrade. */
   readonly upgrade: number;
-  /** A new key, two checks and two signatures, and a client's place. */
+  /** A new key, two checks and two signatures, and a client's connection slot. */
   readonly handshake: number;
   readonly tls: number;
   /** To decode one transaction and hash it into a tree. */

@@ -92,7 +92,7 @@ export class FollowSource {
     const withProof = proving instanceof Promise ? await proving : proving;
     if (recent === undefined) await ownTurn();
     const signFrame = () => signer.signFrame({ kind: 'follow-blocks', blocks: withProof });
-    // A frame that was made before its epoch ended has no places.
+    // A frame that was made before its epoch ended has no inclusion proofs.
     const inclusions = withProof.filter(({ inclusion }) => inclusion).length;
     const key = `${from}:${blocks.length}:${links.length}:${headersOnly}:${inclusions}`;
     const frame = recent === undefined ? signFrame() : this.#recent.frame(key, signFrame);

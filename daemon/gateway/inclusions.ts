@@ -41,7 +41,7 @@ export class Inclusions {
   }
 
   /**
-   * Adds to consecutive blocks the places that a follower needs: on the last certified block, and at least every LINKS_MAX blocks. The last
+   * Adds to consecutive blocks the inclusion proofs that a follower needs: on the last certified block, and at least every LINKS_MAX blocks. The last
    * block of an epoch needs none. Returns synchronously if none of their epochs has ended.
    */
   put(blocks: readonly StreamedBlock[]): readonly StreamedBlock[] | Promise<readonly StreamedBlock[]> {
@@ -61,7 +61,7 @@ export class Inclusions {
   }
 }
 
-/** The field `inclusion` of a block or receipt in JSON; no field if there is no place. */
+/** Returns the field `inclusion` of a block or receipt in JSON, or no field if there is no such proof. */
 export function inclusionField(inclusion: EpochInclusion | null | undefined) {
   return inclusion ? { inclusion: inclusionForm(inclusion) } : {};
 }

@@ -23,7 +23,7 @@ const WAIT_MS_MAX = 10_000;
 const unavailable = plainProblem('app-unavailable', { retryAfterSeconds: 1 });
 const notKept = problem('app-not-kept');
 
-/** [OUT-6] The list has a place for every transaction of the block, as a receipt counts them. */
+/** [OUT-6] Answers with a list that has an entry for every transaction of the block, as a receipt counts them. */
 export const appResults = (app: AppService | undefined, exchange: Exchange, tracker: ReceiptTracker) =>
   atHeight(app, exchange, async (app, height) => {
     const block = (await tracker.chain(asHeight(height), exchange.account))?.block;

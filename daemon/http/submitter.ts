@@ -39,7 +39,7 @@ import type { Submission } from './submission.ts';
 
 /** Bundles in flight that need not be full. Later requests wait, and so share a signature. */
 const flightsUsual = 8;
-/** [LINK-31] Paced bundles in flight. Each one has a session, which takes a place in every replica's table. */
+/** [LINK-31] Paced bundles in flight. Each one has a session, which takes an entry in every replica's table. */
 const flightsPacedMax = 64;
 /** [LINK-31] Pacing goes on while flights take up to this many times as long as the shortest. */
 const pacedSlack = 2;
@@ -86,11 +86,11 @@ export interface Job {
   readonly accepted: Promise<Outcome<CarryingBundle>>;
   readonly committed: Promise<Outcome<CommittedJob>>;
   /** Set when the job's bundle is signed. Null until then. */
-  readonly placed: CarryingBundle | null;
+  readonly position: CarryingBundle | null;
 }
 
 interface OpenJob extends Job, Queued {
-  placed: CarryingBundle | null;
+  position: CarryingBundle | null;
   attempts: number;
   accept(outcome: Outcome<CarryingBundle>): void;
   commit(outcome: Outcome<CommittedJob>): void;
@@ -222,9 +222,9 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       const ms = this.#parts.now() - landed.sentAt;
       if (landed.isLone || ms < this.#shortestMs) this.#shortestMs = ms;
       for (const job of landed.jobs) {
-        const placed = positionOf(job);
-        job.accept(placed);
-        job.commit({ ...placed, delivered });
+        const position = positionOf(job);
+        job.accept(position);
+        job.commit({ ...position, delivered });
       }
     }
     this.#schedule();
@@ -235,7 +235,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     if (flight === undefined || flight === null) return;
     if (!final) {
       flight.isOut = true;
-      for (const job of flight.jobs) if (job.placed !== null) job.accept(job.placed);
+      for (const job of flight.jobs) if (job.position !== null) job.accept(job.position);
       return;
     }
     // Keep the session occupied until the lookup ends. Otherwise the next bundle would get the same sequence.
@@ -278,9 +278,9 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   #elsewhere({ session, jobs }: Landed): void {
     renew(session);
     for (const job of jobs) {
-      const placed = positionOf(job);
-      job.accept(placed);
-      job.commit({ ...placed, delivered: null });
+      const position = positionOf(job);
+      job.accept(position);
+      job.commit({ ...position, delivered: null });
     }
     this.#schedule();
   }
@@ -361,7 +361,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     if (isRefusal(bundle)) return this.#refuseAll(jobs, 'not-ordered');
     let firstInBundle = 0;
     for (const job of jobs) {
-      job.placed = { digest, firstInBundle };
+      job.position = { digest, firstInBundle };
       firstInBundle += job.transactions.length;
     }
     session.validUntil = validUntil;
@@ -391,7 +391,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       job.attempts += 1;
       if (job.attempts >= attemptsMax || this.#draining) refuse(job, 'not-ordered');
       else {
-        job.placed = null;
+        job.position = null;
         this.#queueOf(job.address).add(job);
       }
     }
@@ -420,7 +420,7 @@ function openJob(transactions: readonly Bytes[], bundleBytes: number, address: s
     transactions,
     bundleBytes,
     address,
-    placed: null,
+    position: null,
     attempts: 0,
     accepted: accepted.promise,
     committed: committed.promise,
@@ -429,9 +429,9 @@ function openJob(transactions: readonly Bytes[], bundleBytes: number, address: s
   };
 }
 
-function positionOf({ placed }: OpenJob): CarryingBundle {
-  assert(placed !== null, 'a job in flight has its place');
-  return placed;
+function positionOf({ position }: OpenJob): CarryingBundle {
+  assert(position !== null, 'a job in flight has its position');
+  return position;
 }
 
 function refuse(job: OpenJob, refused: SubmitRefusal): void {

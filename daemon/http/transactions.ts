@@ -136,10 +136,10 @@ export class Transactions {
     const { account, job, wait, withReceipts, known, late } = following;
     const count = job.transactions.length;
     if (wait === 'accepted') {
-      const placed = await Promise.race([job.accepted, late]);
-      if (placed === null) return this.#late(following);
-      if ('refused' in placed) return refusal(placed);
-      return underWay('accepted', toHex(placed.digest), { first: placed.firstInBundle, count });
+      const position = await Promise.race([job.accepted, late]);
+      if (position === null) return this.#late(following);
+      if ('refused' in position) return refusal(position);
+      return underWay('accepted', toHex(position.digest), { first: position.firstInBundle, count });
     }
     const committed = await Promise.race([job.committed, late]);
     if (committed === null) return this.#late(following);
@@ -174,9 +174,12 @@ export class Transactions {
   }
 
   #late({ submitter, job }: Following) {
-    const { placed } = job;
-    if (placed !== null)
-      return underWay('pending', toHex(placed.digest), { first: placed.firstInBundle, count: job.transactions.length });
+    const { position } = job;
+    if (position !== null)
+      return underWay('pending', toHex(position.digest), {
+        first: position.firstInBundle,
+        count: job.transactions.length,
+      });
     submitter.withdraw(job);
     return refusal({ refused: 'busy' });
   }

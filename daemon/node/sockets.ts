@@ -20,7 +20,7 @@ const FILES_RESERVED = 64;
 const FILES_PER_MEMBER = 4 + HANDSHAKES_PER_MEMBER_MAX;
 const SLOTS_MIN = 2;
 
-/** Places for clients and for HTTP that count as much as those for handshakes and probes. Further places get the files that are left. */
+/** This many slots for clients and for HTTP come first, with those for handshakes and probes. */
 const [CLIENTS_FIRST, HTTP_FIRST] = [1024, 512];
 
 /** [NET-5] Returns the limits of the transport, the client API and the HTTP API, and the limit of open files that all settings need. */
@@ -52,7 +52,7 @@ export function socketLimits(
       { filesMax, filesWanted, clientsMax, httpConnectionsMax: connectionsMax },
       'the open file limit is low, so fewer clients can connect: raise ulimit -n',
     );
-  // One address keeps its part of the places.
+  // One address keeps its part of the slots.
   const connectionsPerAddressMax = Math.ceil((limits.connectionsPerAddressMax * clientsMax) / limits.clientsMax);
   return {
     filesWanted,

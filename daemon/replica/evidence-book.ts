@@ -103,7 +103,7 @@ const newViewId = (epoch: number, view: View): string => `new-view-${epoch === 0
 export class EvidenceBook implements EvidenceSource {
   #options: EvidenceOptions;
   readonly #pieces = new Map<string, KeptPiece>();
-  /** The offences that are already proven. One piece is kept for each member, offence and place. */
+  /** The offences that are already proven. One piece is kept for each member, offence and position. */
   readonly #positions = new Set<string>();
   /** By key in hex: the smallest piece against it, if that fits into a report. */
   readonly #smallest = new Map<string, Bytes>();

@@ -30,7 +30,7 @@ export interface SlotClient {
   merit(): number;
 }
 
-/** [GRANT-10] Connections of one granted key that count as named. Without a limit, one client could take all places. */
+/** [GRANT-10] Connections of one granted key that count as named. Without a limit, one client could take all slots. */
 const GRANTED_CONNECTIONS_MAX = 4;
 /** Regulars may take half of the slots. Some must stay for strangers, since an issuer needs one to revoke. */
 const GRANTED_PART_MAX = 0.4;
@@ -84,7 +84,7 @@ export class ClientSlots<Client extends SlotClient> {
     this.#strangers.delete(client);
   }
 
-  /** Makes regulars of strangers that have been served for a while. An attacker can wait too, so regulars get only half of the places. */
+  /** Makes regulars of strangers that have been served for a while. An attacker can wait too, so regulars get only half of the slots. */
   promote(now: number): void {
     const { clientsMax, connectionsPerAddressMax, regularAfterMs } = this.#limits;
     for (const client of this.#granted) {

@@ -35,7 +35,7 @@ export interface ClientSocket {
 
 /** The transport's callbacks for one client. They must not throw or block. */
 export interface ClientSocketEvents {
-  /** Receipts and blocks that the client has been given. If places are short, the client with the fewest leaves. */
+  /** Receipts and blocks that the client has been given. If slots are short, the client with the fewest leaves. */
   readonly merit?: number;
   /** Bytes of received frames that wait to be handled. */
   readonly queuedBytes?: number;

@@ -141,7 +141,7 @@ t.test('BUD-5: addresses that take all they can leave room in the pool', async (
   t.equal(takes('d'), 313);
 });
 
-// ---- places -----------------------------------------------------------------------------------------------------------------
+// ---- slots -----------------------------------------------------------------------------------------------------------------
 
 t.test('NET-4: a newcomer displaces the idlest stranger of the fullest address', async (t) => {
   const positions = new ClientSlots({ clientsMax: 4, connectionsPerAddressMax: 3, regularAfterMs: 10 });

@@ -29,12 +29,12 @@ const isProven = (headerBytes: Uint8Array, inclusion: EpochInclusion | null | un
   return isIncluded(sha256, { height, hash: blockHash(sha256, headerBytes) }, inclusion ?? null, end);
 };
 
-/** Returns how many blocks a follower that knows the end holds back, at most and finally. Throws if a place is wrong. */
+/** Returns how many blocks a follower that knows the end holds back, at most and finally. Throws if an inclusion proof is wrong. */
 function held(blocks: readonly StreamedBlock[], end: EndBlock): { readonly most: number; readonly last: number } {
   let [waiting, most] = [0, 0];
   for (const { headerBytes, certificate, inclusion } of blocks) {
     const isGood = isProven(headerBytes, inclusion, end);
-    if (inclusion && !isGood) throw new Error(`a wrong place at ${decodeHeader(headerBytes)?.height}`);
+    if (inclusion && !isGood) throw new Error(`a wrong inclusion proof at ${decodeHeader(headerBytes)?.height}`);
     waiting = certificate !== null && isGood ? 0 : waiting + 1;
     most = Math.max(most, waiting);
   }
@@ -88,7 +88,7 @@ for (const recentBlocksMax of [1, 256])
           t.equal(last, 0, `to ${to}: a frame proves all its blocks`);
           t.ok(most <= 64, `to ${to}: ${most} blocks wait`);
         }
-        t.ok(inclusions(frames) <= 2 * frames.length, 'no more places than are needed');
+        t.ok(inclusions(frames) <= 2 * frames.length, 'no more inclusion proofs than are needed');
       }
       const proven = await receipt();
       t.ok(isProven(proven.headerBytes, proven.inclusion, end));

@@ -264,7 +264,7 @@ t.test('limits: bundles in flight and even shares (A14)', async (t) => {
   t.equal(await greedyCodes(honest, 4, honestKey), 'pooled,pooled,pooled,pooled', 'room is left for others');
   const lateKey = keyOf(filled(0x42));
   const late = await client(lateKey);
-  t.equal(await greedyCodes(late, 1, lateKey), 'busy', 'all places are taken');
+  t.equal(await greedyCodes(late, 1, lateKey), 'busy', 'all the room is taken');
   t.equal(gateway.tracker.size, 10);
   t.equal(await greedyCodes(greedy, 6, fixture.client), 'busy,busy,busy,busy,busy,busy');
 });
@@ -363,7 +363,7 @@ t.test('frames that an honest client never sends (A12, A26) get a code, and caus
   const thief = await client();
   thief.submit({ ...good, client: apiKey.publicKey });
   t.equal(await thief.closed(), 'bundle-sender', "the frame names the bundle's client");
-  t.same([forger.messages, thief.messages], [[], []], 'no signed word against the digest of another');
+  t.same([forger.messages, thief.messages], [[], []], 'no signed refusal of the digest of another');
 
   const relay = await client(keyOf(filled(0x51)));
   relay.submit(good);

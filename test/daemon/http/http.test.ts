@@ -279,7 +279,11 @@ t.test('HTTP: a bundle whose outcome is unknown is not refused, and its sequence
     await replica.decide([replica.submitted.slice(-1)]);
     t.strictSame(outcomeOf(await next), [200, 'committed']);
   }
-  t.equal(new Set(replica.submitted.map(sessionOf)).size, replica.submitted.length, 'every place was used once');
+  t.equal(
+    new Set(replica.submitted.map(sessionOf)).size,
+    replica.submitted.length,
+    'every sequence number of a session was used once',
+  );
   t.strictSame(textsOf(replica.submitted), ['sequence-passed', 'after sequence-passed', 'expired', 'after expired']);
 });
 
@@ -817,7 +821,7 @@ t.test(
 
 t.test('[AUTH-4] HTTP: a flood of idempotency keys displaces only those of its own token', async (t) => {
   const keys = new IdempotencyKeys();
-  const jobOf = (end: Job['committed']): Job => ({ transactions: [], accepted: end, committed: end, placed: null });
+  const jobOf = (end: Job['committed']): Job => ({ transactions: [], accepted: end, committed: end, position: null });
   const waiting = jobOf(new Promise(() => {}));
   const job = jobOf(Promise.resolve({ digest: bundleOf().digest, firstInBundle: 0, delivered: null }));
   const digest = () => '';

@@ -88,7 +88,7 @@ const [next, afterNext, fourth, other] = [keyOf('next'), keyOf('after next'), ke
 t.test('[WIRE-38] a rekey is good for one connection, from one key to one other, and once', async (t) => {
   const { a, b } = connection();
   const first = rekey(a, next, 1);
-  t.equal(a.renew({ key: next.publicKey, epoch: asEpoch(2) }), null, 'the same key needs no word');
+  t.equal(a.renew({ key: next.publicKey, epoch: asEpoch(2) }), null, 'the same key needs no announcement');
   const before = b.peer;
 
   t.equal(
