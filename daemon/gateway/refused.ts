@@ -16,7 +16,7 @@ export interface RefusedBundle {
 }
 
 export class RecentRefusals {
-  readonly #verdicts = new Map<string, RefusedBundle>();
+  readonly #refusals = new Map<string, RefusedBundle>();
   readonly #unsubscribe: () => void;
 
   constructor(replica: Pick<ReplicaPort, 'subscribe'>) {
@@ -24,26 +24,26 @@ export class RecentRefusals {
       admission: (digest, code) => {
         if (code !== 'pooled' && code !== 'known') this.#keep(digest, { code, at: asMillis(Date.now()) });
         // The bundle may have been refused earlier, but is accepted now.
-        else if (this.#verdicts.size > 0) this.#verdicts.delete(keyOf(digest));
+        else if (this.#refusals.size > 0) this.#refusals.delete(keyOf(digest));
       },
     });
   }
 
   of(digest: Hash): RefusedBundle | null {
-    return this.#verdicts.get(keyOf(digest)) ?? null;
+    return this.#refusals.get(keyOf(digest)) ?? null;
   }
 
   close(): void {
     this.#unsubscribe();
   }
 
-  #keep(digest: Hash, verdict: RefusedBundle): void {
+  #keep(digest: Hash, refusal: RefusedBundle): void {
     const key = keyOf(digest);
-    this.#verdicts.delete(key);
-    this.#verdicts.set(key, verdict);
-    if (this.#verdicts.size <= REFUSED_MAX) return;
-    const oldest = this.#verdicts.keys().next().value;
-    if (oldest !== undefined) this.#verdicts.delete(oldest);
+    this.#refusals.delete(key);
+    this.#refusals.set(key, refusal);
+    if (this.#refusals.size <= REFUSED_MAX) return;
+    const oldest = this.#refusals.keys().next().value;
+    if (oldest !== undefined) this.#refusals.delete(oldest);
   }
 }
 

@@ -162,7 +162,7 @@ export class HttpApi {
     const { tracker, refusals, reader, uplink, now } = gateway;
     const shares = new PoolShares(limits.queuedBytesMax, SHARE_FACTOR);
     this.#submitters = signer === null ? null : new Submitters({ replica, tracker, uplink, signer, shares, now });
-    replica.subscribe({ ended: () => this.#submitters?.handOver() });
+    replica.subscribe({ ended: () => this.#submitters?.leaveEpoch() });
     const report = () => ({ ...options.feed.report(), draining: this.#draining });
     this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
     this.#events = new Events(options.feed, (error) => options.onError?.(error, '/v1/events'));
@@ -357,8 +357,8 @@ export class HttpApi {
         `the role ${route.role} is off, or has another port: see http.roles in the config file`,
       );
     const admit = () => {
-      const verdict = this.#options.access?.admit(route.role, rest.request.headers.authorization) ?? null;
-      return verdict !== null && 'code' in verdict ? problem(verdict.code, verdict.message) : verdict;
+      const result = this.#options.access?.admit(route.role, rest.request.headers.authorization) ?? null;
+      return result !== null && 'code' in result ? problem(result.code, result.message) : result;
     };
     const bearer = admit();
     if (isFault(bearer)) return bearer;

@@ -43,8 +43,8 @@ export class IdempotencyKeys {
     const entry: Entry = { bodyDigest: bodyDigest(), job, refused: false };
     this.#open.set(`${owner} ${key}`, entry);
     // Never rejects: a job ends with a value.
-    void job.committed.then((outcome) => {
-      entry.refused = 'refused' in outcome;
+    void job.committed.then((result) => {
+      entry.refused = 'refused' in result;
       this.#open.delete(`${owner} ${key}`);
       this.#set(owner, key, entry);
     });

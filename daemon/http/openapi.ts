@@ -119,11 +119,11 @@ function operationOf(operation: Operation, tag: string) {
 }
 
 function parameterOf(path: string, parameter: RouteParameter) {
-  const { name, about, min, max, fallback, words, pattern } = parameter;
+  const { name, about, min, max, fallback, choices, pattern } = parameter;
   const found = locationOf(path, parameter);
   const schema =
     min === undefined
-      ? { type: 'string', enum: words, default: words?.[0], pattern: pattern?.source }
+      ? { type: 'string', enum: choices, default: choices?.[0], pattern: pattern?.source }
       : { type: 'integer', minimum: min, maximum: max, default: fallback };
   return { name, in: found, required: found === 'path', description: about, schema };
 }

@@ -14,15 +14,15 @@ export interface RouteParameter {
   readonly min?: number;
   readonly max?: number;
   readonly fallback?: number;
-  /** The first word is the default. */
-  readonly words?: readonly [string, ...string[]];
+  /** The allowed values. The first is the default. */
+  readonly choices?: readonly [string, ...string[]];
   readonly pattern?: RegExp;
 }
 
 export const parameters = {
   wait: {
     name: 'wait',
-    words: ['committed', 'accepted', 'outcome'],
+    choices: ['committed', 'accepted', 'outcome'],
     about: 'Answer when decided, when taken here, or with the proved outcomes of up to 16 transactions.',
   },
   epoch: {
@@ -38,7 +38,11 @@ export const parameters = {
     about:
       'Milliseconds until the answer is 202, or 503 if nothing was submitted. If the queue is too long for that, 503 comes at once.',
   },
-  receipts: { name: 'receipts', words: ['each', 'none'], about: 'A receipt for each transaction, or only positions.' },
+  receipts: {
+    name: 'receipts',
+    choices: ['each', 'none'],
+    about: 'A receipt for each transaction, or only positions.',
+  },
   idempotencyKey: {
     name: 'Idempotency-Key',
     isHeader: true,
@@ -52,7 +56,7 @@ export const parameters = {
   from: { name: 'from', min: 1, about: 'First height; default: the newest page.' },
   limit: { name: 'limit', min: 1, max: 256, fallback: 32, about: 'The maximum number of headers.' },
   height: { name: 'height', min: 1, about: "The block's height." },
-  encoding: { name: 'encoding', words: ['hex', 'base64'], about: 'The encoding of the transactions.' },
+  encoding: { name: 'encoding', choices: ['hex', 'base64'], about: 'The encoding of the transactions.' },
   tile: {
     name: 'path',
     about: 'As in c2sp.org/tlog-tiles: 0/x001/234, 1/000.p/17 or entries/000. Slashes may be escaped.',
@@ -103,10 +107,10 @@ export function integer(text: string | undefined, parameter: RouteParameter): nu
   return problem('query-invalid', `an integer from ${min} to ${max}`, { field: name });
 }
 
-export function word<const Word extends string>(
+export function choice<const Choice extends string>(
   text: string | undefined,
-  { name, words }: { readonly name: string; readonly words: readonly [Word, ...Word[]] },
-): Word | Problem {
-  const found = text === undefined ? words[0] : words.find((candidate) => candidate === text);
-  return found ?? problem('query-invalid', `one of ${words.join(', ')}`, { field: name });
+  { name, choices }: { readonly name: string; readonly choices: readonly [Choice, ...Choice[]] },
+): Choice | Problem {
+  const found = text === undefined ? choices[0] : choices.find((candidate) => candidate === text);
+  return found ?? problem('query-invalid', `one of ${choices.join(', ')}`, { field: name });
 }

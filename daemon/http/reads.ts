@@ -15,7 +15,7 @@ import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { type Exchange, isFault, json, type Reply } from './exchange.ts';
 import { blockForm, committedForm, headerForm, receiptsFit } from './forms.ts';
-import { integer, parameters, word } from './parameters.ts';
+import { choice, integer, parameters } from './parameters.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 
 const headersBytesMax = 4 << 20;
@@ -44,7 +44,7 @@ export class BlockRoutes {
   block({ path, query, account }: Exchange) {
     return this.#inBulk(async () => {
       const height = integer(path.get('height'), parameters.height);
-      const encoding = word(query.get('encoding'), parameters.encoding);
+      const encoding = choice(query.get('encoding'), parameters.encoding);
       if (isFault(height)) return problem('path-invalid', 'a height is an integer from 1', { field: 'height' });
       if (isFault(encoding)) return encoding;
       const { extent } = this.#reader;
@@ -99,7 +99,7 @@ export class BlockRoutes {
       const digest = fromHex(path.get('digest') ?? '');
       if (digest?.length !== 32)
         return problem('path-invalid', 'a digest is 64 characters of hex', { field: 'digest' });
-      const receipts = word(query.get('receipts'), parameters.receipts);
+      const receipts = choice(query.get('receipts'), parameters.receipts);
       if (isFault(receipts)) return receipts;
       const delivered = await this.#tracker.find(asHash(digest), account);
       if (delivered === null) return plainProblem('bundle-not-found', { field: 'digest' });

@@ -78,13 +78,13 @@ export interface Refused {
   readonly retryAfterSeconds?: number;
 }
 
-type Outcome<T> = T | Refused;
+type OrRefused<T> = T | Refused;
 
 /** The pending transactions of one request. Both promises always resolve, unless the replica makes no more progress. */
 export interface Job {
   readonly transactions: readonly Bytes[];
-  readonly accepted: Promise<Outcome<CarryingBundle>>;
-  readonly committed: Promise<Outcome<CommittedJob>>;
+  readonly accepted: Promise<OrRefused<CarryingBundle>>;
+  readonly committed: Promise<OrRefused<CommittedJob>>;
   /** Set when the job's bundle is signed. Null until then. */
   readonly position: CarryingBundle | null;
 }
@@ -92,8 +92,8 @@ export interface Job {
 interface OpenJob extends Job, Queued {
   position: CarryingBundle | null;
   attempts: number;
-  accept(outcome: Outcome<CarryingBundle>): void;
-  commit(outcome: Outcome<CommittedJob>): void;
+  accept(result: OrRefused<CarryingBundle>): void;
+  commit(result: OrRefused<CommittedJob>): void;
 }
 
 interface Session {
@@ -203,7 +203,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
    * [EPO-15] Called when the epoch has ended. Bundles in flight continue in the next epoch, without this submitter. Their clients are told
    * at once where to ask for the receipt.
    */
-  handOver(): void {
+  leaveEpoch(): void {
     this.drain();
     for (const { flight } of this.#sessions) {
       const landed = flight === null ? null : this.#land(flight.digest);
@@ -245,7 +245,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     switch (code) {
       case 'sequence-passed':
       case 'busy':
-        // Passed: only this process has the key, and it abandons a session if a bundle's outcome is unknown. So this same bundle was
+        // Passed: only this process has the key, and it abandons a session if it does not know whether a bundle was ordered. So this same bundle was
         // ordered, in blocks that a state transfer skipped. Busy: the tracker could not check whether the bundle was ordered.
         return this.#elsewhere(landed);
       case 'not-granted':
@@ -414,8 +414,8 @@ function renew(session: Session): void {
 }
 
 function openJob(transactions: readonly Bytes[], bundleBytes: number, address: string): OpenJob {
-  const accepted = deferred<Outcome<CarryingBundle>>();
-  const committed = deferred<Outcome<CommittedJob>>();
+  const accepted = deferred<OrRefused<CarryingBundle>>();
+  const committed = deferred<OrRefused<CommittedJob>>();
   return {
     transactions,
     bundleBytes,

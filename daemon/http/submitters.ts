@@ -44,8 +44,8 @@ export class Submitters {
     for (const submitter of this.#all.values()) submitter.drain();
   }
 
-  handOver(): void {
+  leaveEpoch(): void {
     this.#draining = true;
-    for (const submitter of this.#all.values()) submitter.handOver();
+    for (const submitter of this.#all.values()) submitter.leaveEpoch();
   }
 }

@@ -37,7 +37,7 @@ export class AppSubmitter {
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    parts.replica.subscribe({ ended: () => this.#current?.submitter.handOver() });
+    parts.replica.subscribe({ ended: () => this.#current?.submitter.leaveEpoch() });
   }
 
   /** [APP-41] The application's key in hex, if it has tried to submit and lacks a grant. */
@@ -62,11 +62,11 @@ export class AppSubmitter {
     if ('refused' in job) return { count, refused: job.refused };
     const late = deferred<null>();
     const timer = setTimeout(late.resolve, ANSWER_MS_MAX, null).unref();
-    const outcome = await Promise.race([job.committed, late.promise]);
+    const result = await Promise.race([job.committed, late.promise]);
     clearTimeout(timer);
     submitter.withdraw(job);
-    if (outcome !== null && 'refused' in outcome) return { count, refused: outcome.refused };
-    const height = outcome?.delivered?.maker.chain.block.header.height;
+    if (result !== null && 'refused' in result) return { count, refused: result.refused };
+    const height = result?.delivered?.maker.chain.block.header.height;
     return height === undefined ? { count, refused: 'unknown' } : { count, height };
   };
 
@@ -75,7 +75,7 @@ export class AppSubmitter {
     return transaction.length > this.#parts.replica.document.parameters.transactionBytesMax ? 'too-large' : null;
   }
 
-  /** Returns the first transactions, as far as they are sound and fit into one bundle. */
+  /** Returns the first transactions, as far as they are valid and fit into one bundle. */
   #firstBundle(all: readonly Bytes[]): Submission {
     const { bundleBytesMax, bundleTransactionsMax } = this.#parts.replica.document.parameters;
     const transactions: Bytes[] = [];

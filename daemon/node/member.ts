@@ -76,7 +76,7 @@ export type NodeEnd = 'fatal' | 'epoch-ended' | 'behind';
 type NoMember = { readonly until: Goal } | { readonly refused: KeyError };
 
 /** After a fatal error, how long to wait until evidence and the recording are written. */
-const LAST_WORDS_MS_MAX = 2_000;
+const FINAL_WRITES_MS_MAX = 2_000;
 
 /** The open vote guards. A change of the key replaces them. */
 interface Guards {
@@ -389,7 +389,7 @@ export class MemberNode {
   #endFatally(): void {
     const { evidence, recorder } = this.#parts;
     const kept = Promise.allSettled([evidence.settle(), recorder?.close(this.#newest.core)]);
-    void Promise.race([kept, later(LAST_WORDS_MS_MAX)]).finally(() => this.#end('fatal'));
+    void Promise.race([kept, later(FINAL_WRITES_MS_MAX)]).finally(() => this.#end('fatal'));
   }
 
   /** Drains and closes. Resolves when everything is on disk and every port is free. */

@@ -35,12 +35,12 @@ export function createLogs({ level, format, member }: LoggingOptions): Logs {
     redact: { paths: ['passphrase', 'secret', 'privateKey', '*.passphrase', '*.secret', '*.privateKey'] },
   };
   const colorize = process.stdout.isTTY === true && !process.env.NO_COLOR;
-  const inWords = prettyFactory({ colorize, ignore: 'pid,hostname', translateTime: 'HH:MM:ss.l' });
-  const write = (line: string) => output.write(format === 'json' ? line : inWords(line));
+  const prettify = prettyFactory({ colorize, ignore: 'pid,hostname', translateTime: 'HH:MM:ss.l' });
+  const write = (line: string) => output.write(format === 'json' ? line : prettify(line));
   return { logger: pino(options, { write }), flush: () => output.flush() };
 }
 
-/** [OPS-4] Applies the log level of the config file. The outcome is logged at any level. */
+/** [OPS-4] Applies the log level of the config file. The result is logged at any level. */
 export function reloadLevel(logger: Logger, file: string): void {
   const config = loadConfig(file);
   const from = logger.level;

@@ -125,7 +125,7 @@ export class Metrics implements Meter {
       this.gauge('synod_event_loop_delay_ms', this.#loopDelay.maxMs, { quantile: '1' });
       this.#loopDelay.reset();
     }
-    this.#handOver();
+    this.#flushCounters();
     return this.registry.metrics();
   }
 
@@ -183,7 +183,7 @@ export class Metrics implements Meter {
   }
 
   /** Passes the counts since the last scrape to prom-client. */
-  #handOver(): void {
+  #flushCounters(): void {
     for (const series of this.#series.values()) {
       if (series.type !== 'counter') continue;
       for (const cell of series.cells.values()) {

@@ -97,7 +97,7 @@ export class Reporter {
   #timer: NodeJS.Timeout | undefined;
   #readAt = Number.NEGATIVE_INFINITY;
   #troubleAt = Number.NEGATIVE_INFINITY;
-  #examining: Promise<NetworkSnapshot> | null = null;
+  #checking: Promise<NetworkSnapshot> | null = null;
   #encoded: { readonly at: number; readonly bytes: Bytes } | null = null;
 
   constructor(parts: ReporterParts) {
@@ -154,10 +154,8 @@ export class Reporter {
 
   /** Returns the snapshot once all members have answered or failed. All callers share one health check. */
   healthStatus(): Promise<NetworkSnapshot> {
-    this.#examining ??= this.#watch
-      .checkHealth({ look: () => this.snapshot() })
-      .finally(() => (this.#examining = null));
-    return this.#examining;
+    this.#checking ??= this.#watch.checkHealth({ look: () => this.snapshot() }).finally(() => (this.#checking = null));
+    return this.#checking;
   }
 
   get incidents(): IncidentList {
@@ -209,7 +207,7 @@ export class Reporter {
       meter.gauge('synod_submission_wait_ms', service.waitingMs);
     } catch (error) {
       // A bug in the diagnosis must not stop a replica.
-      logger.error({ error: String(error) }, 'the verdict on the network failed');
+      logger.error({ error: String(error) }, 'the health check of the network failed');
     }
   }
 

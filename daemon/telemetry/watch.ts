@@ -2,8 +2,9 @@
 // such as `synod why`, and each node use this one class, so they all judge by the same rules. Those rules have no I/O,
 // and are in inspect/reports/.
 //
-// `look` returns at once, with the answers that have arrived. `examine` first waits for every member to answer or fail.
-// Inside a node, the node's own report needs no connection, and epochs are not learnt from the polled members.
+// `look` returns at once, with the answers that have arrived. `checkHealth` first waits until each member has answered
+// or failed. Inside a node, the node's own report needs no connection, and epochs are not learnt from the polled
+// members.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openWebSocket } from '../../client/net/socket.ts';

@@ -80,7 +80,7 @@ export class HandshakeAdmission {
   }
 
   /** [NET-3] From now on only this member's own connections can displace the socket. */
-  knocked(socket: Socket, member: string): void {
+  reserveSlot(socket: Socket, member: string): void {
     const entry = this.#waiting.get(keyOf(socket));
     if (entry === undefined) return;
     const own = this.#members.at(member);
@@ -90,7 +90,7 @@ export class HandshakeAdmission {
     this.#members.add(entry);
   }
 
-  hasKnocked(socket: Socket): boolean {
+  hasReservedSlot(socket: Socket): boolean {
     const entry = this.#waiting.get(keyOf(socket));
     return entry !== undefined && this.#members.at(entry.host).has(entry);
   }

@@ -67,16 +67,16 @@ export interface PeerConnectionParts {
   readonly failed: (problem: string) => void;
 }
 
-/** The keys that the other end has proved (EPO-23). `present`: the current one. `ahead`: also the next one. `nobody`: neither. */
-type ProvenKeys = 'present' | 'ahead' | 'nobody';
+/** The keys that the other end has proved (EPO-23). `current`: the current one. `ahead`: also the next one. `none`: neither. */
+type ProvenKeys = 'current' | 'ahead' | 'none';
 
 interface Live {
   readonly connection: Connection;
   readonly session: ConnectionKeys;
   readonly dialledBySelf: boolean;
   readonly since: number;
-  standing: ProvenKeys;
-  /** When an epoch switch last changed `standing`. */
+  provenKeys: ProvenKeys;
+  /** When an epoch switch last changed `provenKeys`. */
   judgedAt: number;
   /** The peer's key changes since the current epoch began here. */
   rekeys: number;
@@ -122,7 +122,7 @@ export class PeerConnection {
   }
 
   get isUp(): boolean {
-    return this.#live !== undefined && this.#live.standing !== 'nobody';
+    return this.#live !== undefined && this.#live.provenKeys !== 'none';
   }
 
   /** True without a connection, or if a ping has waited for a whole interval. */
@@ -169,10 +169,10 @@ export class PeerConnection {
     }
     live.rekeys = 0;
     const { peer } = live.session;
-    const isAhead = isSameKey && live.standing === 'ahead' && peer.epoch > this.#parts.credentials().epoch();
-    if (equalBytes(peer.key, key)) live.standing = 'present';
-    else if (!isAhead && live.standing !== 'nobody') {
-      live.standing = 'nobody';
+    const isAhead = isSameKey && live.provenKeys === 'ahead' && peer.epoch > this.#parts.credentials().epoch();
+    if (equalBytes(peer.key, key)) live.provenKeys = 'current';
+    else if (!isAhead && live.provenKeys !== 'none') {
+      live.provenKeys = 'none';
       live.judgedAt = this.#context.now();
     }
     this.#announce(live);
@@ -234,9 +234,9 @@ export class PeerConnection {
   /** Called every sweepMs. Connections that came in are swept by the server. */
   sweep(now: number): void {
     const live = this.#live;
-    if (live?.standing === 'present') this.#parts.saw(live.connection);
+    if (live?.provenKeys === 'current') this.#parts.saw(live.connection);
     // While reading is paused, the proof may be in the unread data.
-    if (live?.standing === 'nobody' && !this.#paused && now - live.judgedAt > this.#context.options.rekeyMsMax)
+    if (live?.provenKeys === 'none' && !this.#paused && now - live.judgedAt > this.#context.options.rekeyMsMax)
       this.#refuse(live, 'rekey-missing');
     if (this.#live?.dialledBySelf === true) this.#live.connection.sweep(now);
     this.#attempt?.connection?.sweep(now);
@@ -263,7 +263,7 @@ export class PeerConnection {
     clearTimeout(this.#timer);
     const live = this.#live;
     if (live === undefined) return;
-    live.standing = 'nobody';
+    live.provenKeys = 'none';
     live.judgedAt = this.#context.now();
     live.connection.onFrame = () => {};
   }
@@ -380,7 +380,7 @@ export class PeerConnection {
     clearTimeout(this.#timer);
     this.#attachedAt = this.#context.now();
     const since = this.#attachedAt;
-    const live: Live = { connection, session, dialledBySelf, since, standing: 'present', judgedAt: since, rekeys: 0 };
+    const live: Live = { connection, session, dialledBySelf, since, provenKeys: 'current', judgedAt: since, rekeys: 0 };
     this.#live = live;
     connection.onClose = (code) => {
       if (this.#live?.connection === connection) this.#detach(code);
@@ -398,16 +398,16 @@ export class PeerConnection {
 
   #frame(live: Live, bytes: Bytes): void {
     if (kindInFrame(bytes) === 'rekey') this.#rekeyed(live, bytes);
-    else if (live.standing === 'present') this.#parts.frame(bytes);
-    else if (live.standing === 'ahead') this.#parts.frame(bytes, live.session.peer.key);
+    else if (live.provenKeys === 'current') this.#parts.frame(bytes);
+    else if (live.provenKeys === 'ahead') this.#parts.frame(bytes, live.session.peer.key);
     if (!this.#paused) this.#pushBack();
   }
 
   /** [EPO-23] Announces this replica's new key. Queued frames go first, because the old key signed them. */
-  #announce({ connection, session, standing }: Live): void {
+  #announce({ connection, session, provenKeys }: Live): void {
     const frame = rekeyFrame(session, this.#parts.credentials());
     if (frame === null) return;
-    if (standing === 'nobody') this.drop();
+    if (provenKeys === 'none') this.drop();
     for (let old = this.#queue.shift(); old !== undefined; old = this.#queue.shift()) connection.send(old);
     connection.send(frame);
   }
@@ -422,7 +422,7 @@ export class PeerConnection {
     live.rekeys += 1;
     if (live.rekeys > REKEYS_MAX) return this.#refuse(live, 'rekeys-max');
     if (equalBytes(key, this.#key)) {
-      live.standing = 'present';
+      live.provenKeys = 'current';
       if (wasUp) return;
       this.#parts.up();
       this.#drain();
@@ -431,7 +431,7 @@ export class PeerConnection {
     if (!wasUp) return;
     // The peer's key for the current epoch is fixed.
     if (epoch <= this.#parts.credentials().epoch()) return this.#refuse(live, 'rekey-unexpected');
-    live.standing = 'ahead';
+    live.provenKeys = 'ahead';
   }
 
   #refuse({ connection, dialledBySelf }: Live, code: string): void {
@@ -446,7 +446,7 @@ export class PeerConnection {
     this.#live = undefined;
     this.drop();
     if (this.#context.now() - live.since >= this.#context.options.stableMs) this.#backoff.reset();
-    if (live.standing !== 'nobody') this.#parts.down(code);
+    if (live.provenKeys !== 'none') this.#parts.down(code);
     if (code !== 'replaced') this.#schedule(this.#backoff.next());
   }
 

@@ -215,7 +215,7 @@ export class SocketServer {
     socket.once('data', (first: Buffer) => {
       socket.pause().unshift(first);
       const caller = this.#keyHints.callerIn(first, credentials(), context.now());
-      if (caller?.member !== undefined) this.#admission.knocked(socket, caller.member);
+      if (caller?.member !== undefined) this.#admission.reserveSlot(socket, caller.member);
       const account = caller === null ? this.#accountOf(socket, 'strangers') : budget.ofClient('', caller.key);
       if (first[0] === TLS_HANDSHAKE)
         return this.#paid(socket, account, budget.prices.tls, () => this.#tls.emit('connection', socket));
@@ -228,9 +228,9 @@ export class SocketServer {
     return this.#parts.budget.ofAddress(addressGroup(socket.remoteAddress) ?? '', purpose);
   }
 
-  /** [BUD-2] Takes a step of a handshake when the account can pay for it. A member that has knocked pays nothing. */
+  /** [BUD-2] Takes a step of a handshake when the account can pay for it. A member that has sent its key hint pays nothing. */
   #paid(socket: Socket, account: Account, micros: number, step: () => void): void {
-    if (this.#admission.hasKnocked(socket)) return step();
+    if (this.#admission.hasReservedSlot(socket)) return step();
     const pay = () => {
       if (socket.destroyed) return;
       account.surcharge(micros);
@@ -290,7 +290,7 @@ export class SocketServer {
         this.#paid(socket, this.#accountOf(socket, 'strangers'), budget.prices.handshake, goOn);
       },
       done: (peer, session) => {
-        if (budget.hasOwnShare(peer.key) && !this.#admission.hasKnocked(socket))
+        if (budget.hasOwnShare(peer.key) && !this.#admission.hasReservedSlot(socket))
           budget.ofClient(connection.host, peer.key).surcharge(budget.prices.upgrade + budget.prices.handshake);
         this.#authenticated(connection, peer, session, path);
         if (connection.open) this.#admission.authenticated(socket);

@@ -5,8 +5,8 @@ import type { RouteParameter } from '../../daemon/http/parameters.ts';
 import { routeTable } from '../../daemon/http/routes.ts';
 import { code, page, sentences, table } from './markdown.ts';
 
-function valuesOf({ words, min, max, fallback, isHeader }: RouteParameter): string {
-  if (words !== undefined) return ` (${words.map(code).join(' or ')})`;
+function valuesOf({ choices, min, max, fallback, isHeader }: RouteParameter): string {
+  if (choices !== undefined) return ` (${choices.map(code).join(' or ')})`;
   if (max !== undefined) return ` (${min} to ${max}, default ${fallback})`;
   return isHeader ? ' (header)' : '';
 }

@@ -60,7 +60,7 @@ t.test('[EPO-4] [EPO-8] a stranger cannot make a replica check what a control tr
   const { epoch } = world;
   const by = ['a', 'b', 'c'];
   const strange = controlFor(epoch, { changes, by: strangers, joins });
-  const sound = controlFor(epoch, { changes, by, joins });
+  const valid = controlFor(epoch, { changes, by, joins });
   const later = new EpochWorld();
   later.end({ changes: [adding('e')], by, joins: { e: 0 } });
   const { crypto, taken } = counting();
@@ -69,21 +69,21 @@ t.test('[EPO-4] [EPO-8] a stranger cannot make a replica check what a control tr
     return [said, taken()];
   };
   t.strictSame(verdict(strange, strange, strange), ['invalid', 0], 'it does not stand alone');
-  t.strictSame(verdict(Buffer.from('before'), sound), ['invalid', 0], 'wherever in the bundle it stands');
+  t.strictSame(verdict(Buffer.from('before'), valid), ['invalid', 0], 'wherever in the bundle it stands');
   t.strictSame(verdict(strange), ['unfit', 0], 'no operator has signed');
   t.strictSame(verdict(controlFor(later.epoch, { changes, by, joins })), ['unfit', 0], 'it is of another epoch');
   t.strictSame(verdict(strange.subarray(0, 100)), ['unfit', 0], 'it is malformed');
-  t.strictSame(verdict(forged(sound)), ['invalid', 1], 'the first signature in an operator’s name is not valid');
+  t.strictSame(verdict(forged(valid)), ['invalid', 1], 'the first signature in an operator’s name is not valid');
   const unneeded = Object.fromEntries(strangers.slice(0, 32).map((name) => [name, 0]));
   t.strictSame(
     verdict(controlFor(epoch, { changes: [rekey('a', 'a2')], by: ['a'], joins: unneeded })),
     ['unfit', 1],
     'one operator has signed for its own member, and for keys that are not new',
   );
-  t.strictSame(verdict(sound), ['valid', by.length + newcomers.length + 2 * newcomers.length]);
+  t.strictSame(verdict(valid), ['valid', by.length + newcomers.length + 2 * newcomers.length]);
   // Keys are remembered below this, in crypto/.
-  t.strictSame(verdict(sound), ['valid', 2 * newcomers.length], 'a stranger sends the operators’ own one again');
-  const control = opened(sound);
+  t.strictSame(verdict(valid), ['valid', 2 * newcomers.length], 'a stranger sends the operators’ own one again');
+  const control = opened(valid);
   const joined = control.joins.map((join, i) => (i === 31 ? { ...join, signature: new Uint8Array(64).fill(1) } : join));
   t.strictSame(verdict(encodeControl({ ...control, joins: joined })), ['invalid', 1], 'and with a flaw at its end');
   t.strictSame(verdict(Buffer.from('a payment')), ['valid', 0]);
@@ -124,11 +124,11 @@ t.test('[EPO-13] a peer is blamed for a forged control transaction, and not for 
   const early = world.bundle(controlFor(later.epoch, { changes, by, joins }));
   t.strictSame(said([early]), ['ok', 2], 'of the next epoch: the frame and the bundle are checked, and nothing in it');
   t.equal(chainState.controlProblem(early, asHeight(1))?.refused, 'control-epoch', 'and the chain state refuses it');
-  const sound = controlFor(epoch, { changes, by, joins });
-  t.strictSame(said([world.bundle(forged(sound))]), ['bundle-signature', 3]);
-  t.strictSame(said([world.bundle(sound, sound)]), ['bundle-signature', 2]);
+  const valid = controlFor(epoch, { changes, by, joins });
+  t.strictSame(said([world.bundle(forged(valid))]), ['bundle-signature', 3]);
+  t.strictSame(said([world.bundle(valid, valid)]), ['bundle-signature', 2]);
   const { block } = world.blocks[0] ?? { block: world.idle(1).blocks[0]!.block };
-  const proposal = { ...block, bundles: [world.bundle(forged(sound))] };
+  const proposal = { ...block, bundles: [world.bundle(forged(valid))] };
   t.equal(codeOf(epoch, crypto, { kind: 'block-data', block: proposal }), 'bundle-signature', 'also in a block');
 });
 

@@ -127,8 +127,8 @@ t.test('[CON-3] a report needs the key of the member and the nonce of the query'
 });
 
 t.test('[CON-13] a detail counts for its signer, and only if it is fresh and well formed', async (t) => {
-  const sound = { stage: 'decided', height: 2, words: 'paid\u001b[2J', replica: { name: names[0] } };
-  const details: Record<string, unknown> = { 1: sound, 2: { ...sound, words: { type: 'img' } } };
+  const valid = { stage: 'decided', height: 2, words: 'paid\u001b[2J', replica: { name: names[0] } };
+  const details: Record<string, unknown> = { 1: valid, 2: { ...valid, words: { type: 'img' } } };
   const { port } = (await world(t, { detail: (topic, account) => account.run(async () => details[topic]) })).transport;
   // All members' addresses lead to node-1, through a relay that may change its answers.
   let change = (frame: Buffer) => frame;

@@ -360,9 +360,9 @@ t.test('[EPO-8] HTTP: an epoch change gets its own bundle, and a refusal keeps i
   for (const i of [0, 2]) t.equal((await answers[i]!).status, 200);
 
   // A change with an invalid signature is not forwarded, because peers would blame this replica.
-  const sound = opened(control);
-  const bent = sound.signatures.map((each) => ({ ...each, signature: new Uint8Array(64) }));
-  const wrong = await post(`${url}/v1/transactions`, encodeControl({ ...sound, signatures: bent }), body);
+  const valid = opened(control);
+  const bent = valid.signatures.map((each) => ({ ...each, signature: new Uint8Array(64) }));
+  const wrong = await post(`${url}/v1/transactions`, encodeControl({ ...valid, signatures: bent }), body);
   t.strictSame([wrong.status, codeOf(wrong)], [422, 'control-refused']);
 });
 

@@ -168,15 +168,15 @@ t.test('[WIRE-38] a rekey is not a handshake, client or gateway message', async 
 
 t.test('[WIRE-38] no input throws, and only the proof is accepted', async (t) => {
   const { a, b } = connection();
-  const sound = rekey(a, next, 1);
+  const valid = rekey(a, next, 1);
   fc.assert(
-    fc.property(fc.nat(sound.payload.length - 1), fc.integer({ min: 1, max: 255 }), (at, by) => {
-      const payload = Uint8Array.from(sound.payload, (byte, i) => (i === at ? byte ^ by : byte));
-      return code(b, { ...sound, payload, signature: signer(next)('rekey', payload) }) !== 'taken';
+    fc.property(fc.nat(valid.payload.length - 1), fc.integer({ min: 1, max: 255 }), (at, by) => {
+      const payload = Uint8Array.from(valid.payload, (byte, i) => (i === at ? byte ^ by : byte));
+      return code(b, { ...valid, payload, signature: signer(next)('rekey', payload) }) !== 'taken';
     }),
   );
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), (payload) => code(b, { ...sound, payload }) !== 'taken'));
-  t.equal(code(b, sound), 'taken');
+  fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), (payload) => code(b, { ...valid, payload }) !== 'taken'));
+  t.equal(code(b, valid), 'taken');
 });
 
 // ---- over real sockets ------------------------------------------------------------------------------------------------
