@@ -56,8 +56,11 @@ export interface PeerTransport {
 
 /** The transport's callbacks. They must not throw or block. */
 export interface PeerEvents {
-  /** A whole frame from an authenticated peer; `bytes` is the frame as received (within FRAME_BYTES_MAX), not yet decoded. */
-  /** [EPO-23] `key` is set if the peer used a key that it proved for a later epoch. That epoch's document must confirm the key. */
+  /**
+   * Called with a whole frame from an authenticated peer, within FRAME_BYTES_MAX and not yet decoded.
+   * [EPO-23] `key` is set if the peer used a key that it proved for a later epoch. That epoch's document must
+   * confirm the key.
+   */
   frame(from: ReplicaId, bytes: Bytes, key?: Bytes): void;
   connected(peer: ReplicaId): void;
   disconnected(peer: ReplicaId): void;

@@ -78,7 +78,7 @@ export class Access {
     this.#tokens = new Tokens(config.dataDir);
   }
 
-  /** A node that is behind closes as soon as it knows of a later epoch with issuers. */
+  /** True if the current or the latest known epoch has issuers. So a node that is behind closes early. */
   get #hasIssuers(): boolean {
     return hasIssuers(this.#replica.document) || hasIssuers(this.#epochs.last);
   }

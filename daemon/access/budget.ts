@@ -46,11 +46,11 @@ export const BUDGET_LIMITS = {
   share: 0.6,
   /** The price factor for work that orders nothing. Such work gets at most a tenth of a busy event loop. */
   surcharge: 6,
-  /** An account that owes more waits. */
+  /** An account waits while it owes more than this. */
   creditMicros: 50_000,
   /** A key gets its own account when its connection reaches this age. Until then all keys of an address share one. */
   keyAgeMs: 10_000,
-  /** Beyond these, debtors share one account. */
+  /** Beyond these numbers, further addresses or keys share one account. */
   addressesMax: 256,
   keysPerAddressMax: 16,
   payEveryMs: 5,
@@ -207,14 +207,14 @@ export class Account {
     return this.#debt().waiting.size;
   }
 
-  /** For work that orders a bundle, or hands out a new block. */
+  /** Adds to the debt at the plain price. Use it for work that orders a bundle, or hands out a new block. */
   charge(micros: number): void {
     const debt = this.#debt();
     debt.micros += micros;
     if (debt.isCapped) debt.micros = Math.min(debt.micros, BUDGET_LIMITS.creditMicros);
   }
 
-  /** For all other work: handshakes, queries, history, and refused bundles. */
+  /** Adds to the debt at the raised price. Use it for handshakes, queries, history and refused bundles. */
   surcharge(micros: number): void {
     this.charge(BUDGET_LIMITS.surcharge * micros);
   }

@@ -264,7 +264,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     }
   }
 
-  /** [AUTH-5] Ask before each answer, because a query can wait until after a revocation. */
+  /** [AUTH-5] True if the client may read now. Ask before each answer, because a query can wait until after a revocation. */
   #mayRead(): boolean {
     return this.#gateway.mayRead(this.#socket);
   }
@@ -286,7 +286,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       equalBytes(again.client, frame.sender) &&
       Buffer.compare(again.payload, frame.payload) === 0
     )
-      return this.#hand(again, keyOf(again.digest));
+      return this.#passOn(again, keyOf(again.digest));
     if (!this.#gateway.shares.hasRoom(this.#shareOwner)) return this.#answer(digestOf(), 'busy');
     const { prices } = this.account;
     if (!equalBytes(frame.sender, this.#socket.clientKey)) this.account.surcharge(prices.key);
@@ -328,13 +328,13 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     });
   }
 
-  /** [APP-4] */
+  /** [APP-4] Passes the bundle on if the application has admitted it. Otherwise tells the client why not. */
   #judged(bundle: SignedBundle, key: string, verdict: AppVerdict): void {
-    if (verdict === 'valid') this.#hand(bundle, key);
+    if (verdict === 'valid') this.#passOn(bundle, key);
     else this.#answer(bundle.digest, verdict === 'busy' ? 'busy' : 'app-refused');
   }
 
-  /** Some bundles cost their sender little and every replica much. The sender pays here for the work of all replicas. */
+  /** Charges the sender for what all replicas spend on a new session or on tiny transactions, which cost it little. */
   #chargeForOthers({ sequence, payload, transactions }: SignedBundle): void {
     const { prices } = this.account;
     if (sequence === 1) this.#sessions += 1;
@@ -343,7 +343,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.account.surcharge(this.#gateway.replica.document.members.length * (opening + 2 * tiny * prices.transaction));
   }
 
-  #hand(bundle: SignedBundle, key: string): void {
+  #passOn(bundle: SignedBundle, key: string): void {
     const { replica, tracker, uplink, now } = this.#gateway;
     // Register with the tracker first, because the verdict may come before submit returns.
     if (!tracker.wait(bundle.digest, this)) return this.#answer(bundle.digest, 'busy');
@@ -399,7 +399,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#gateway.shares.reserve(this.#shareOwner, -roomOf(bundle));
   }
 
-  /** [GRANT-9] A revoked client must learn which of its bundles were ordered. */
+  /** [GRANT-9] Looks a bundle up. Even a revoked client may ask for its own bundles, to learn which were ordered. */
   #query({ question, digest }: QueryBundle): void {
     const { limits, tracker } = this.#gateway;
     if (this.#queriesOpen >= limits.queriesMax) return this.#end('queries-too-many');

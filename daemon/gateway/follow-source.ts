@@ -57,7 +57,7 @@ export class FollowSource {
     this.#recent.push(blocks);
   }
 
-  /** Another epoch has begun. */
+  /** Forgets the cached frames when another epoch has begun, because this replica's key may have changed. */
   enter(): void {
     this.#recent.dropFrames();
   }

@@ -51,7 +51,7 @@ export class ServedStream {
     this.wake();
   }
 
-  /** Something changed: new blocks, new credit, or room on the connection. */
+  /** Sends what can be sent. Call it after new blocks, new credit, or new room on the connection. */
   wake(): void {
     this.#woken = true;
     if (this.#pumping || this.#stopped) return;

@@ -11,7 +11,7 @@ import { followedPayload } from '../../protocol/wire/client-payloads.ts';
 import { encodeFrame, writeFrame } from '../../protocol/wire/frame.ts';
 import { encodePayload } from '../../protocol/wire/payload.ts';
 
-/** [WIRE-18] */
+/** [WIRE-18] Stands in for the signature of a frame whose content proves itself. */
 const unsigned = new Uint8Array(64);
 
 /** The guard's function for signing statements that are not votes. */

@@ -260,7 +260,7 @@ export class Gateway {
     return { kind: 'state-here', height, chunk, found: found?.kind === 'state-chunk' ? found : null };
   }
 
-  /** One signature serves all clients until the head moves. */
+  /** Returns the signed head of this replica. One signature serves all clients until the head moves. */
   #headFrame(): Bytes {
     const { epoch, view, primary, phase } = this.#replica.explain();
     const { height, certificate: known } = this.#replica.head();

@@ -11,7 +11,7 @@ import type { BundleAdmission, QueryAnswer, QueryBundle, WireReceipt } from '../
 import { ADMISSIONS_MAX, certificateBytesMax, RECEIPTS_MAX } from '../../protocol/wire/codec.ts';
 import type { FrameSigner } from './frame-signer.ts';
 
-/** Half a frame: the sizes below are upper bounds, and no reader should wait for a megabyte to see its first receipt. */
+/** The receipts of one message fill at most half a frame, so that the first one arrives early. */
 const receiptsBytesMax = 512 << 10;
 
 export class AnswerQueue {

@@ -31,9 +31,9 @@ import type { LogReader } from './log-reader.ts';
 export interface ReceiptWaiter {
   /** Pays if a receipt must be made from the log. */
   readonly account?: Account;
-  /** Decided; nothing more follows for these digests. */
+  /** Called with the receipts of decided bundles. Nothing more follows for these digests. */
   delivered(bundles: readonly Delivered[], source: 'live' | 'stored'): void;
-  /** `final`: nothing more follows for this digest. */
+  /** Called with the replica's answer to a bundle. If `final` is true, nothing more follows for this digest. */
   admission(digest: Hash, code: TrackerCode, final: boolean): void;
   /** Sends the delivered receipts at once. */
   hurry?(): void;

@@ -43,7 +43,7 @@ export class Events {
     this.#onError = onError;
   }
 
-  /** [CON-2] */
+  /** [CON-2] Adds a reader, and returns its endless reply. Returns `busy` if there are too many readers. */
   answer(exchange: Exchange): Reply<never> | Problem {
     const own = [...this.#readers].filter((each) => each.exchange.address === exchange.address);
     if (this.#readers.size >= EVENT_LIMITS.readersMax || own.length >= EVENT_LIMITS.readersPerAddressMax)

@@ -211,7 +211,7 @@ export class HttpApi {
     server.setTimeout(limits.idleMsMax);
     server.on('connection', (socket: Socket) => {
       this.#connected(socket);
-      // A node with few users never needs them.
+      // A node with few users never needs the further acceptors.
       if (this.#connections.size > ACCEPTORS && listener.serves.has('submit'))
         this.#acceptors.start(server, this.#backlog, (error) => this.#options.onError?.(error, 'listener'));
     });
@@ -307,7 +307,7 @@ export class HttpApi {
     return this.#connections.size > this.#limits.connectionsMax;
   }
 
-  /** Never rejects. */
+  /** Answers one request, and counts it in the metrics. Never rejects. */
   async #answer(listener: HttpListener, request: IncomingMessage, response: ServerResponse): Promise<void> {
     const startedAt = performance.now();
     const { socket } = request;
@@ -435,7 +435,7 @@ export class HttpApi {
     return reply.status;
   }
 
-  /** [HTTP-7] One block can answer thousands of submissions, and their users send the next ones at once. Votes must not wait for all that. */
+  /** [HTTP-7] Writes some of the due answers in each turn. One block can answer thousands of submissions, and votes must not wait for them all. */
   #writeDue(): void {
     for (const write of this.#due.splice(0, this.#limits.answersPerTurnMax)) write();
     if (this.#due.length > 0) setImmediate(() => this.#writeDue());

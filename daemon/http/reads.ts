@@ -86,7 +86,7 @@ export class BlockRoutes {
     return json(200, { blocks, next: from + blocks.length, lowest: extent.lowest, head });
   }
 
-  /** [CFT-RP-1] */
+  /** [CFT-RP-1] Answers with a height at which a read is linearizable, or with the reason why there is none. */
   async readPoint() {
     const point = await this.#replica.readPoint();
     if ('height' in point) return json(200, { height: point.height });

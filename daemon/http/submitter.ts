@@ -375,7 +375,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     this.#refuseAll(jobs, 'busy');
   }
 
-  /** The bundle is no longer in flight. */
+  /** Ends a bundle's flight, and frees its session. Returns null if the bundle is not in flight. */
   #land(digest: Hash): Landed | null {
     const key = toHex(digest);
     const session = this.#byDigest.get(key);

@@ -19,7 +19,10 @@ export class Submitters {
     this.#parts = parts;
   }
 
-  /** [AUTH-4] */
+  /**
+   * [AUTH-4] Returns the submitter that signs with this token's key. For null, returns the one for requests without a
+   * token.
+   */
   of(bearer: Bearer | null): Submitter {
     const key = bearer?.clientKey ?? '';
     const submitter = this.#all.get(key) ?? this.#create(bearer);

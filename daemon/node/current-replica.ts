@@ -85,7 +85,7 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
     });
   }
 
-  /** The epoch has ended, and this process does not go on in the next one. */
+  /** Tells the subscribers that the epoch has ended, and that this node is no member of the next one. */
   over(end: EpochEnd): void {
     for (const each of this.#subscribers) each.ended?.(end, Promise.resolve(true));
   }

@@ -405,7 +405,7 @@ export class MemberNode {
   }
 }
 
-/** [EPO-35] If the document lists one of the keys, `guard` must be that key's. */
+/** [EPO-35] Returns the node's role in this epoch. If the document lists one of the keys, `guard` must be that key's. */
 function roleIn(
   { config, keys, epochs, mayObserve }: MemberContext & Pick<Parts, 'epochs'>,
   last: Course['last'],
@@ -458,7 +458,9 @@ function firstBlock(replica: Replica, ended: AbortSignal): Promise<void> {
 
 const later = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms).unref());
 
-/** [EPO-25] */
+/**
+ * [EPO-25] Returns the address at which to dial each other member: from the config, unless an epoch has a newer one.
+ */
 function addressesOf(
   { peers }: NodeConfig,
   epochs: EpochChain,

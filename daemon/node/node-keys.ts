@@ -42,7 +42,7 @@ export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, log
   return keys;
 }
 
-/** A key that came after the network was made has its sign-state file beside it (`synod keys generate --sign-state`). */
+/** Returns the path of a key's sign-state. A key that came after the network was made has that file beside it (`synod keys generate --sign-state`). */
 function signStateOf({ signState }: NodeConfig, keyPath: string): string {
   const beside = `${keyPath}.sign-state`;
   return existsSync(beside) ? beside : signState;
@@ -63,7 +63,7 @@ export async function bindFounder(
   return bindSignState({ path: signStateOf(config, key.path), owner }, hasRun(config));
 }
 
-/** [FND-5] Never creates the file. Otherwise deleting it would let the key vote twice. */
+/** [FND-5] Opens a key's guard, and never creates its file. Otherwise deleting the file would let the key vote twice. */
 async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey, chainId: Hash): Promise<Guard> {
   const path = signStateOf(config, keyPath);
   const guard = await openGuard({

@@ -27,7 +27,7 @@ export interface ObserverPortParts {
   readonly now: () => Millis;
 }
 
-/** [EPO-21] */
+/** [EPO-21] Serves the blocks that an observer has followed, and refuses every submission. */
 export class ObserverPort implements ReplicaPort {
   readonly crypto = native;
   readonly log: LogStore;

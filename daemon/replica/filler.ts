@@ -13,7 +13,7 @@ import { type FillerCause, fillerAt, QuietChain } from '../../protocol/engine/fi
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import type { Replica } from './replica.ts';
 
-/** Goes on until this replica's epoch ends, or the process is stopping. */
+/** Submits fillers whenever they are needed, until this replica's epoch ends, or the process is stopping. */
 export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSignal): void {
   const { core } = replica.view;
   const chain = new QuietChain();

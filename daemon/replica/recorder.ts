@@ -146,7 +146,7 @@ export class Recorder implements StepRecorder {
 
   // ---- what the loop calls ----------------------------------------------------------------------------------------
 
-  /** [FLR-2] */
+  /** [FLR-2] Encodes the inputs before the step, so that they can be recorded even if the core throws. */
   before(core: RecordedCore, inputs: readonly Input[], now: Millis): void {
     this.#running = null;
     if (this.#closed) return;

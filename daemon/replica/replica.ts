@@ -263,7 +263,7 @@ export class Replica implements PeerEvents {
     }
   }
 
-  /** [STALL-1] [LINK-4] */
+  /** [STALL-1] [LINK-4] Returns the inputs that tell the core of this process's own stalls, and of its usual delay. */
   #stalls(lateMs: number): Input[] {
     const stalls: Stall[] = [
       { type: 'stalled', what: 'loop', ms: this.#loopLag.take(lateMs, this.#inbox.oldestAt) },
@@ -283,7 +283,7 @@ export class Replica implements PeerEvents {
     this.#transport?.punish(from, code, what === 'message');
   }
 
-  /** [OPS-3] A member's number is valid for one epoch only. */
+  /** [OPS-3] Returns the event with names for the log, because a member's number is valid for one epoch only. */
   #withNames(event: Ready['events'][number]) {
     if (event.type === 'view-entered') return { ...event, primary: this.#nameOf(event.primary) };
     return event.type === 'handing-over' ? { ...event, to: this.#nameOf(event.to) } : { ...event };
@@ -309,7 +309,7 @@ export class Replica implements PeerEvents {
     this.#setAlarm();
   }
 
-  /** [SHARE-5] [WHY-12] */
+  /** [SHARE-5] [WHY-12] Updates the gauges of throttled peers and of the uplink, at most once in `reportMs`. */
   #reportLoad(): void {
     const { meter, logger, clock } = this.#parts;
     if (clock.now() - this.#reported.at < SHARE_LIMITS.reportMs) return;

@@ -146,7 +146,7 @@ export class Reporter {
     this.#watch.close();
   }
 
-  /** For a reader, who is expected to ask again soon. */
+  /** Returns the current snapshot, and polls the members often from now on, because a reader will ask again. */
   snapshot(): NetworkSnapshot {
     this.#readAt = performance.now();
     return this.#look();

@@ -25,7 +25,7 @@ type AdmissionLimits = Pick<
   'unauthenticatedMax' | 'unauthenticatedPerAddressMax' | 'handshakeMsMax' | 'sweepMs'
 >;
 
-/** Two lanes, and a second try of each. */
+/** The reserved slots of one member: for two lanes, and a second try of each. */
 export const HANDSHAKES_PER_MEMBER_MAX = 4;
 
 interface Entry {
@@ -79,7 +79,7 @@ export class HandshakeAdmission {
     });
   }
 
-  /** [NET-3] From now on only this member's own connections can displace the socket. */
+  /** [NET-3] Moves the socket to a slot of this member, where only the member's own connections can displace it. */
   reserveSlot(socket: Socket, member: string): void {
     const entry = this.#waiting.get(keyOf(socket));
     if (entry === undefined) return;

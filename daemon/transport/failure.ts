@@ -61,7 +61,7 @@ export class PeerFailure {
     this.#logged = code ?? problem;
   }
 
-  /** [WHY-22] */
+  /** [WHY-22] Tests whether the path loses large packets, and counts the losses in a row. One test runs at a time. */
   async #test(): Promise<void> {
     const { now, options } = this.#context;
     this.#testAt = Number.POSITIVE_INFINITY;

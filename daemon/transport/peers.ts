@@ -171,7 +171,7 @@ export class Transport implements PeerTransport {
     if (peer !== undefined) peer.connections[lane].send(frame);
   }
 
-  /** The same bytes to everyone: encoded once, never copied, masked by zeros. */
+  /** Sends the same bytes to every peer. The frame is not copied, because its WebSocket mask is zero (dial.ts). */
   broadcast(frame: Bytes, lane: Lane): void {
     for (const peer of this.#peers.values()) peer.connections[lane].send(frame);
   }
@@ -271,7 +271,7 @@ export class Transport implements PeerTransport {
     for (const peer of this.#peers.values()) for (const lane of lanes) peer.connections[lane].start();
   }
 
-  /** Returns those of `before` that stay. */
+  /** Fills the table of peers for an epoch. Returns the peers of `before` that keep their connections. */
   #setPeers(
     { self, credentials, peers }: TransportEpoch,
     before: readonly Peer[],

@@ -20,7 +20,7 @@ export function markedNonces(): () => Bytes {
   return () => Buffer.concat([mark, randomBytes(32 - MARK_BYTES)]);
 }
 
-/** All processes that use no mark count as one. */
+/** Returns the mark in a nonce, or '' if it has none. So all processes without a mark count as one. */
 export const markOf = (nonce: Bytes): string =>
   equalBytes(nonce.subarray(0, TAG.length), TAG) ? toHex(nonce.subarray(0, MARK_BYTES)) : '';
 
