@@ -54,104 +54,240 @@ const recorderSizes = `0, or ${RECORDER_MIB_MIN} to ${RECORDER_MIB_MAX}`;
 const limitsSchema = z.strictObject({
   clientsMax: count(1, 100_000)
     .default(4096)
-    .describe('Clients of the SDK connected at the same time. Fewer if the limit of open files is low.'),
+    .describe(
+      'This many clients of the SDK may be connected at the same time. Beyond that, a newcomer displaces an ' +
+        'idle client or is refused. Each client needs an open file; if the limit of open files is too low, the ' +
+        'node takes fewer and logs a warning.',
+    ),
   connectionsPerAddressMax: count(1, 100_000)
     .default(2048)
-    .describe('Clients of the SDK from one address. It shrinks together with `clientsMax`.'),
+    .describe(
+      'This many clients of the SDK may be connected from one address. Raise it if many clients come through ' +
+        'one proxy or NAT. If the node lowers `clientsMax` for lack of open files, this limit shrinks by the ' +
+        'same factor.',
+    ),
   httpConnectionsMax: count(1, 100_000)
     .default(12_288)
     .describe(
-      'Connections and open requests of the HTTP API; one address gets seven eighths. Fewer if the limit of open files is low.',
+      'The HTTP API takes this many connections, and this many open requests. One address, such as a load ' +
+        'balancer, may use seven eighths of the requests; further requests get 503 `busy`. If the limit of open ' +
+        'files is too low, the node takes fewer and logs a warning.',
     ),
   clientBufferedBytesMax: count(2 << 20, 1 << 30)
     .default(16 << 20)
-    .describe('A client is disconnected if more bytes wait for it to read them.'),
+    .describe(
+      'A client of the SDK is disconnected if more than this many bytes wait for it to read them. A higher ' +
+        'value tolerates slower clients, and lets each of them use more memory.',
+    ),
   appLagBlocksMax: count(1, 1_000_000)
     .default(256)
-    .describe('Submissions are refused while the application is more blocks behind.'),
+    .describe(
+      'The node refuses submissions while its application is more than this many blocks behind the chain. ' +
+        'Clients then try other members, and the application can catch up.',
+    ),
   appCallMsMax: count(100, 3_600_000)
     .default(30_000)
-    .describe('The application is restarted if one call takes longer. A long `open` can report progress.'),
+    .describe(
+      'The application is restarted if one call takes longer than this many milliseconds. Set it well above ' +
+        'the time of your slowest block, or that block never finishes. A long `open`, export or import can call ' +
+        '`chain.progress()` for more time.',
+    ),
 });
 
 const httpSchema = z.strictObject({
-  host: host.describe('The address of the HTTP API.'),
-  port: port.describe('The port of the HTTP API.'),
+  host: host.describe(
+    'The HTTP API listens on this address. Use `127.0.0.1` to serve only this host, or `::` for every IPv4 ' +
+      'and IPv6 address.',
+  ),
+  port: port.describe(
+    'The HTTP API listens on this port. It speaks plain HTTP, so put a TLS proxy in front of it if tokens ' +
+      'cross an untrusted network.',
+  ),
   // [HTTP-1]
-  names: z.array(hostName).max(64).default([]).describe('Accepted host names besides `host` and `localhost`.'),
+  names: z
+    .array(hostName)
+    .max(64)
+    .default([])
+    .describe(
+      'The HTTP API answers under these host names, besides `host`, `localhost` and IP addresses. Add the name ' +
+        'of your load balancer, and of each site whose pages may call the API. Other names are refused, which ' +
+        'protects against DNS rebinding.',
+    ),
   keepAliveSeconds: count(1, 3_600)
     .default(120)
-    .describe('How long an idle connection stays open; longer than your load balancer keeps one.'),
+    .describe(
+      'An idle HTTP connection stays open for this many seconds. Make it longer than the idle timeout of your ' +
+        'load balancer, or the balancer may send a request into a closed connection.',
+    ),
   roles: roleSettingsSchema
     .optional()
-    .describe('For `probe`, `metrics`, `read` or `submit`: `access` (`open`, `token`, `off`), `port` and `host`.'),
+    .describe(
+      'Each of the roles `probe`, `metrics`, `read` and `submit` can have its own `access` (`open`, `token` or ' +
+        '`off`), `port` and `host`. By default all roles use the main port. They are open, unless the chain has ' +
+        'issuers: then every role except `probe` needs a token.',
+    ),
 });
 
 const logSchema = z.strictObject({
   level: z
     .enum(['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'])
     .default('info')
-    .describe('SIGHUP applies a new level.'),
-  format: z.enum(['json', 'pretty']).default('json').describe('For programs, or for people.'),
+    .describe(
+      'The node logs messages of this level and above. To change the level without a restart, edit this file ' +
+        'and send the node SIGHUP.',
+    ),
+  format: z
+    .enum(['json', 'pretty'])
+    .default('json')
+    .describe('`json` writes one JSON object per line, for a log collector. `pretty` writes lines for people to read.'),
 });
 
 /** The descriptions become docs/reference/config.md and the hints of editors. */
 const configSchema = z.strictObject({
-  $schema: path.optional().describe('The JSON Schema for editors. The node ignores it.'),
-  genesis: path.describe('The genesis document, byte for byte the same on every host.'),
-  member: memberName.describe("This node's name among the members."),
-  key: path.describe('The key file, with mode 0600.'),
+  $schema: path
+    .optional()
+    .describe('This is the path of the JSON Schema with which editors check this file. The node ignores it.'),
+  genesis: path.describe(
+    'This is the path of the genesis document. It must be the same on every host, byte for byte, because its ' +
+      'hash is the chain id.',
+  ),
+  member: memberName.describe(
+    "This is the node's name. The node votes if the current epoch lists this name with one of the node's " + 'keys.',
+  ),
+  key: path.describe(
+    "This is the path of the node's secret key. The file must have mode 0600. Never run two nodes with one " +
+      'key, because they could sign conflicting votes.',
+  ),
   nextKey: path
     .optional()
-    .describe('The key file that replaces `key` when an epoch change names it, or when that file is deleted.'),
-  passphraseFile: path.optional().describe('Its first line opens `key` and `nextKey`. Default: `SYNOD_PASSPHRASE`.'),
-  dataDir: path.describe('Log, sign-state, evidence and recordings, on a disk that keeps synced writes.'),
+    .describe(
+      "This is the path of the node's next key, during a key rotation. The node switches to it when an epoch " +
+        'change (reconfiguration) names it. If the file of `key` has been deleted, the node uses this key ' +
+        'instead.',
+    ),
+  passphraseFile: path
+    .optional()
+    .describe(
+      'The first line of this file is the passphrase that decrypts `key` and `nextKey`. If this setting is ' +
+        'absent, the node reads the environment variable `SYNOD_PASSPHRASE`.',
+    ),
+  dataDir: path.describe(
+    'This directory holds the log, the sign-state (double-sign protection), evidence and flight recordings. ' +
+      'Its disk must keep synced writes through a power loss. Every vote waits for such a write, so a faster ' +
+      'disk gives lower latency.',
+  ),
   app: path
     .optional()
-    .describe("An application's module, `evm` or `abci`, for development: it runs as this user, and can read the key."),
-  appOptions: z.array(z.string()).max(256).optional().describe('The local options of `app`, word by word.'),
-  appSocket: path.optional().describe('The socket of `synod app serve`, which runs the application as another user.'),
+    .describe(
+      'The node runs this application itself: the path of a module, `evm` or `abci`. Use it only for ' +
+        "development, because the application runs as the node's user and can read the key. In production, set " +
+        '`appSocket` instead.',
+    ),
+  appOptions: z
+    .array(z.string())
+    .max(256)
+    .optional()
+    .describe(
+      'These arguments are passed to the application of `app`, one for each item of the list. They are local ' +
+        'to this node, so they must not change the result of any transaction.',
+    ),
+  appSocket: path
+    .optional()
+    .describe(
+      'The node reaches its application through this socket, on which `synod app serve` listens. The ' +
+        'application then runs as another user, and cannot read the key. Do not set `app` as well.',
+    ),
   listen: z.strictObject({
-    host: host.describe('The address for peers and clients. `::` is every IPv4 and IPv6 address.'),
-    port: port.describe('The port for peers and clients.'),
-    behindProxy: z.boolean().optional().describe('True if members come through a TLS proxy.'),
+    host: host.describe(
+      'The node listens on this address for other members and for clients of the SDK. `::` means every IPv4 ' +
+        'and IPv6 address.',
+    ),
+    port: port.describe(
+      'The node listens on this port for other members and for clients of the SDK. All other members should be ' +
+        'able to reach it.',
+    ),
+    behindProxy: z
+      .boolean()
+      .optional()
+      .describe(
+        'Set this to true if other members reach this node through a proxy that ends TLS, at a `wss://` address. ' +
+          'Their handshakes are then not bound to the TLS connection, so leave it off if there is no proxy.',
+      ),
   }),
   clients: z
     .record(memberName, publicKey)
     .default({})
-    .describe('Public keys in hex, by name. These clients can always connect, and have their own time budget.'),
-  reading: z.enum(['open', 'closed']).optional().describe('Default: closed while the chain has issuers.'),
-  peers: z.record(memberName, peerUrl).describe('`ws://host:port` of every other member, by name, until it moves.'),
+    .describe(
+      'This maps names to the public keys, in hex, of clients that the node prefers. No other client displaces ' +
+        'them, each has its own time budget, and they may read even if reading is closed. The right to write on ' +
+        'a chain with issuers still needs a grant.',
+    ),
+  reading: z
+    .enum(['open', 'closed'])
+    .optional()
+    .describe(
+      'This says who may read the chain from this node. With `open`, anybody may. With `closed`, the SDK needs ' +
+        'the key of a member, of an entry in `clients` or with a grant, and HTTP needs a token. By default, ' +
+        'reading is closed while the chain has issuers.',
+    ),
+  peers: z
+    .record(memberName, peerUrl)
+    .describe(
+      'This maps the name of every other member to its address, such as `ws://host:port`. If an epoch change ' +
+        'gives a member a new address, the node uses that address instead.',
+    ),
   sources: z
     .record(memberName, source)
     .default({})
-    .describe('Non-members that an observer also reads from, by name: a URL, or `{url, publicKey}`.'),
-  http: httpSchema.nullable().describe('`null` turns the HTTP API off.'),
+    .describe(
+      'This maps names to further nodes that are not members, from which an observer also reads blocks. Each ' +
+        'is a URL, or `{url, publicKey}`. The blocks are verified, so a source need not be trusted.',
+    ),
+  http: httpSchema
+    .nullable()
+    .describe(
+      'These settings configure the HTTP API. `null` turns the API off, and with it the probes, the metrics ' +
+        'and the web page.',
+    ),
   log: logSchema.prefault({}),
   retainBlocks: z
     .union([count(1_024, Number.MAX_SAFE_INTEGER), z.literal('all')], 'a number of blocks from 1024, or "all"')
     .default(1_000_000)
-    .describe("Decided blocks to keep, and never fewer than the chain's `retainBlocksMin`."),
+    .describe(
+      'The log keeps this many of the newest decided blocks, and deletes older ones. It never keeps fewer than ' +
+        "the chain's `retainBlocksMin`. The node cannot serve a deleted block or its receipts, so use `all` for " +
+        'an archive.',
+    ),
   retainMiB: count(64, 2 ** 32)
     .optional()
-    .describe('Old blocks are dropped beyond this size, down to `retainBlocksMin`. Default: no limit.'),
+    .describe(
+      "The log deletes its oldest blocks when it grows beyond this many MiB, but keeps at least the chain's " +
+        '`retainBlocksMin`. Set it well below the size of the volume. By default the size has no limit.',
+    ),
   pruneWithoutSnapshots: z
     .boolean()
     .optional()
     .describe(
-      'Drop old blocks although the application has no snapshots and no export. No backup then holds its state.',
+      'If the application has neither snapshots nor an export, the log keeps all blocks, because only they can ' +
+        'rebuild the state. Set this to true to delete old blocks anyway. Then no backup holds the state, and a ' +
+        'new member cannot build it.',
     ),
   diskReserveMiB: count(0, 2 ** 32)
     .optional()
     .describe(
-      'Less free space is `disk-low`; below twice as much, recordings are deleted. Default: 128, or a tenth of a smaller volume.',
+      'If fewer MiB than this are free on the volume of `dataDir`, the node reports `disk-low`. Below twice as ' +
+        'much, the node deletes its flight recordings. The default is 128, or a tenth of the volume if that is ' +
+        'less.',
     ),
   recorderMiB: z
     .int({ error: recorderSizes })
     .refine((mib) => mib === 0 || (mib >= RECORDER_MIB_MIN && mib <= RECORDER_MIB_MAX), recorderSizes)
     .meta({ anyOf: [{ const: 0 }, { minimum: RECORDER_MIB_MIN, maximum: RECORDER_MIB_MAX }] })
     .default(256)
-    .describe('Disk space for the flight recorder. 0 turns it off.'),
+    .describe(
+      'The flight recorder may use this many MiB of disk, for the recent steps that `synod replay` can repeat. ' +
+        'More space reaches further into the past. 0 turns the recorder off.',
+    ),
   limits: limitsSchema.prefault({}),
 });
 

@@ -20,183 +20,482 @@ const counts = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096];
 /** Every series but prom-client's own about the process (process_*, nodejs_*). */
 export const seriesTable = {
   // Read from explain() at each scrape.
-  synod_view: { type: 'gauge', help: 'View this replica is in.' },
-  synod_epoch: { type: 'gauge', help: 'Epoch this replica is in.' },
-  synod_is_primary: { type: 'gauge', help: '1 if this replica is the primary of its view.' },
-  synod_height: { type: 'gauge', help: 'Height of the last decided block.' },
-  synod_stable_height: { type: 'gauge', help: 'Height of the last stable checkpoint.' },
-  synod_highest_seen_height: { type: 'gauge', help: 'Highest height that any peer claims.' },
-  synod_phase: { type: 'gauge', help: '1 for the phase this replica is in, 0 for the others.', labels: ['phase'] },
-  synod_blocks_in_flight: { type: 'gauge', help: 'Blocks accepted and not yet decided.' },
-  synod_pool_bundles: { type: 'gauge', help: 'Admitted bundles that wait to be ordered.' },
-  synod_pool_bytes: { type: 'gauge', help: 'Payload bytes of the admitted bundles.' },
-  synod_peers_connected: { type: 'gauge', help: 'Other replicas with an authenticated connection.' },
+  synod_view: { type: 'gauge', help: 'The view that this replica is in. It rises with each view change.' },
+  synod_epoch: {
+    type: 'gauge',
+    help: 'The epoch that this replica is in. It rises with each epoch change (reconfiguration).',
+  },
+  synod_is_primary: {
+    type: 'gauge',
+    help: 'Is 1 if this replica is the primary (leader) of its view, and 0 otherwise.',
+  },
+  synod_height: {
+    type: 'gauge',
+    help: 'The height of the last block that this replica has decided. It stands still on a chain without users.',
+  },
+  synod_stable_height: { type: 'gauge', help: 'The height of the last stable checkpoint, which a quorum has signed.' },
+  synod_highest_seen_height: {
+    type: 'gauge',
+    help: 'The highest height that any peer claims. If it stays above synod_height, this replica may be behind.',
+  },
+  synod_phase: {
+    type: 'gauge',
+    help: 'Is 1 for the phase that this replica is in, and 0 for the other phases.',
+    labels: ['phase'],
+  },
+  synod_blocks_in_flight: {
+    type: 'gauge',
+    help: 'The number of blocks that this replica has accepted and not yet decided.',
+  },
+  synod_pool_bundles: {
+    type: 'gauge',
+    help: 'The number of bundles (batches of transactions) that wait in the pool (mempool) to be ordered.',
+  },
+  synod_pool_bytes: { type: 'gauge', help: 'The payload bytes of the bundles that wait in the pool (mempool).' },
+  synod_peers_connected: {
+    type: 'gauge',
+    help: 'The number of other members to which this replica has an authenticated connection.',
+  },
   // [OPS-7] The alerts and the board in deploy/ take the member's name from this series.
-  synod_member_info: { type: 'gauge', help: 'Always 1. The label is the name of this node.', labels: ['member'] },
+  synod_member_info: { type: 'gauge', help: 'Is always 1. The label gives the name of this node.', labels: ['member'] },
   synod_service: {
     type: 'gauge',
-    help: "1 for what users get, by this node's verdict; 0 for the other codes.",
+    help: 'Is 1 for the code that describes what users get, as this node sees the network, and 0 for the other codes.',
     labels: ['code'],
   },
-  synod_submission_wait_seconds: { type: 'gauge', help: 'How long the oldest submission has waited.' },
+  synod_submission_wait_seconds: {
+    type: 'gauge',
+    help: 'The time for which the oldest submission has waited to be ordered.',
+  },
   synod_submissions_refused_total: {
     type: 'counter',
-    help: 'Submissions that were refused without any fault of their sender.',
+    help: 'Counts submissions that were refused without any fault of their sender, for example at a full pool.',
     labels: ['code'],
   },
-  synod_quorum: { type: 'gauge', help: 'Members that are needed to order a block.' },
-  synod_peer_up: { type: 'gauge', help: '1 if a peer is connected and was heard recently.', labels: ['peer'] },
-  synod_peer_height: { type: 'gauge', help: 'Height that a peer claims.', labels: ['peer'] },
+  synod_quorum: { type: 'gauge', help: 'The number of members that are needed to order a block.' },
+  synod_peer_up: {
+    type: 'gauge',
+    help: 'Is 1 if the peer is connected and was heard recently, and 0 otherwise.',
+    labels: ['peer'],
+  },
+  synod_peer_height: { type: 'gauge', help: 'The height that the peer claims to have decided.', labels: ['peer'] },
   synod_peer_votes_ratio: {
     type: 'gauge',
-    help: 'Share of the recent places for which the votes of a peer arrived; 1 if none was checked.',
+    help: "The share of the peer's recent votes that have arrived here, from 0 to 1. It is 1 if none was checked.",
     labels: ['peer'],
   },
   synod_failures_tolerated: {
     type: 'gauge',
-    help: 'How many more replicas may fail, counted from those that vote.',
+    help:
+      'The number of voting members that may still fail. At 0, one more failure stops the ordering, or it has ' +
+      'already stopped.',
   },
-  synod_view_timeout_seconds: { type: 'gauge', help: 'Current view timeout, back-off included.' },
+  synod_view_timeout_seconds: {
+    type: 'gauge',
+    help: 'The current view timeout, after which this replica suspects the primary. It grows while view changes fail.',
+  },
   synod_clock_offset_seconds: {
     type: 'gauge',
-    help: "How far this replica's wall clock is ahead of the others'; negative: behind them.",
+    help:
+      "The time by which this replica's wall clock is ahead of the other members' clocks. It is negative if the " +
+      'clock is behind.',
   },
   synod_chain_ahead_seconds: {
     type: 'gauge',
-    help: 'How far the chain is ahead of the clocks; 0: not by more than the drift.',
+    help:
+      "The time by which the chain's time is ahead of the members' clocks. It is 0 while the difference is " +
+      'within the allowed drift.',
   },
-  synod_waits: { type: 'gauge', help: 'Things this replica waits for, by what they are.', labels: ['what'] },
-  synod_quarantined: { type: 'gauge', help: '1 while this replica does not vote, because it lost its state.' },
-  synod_queue_dropped_total: { type: 'counter', help: 'Frames of peers dropped at a full queue.', labels: ['queue'] },
+  synod_waits: {
+    type: 'gauge',
+    help: 'The number of things that this replica waits for, by kind. `synod why` explains them.',
+    labels: ['what'],
+  },
+  synod_quarantined: {
+    type: 'gauge',
+    help: 'Is 1 while this replica does not vote because it may have forgotten votes (quarantine), and 0 otherwise.',
+  },
+  synod_queue_dropped_total: {
+    type: 'counter',
+    help: 'Counts frames from peers that were dropped because the queue for incoming frames was full.',
+    labels: ['queue'],
+  },
   synod_view_changes_total: {
     type: 'counter',
-    help: 'View changes begun, except those that move the lead nearer to the users.',
+    help:
+      'Counts the view changes that this replica has begun, except those that move the primary nearer to the ' +
+      'users.',
   },
   synod_primary_late_seconds: {
     type: 'gauge',
-    help: 'The time for which the primary was late, less half of the other time. Near 15 view timeouts the replica suspects it.',
+    help:
+      'The time for which the primary was late, less half of the time for which it was not. Near 15 view ' +
+      'timeouts, this replica suspects the primary.',
   },
 
   // The loop.
-  synod_blocks_decided_total: { type: 'counter', help: 'Blocks decided.' },
-  synod_bundles_decided_total: { type: 'counter', help: 'Bundles in decided blocks.' },
-  synod_transactions_decided_total: { type: 'counter', help: 'Transactions in decided blocks.' },
-  synod_payload_decided_bytes_total: { type: 'counter', help: 'Payload bytes of the bundles in decided blocks.' },
+  synod_blocks_decided_total: { type: 'counter', help: 'Counts the blocks that this replica has decided.' },
+  synod_bundles_decided_total: {
+    type: 'counter',
+    help: 'Counts the bundles (batches of transactions) in decided blocks.',
+  },
+  synod_transactions_decided_total: {
+    type: 'counter',
+    help: 'Counts the transactions in decided blocks. Its rate is the throughput of the chain.',
+  },
+  synod_payload_decided_bytes_total: {
+    type: 'counter',
+    help: 'Counts the payload bytes of the bundles in decided blocks.',
+  },
   synod_phase_seconds: {
     type: 'histogram',
-    help: 'Time between two phases of a block: proposed-to-prepared, prepared-to-decided, proposed-to-decided.',
+    help:
+      'Measures the time between two phases of a block: proposed-to-prepared, prepared-to-decided, ' +
+      'proposed-to-decided.',
     labels: ['phase'],
     buckets: slowSeconds,
   },
   synod_stalled_seconds_total: {
     type: 'counter',
-    help: 'Time in which this replica itself was held up: by its event loop, or by a synced write.',
+    help:
+      'Counts the time for which this replica itself was stalled, by its event loop or by a synced write. If it ' +
+      'grows, check the load and the disk of this host.',
     labels: ['what'],
   },
-  synod_step_seconds: { type: 'histogram', help: 'One step of the core.', buckets: fastSeconds },
-  synod_step_inputs: { type: 'histogram', help: 'Inputs of one step of the core.', buckets: counts },
+  synod_step_seconds: {
+    type: 'histogram',
+    help: 'Measures the time of one step of the consensus core.',
+    buckets: fastSeconds,
+  },
+  synod_step_inputs: {
+    type: 'histogram',
+    help: 'Measures how many inputs, such as messages and bundles, one step of the consensus core takes.',
+    buckets: counts,
+  },
   synod_verify_seconds: {
     type: 'histogram',
-    help: 'Checking one message: its signature and the certificates in it.',
+    help: 'Measures the time to verify one message from a peer: its signature and the certificates in it.',
     labels: ['kind'],
     buckets: fastSeconds,
   },
-  synod_refusals_total: { type: 'counter', help: 'Refused messages from peers.', labels: ['code', 'kind'] },
-  synod_admissions_total: { type: 'counter', help: 'Verdicts on bundles.', labels: ['code'] },
-  synod_evidence_total: { type: 'counter', help: 'Proofs of misbehaviour of a replica, as seen.', labels: ['peer'] },
-  synod_evidence_kept: { type: 'gauge', help: 'Proofs of misbehaviour of a replica on disk.', labels: ['peer'] },
-  synod_events_total: { type: 'counter', help: 'Events of the core.', labels: ['type'] },
-  synod_guard_refusals_total: { type: 'counter', help: 'Messages that the guard refused.', labels: ['code'] },
+  synod_refusals_total: {
+    type: 'counter',
+    help: 'Counts messages from peers that were refused as invalid. An honest peer of the same version sends none.',
+    labels: ['code', 'kind'],
+  },
+  synod_admissions_total: {
+    type: 'counter',
+    help: "Counts the pool's answers to submitted bundles, by code. `pooled` means that the bundle was accepted.",
+    labels: ['code'],
+  },
+  synod_evidence_total: {
+    type: 'counter',
+    help:
+      'Counts how often this replica has found evidence (a proof of equivocation) against the peer, repetitions ' +
+      'included.',
+    labels: ['peer'],
+  },
+  synod_evidence_kept: {
+    type: 'gauge',
+    help:
+      "The number of pieces of evidence (proofs of equivocation) against the peer on disk. Above 0, the peer's " +
+      'key has signed conflicting statements.',
+    labels: ['peer'],
+  },
+  synod_events_total: {
+    type: 'counter',
+    help: 'Counts the events of the consensus core, such as entering a view, by type.',
+    labels: ['type'],
+  },
+  synod_guard_refusals_total: {
+    type: 'counter',
+    help: 'Counts the messages that the vote guard (double-sign protection) refused to sign.',
+    labels: ['code'],
+  },
 
   // Disk.
-  synod_log_write_seconds: { type: 'histogram', help: 'One synced write of the log.', buckets: fastSeconds },
-  synod_log_write_bytes: { type: 'histogram', help: 'Bytes of one synced write of the log.', buckets: bytes },
-  synod_log_missing_blocks: { type: 'gauge', help: 'Blocks in gaps of the log, which the retention asks for.' },
-  synod_log_lowest_height: { type: 'gauge', help: 'Lowest decided block that is still kept.' },
-  synod_log_bytes: { type: 'gauge', help: 'Bytes that the log takes on disk.' },
-  synod_disk_free_bytes: { type: 'gauge', help: 'Free bytes on the volume of the data directory.' },
-  synod_disk_days_to_full: { type: 'gauge', help: 'Days until that volume is full, at the pace of the last hour.' },
-  synod_disk_low: { type: 'gauge', help: '1 while this replica tells the others that its disk is nearly full.' },
+  synod_log_write_seconds: {
+    type: 'histogram',
+    help: 'Measures the time of one synced write of the log. Votes wait for these writes.',
+    buckets: fastSeconds,
+  },
+  synod_log_write_bytes: {
+    type: 'histogram',
+    help: 'Measures the size of one synced write of the log.',
+    buckets: bytes,
+  },
+  synod_log_missing_blocks: {
+    type: 'gauge',
+    help:
+      'The number of blocks that the log should keep but lacks. The node fetches them from other nodes in the ' +
+      'background.',
+  },
+  synod_log_lowest_height: { type: 'gauge', help: 'The height of the lowest decided block that the log still keeps.' },
+  synod_log_bytes: { type: 'gauge', help: 'The bytes that the log takes on disk.' },
+  synod_disk_free_bytes: { type: 'gauge', help: 'The free bytes on the volume of the data directory.' },
+  synod_disk_days_to_full: {
+    type: 'gauge',
+    help:
+      'The days until the volume of the data directory is full, at the pace of the last hour. It is +Inf if the ' +
+      'volume does not fill.',
+  },
+  synod_disk_low: {
+    type: 'gauge',
+    help: 'Is 1 while this replica tells the other members that its disk is nearly full, and 0 otherwise.',
+  },
   synod_backup_age_seconds: {
     type: 'gauge',
-    help: 'Age of the last backup; +Inf if none is noted, 0 for an observer.',
+    help:
+      'The age of the last backup that `synod backup` has noted. It is +Inf if there is none, and 0 for an ' +
+      'observer.',
   },
-  synod_guard_write_seconds: { type: 'histogram', help: 'One synced write of the sign mark.', buckets: fastSeconds },
-  synod_recorder_bytes_total: { type: 'counter', help: 'Bytes written by the flight recorder.' },
-  synod_recorder_missed_total: { type: 'counter', help: 'Steps that the flight recorder left out.', labels: ['why'] },
-  synod_recorder_errors_total: { type: 'counter', help: 'Failures of the flight recorder.', labels: ['code'] },
+  synod_guard_write_seconds: {
+    type: 'histogram',
+    help:
+      'Measures the time of one synced write of the vote guard (double-sign protection). Votes wait for these ' +
+      'writes.',
+    buckets: fastSeconds,
+  },
+  synod_recorder_bytes_total: { type: 'counter', help: 'Counts the bytes that the flight recorder has written.' },
+  synod_recorder_missed_total: {
+    type: 'counter',
+    help: 'Counts the steps that the flight recorder has left out, by reason. Those steps cannot be replayed.',
+    labels: ['why'],
+  },
+  synod_recorder_errors_total: {
+    type: 'counter',
+    help: 'Counts the failures of the flight recorder. They do not affect the replica.',
+    labels: ['code'],
+  },
   synod_recorder_snapshot_seconds: {
     type: 'histogram',
-    help: 'One snapshot of the core, for a new segment of the flight recorder.',
+    help: 'Measures the time of one snapshot of the core, with which a segment of the flight recorder begins.',
     buckets: fastSeconds,
   },
 
   // Transport.
-  synod_peer_duplicate: { type: 'gauge', help: '1 while two processes use the key of a peer.', labels: ['peer'] },
-  synod_peer_throttled: { type: 'gauge', help: '1 while a peer asks for more than its share.', labels: ['peer'] },
-  synod_uplink_full: { type: 'gauge', help: "1 while this replica's uplink stays full." },
-  synod_transport_connections: { type: 'gauge', help: 'Open sockets of the listener.' },
-  synod_transport_connections_unauthenticated: { type: 'gauge', help: 'Sockets whose handshake is not finished.' },
-  synod_transport_clients: { type: 'gauge', help: 'Clients after their handshake.' },
-  synod_transport_connections_refused_total: { type: 'counter', help: 'Connections turned away.', labels: ['code'] },
+  synod_peer_duplicate: {
+    type: 'gauge',
+    help: "Is 1 while two processes use the peer's key. Stop one of them, because they can sign conflicting votes.",
+    labels: ['peer'],
+  },
+  synod_peer_throttled: {
+    type: 'gauge',
+    help: 'Is 1 while this replica throttles the peer, because the peer asks for more than its share of time.',
+    labels: ['peer'],
+  },
+  synod_uplink_full: {
+    type: 'gauge',
+    help: "Is 1 while this replica's uplink stays full. Submissions then wait in the APIs.",
+  },
+  synod_transport_connections: {
+    type: 'gauge',
+    help: 'The number of open sockets that have come in on the port for members and clients.',
+  },
+  synod_transport_connections_unauthenticated: {
+    type: 'gauge',
+    help: 'The number of incoming sockets whose handshake has not finished.',
+  },
+  synod_transport_clients: {
+    type: 'gauge',
+    help: 'The number of clients of the SDK that have finished their handshake and have a connection slot.',
+  },
+  synod_transport_connections_refused_total: {
+    type: 'counter',
+    help: 'Counts incoming connections that were closed for lack of a slot, or because their handshake took too long.',
+    labels: ['code'],
+  },
   synod_transport_handshakes_refused_total: {
     type: 'counter',
-    help: 'Handshakes that failed.',
+    help: 'Counts the handshakes that failed, by direction and reason.',
     labels: ['direction', 'code'],
   },
-  synod_transport_frames_in_total: { type: 'counter', help: 'Frames received.', labels: ['lane'] },
-  synod_transport_bytes_in_total: { type: 'counter', help: 'Bytes received.', labels: ['lane'] },
-  synod_transport_frames_out_total: { type: 'counter', help: 'Frames sent.', labels: ['lane'] },
-  synod_transport_bytes_out_total: { type: 'counter', help: 'Bytes sent.', labels: ['lane'] },
-  synod_transport_frames_dropped_total: { type: 'counter', help: 'Frames dropped for a full queue.', labels: ['lane'] },
-  synod_transport_throttled_total: { type: 'counter', help: 'Times a flood was throttled.', labels: ['lane'] },
-  synod_transport_dials_total: { type: 'counter', help: 'Attempts to connect to a peer.', labels: ['lane'] },
-  synod_transport_disconnects_total: { type: 'counter', help: 'Connections to a peer that ended.', labels: ['peer'] },
-  synod_transport_shutdowns_total: { type: 'counter', help: 'Connections to a peer that ended because it shut down.' },
+  synod_transport_frames_in_total: {
+    type: 'counter',
+    help: 'Counts the frames received, by lane: `vote` and `bulk` for peers, and `client`.',
+    labels: ['lane'],
+  },
+  synod_transport_bytes_in_total: {
+    type: 'counter',
+    help: 'Counts the bytes of the frames received, by lane.',
+    labels: ['lane'],
+  },
+  synod_transport_frames_out_total: {
+    type: 'counter',
+    help: 'Counts the frames sent, by lane: `vote` and `bulk` for peers, and `client`.',
+    labels: ['lane'],
+  },
+  synod_transport_bytes_out_total: {
+    type: 'counter',
+    help: 'Counts the bytes of the frames sent, by lane.',
+    labels: ['lane'],
+  },
+  synod_transport_frames_dropped_total: {
+    type: 'counter',
+    help:
+      'Counts frames for peers that were dropped because the peer was disconnected or its queue was full. The ' +
+      'core retransmits important messages.',
+    labels: ['lane'],
+  },
+  synod_transport_throttled_total: {
+    type: 'counter',
+    help: 'Counts how often a connection exceeded its rate, and was not read for the rest of a second.',
+    labels: ['lane'],
+  },
+  synod_transport_dials_total: {
+    type: 'counter',
+    help: 'Counts the attempts to connect to a peer. It keeps growing while a peer is unreachable.',
+    labels: ['lane'],
+  },
+  synod_transport_disconnects_total: {
+    type: 'counter',
+    help: 'Counts how often the connection to the peer has ended.',
+    labels: ['peer'],
+  },
+  synod_transport_shutdowns_total: {
+    type: 'counter',
+    help: 'Counts the connections that ended because the peer shut down in good order.',
+  },
   synod_build_info: {
     type: 'gauge',
-    help: 'Always 1. The labels give the version, its formats and the highest rules that it knows.',
+    help: 'Is always 1. The labels give the version, its wire and log formats, and the highest rules that it knows.',
     labels: ['version', 'wire_min', 'wire_max', 'log', 'rules'],
   },
-  synod_transport_punished_total: { type: 'counter', help: 'Peers cut off for a broken rule.', labels: ['peer'] },
-  synod_transport_overloads_total: { type: 'counter', help: 'Times the reading of a lane was paused.' },
-  synod_transport_peers_connected: { type: 'gauge', help: 'Peers with a vote lane.' },
-  synod_transport_queue_frames: { type: 'gauge', help: 'Frames that wait for a peer.', labels: ['peer', 'lane'] },
-  synod_transport_queue_bytes: { type: 'gauge', help: 'Bytes that wait for a peer.', labels: ['peer', 'lane'] },
-  synod_transport_other_total: { type: 'counter', help: 'Events of series beyond the bound.' },
-  synod_queue_depth: { type: 'gauge', help: 'Entries of a queue of the loop.', labels: ['queue'] },
-  synod_queue_bytes: { type: 'gauge', help: 'Bytes of a queue of the loop.', labels: ['queue'] },
+  synod_transport_punished_total: {
+    type: 'counter',
+    help: 'Counts how often the peer was disconnected and refused for a while, because it broke the protocol.',
+    labels: ['peer'],
+  },
+  synod_transport_overloads_total: {
+    type: 'counter',
+    help:
+      "Counts how often this replica paused reading from a peer, because it could not take more of that peer's " +
+      'frames.',
+  },
+  synod_transport_peers_connected: { type: 'gauge', help: 'The number of peers whose connection for votes is up.' },
+  synod_transport_queue_frames: {
+    type: 'gauge',
+    help:
+      'The number of frames that wait to be sent to the peer. If it stays high, the peer or the path to it is ' +
+      'too slow.',
+    labels: ['peer', 'lane'],
+  },
+  synod_transport_queue_bytes: {
+    type: 'gauge',
+    help: 'The bytes that wait to be sent to the peer.',
+    labels: ['peer', 'lane'],
+  },
+  synod_transport_other_total: {
+    type: 'counter',
+    help:
+      'Counts events of the transport that got no series of their own, because there were too many sets of ' +
+      'labels.',
+  },
+  synod_queue_depth: {
+    type: 'gauge',
+    help:
+      'The number of entries that wait in a queue of the replica: `frames` from peers, `inputs` for the core, or ' +
+      '`records` for the log.',
+    labels: ['queue'],
+  },
+  synod_queue_bytes: {
+    type: 'gauge',
+    help: 'The bytes of the frames from peers that wait to be verified.',
+    labels: ['queue'],
+  },
 
   // Gateway and HTTP API.
-  synod_client_connections: { type: 'gauge', help: 'Authenticated client connections.' },
-  synod_client_frames_total: { type: 'counter', help: 'Frames from clients.', labels: ['kind'] },
-  synod_client_refusals_total: { type: 'counter', help: 'Frames from clients that were refused.', labels: ['code'] },
-  synod_bundles_waiting: { type: 'gauge', help: 'Bundles whose receipt some client waits for.' },
-  synod_receipts_sent_total: { type: 'counter', help: 'Receipts sent to clients.', labels: ['source'] },
-  synod_submit_seconds: { type: 'histogram', help: 'Time from submission to receipt.', buckets: slowSeconds },
-  synod_follow_streams: { type: 'gauge', help: 'Open follow streams.' },
-  synod_followed_blocks_total: { type: 'counter', help: 'Blocks sent to followers.' },
-  synod_http_connections: { type: 'gauge', help: 'Open connections of the HTTP API.' },
+  synod_client_connections: {
+    type: 'gauge',
+    help: 'The number of authenticated connections that the client API serves.',
+  },
+  synod_client_frames_total: {
+    type: 'counter',
+    help: 'Counts the frames from clients of the SDK, by kind.',
+    labels: ['kind'],
+  },
+  synod_client_refusals_total: {
+    type: 'counter',
+    help:
+      'Counts the malformed bundles from clients of the SDK, and the connections that the client API has closed, ' +
+      'by reason.',
+    labels: ['code'],
+  },
+  synod_bundles_waiting: {
+    type: 'gauge',
+    help: 'The number of bundles for whose receipt a client of the SDK or an HTTP request waits.',
+  },
+  synod_receipts_sent_total: {
+    type: 'counter',
+    help: 'Counts the receipts sent to clients of the SDK: `live` for a new block, `stored` for a retry, or `query`.',
+    labels: ['source'],
+  },
+  synod_submit_seconds: {
+    type: 'histogram',
+    help: 'Measures the time from the arrival of a bundle of the SDK to its receipt.',
+    buckets: slowSeconds,
+  },
+  synod_follow_streams: { type: 'gauge', help: 'The number of open streams on which clients follow the chain.' },
+  synod_followed_blocks_total: { type: 'counter', help: 'Counts the blocks sent to clients that follow the chain.' },
+  synod_http_connections: { type: 'gauge', help: 'The number of open connections of the HTTP API.' },
   synod_http_requests_total: {
     type: 'counter',
-    help: 'HTTP requests, by route and status.',
+    help: 'Counts the answered HTTP requests, by route and status.',
     labels: ['route', 'status'],
   },
-  synod_http_request_seconds: { type: 'histogram', help: 'HTTP requests.', labels: ['route'], buckets: slowSeconds },
+  synod_http_request_seconds: {
+    type: 'histogram',
+    help:
+      'Measures the time from an HTTP request to its answer. For a submission, that includes the wait for its ' +
+      'block.',
+    labels: ['route'],
+    buckets: slowSeconds,
+  },
 
   // The application.
-  synod_app_height: { type: 'gauge', help: 'Height of the last block that the application has executed.' },
-  synod_app_up: { type: 'gauge', help: '1 if the application runs, and is neither far behind nor diverged.' },
-  synod_app_certified_height: { type: 'gauge', help: 'Last height at which a quorum has signed the same state.' },
-  synod_app_uncertified_seconds: { type: 'gauge', help: 'How long the executed block above that height has waited.' },
-  synod_app_diverged: { type: 'gauge', help: '1 if so many members sign other hashes that this one gets no quorum.' },
-  synod_app_restarts_total: { type: 'counter', help: 'Restarts of the application after a failure or a hang.' },
-  synod_app_execute_seconds_total: { type: 'counter', help: 'Time that the application has spent on blocks.' },
+  synod_app_height: {
+    type: 'gauge',
+    help:
+      'The height of the last block that the application has executed. If it stays below synod_height, the ' +
+      'application is behind.',
+  },
+  synod_app_up: {
+    type: 'gauge',
+    help:
+      'Is 1 if the application runs, and is neither far behind nor diverged. A node without an application lacks ' +
+      'this series.',
+  },
+  synod_app_certified_height: {
+    type: 'gauge',
+    help: 'The last height at which a quorum has signed the same state of the application.',
+  },
+  synod_app_uncertified_seconds: {
+    type: 'gauge',
+    help:
+      "The time for which an executed block above synod_app_certified_height has waited for a quorum's " +
+      'signatures.',
+  },
+  synod_app_diverged: {
+    type: 'gauge',
+    help:
+      "Is 1 if so many members sign other state hashes that this node's hash can get no quorum. `synod why` " +
+      'names the members.',
+  },
+  synod_app_restarts_total: {
+    type: 'counter',
+    help: 'Counts the restarts of the application after a failure or a hang.',
+  },
+  synod_app_execute_seconds_total: {
+    type: 'counter',
+    help:
+      'Counts the time that the application has spent executing blocks. At a rate near 1, the application limits ' +
+      'the throughput.',
+  },
 
   // This process.
   synod_event_loop_delay_seconds: {
     type: 'gauge',
-    help: 'Delay of the event loop since the last scrape.',
+    help: 'The delay of the event loop since the last scrape, by quantile. Votes and answers are late by as much.',
     labels: ['quantile'],
   },
 } as const satisfies Readonly<Record<string, SeriesShape>>;
