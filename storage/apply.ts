@@ -1,4 +1,20 @@
-// Applies records to the store. Only here do the records of protocol/chain/log-records.ts become keys and values.
+// Turns the records of a core (protocol/chain/log-records.ts) into one batch of keys and values. log-store.ts calls it
+// for each write, and then makes the batch durable.
+//
+// A block passes through these states:
+//   pending   `block` has stored its header and body. A height may have several pending blocks (LOG-6).
+//   accepted  `accepted` names it as the block that this replica accepted, with the view. At most one for each height.
+//   decided   `decided` has made it the new head. The other blocks of its height, and the acceptance, are deleted.
+//
+// The decided chain grows by one pending block at a time, whose parent must be the head (LOG-7). A record that
+// contradicts this is a bug in the caller, so it throws InvariantViolation, and the process stops before a fork reaches
+// the disk. Only a checkpoint from peers moves the head further. That leaves a gap, which `addFilled` fills later.
+//
+// The writer's state (state.ts) changes here, before the batch is durable. It needs no rollback, because a failed write
+// ends the log for good (LOG-12), and readers have their own view.
+//
+// Example: height 8 has the pending blocks A, from view 0, and B, from view 1, with the same body. `decided(8, B)`
+// stores the decision and indexes B's bundles. It deletes A's header and the acceptance, and keeps the shared body.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';

@@ -1,5 +1,9 @@
-// A file of consecutive bodies; bulk.ts stores their positions and identities. Each append begins at a disk block boundary, and bypasses
-// the page cache if the system allows that. The data is not read soon, and copying it to the cache costs more than the rest of the write.
+// One append-only file of block bodies. The file holds only their bytes: bulk.ts stores each body's position in the
+// engine, and the block's header record has its checksum.
+//
+// Each append begins at a disk block boundary and is padded with zeros. So an append that a crash interrupts cannot
+// damage a disk block that holds earlier bodies. Appends bypass the page cache if the system allows that: the data is
+// not read soon, and copying it to the cache costs more than the rest of the write.
 
 import { constants, type FileHandle, open, rm } from 'node:fs/promises';
 import type { Bytes } from '../crypto/bytes.ts';

@@ -1,6 +1,22 @@
-// Large batches of bodies go to separate files, and the engine stores their positions. So they are written once, not to the engine's log, a
-// table and every merged table. Small batches, including all that an acknowledgement waits for, stay in the engine and take one sync. A
-// batch with files takes two: first the bytes, then the references. See docs/explain/adr/0002-storage.md.
+// A layer around the engine that stores large batches of block bodies in plain files. The log above sees an ordinary
+// key-value store, and cannot tell where a body lies.
+//
+// The problem. An engine writes each value to its write-ahead log, to a table, and again to every merged table. For a
+// node that catches up, this took almost half of the time (docs/explain/adr/0002-storage.md). A file takes each body
+// once, but costs a second sync. So only a batch with at least 2 MiB of bodies uses a file (LOG-14).
+//
+// On disk:
+//   bodies-NNNNNNNNNN  bodies, one after another. A file gets no more after 64 MiB, or after a restart.
+//   a position record  in the engine, under the body's key plus one byte: file number, offset and length
+//   a file record      in the engine, for each file: the lowest and the highest height of its bodies
+//
+// A batch with a file has two steps: append the bodies and sync the file, then write the engine's batch with the
+// positions. So a durable position never points to bytes that are not durable.
+//
+// After a crash between the two steps, the batch has not happened. If the file was new, it has no file record, and is
+// deleted as an orphan before the next file is created. Otherwise the file ends with bytes that nothing refers to.
+//
+// Deleting a body deletes only its position. A file is deleted later, as a whole, when no body of its heights is left.
 
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,6 +1,15 @@
-// Moves a log from one engine to the other, inside its directory. The copy grows in a folder beside the old engine.
-// One rename of the file BACKEND switches to the copy, so a kill leaves either the old log or the new one.
-// The files of bodies (bulk.ts) belong to neither engine and stay as they are.
+// Moves a log from one engine to the other, inside its directory, for `synod convert-log`. A log that RocksDB wrote
+// under Node 20 needs this before a later Node can open it.
+//
+// The steps, with the old engine locked until the switch is done (LOG-17):
+//   1. Copy every record into a folder that has the name of the new engine.
+//   2. Open the copy again, compare a SHA-256 over all records, and check that the copy opens as a log of this chain.
+//   3. Replace the file BACKEND, with one atomic rename. From this moment on, the copy is the log.
+//   4. Delete the files of the old engine.
+//
+// A kill before step 3 leaves the old log, and a kill after it leaves the new one. The next conversion removes the
+// files of the other engine. The records are copied unchanged, so the journal still matches the vote guard's floor. The
+// files of bodies (bulk.ts) belong to neither engine, and stay as they are.
 
 import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';

@@ -1,5 +1,8 @@
-// A store on disk, over either engine. It allows one write at a time and translates the engine's errors.
-// It closes the engine only after the last call has returned: otherwise the rocksdb binding crashes the process.
+// Makes a `KeyValueStore` (kv.ts) of an open engine, so that rocks.ts and classic.ts only have to adapt its calls. It
+// allows one write at a time, and translates the engine's errors into StorageError.
+//
+// It closes the engine only after the last call and the last iterator have ended. Otherwise the rocksdb binding crashes
+// the process.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';

@@ -1,4 +1,7 @@
-// The errors of the replication log, as stable codes with fields. The command line adds the remedies.
+// The errors of the log, as stable codes with fields. Programs compare the code, and the command line adds the remedy.
+//
+// A StorageError means that the disk, the directory or the engine is at fault, or that the log is closed. Records that
+// contradict the log are a bug in the caller, and throw InvariantViolation instead.
 
 export const storageSentences = {
   'storage-damaged': 'the log on disk is not what was written',

@@ -1,4 +1,22 @@
-// Files and folders that are written as a whole, and code that both disk stores share: translation of engine errors, and pending calls.
+// Writes files and folders so that a crash leaves the old content or the new, never a mixture. The log, the daemon and
+// the commands all use it. The end of the file has what the stores on disk share: the translation of engine errors, and
+// the tracking of pending calls.
+//
+// A file is written as a draft beside it, synced, and renamed. Then its directory is synced, which makes the name
+// durable.
+//
+// A folder cannot be renamed into place, because it may be a mount point. So its draft is a hidden folder inside it,
+// and the draft's name is the state:
+//   .synod-draft-*   Being written. It does not count, and the next draft deletes it.
+//   .synod-next      Complete and synced. The old content is being deleted.
+//   .synod-arriving  Complete and synced. Its entries are moving up into the folder.
+//   .synod-leaving   No draft: the old content is moving in here, to be kept as .synod-aside-TIME.
+//
+// The rename that ends the first state is the commit point. Every later step can be repeated, so `settleFolder`
+// finishes whatever a crash has interrupted.
+//
+// Example: a restore is killed after it has moved two of five entries up. `settleFolder` finds .synod-arriving, and
+// moves the other three. Until then no reader takes the folder for complete, because config.json arrives last.
 
 import { randomUUID } from 'node:crypto';
 import { existsSync, readdirSync, realpathSync } from 'node:fs';

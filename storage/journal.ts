@@ -1,5 +1,21 @@
-// The journal has one entry per batch, with the batch's writes and the hash of the previous entry. The engine may silently lose synced data
-// (docs/explain/adr/0002-storage.md). The journal reveals a lost, changed or foreign batch at the next start.
+// The journal detects a lost, changed or foreign batch when the log opens. The engine cannot be trusted to do so: it
+// may skip a damaged part of its write-ahead log without an error (docs/explain/adr/0002-storage.md).
+//
+// Unlike a write-ahead log, the journal holds no data, and nothing is replayed from it. Each batch has one entry,
+// written atomically with the batch, under the batch's sequence number:
+//   previous  the hash of the entry before it, so that the entries form a hash chain
+//   first     the lowest sequence number that is still kept, since old entries are deleted (retention.ts)
+//   items     the keys that the batch wrote, with the length and CRC-32 of each value, and the keys that it deleted
+//
+// A start makes three checks:
+//   1. The entries run from `first` to the last one without a hole, and each names the hash of its predecessor (LOG-3).
+//   2. The chain includes the floor, the position that the vote guard has stored outside the log (LOG-4).
+//   3. Each listed key has the value that the journal lists last for it (LOG-5).
+//
+// Check 1 cannot see a lost tail, because a shorter chain is valid too. That is the purpose of check 2.
+//
+// Example: the floor is batch 900. An operator restores a copy that ends at batch 500, and the log does not open. If
+// something has extended that copy to batch 950, the log still does not open, because its entry 900 has another hash.
 
 import { type Bytes, concat, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';

@@ -1,6 +1,8 @@
-// The port below the log: an ordered key-value store whose one write is a synced atomic batch. Implementations: rocks.ts and
-// classic.ts (a directory on disk; open.ts chooses) and memory.ts (the simulator's). Nothing above this line
-// knows which one it has.
+// The interface below the log: an ordered key-value store whose only write is a synced, atomic batch. The log needs
+// nothing else from a database, and does not know which one it has.
+//
+// On disk, open.ts chooses rocks.ts or classic.ts, and wraps the engine with bulk.ts. The simulator uses memory.ts. A
+// store need not detect damage, because the log checks every value itself (layout.ts, journal.ts).
 
 import type { Bytes } from '../crypto/bytes.ts';
 

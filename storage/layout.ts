@@ -1,5 +1,24 @@
-// The log's layout in the key-value store. A key is one column byte, then big-endian numbers, so that ranges are ordered by height. Every
-// value ends with a CRC-32 over its key and its bytes (LOG-2). Only a block's body is stored unchanged, with its CRC in the header record.
+// The log's format in the key-value store: how keys are built, and how values are encoded and checked. A change here
+// needs a new FORMAT_VERSION.
+//
+// A key is one column byte, then big-endian numbers, so that a range of keys is ordered by height:
+//   column     rest of the key     value
+//   body       height, body hash   the bundles of a block, as on the wire
+//   meta       -                   the format's number and the chain id
+//   hardState  -                   the protocol's own small state, which the log does not read
+//   bounds     -                   the lowest height, how far deletion has come, and the gaps
+//   accepted   height              the hash of the accepted block, and the view
+//   decided    height              the hash of the decided block, and its certificate if it has one
+//   checkpoint height              the block's header, the checkpoint's content, and its certificate once it is stable
+//   chunk      number, height      one version of a chunk of the replicated state
+//   tree       height              a frontier of the log tree (log-tree.ts)
+//   header     height, block hash  the header, and the length and checksum of the body
+//   bundles    height              the digests of a decided block's bundles
+//   bundle     digest              the height of the block with that bundle
+//   journal    sequence number     the entry of one batch (journal.ts)
+//
+// Every value ends with a CRC-32 over its key and its bytes, so a valid value under the wrong key is damage too
+// (LOG-2). Only a body is stored unchanged, which saves a copy; its CRC-32 is in the header record.
 
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import { crc32 } from '../crypto/crc32.ts';

@@ -1,5 +1,58 @@
-// The replication log: one store for every protocol. Each turn of the loop makes one synced write, and writes never overlap. Reads verify
-// their data, and a start detects lost writes. The log stores records and never interprets them.
+// The replicated log on disk. Read this file first: it says what is stored, and what survives a crash. One store serves
+// every protocol. It keeps the records of protocol/chain/log-records.ts, and knows no rule of consensus.
+//
+// The problem. A replica votes because its log holds a block. If the disk loses that block and nobody notices, the
+// replica may break its promise. The database engine (RocksDB or LevelDB) may not notice: it opens a write-ahead log
+// with a hole, or last week's copy, without an error (docs/explain/adr/0002-storage.md). So the log checks itself.
+//
+// ON DISK, in one directory:
+//   FORMAT, BACKEND     one line each: the number of the format, and the name of the engine (open.ts)
+//   the engine's files  ordered keys and values: blocks, decisions, checkpoints, state chunks, the journal (layout.ts)
+//   bodies-NNNNNNNNNN   block bodies that arrived in bulk; the engine stores their positions (bulk.ts)
+//
+// Every write is one atomic, synced batch with a sequence number. A batch begins with a journal entry, which lists the
+// batch's keys with their checksums, and holds the hash of the previous entry (journal.ts). So a `LogPosition`, a
+// sequence number with its hash, identifies the whole history of writes.
+//
+// The floor is such a position, stored outside the log, in the vote guard's file (keys/guard/guard.ts). It says: "this
+// replica's signatures depend on the log up to here".
+//
+// A WRITE has four steps:
+//   1. apply.ts turns the records into keys and values, and advances the writer's state in memory (state.ts).
+//   2. A bounded number of deletions of old data joins the batch (retention.ts).
+//   3. The journal entry goes in front, and the engine writes and syncs the batch.
+//   4. Only now do readers see the new head, and `write` resolves. The caller may then sign.
+//
+// INVARIANTS
+//   - Batches never overlap. The first failure is final, because nobody knows what is durable after it (LOG-12).
+//   - Readers see only durable blocks. They stop seeing old blocks before the deletion of those blocks begins.
+//   - A decided block never changes, and names the decided block below it as its parent (LOG-7).
+//   - Every value that is read is checked against a CRC-32 over its key and bytes (LOG-2).
+//   - The journal is never trimmed past the floor, so a start can always compare the two (LOG-3, LOG-4).
+//
+// AFTER A CRASH, recover.ts checks the journal, compares it with the floor, and checks every value that it lists:
+//   the process died before the sync     The batch is there completely or not at all. Nothing was signed for it.
+//   it died after writing a body file    Bytes that no key refers to stay behind, and are never read.
+//   the disk lost batches, above floor   The log opens, shorter. The guard's own file prevents a contradicting vote.
+//   it lost the floor's batch or more    `storage-lost-writes`. So does an old backup, even if written to since.
+//   it lost a batch in the middle        `storage-damaged`: the journal has a hole.
+//   it changed a value                   `storage-damaged`: at the start if the journal lists the key, else on reading.
+// The log never repairs itself by guessing. After an error the operator runs `synod repair`, and peers supply the data.
+//
+// EXAMPLE. Batch 41 stores block 7. Batch 42 stores block 8, while the guard records the vote for block 8 with floor
+// 41: the two writes run in parallel. Then the power fails. If batch 42 is lost, the log ends at the floor and opens,
+// and the vote was never sent. If the disk has also lost batch 41, on which the sent vote for block 7 depends, the log
+// ends below the floor and does not open.
+//
+// THE OTHER FILES, from the top down:
+//   port.ts                        the interface that this file implements
+//   batch.ts                       collects one batch and its journal items
+//   reader.ts, log-tree.ts         verified reads of blocks, and proofs that a block is in the log
+//   recent.ts, holds.ts            blocks in memory, and retention pins for checkpoints that peers are fetching
+//   kv.ts                          the interface below the log; memory.ts implements it for the simulator
+//   bulk.ts, body-file.ts          the layer that moves large bodies into files
+//   engine-store.ts                one wrapper for both engines, rocks.ts and classic.ts
+//   open.ts, convert.ts, files.ts  the choice of the engine, its replacement, and atomic writes of files and folders
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { BoundedCache } from '../crypto/cache.ts';

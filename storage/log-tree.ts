@@ -1,5 +1,9 @@
-// The stored part of the log tree over the decided blocks: a frontier about every 64 blocks, and the headers, which give the leaves. So a
-// proof of any block costs a few small reads, and adding a block costs almost nothing.
+// Reads proofs from the log tree: the Merkle tree with one leaf for each decided block, whose root is in every header.
+// The proofs serve receipts from ended epochs, and the tiles that transparency log clients read.
+//
+// The log does not store the tree's inner nodes. It stores a frontier (crypto/frontier.ts) about every 64 blocks, and
+// each leaf follows from a header. crypto/sparse-tree.ts computes the other nodes from those. So adding a block costs
+// almost nothing, and a proof costs a few small reads. Block h is the leaf with index h - 1.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { bitsSet, Frontier, type FrontierState } from '../crypto/frontier.ts';

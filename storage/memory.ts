@@ -1,4 +1,7 @@
-// The store in memory, for the simulator. The tests put a disk that fails on command around it.
+// A key-value store in memory, so that the simulator can run the real log without a disk. It keeps the rules of kv.ts:
+// a batch is atomic, only one is in flight, and a range reads from a snapshot.
+//
+// It never fails. To try crashes and damage, tests wrap it in a store that fails on command, or use `copy` and `set`.
 
 import { type Bytes, compareBytes } from '../crypto/bytes.ts';
 import { assert } from '../protocol/base/assert.ts';

@@ -1,4 +1,6 @@
-// How many files this process may have open, and how many of them the engine of the log may take.
+// Finds how many files this process may have open, and gives the log's engine a quarter of them, from 74 to 1,000.
+// Sockets count against the same limit, so the daemon sizes its connections by these numbers too. Otherwise many
+// clients could leave the engine unable to open a file.
 
 import { execFileSync } from 'node:child_process';
 

@@ -1,5 +1,9 @@
-// Which engine a directory has. A new directory gets RocksDB if this Node can load its binding, and otherwise LevelDB.
-// Only convert.ts changes the engine. The two name their files alike, so each would take the other's files for its own and spoil them.
+// Opens a log's directory with the right engine. A new directory gets RocksDB if this Node can load its binding, which
+// needs Node 20, and LevelDB otherwise. Only convert.ts changes the engine later.
+//
+// The two engines name their files alike, so each would take the other's files for its own, and corrupt them. An engine
+// also rewrites files as soon as it opens. So two small files are read before any engine starts: BACKEND names the
+// engine, and FORMAT the log's format. Both are durable before a new engine writes its first file.
 
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,9 @@
-// Reads blocks. Always verifies the checksums of header and body, the header's hash, and in a range each block's parent (LOG-2, LOG-11).
+// Reads blocks for log-store.ts and recover.ts, from memory if they are recent. A read from disk verifies the checksums
+// of header and body, and the header's hash (LOG-2). A range also verifies each block's parent (LOG-11).
+//
+// Reads take no lock, so retention may delete a block during a read. The writer raises `view.lowest` before it deletes.
+// So if a key is missing, the reader looks at `view.lowest` again: below it the block was pruned, and otherwise the log
+// is damaged.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';

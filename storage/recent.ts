@@ -1,4 +1,8 @@
-// Blocks in memory: the newest decided ones, so that followers at the head never touch the disk, and the undecided ones.
+// The two sets of blocks that the log keeps in memory, each with a limit in bytes.
+//
+// `RecentBlocks` caches the newest decided blocks, so that followers at the head never touch the disk. `PendingBlocks`
+// lists every block that is written and not yet decided, so that apply.ts can decide one without a read. Above its
+// limit it drops only bodies, never an entry. The disk has all of these blocks too.
 
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import type { Hash } from '../protocol/base/types.ts';

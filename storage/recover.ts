@@ -1,5 +1,14 @@
-// At the start, checks that the directory belongs to this chain and has lost no writes. Loads the newest complete checkpoint and the
-// decided blocks above it, never the whole chain. Older blocks are checked when they are read.
+// Opens the log after a stop or a crash; the two cases are the same. log-store.ts has the table of what a crash can
+// leave.
+//
+// The steps:
+//   1. Check that the directory belongs to this chain and format, or claim it if it is empty (LOG-1).
+//   2. Check the journal against the vote guard's floor, and the values against the journal (journal.ts).
+//   3. Load the newest checkpoint, the decided blocks above it, and the accepted blocks. A core restarts from those.
+//
+// Nothing is replayed or repaired: each batch was atomic, so the log is either consistent or refused with a
+// StorageError. The only write is the claim of an empty directory. The work does not grow with the length of the chain,
+// because older blocks are checked when they are read.
 
 import { type Bytes, equalBytes, toHex } from '../crypto/bytes.ts';
 import { asHash, asHeight, type Hash } from '../protocol/base/types.ts';

@@ -1,5 +1,9 @@
-// [LOG-20] The checkpoints that other nodes are fetching. The log keeps their state, and the blocks above them, until the readers are done.
-// Without this, a busy chain deletes a state faster than a distant node can fetch it. Holds are not durable.
+// [LOG-20] Retention pins. While another node fetches a checkpoint, a pin keeps the checkpoint's state and the blocks
+// above it from being deleted. Without pins, a busy chain deletes a state faster than a distant node can fetch it, and
+// that node never catches up.
+//
+// A reader may be faulty, so pins are bounded: each owner has one, and a pin ends when it is idle or too far below the
+// head. Pins are not durable. Losing one only makes the reader start again from a newer checkpoint.
 
 /** A member's number, or the address or key of a client. */
 export type PinOwner = number | string;

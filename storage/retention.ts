@@ -1,5 +1,12 @@
-// [PBFT-CP-3] Each batch deletes some old data: decided blocks below the retention, their index entries, and checkpoints and state chunks
-// that no recovery needs. A background compaction of the emptied range frees the disk space.
+// [PBFT-CP-3] Decides what the log may delete: decided blocks below the retention with their index entries, old
+// checkpoints, and old journal entries. state.ts does the same for state chunks.
+//
+// The newest stable checkpoint's block and all above it always stay, because a restart needs them (LOG-8). So does the
+// journal from the vote guard's floor on.
+//
+// This file only plans, in the background. log-store.ts adds a plan to its next batch, together with the new lowest
+// height, so a crash cannot separate the two. A plan covers at most 64 heights, so that no vote waits for a large
+// deletion. A later compaction of the emptied range frees the disk space.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { gapAt } from '../protocol/chain/gaps.ts';

@@ -1,5 +1,8 @@
-// The store on disk if Node can load it: RocksDB through the rocksdb binding. docs/explain/adr/0002-storage.md explains the choice and its
-// weaknesses. Every option that matters is set explicitly.
+// Opens RocksDB, through the package rocksdb, as the log's key-value store. The binding aborts the process under Node
+// 22 and later, so open.ts checks the version first. docs/explain/adr/0002-storage.md explains the choice.
+//
+// Every batch is written with `sync: true`, on which the log's durability depends. The binding opens a damaged database
+// without an error, and has no option against that. The log's journal detects such damage (journal.ts).
 
 import type { RocksDatabase } from 'rocksdb';
 import type { Bytes } from '../crypto/bytes.ts';

@@ -1,4 +1,10 @@
-// The writer's state in memory: the bounds of the log, accepted and pending blocks, and stable checkpoints.
+// The state that the log's writer keeps in memory, so that a write rarely needs a read. recover.ts builds it from the
+// disk, and apply.ts advances it.
+//
+// It also tracks the versions of the replicated state's chunks. A checkpoint writes only the chunks that have changed,
+// so a chunk's value at a checkpoint is its newest version at or below that height (LOG-9). For example, a chunk has
+// versions 64, 128 and 320, and the last two stable checkpoints are 256 and 320. Then 256 needs version 128, and only
+// version 64 may be deleted.
 
 import type { Hash } from '../protocol/base/types.ts';
 import type { LogPosition } from '../protocol/chain/log-records.ts';
