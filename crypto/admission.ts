@@ -1,4 +1,9 @@
-// Rule (b) of rule.ts: may these bytes be a public key at all? Portable. native.ts has a faster subgroup test, with the same verdicts.
+// Decides whether 32 bytes may be an Ed25519 public key: part (b) of the rule in rule.ts. The key must be the canonical
+// encoding of a point in the prime-order subgroup, and not of small order. With any other key, libraries disagree about
+// which signatures are valid.
+//
+// The subgroup test is expensive, so results are kept in a bounded cache. Portable. native.ts has a faster subgroup
+// test, with the same results.
 
 import { Point } from '@noble/ed25519';
 import { type Bytes, toHex } from './bytes.ts';

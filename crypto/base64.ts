@@ -1,4 +1,8 @@
-// Base64 with the standard alphabet and padding (RFC 4648 section 4). Portable: no Buffer, no atob.
+// Base64 with the standard alphabet and padding (RFC 4648 section 4), for receipts, checkpoint notes and key files.
+// Portable: it needs neither Buffer nor atob.
+//
+// Unlike those two, the decoder is strict. Each byte string has exactly one text, so nobody can alter the text of a
+// proof and keep it valid.
 
 import type { Bytes } from './bytes.ts';
 

@@ -1,4 +1,8 @@
-// Byte-string helpers shared by every layer. Portable: no Node API.
+// Helpers for byte strings, which every layer uses instead of Buffer, so that the same code runs in a browser.
+// Portable.
+//
+// The comparisons stop at the first difference. So they are for public values, such as hashes and public keys, and
+// never for secrets.
 
 /** An immutable-by-convention byte string. Buffers are accepted, since a Buffer is a Uint8Array. */
 export type Bytes = Uint8Array;

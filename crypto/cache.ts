@@ -1,7 +1,9 @@
-// A bounded map that forgets what has not been used lately. Portable.
+// A bounded map that forgets the entries that have not been used lately. Use it only for values that can be computed
+// again, because any `set` may drop half of the entries. Portable.
 //
-// Two generations instead of an LRU list: a hit in the older one moves the entry to the younger; when the younger is
-// full it becomes the older and the older is dropped. Every operation is O(1) and nothing is linked.
+// It has two generations instead of an LRU list. A hit in the older generation moves the entry to the younger one. When
+// the younger generation is full, it becomes the older one, and the former older one is dropped. So every operation
+// takes constant time, and no entry needs links.
 
 export class BoundedCache<V, K extends string | number = string> {
   readonly #entriesMax: number;

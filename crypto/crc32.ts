@@ -1,6 +1,8 @@
-// CRC-32 (as in zlib and Ethernet) over the log's data. It detects faults of disks and engines, not forgery: anyone who can write to the
-// directory could recompute any unkeyed hash. Measured on Node 20.20, 500 KB: crc32 100 us, SHA-256 290 us; 64 bytes: 0.2 and 1.4 us. The
-// journal's hash chain still uses SHA-256.
+// CRC-32 (as in zlib and Ethernet), the checksum of the log's values and of the flight recorder's files. It detects
+// faults of disks and engines, not forgery. SHA-256 would add nothing there, since anyone who can write to the
+// directory can recompute any unkeyed hash. The journal's hash chain still uses SHA-256.
+//
+// Measured on Node 20.20: for 500 KB, CRC-32 takes 100 us and SHA-256 290 us; for 64 bytes, 0.2 and 1.4 us.
 
 import type { Bytes } from './bytes.ts';
 

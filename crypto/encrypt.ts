@@ -1,8 +1,12 @@
-// A secret at rest under a passphrase: scrypt (RFC 7914) makes the key, ChaCha20-Poly1305 (RFC 8439) encrypts. Node only.
+// Encrypts a secret under a passphrase, for the key files of keys/keystore.ts. scrypt (RFC 7914) derives a key from the
+// passphrase, and ChaCha20-Poly1305 (RFC 8439) encrypts. Salt and nonce are random for each envelope. Node only.
 //
-// The envelope is a JSON object. The caller's context and all fields except the ciphertext are associated data. So an envelope with a
-// changed cost, salt, nonce or context does not open. The cost comes from the file and has two bounds: a planted file must neither take all
-// memory nor make guessing cheap.
+// The envelope is a JSON object. The caller's context and all fields except the ciphertext are associated data. So an
+// envelope with a changed cost, salt, nonce or context does not decrypt. A wrong passphrase and a damaged file look the
+// same, and share one code.
+//
+// The cost comes from the file, and has two bounds: a planted file must neither take all memory nor make guessing
+// cheap.
 
 import { createCipheriv, createDecipheriv, randomBytes, scrypt } from 'node:crypto';
 import { fromBase64, toBase64 } from './base64.ts';

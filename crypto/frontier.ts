@@ -1,5 +1,9 @@
-// The compact form of an append-only Merkle tree (RFC 9162 section 2.1): the roots of its complete subtrees, one per bit
-// set in its size, largest first. All a replica must keep to extend the log and to name its root. Portable.
+// The compact form of an append-only Merkle tree (RFC 9162 section 2.1): the roots of its complete subtrees, largest
+// first. A replica needs nothing else to add a block to the log tree and to compute the new root. Portable.
+//
+// There is one subtree for each bit that is set in the size, and appending is binary addition. For example, 11 leaves
+// (binary 1011) have subtrees of 8, 2 and 1. The twelfth leaf merges with the 1, and the result merges with the 2,
+// which leaves subtrees of 8 and 4.
 
 import type { Bytes } from './bytes.ts';
 import { emptyRoot, HASH_BYTES, nodeHash } from './merkle-node.ts';

@@ -1,6 +1,7 @@
-// The two hashes a Merkle tree is made of (RFC 6962 section 2.1, RFC 9162 section 2.1.1). Portable.
+// The two hashes that a Merkle tree is made of (RFC 6962 section 2.1, RFC 9162 section 2.1.1). Portable.
 //
-// Leaves and nodes are hashed under different prefixes, so that no inner node passes as a leaf.
+// Leaves and inner nodes are hashed under different prefixes. Otherwise an attacker could present the two children of
+// an inner node as one leaf of 64 bytes, and prove data that was never in the tree.
 
 import type { Bytes } from './bytes.ts';
 import type { Sha256 } from './provider.ts';

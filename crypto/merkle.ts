@@ -1,10 +1,17 @@
-// Merkle trees of RFC 6962 section 2.1 and RFC 9162 section 2.1, over any SHA-256. Portable.
+// Merkle trees as in Certificate Transparency (RFC 6962 section 2.1, RFC 9162 section 2.1): roots, proofs and their
+// verifiers, over any SHA-256. synod uses them for a block's transactions, the log of blocks, and state chunks.
+// Portable.
 //
-// A tree of n leaves is split at the largest power of two below n. Level by level, this pairs neighbours and lifts a last unpaired node
-// unchanged. This file works level by level.
+// The RFC splits a tree of n leaves at the largest power of two below n. This file works level by level instead, which
+// gives the same tree: pair the neighbours, and lift a last unpaired node unchanged. For five leaves:
 //
-// Builders get our own data: a wrong index is a bug and throws. Verifiers get a peer's data: they return false and never throw. A proof
-// holds only for the given size and root. Both must come from one signed header or checkpoint, since a root alone does not fix the size.
+//   a  b  c  d  e      The root is H(abcd, e).
+//    ab    cd   e      The inclusion proof of c is [d, ab, e]: its siblings, from the leaf up.
+//      abcd     e      The inclusion proof of e is [abcd], since a lifted node has no sibling.
+//
+// Builders get our own data, so a wrong index is a bug and throws. Verifiers get a peer's data: they return false, and
+// never throw. A proof holds only for the given size and root. Both must come from one signed header or checkpoint,
+// since a root alone does not fix the size.
 
 import { type Bytes, equalBytes } from './bytes.ts';
 import { emptyRoot, HASH_BYTES, nodeHash } from './merkle-node.ts';

@@ -1,6 +1,9 @@
-// The fast implementations. node:crypto hashes. libsodium verifies signatures if it loads, otherwise node:crypto (OpenSSL) does. The
-// verdicts equal those of portable.ts for every input. Both libraries check (c) and the cofactorless (e) of rule.ts. Shared code checks
-// (a), (d) and most of (b); libsodium does the subgroup test of (b).
+// The fast implementations of `Crypto` (provider.ts), for Node. node:crypto hashes. libsodium verifies signatures if it
+// loads, and node:crypto (OpenSSL) does otherwise.
+//
+// The results must equal those of portable.ts for every input, or replicas could disagree about a certificate. Neither
+// library alone applies the whole rule of rule.ts, to which the letters refer. Both check (c) and the cofactorless (e).
+// Shared code checks (a), (d) and most of (b). libsodium or admission.ts does the subgroup test of (b).
 
 import * as node from 'node:crypto';
 import { admitKey, decodeKey, remembered } from './admission.ts';

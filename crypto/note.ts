@@ -1,8 +1,11 @@
-// Signed notes (c2sp.org/signed-note) and checkpoints (c2sp.org/tlog-checkpoint): the text form in which a quorum of
-// replicas vouches for a log, readable by the verifiers of transparency logs. Portable. Signing is not done here.
+// Formats and parses signed notes (c2sp.org/signed-note) and checkpoints (c2sp.org/tlog-checkpoint). In this text form
+// a quorum of replicas vouches for the log, and the verifiers of transparency logs can read it. Portable.
 //
-// The signature covers the UTF-8 of the text with its final newline: encodeUtf8(note.text). Parsing is strict, so that a note has one
-// meaning. It verifies no signature: to count a quorum, the caller checks each line that claims a known key.
+// A note is a text, an empty line, and one line for each signature. The text of a checkpoint has the log's name, its
+// size, its root in base64, and any further lines. A signature covers the UTF-8 of the text, with its final newline.
+//
+// Parsing is strict, so that a note has one meaning. This file neither signs nor verifies:
+// protocol/verify/checkpoint-note.ts checks each line that claims a member's key, and counts the quorum.
 
 import { fromBase64, toBase64 } from './base64.ts';
 import { type Bytes, concat, toHex } from './bytes.ts';

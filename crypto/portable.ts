@@ -1,5 +1,8 @@
-// The reference implementation, for browsers, verifiers and the simulator: @noble/ed25519's points, @noble/hashes.
-// The letters in the comments refer to rule.ts. noble's own `verify` is cofactored, which is a different rule.
+// The reference implementation of `Crypto` (provider.ts), in plain JavaScript on @noble/ed25519 and @noble/hashes.
+// Browsers use it, and native.ts must give the same results.
+//
+// It does not call noble's own `verify`, which is cofactored and so accepts other signatures than our rule does. It
+// computes the equation from noble's points instead. The letters in the comments refer to the parts of rule.ts.
 
 import { Point } from '@noble/ed25519';
 import { sha256, sha512 } from '@noble/hashes/sha2.js';

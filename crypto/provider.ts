@@ -1,5 +1,25 @@
-// The port through which every layer hashes and verifies. Two implementations: portable.ts (any JavaScript engine) and
-// native.ts (Node). They answer alike for every byte string; rule.ts states the signature rule they share.
+// The interface through which every layer hashes and verifies signatures. Read this file first in crypto/.
+//
+// The problem. Replicas, clients and browsers must agree on whether a signature is valid. If two libraries differ on
+// one crafted signature, a faulty member can make a certificate that only half of the network accepts. So rule.ts
+// states one rule for Ed25519, and every implementation of `Crypto` gives the same answer for every byte string:
+//   portable.ts  the reference, in plain JavaScript on the @noble packages. It runs in any engine.
+//   native.ts    for Node: node:crypto hashes, and libsodium (sodium.ts) or OpenSSL verifies.
+// Both check public keys with admission.ts. Code in protocol/ receives a `Crypto` or a `Sha256` as an argument, and so
+// depends on no platform.
+//
+// Nothing in this folder signs: that is the work of keys/. A function that verifies untrusted bytes returns false or a
+// code, and never throws.
+//
+// The other files:
+//   merkle.ts, merkle-node.ts  Merkle trees as in Certificate Transparency (RFC 6962), and the verifiers of proofs
+//   tree.ts                    the same tree with all its levels, for many proofs from one block
+//   frontier.ts                the same tree with only its right edge, to append to the log
+//   sparse-tree.ts             proofs from leaves and a few stored frontiers
+//   note.ts                    the signed text format of checkpoints
+//   seal.ts                    encryption of a secret key under a passphrase
+//   crc32.ts                   the checksum against faults of disks
+//   bytes.ts, base64.ts, utf8.ts, cache.ts: helpers. "Portable" in a file's comment means that it uses no API of Node.
 
 import type { Bytes } from './bytes.ts';
 

@@ -1,6 +1,8 @@
-// libsodium's Ed25519, if its binary loads. It verifies in half of OpenSSL's time (docs/explain/adr/0005-dependencies.md). It checks (c) and (e) of
-// rule.ts, cofactorless and byte by byte. Its further refusals are all covered by (b) and (d). Its curve arithmetic does the subgroup test
-// of (b) in a tenth of the portable time.
+// Loads libsodium for native.ts, if this platform has a binary. It verifies an Ed25519 signature in half of OpenSSL's
+// time (docs/explain/adr/0005-dependencies.md), and does the subgroup test in a tenth of the portable time.
+//
+// Using it changes no result. It checks parts (c) and (e) of rule.ts, cofactorless and byte by byte. Whatever else it
+// refuses, parts (b) and (d) refuse too.
 
 import { createRequire } from 'node:module';
 import type { Bytes } from './bytes.ts';

@@ -1,4 +1,16 @@
-// Inclusion proofs in an append-only tree that keeps only its leaves and its frontier at some sizes. Portable.
+// Builds proofs in an append-only Merkle tree of which only the leaves and a few frontiers are stored. The log uses it
+// to prove any block under any later root (storage/log-tree.ts), without writing inner nodes for each block. Portable.
+//
+// A frontier (frontier.ts) holds the roots of a tree's complete subtrees. It is stored at the sizes 63, 127, 191 and so
+// on. Every hash in a proof is the root of a complete subtree, or of the tree's right edge. To compute one, take the
+// last stored frontier inside its range, drop the subtrees left of the range, and append the remaining leaves.
+//
+// Example: the root of leaves [128, 256). The frontier of size 255 has subtrees of 128, 64, 32, 16, 8, 4, 2 and 1
+// leaves. Drop the first, and append leaf 255. That reads one frontier and one leaf, instead of 128 leaves. This is why
+// the sizes are one less than a multiple of 64: at size 256 the subtrees have merged, and their roots are gone.
+//
+// The proofs are those of merkle.ts and tree.ts, byte for byte. If a needed leaf or frontier is missing, the result is
+// null.
 
 import type { Bytes } from './bytes.ts';
 import type { BoundedCache } from './cache.ts';

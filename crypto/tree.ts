@@ -1,5 +1,8 @@
-// A Merkle tree that keeps all its levels. The root and many proofs, such as for all bundles of a block, together cost one hash per leaf.
-// The tree and the proofs are those of merkle.ts (RFC 6962, section 2.1). Portable.
+// A Merkle tree that keeps all its levels in memory. A replica builds one over each block's transactions, for the root
+// in the header and then for the receipts of all bundles. Together they cost one hash per leaf, whereas merkle.ts would
+// hash the tree again for each proof. The roots and proofs are those of merkle.ts (RFC 6962, section 2.1).
+//
+// A large tree can be built in short steps, so that it does not block the event loop. Portable.
 
 import type { Bytes } from './bytes.ts';
 import { emptyRoot, HASH_BYTES } from './merkle-node.ts';

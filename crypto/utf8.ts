@@ -1,4 +1,8 @@
-// UTF-8 (RFC 3629) without TextEncoder, which is no part of the language. Portable.
+// Encodes text as UTF-8 (RFC 3629), for bytes that are hashed or signed. Portable: TextEncoder is no part of the
+// language.
+//
+// TextEncoder also replaces an unpaired surrogate silently, so that two different texts would get the same bytes. This
+// encoder throws instead.
 
 import type { Bytes } from './bytes.ts';
 
