@@ -1,6 +1,8 @@
-// A client's signer. It needs no guard, since a client's signature binds only the client. Of two bundles with the same session and
-// sequence, the chain takes one (SES-1). No quorum counts them, and no replica's safety depends on a client's memory. Safety does depend on
-// a replica's votes, so those go through guard/guard.ts.
+// Signs for a client: its bundles (batches of transactions), and the statements of its handshake and requests.
+//
+// A client needs no vote guard, since its signature binds only itself. Of two bundles with the same session and
+// sequence, the chain takes one (SES-1). No quorum counts a client's signatures, and no replica's safety depends on a
+// client's memory. Safety does depend on a replica's votes, so those go through guard/guard.ts.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Hash } from '../protocol/base/types.ts';

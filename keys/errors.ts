@@ -1,4 +1,9 @@
-// The errors of keys/: stable codes with fields. No field ever holds a secret, a passphrase or the content of a key file.
+// The errors of keys/, as stable codes with fields. There are three classes, because callers react differently:
+//   KeyError      A key, its file or its passphrase is unusable.
+//   GuardError    The vote guard cannot be opened or used, so the replica must not vote.
+//   GuardRefusal  The guard works, and refuses one signature. The replica goes on without that message.
+//
+// Errors are printed and logged, so no field ever holds a secret, a passphrase or the content of a key file.
 
 type Fields = Readonly<Record<string, string | number>>;
 

@@ -1,4 +1,8 @@
-// A file gets its name only when it is complete, and never replaces another. If two processes create it, the first wins.
+// Creates a file that must never be overwritten, such as a key file or a sign-state file. If two processes create the
+// same file, the first wins and the second gets EEXIST.
+//
+// The content is written to a draft and synced. A hard link then gives it its name: unlike a rename, a link fails if
+// the name exists. So the file is complete from the moment at which it has its name.
 
 import { randomUUID } from 'node:crypto';
 import { link, open, rename, rm } from 'node:fs/promises';

@@ -1,4 +1,8 @@
-// Reads the text of a key file, without a file system. keystore.ts describes the format.
+// Turns the text of a key file into a key, and decrypts it if necessary. keystore.ts describes the format and reads the
+// file. This part needs no file system, so the SDK can use it in a browser too.
+//
+// The public key is derived from the secret again and compared with the stated one, so an edited file cannot pass for
+// another key. No error quotes the text, which may hold the secret.
 
 import * as z from 'zod';
 import { equalBytes, fromHex } from '../crypto/bytes.ts';

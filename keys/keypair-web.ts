@@ -1,4 +1,8 @@
-// Replaces keypair.ts in a browser ("browser" in package.json). The signatures are the same, but the secret is on the JavaScript heap.
+// Replaces keypair.ts in a browser ("browser" in package.json), with @noble/ed25519 instead of node:crypto. Ed25519 is
+// deterministic, so the signatures are the same.
+//
+// The secret is on the JavaScript heap here, behind a private field. A browser stores no key files, so this version
+// cannot export a seed or derive a key.
 
 import { getPublicKey, hashes, sign } from '@noble/ed25519';
 import { sha512 } from '@noble/hashes/sha2.js';

@@ -1,7 +1,24 @@
-// The secret half of an Ed25519 key (RFC 8032), and the only function of this project that signs.
+// The secret half of an Ed25519 key (RFC 8032), and `signBytes`, through which every such key signs. Read this file
+// first in keys/.
 //
-// The secret lives in a KeyObject, outside the JavaScript heap, behind a private field: printing, cloning or serialising a
-// SecretKey shows the public half alone. `signBytes` and `exportSeed` are for the files of keys/ and nobody else (KEY-1).
+// The problem. A signature on the wrong bytes can make an honest replica guilty, and a secret in a log line is lost for
+// good. So code outside keys/ can neither read a secret nor sign bytes of its own choice (KEY-1):
+//   - The secret lives in a KeyObject, outside the JavaScript heap, behind a private field. Printing, cloning or
+//     serialising a SecretKey shows only the public half.
+//   - Only files of keys/ may import `signBytes` and `exportSeed`. A test checks that.
+//   - Each role has a signer that builds the signed bytes itself. Each purpose has its own layout, so a signature for
+//     one purpose is invalid for every other. For example, a client's key cannot be tricked into signing a vote.
+//
+// The signers:
+//   guard/guard.ts   a replica: votes, proposals and statements, with double-sign protection
+//   client-key.ts    a client: bundles (batches of transactions) and requests
+//   operator-key.ts  an operator: epoch changes (reconfigurations)
+//   issuer-key.ts    an issuer: grants (allowlist entries)
+//   party.ts         a founder: its entry in the genesis document
+//   user-key.ts      a ledger's user: transactions, which only the application checks
+//
+// keystore.ts, key-file.ts and passphrase.ts keep a key in an encrypted file. simulation-key.ts and tls-identity.ts
+// make keys that are never stored, and that identify nobody.
 
 import { createHmac, createPrivateKey, createPublicKey, type KeyObject, randomBytes, sign } from 'node:crypto';
 import { type Bytes, toHex } from '../crypto/bytes.ts';

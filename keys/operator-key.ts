@@ -1,5 +1,8 @@
-// Signing for operators, and for a replica's key before it is a member. Neither needs a guard. A control transaction names the epoch that
-// it ends, and the chain takes at most one for each epoch (EPO-2).
+// Signs an epoch change (a reconfiguration). Operators approve the change with their operator keys. Each new replica
+// key signs it too, which shows that its replica is running. protocol/epoch/control.ts has the layouts.
+//
+// Neither signature needs a vote guard. A control transaction names the epoch that it ends, and the chain takes at most
+// one for each epoch (EPO-2). So an operator who signs two different changes cannot cause a fork.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Hash, Height } from '../protocol/base/types.ts';

@@ -1,4 +1,8 @@
-// A party is one founder of a network. Both of its keys sign its entry for the genesis document.
+// Signs a party's entry for the genesis document. A party is one founder of a network, and its entry has a name, a
+// replica key, an operator key and an address.
+//
+// Both keys sign the whole entry. So the founder who assembles the document can check that each party owns its keys,
+// and that no field was changed on the way. No chain id is signed, because the chain does not exist yet.
 
 import { type Bytes, concat, toHex } from '../crypto/bytes.ts';
 import { encodeUtf8 } from '../crypto/utf8.ts';

@@ -1,4 +1,8 @@
-// The sources of a key file's passphrase. A command-line argument is not one, since every user of the host can see it.
+// Reads the passphrase of a key file: from a file, from an environment variable, or from a prompt. A command-line
+// argument is no source, since every user of the host can see it.
+//
+// A variable is erased as it is read, so that no child process inherits it. A second read then finds nothing: use
+// `readOnce` if several keys share the passphrase.
 
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';

@@ -1,5 +1,7 @@
-// Keys for simulations and tests, derived from a name. Anyone who knows the name has the key. So a chain whose genesis document names such
-// a key has no security.
+// Keys for simulations and tests, derived from a name, so that every run has the same keys and signatures. They sign
+// any bytes without a vote guard, which lets a simulated member lie.
+//
+// Anyone who knows the name has the key. So a chain whose genesis document names such a key has no security.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';

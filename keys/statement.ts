@@ -1,4 +1,8 @@
-// Statements are non-binding messages (status, forward, fetch, handshake). A key signs them without a mark.
+// Decides which bytes a key may sign as a statement: a message that binds nobody, such as a status, a fetch or a
+// handshake. The vote guard signs a statement at once, without a durable mark, and so does a client's signer.
+//
+// That path must not become a way around the guard. So this file refuses every kind of message that binds, and any
+// bytes that begin with the domain tag of a vote or a bundle.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { domainTag } from '../protocol/base/layout.ts';

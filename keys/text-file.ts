@@ -1,4 +1,6 @@
-// [OPS-12] Text files that people write or pass on. Editors and shells of Windows add a byte order mark, and may use UTF-16.
+// [OPS-12] Reads text files that people write or pass on, such as key files and passphrases. Editors and shells of
+// Windows add a byte order mark, end lines with CR LF, and may use UTF-16. Without this file, a passphrase that looks
+// right would be wrong by an invisible character.
 
 import { readFileSync } from 'node:fs';
 

@@ -1,5 +1,8 @@
-// The key and the certificate of this process for TLS. Both are made at the start and never stored.
-// The certificate only carries the key: the handshake proves who is there, by signing the TLS exporter (NET-1).
+// Makes the key and the self-signed certificate with which this process serves TLS. Both are made at the start and
+// never stored. Node cannot create certificates, so this file writes the few DER values itself.
+//
+// The certificate identifies nobody, and only carries the key. synod's own handshake proves who is there: each side
+// signs the TLS exporter of the connection, which a man in the middle cannot make equal on both sides (NET-1).
 
 import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
 

@@ -1,4 +1,9 @@
-// The key of a ledger's user. synod does not check these signatures: the application does, with client/ledger/user-transaction.ts.
+// The key with which a ledger's user signs transactions. To the replicas such a transaction is opaque bytes: only the
+// application checks the signature, with `readSigned`.
+//
+// A transaction is the public key (32 bytes), the signature (64 bytes) and the body as JSON. The signature covers the
+// chain id, so it is invalid on any other chain. It does not prevent a replay on the same chain: the application must
+// do that, for example with a counter in the body.
 
 import { type Bytes, concat, toHex } from '../crypto/bytes.ts';
 import { encodeUtf8 } from '../crypto/utf8.ts';

@@ -1,10 +1,37 @@
-// The vote guard: the only way to get a replica's signature. It never signs two different statements at one place, despite crashes,
-// restarts and protocol bugs. rules.ts and marks.ts hold the rules, without I/O; slots.ts and slot-file.ts handle the file.
-// docs/explain/adr/0004-vote-guard.md explains why the guard has its own file.
+// The vote guard (double-sign protection): the only way to get a replica's signature on a protocol message. Read this
+// file first in keys/guard/.
 //
-// For a pledge, call `remember` (checks, then persists), then `sign`. For proposals, call `lead` (persists, once per view), then
-// `signProposal` for each block, without waiting for the disk. A refusal changes nothing. After a failed write the guard signs nothing
-// more.
+// The problem. A replica that signs two different votes at one position (epoch, view, height and phase) is Byzantine,
+// whether the cause is a crash, a restored backup or a bug in a core. So the guard holds the key, and checks every
+// pledge (a message that binds the replica) against a durable record of what the key may have signed. That record is
+// the sign-state file. It is separate from the log, which is large and may be lost
+// (docs/explain/adr/0004-vote-guard.md).
+//
+// There are three ways to sign:
+//   a pledge     Call `remember`, which checks the pledge and makes its mark durable. Then call `sign`.
+//   a proposal   Call `lead` once for the view, which is durable. Then `signProposal` needs no disk for each block. In
+//                return, the key never votes in that view again after a restart.
+//   a statement  A message that binds nobody, such as a status. `signStatement` signs it at once.
+//
+// Invariants:
+//   - No signature on a pledge exists before its mark is durable. So a crash can lose a vote, but never its record.
+//   - A refusal records nothing and signs nothing. After a conflict, the guard refuses all further votes of that view.
+//   - Writes never overlap. Calls that arrive during a write share the next one.
+//   - After a failed write the durable state is unknown, so the guard signs nothing until a restart (GRD-14).
+//   - A file lock allows only one process to use the file. A missing or damaged file is never replaced by guessing.
+//
+// Example: the core commits block A in view 3 at height 7. `remember` writes the mark, `sign` signs, and the host
+// crashes. After the restart, a core that has lost the end of its log asks to commit block B at that position. The
+// guard finds A's mark, and refuses with `guard-conflict`. Block A may be signed again, and gets the same signature.
+//
+// The files, from the rules down to the disk:
+//   pledges.ts              derives a pledge's position, digest and signing bytes
+//   marks.ts, rules.ts      what may be signed, and when. They do no I/O, so the simulator runs them too.
+//   sign-state.ts           the content of the file, and its encoding
+//   slots.ts, slot-file.ts  two alternating slots that survive a torn write, and the file lock
+//   sign-state-file.ts      opens the file, and repairs it without the secret key
+//   home.ts                 detects a file that was copied or restored
+//   recovery.ts             tells a starting core what the guard remembers
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asEpoch, type Epoch, type Hash, type Height, type View } from '../../protocol/base/types.ts';

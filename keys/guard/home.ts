@@ -1,5 +1,8 @@
-// Detects a sign-state file that was copied or restored from a backup. Its marks are valid but old, and its bytes do not show that. So the
-// first start records the file's birth time and inode in a note, and a file that differs does not open. This is a safety net, not a proof:
+// Detects a sign-state file that was copied or restored from a backup. Such a file is valid but old: it lacks the
+// latest votes, so the replica could contradict them. Its bytes do not show that.
+//
+// So the first start records the file's birth time and inode in a note beside it. A copy of the directory includes the
+// note, but the copied file has a new identity, and is refused with `guard-copied`. This is a safety net, not a proof:
 // a disk that is cloned or rolled back as a whole keeps both numbers.
 
 import { chmod, readFile, rm, stat } from 'node:fs/promises';

@@ -1,7 +1,22 @@
-// The marks record what a replica's key may have signed. This file has the rules for adding marks. Pure: no file, no key.
+// The marks record what a replica's key may have signed, and this file has the rules for adding one. It is pure: no
+// file, no key. rules.ts decides when a mark is durable enough to sign.
 //
-// The places are PBFT's (Castro and Liskov 1999, section 4). A protocol with other places (a Paxos promise, a Raft vote) adds a field here,
-// a case to `mark`, and its bytes to sign-state.ts. In doubt every rule refuses: a refused vote costs only time.
+// A pledge has a position, and a key signs only one digest at each position (Castro and Liskov 1999, section 4):
+//   prepare, commit        one block hash for each view, height and phase
+//   view-change, new-view  one payload for each view. A Raft vote uses the same mark: one candidate for each term.
+//   checkpoint             one digest for each height, at rising heights
+//   ballot, term           Paxos and Raft mark only the highest number, and nothing is signed below it
+//
+// The marks must fit into a small file, so they cannot list everything. The invariant is: a position whose mark is
+// dropped is refused from then on. A higher view drops the votes of the lower view, and closes that view. A decided
+// height drops its votes, and raises `heightFloor`. In doubt every rule refuses, because a refused vote costs only
+// time.
+//
+// Example: the marks hold a prepare for block A in view 2 at height 9. The same prepare is allowed again, and a prepare
+// for block B there is a `guard-conflict`. A view-change for view 3 then drops the mark. From now on every vote of view
+// 2 is refused with `guard-view-passed`, also the one for A.
+//
+// A protocol with a new kind of position adds a field to `Marks`, a case to `mark`, and its bytes to sign-state.ts.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { assert, unreachable } from '../../protocol/base/assert.ts';

@@ -1,4 +1,8 @@
-// The guard's state as a core needs it at the start: where the key may vote, and the certificate that the core must keep.
+// Tells a starting core what the vote guard remembers: the lowest view in which the core may start, the view that the
+// key has led, and the lock (the highest prepared certificate).
+//
+// The guard's file and the log are written in parallel, so after a crash the guard may know more than the log. A core
+// that started from the log alone could ask for votes that the guard refuses, or omit its lock from a view-change.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';

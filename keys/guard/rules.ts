@@ -1,8 +1,24 @@
-// The rules of the vote guard as a state machine: no file, no key, no clock. guard.ts runs it over the sign-state file, the simulator over
-// a simulated one. If a signature is allowed, the guard returns the bytes to sign.
+// The vote guard as a state machine: no file, no key, no clock. If a signature is allowed, it returns the bytes to
+// sign. guard.ts runs it over the sign-state file, and the simulator runs the same code over a simulated disk.
 //
-// A transition (`remember`, `lead`, `abstain` ...) changes `content`. The caller then writes the result of `beginWrite`, and calls
-// `written` when that is durable. A change made after `beginWrite` is not part of that write (GRD-1).
+// marks.ts says which pledges contradict each other. This file adds time: a pledge may be signed only when its mark is
+// durable (GRD-1). A pledge passes through three states:
+//   remembered  `remember` has checked it, and has changed `content`. The change gets a number.
+//   in a write  `beginWrite` has returned a content that includes the change.
+//   signable    `written` has reported that write as durable. Only now does `pledgeBytes` return the bytes.
+//
+// Three counters track this, with `#durable` <= `#carried` <= `#changes`. A change that is made after `beginWrite` is
+// not part of that write, and waits for the next one.
+//
+// Example: vote X is remembered as change 5, and a write begins. Vote Y is remembered as change 6. The write ends, so X
+// is signable. Y is still refused with `guard-not-promised`, because a crash now would lose its mark.
+//
+// Two things stay in memory only. The list of signable pledges is lost in a restart, so a pledge must be remembered
+// again, which checks it against the marks. The proposals of a led view are lost too, so a restart burns that view: the
+// key never votes in it again (GRD-7).
+//
+// A key in quarantine (non-voting recovery after amnesia) has lost its marks, and records no pledge until it is
+// readmitted.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,5 +1,15 @@
-// Locks and reads the sign-state file, and checks that it belongs to this key and chain. guard.ts uses it for signing. The functions at the
-// end repair the file, and need no secret (docs/explain/adr/0006-amnesia.md).
+// Opens the sign-state file for guard.ts: locks it, reads it, and checks that it belongs to this key and chain. The
+// other functions create, inspect and repair the file for the commands of operators, and need no secret key.
+//
+// No repair lets a key contradict a vote that it may have signed (docs/explain/adr/0006-amnesia.md):
+//   the file is lost          A new file starts in quarantine (non-voting recovery after amnesia).
+//   that was a mistake        The earlier content returns, but only if its digest is the one that the quarantine
+//                             replaced.
+//   the log is lost           The marks stay, and the key gives up the view whose votes depended on the log.
+//   the epoch is to be ended  For a recovery by operators, the epoch is frozen: the key never votes in it again.
+//
+// Each change is one write under the file's lock. So it is atomic, and fails with `guard-locked` while the replica
+// runs.
 
 import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';

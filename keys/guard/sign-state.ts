@@ -1,4 +1,13 @@
-// The content of the sign-state file: a fixed big-endian layout of variable length. slots.ts puts it on disk.
+// The content of the sign-state file, in which the vote guard remembers what a key may have signed, and its encoding.
+// slots.ts puts the bytes on disk and detects damage.
+//
+// The layout is big-endian, and has these parts in order: a layout number, the public key, the chain id, the epoch, the
+// floor that the log must reach, the marks (marks.ts), and the lock (the highest prepared certificate). A view-change
+// to retransmit, or the digest of a replaced file, may follow.
+//
+// Every write holds the whole content, so a start replays nothing. The size is bounded by `contentBytesMax`. A
+// quarantine has layout numbers of its own instead of a flag: a program that does not know them refuses the file, and
+// so cannot vote.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../../protocol/base/assert.ts';

@@ -1,4 +1,9 @@
-// The sign-state file on disk: created whole, locked, read once, then written one generation at a time.
+// The I/O of the sign-state file: it is created whole, locked, read once, and then written one generation at a time.
+// slots.ts has the format, and explains why a torn write is harmless.
+//
+// Every vote waits for `write`, so a write is one synced overwrite of blocks that are already allocated. It needs no
+// rename and no sync of a directory. The lock belongs to the open descriptor, so it ends with the process, however the
+// process ends.
 
 import { spawn } from 'node:child_process';
 import { close, constants, fdatasync, fsync, open, read, write } from 'node:fs';

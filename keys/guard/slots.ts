@@ -1,11 +1,21 @@
-// Two slots in one file, written in turn: a write that is torn by a power cut leaves the other slot whole. Pure: bytes in and out.
+// The format of the sign-state file: two slots that are written alternately. A write that is torn by a power cut leaves
+// the other slot whole. This file is pure, with bytes in and out; slot-file.ts does the I/O.
 //
-// A slot is a row of 512-byte sectors, the unit in which a disk writes. Each carries a CRC-32 and the generation of the write it
-// belongs to. The content and its SHA-256 are spread over the sectors. This separates two cases that one digest cannot:
+// The problem. If the newer slot is unreadable, the guard must know whether its votes were signed. If they were not,
+// the older slot is the truth. If they were, the older slot would allow a second vote. One digest over the slot cannot
+// tell these cases apart.
+//
+// So a slot is a row of 512-byte sectors, the unit in which a disk writes. Each sector carries a CRC-32, and the
+// generation (the number of the write) that it belongs to. The content and its SHA-256 are spread over the sectors:
+//   whole    Every sector is valid and of one generation, and the digest matches.
 //   torn     Every sector is valid, but they come from different writes. The write was interrupted and never reported
 //            as durable, so none of its pledges was signed. The older slot is correct.
-//   damaged  A sector is invalid: the disk lost data. The write may have been durable, and its pledges signed.
-//            A replica that used the older slot could vote twice, so the file is refused.
+//   damaged  A sector is invalid: the disk lost data. The write may have been durable, and its pledges signed. A
+//            replica that used the older slot could vote twice, so the file is refused.
+//
+// Example: slot 1 holds generation 7, and the power fails while generation 8 overwrites slot 0. The sectors of slot 0
+// then say 8, 8, 6, so the slot is torn, and generation 7 counts. If one of those sectors has a wrong CRC, the file is
+// damaged.
 
 import { hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
