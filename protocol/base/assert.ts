@@ -1,4 +1,8 @@
-// A broken invariant always stops the replica (spec: GEN-1). Assertions stay on in production.
+// Assertions for invariants. They stay on in production, and a broken one always stops the replica (GEN-1). The
+// protocols tolerate a replica that stops, but a replica that continues with a wrong state could break agreement.
+//
+// Never assert anything about a peer's input, or one faulty peer could stop every replica. Refuse such input with a
+// code.
 
 /** Thrown only for bugs and for more faults than the protocol tolerates, never because of one bad peer. */
 export class InvariantViolation extends Error {

@@ -1,5 +1,8 @@
-// [PBFT-B-2] All limits on how far replicas work ahead of the decided head.
-// The genesis document, the cores, the vote guard, the wire format and the simulator take their numbers from here.
+// [PBFT-B-2] All limits on how far replicas work ahead of the decided head. They bound the memory that a faulty peer
+// can make a replica use, and the size of proofs and of the vote guard's file.
+//
+// The limits depend on each other. For example, the guard must remember every height that a replica may have open. So
+// the genesis document, the cores, the guard, the wire format and the simulator all take their numbers from here.
 
 import { asHeight, type Height } from './types.ts';
 

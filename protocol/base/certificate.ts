@@ -1,6 +1,10 @@
-// Votes and certificates. A vote signs a fixed layout; a certificate is a quorum of such signatures over one layout, so it can be
-// checked in any language from docs/reference/wire.md. PBFT's names: a quorum of prepares is a prepared certificate, a quorum of
-// commits is the commit certificate, which proves the block (Castro and Liskov 1999, sections 4.2 and 4.4).
+// Votes and certificates. A vote is a signature over a fixed layout: chain id, epoch, phase, view, height and block
+// hash. A certificate is a quorum of signatures over the same layout. The layout names no signer and needs no decoder,
+// so a program in any language can check a certificate with docs/reference/wire.md.
+//
+// The names are PBFT's (Castro and Liskov 1999, sections 4.2 and 4.4). A quorum of prepares is a prepared certificate.
+// A quorum of commits is a commit certificate, which proves that the block is decided.
+// protocol/verify/verify-certificate.ts checks both.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutWriter, pooledBytes } from './layout.ts';

@@ -1,5 +1,9 @@
-// Fixed binary layouts: what is hashed into a block and what a vote signs. Big-endian, no lengths, no options, so that
-// a page of documentation (docs/reference/wire.md) is enough to rebuild the bytes in any language.
+// Writes and reads fixed binary layouts, such as a block's header and the bytes that a vote signs. A layout is
+// big-endian, with no lengths and no options. So a value has exactly one encoding, and a page of documentation
+// (docs/reference/wire.md) is enough to rebuild the bytes in any language.
+//
+// A layout that is hashed or signed begins with a domain tag, such as `synod-v1:vote`. So a signature for one purpose
+// is never valid for another. Messages of variable size use msgpack.ts instead.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from './assert.ts';

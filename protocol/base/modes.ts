@@ -1,5 +1,9 @@
-// The protocols, the faults that they tolerate, and their proofs. Verifiers import this file, so it imports no core (see
-// protocol/cores.ts).
+// The six protocols, and all that code outside a core must know about them. Each belongs to one of two modes:
+//   Byzantine mode    PBFT. Fewer than a third of the members may lie, so a block's proof is a quorum of commits.
+//   crash-fault mode  Paxos and Raft. A minority may crash and nobody lies, so one member's signature proves a block.
+//
+// If no protocol is named, every function assumes PBFT. So a caller that forgets the field cannot accept the weaker
+// proof. Verifiers import this file, so it imports no core (see protocol/cores.ts).
 
 import type { ProofPhase } from './certificate.ts';
 import { byzantineQuorums, crashQuorums, type Quorums } from './quorum.ts';

@@ -1,8 +1,15 @@
-// MessagePack for untrusted bytes: a strict scan, then msgpackr (docs/reference/wire.md, "MessagePack subset"; adversary A26).
+// MessagePack for untrusted bytes: a strict scan, then the library msgpackr (docs/reference/wire.md, "MessagePack
+// subset"; attack A26 in docs/explain/adversary.md).
 //
-// msgpackr alone decodes any extension type, accepts several forms of one number, and allocates before it checks lengths. So a scan without
-// recursion or allocation runs first. It allows only nil, booleans, integers from 0 to 2^53 - 1, bin, UTF-8 str and arrays, each in its
-// shortest form (WIRE-1). Every value then has one encoding, so decoding and encoding returns the same bytes (WIRE-2).
+// The problem. msgpackr alone decodes any extension type, accepts several forms of one number, and allocates before it
+// checks lengths. A peer could use up memory with a few bytes, or send one message in two encodings with two hashes.
+//
+// So a scan runs first, without recursion and without building values. It allows only nil, booleans, integers from 0 to
+// 2^53 - 1, bin, UTF-8 str and arrays, each in its shortest form (WIRE-1). It also limits the size, the depth and the
+// number of values. Every value then has one encoding, so decoding and encoding returns the same bytes (WIRE-2).
+//
+// Examples: `05` is the number 5, and `cc 05` is refused as `msgpack-not-minimal`. `dd ff ff ff ff` announces an array
+// of four billion values, and is refused as `msgpack-truncated` before anything is allocated.
 
 import { Packr, Unpackr } from 'msgpackr';
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -1,4 +1,6 @@
-// Text from a peer or a file, made safe for a log line or a terminal.
+// Makes text from a peer or a file safe for a log line or a terminal. A line break in such a text could forge a log
+// entry, and an escape sequence could control the operator's terminal. So the text is cut to a maximum length, and
+// every character outside printable ASCII becomes a question mark.
 
 const textCharsMax = 120;
 

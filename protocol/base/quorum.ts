@@ -1,5 +1,9 @@
-// Computes quorum sizes from n. No other file does this arithmetic.
-// PBFT: Castro and Liskov, OSDI 1999, section 3; for any n >= 3f+1, q = ceil((n+f+1)/2).
+// Computes the quorum sizes for n replicas. No other file does this arithmetic, and each function asserts the overlap
+// on which its protocol's safety depends.
+//
+// PBFT (Castro and Liskov, OSDI 1999, section 3) tolerates f faults if n >= 3f+1. The quorum is ceil((n+f+1)/2), which
+// is the familiar 2f+1 only if n = 3f+1. For example, with n = 6 and f = 1, two sets of three need not overlap at all.
+// Two sets of four share two replicas, of which one is honest.
 
 import { assert } from './assert.ts';
 

@@ -1,5 +1,11 @@
-// The open requests of a replica that catches up. Each peer has a window of expected bytes, which follows the delay of its answers.
-// So a long path is kept busy, and a thin uplink keeps room for ordering (LINK-20).
+// Tracks the open requests of a replica that catches up (engine/catch-up.ts): which peer owes which blocks or state
+// chunks, whether a peer may be asked for more, and when an answer is overdue.
+//
+// Each peer has a window of expected bytes, which follows the delay of its answers (send-window.ts). So a long path is
+// kept busy, and a thin uplink keeps room for ordering (LINK-20).
+//
+// An overdue request may go to another peer, but the first peer's late answer still counts. Otherwise a timeout that is
+// too short for a slow link would discard every answer.
 
 import { SendWindow, transferMs } from './send-window.ts';
 import type { Millis, ReplicaId } from './types.ts';

@@ -1,4 +1,8 @@
-// Signatures that were found valid lately: a vote that was checked when it came is not checked again inside a certificate.
+// A cache of signatures that were found valid lately. A vote is verified when it arrives, and arrives again inside
+// certificates. With the cache, the second check costs only a comparison.
+//
+// The cache cannot make an invalid signature pass. Only valid signatures are added, and a hit compares key, message and
+// signature byte for byte. A collision or an eviction costs only another verification.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';

@@ -1,5 +1,19 @@
-// Limits the bytes that a replica has in flight on its uplink, so that votes and heartbeats never wait long behind bodies (LINK-1).
-// The control is by delay, as in LEDBAT (RFC 6817): the window grows while acknowledgements are quick, and shrinks when a queue forms.
+// Limits the bytes that a replica has in flight on its uplink (LINK-1).
+//
+// The problem. TCP accepts data until the buffers on the path are full. On a thin uplink, a vote or a heartbeat then
+// waits for seconds behind block bodies, and peers suspect a replica that works. So bulk senders ask this window for
+// `room`, report each message with `sent`, and report its acknowledgement with `delivered`.
+//
+// The control is by delay, as in LEDBAT (RFC 6817). The shortest round trip is the base, and any time above the base
+// counts as a queue. The target is a queue of 60 ms, plus a quarter of the base:
+//   below the target  The window grows, by at most the acknowledged bytes, but only if half of it was in use.
+//   above the target  The window shrinks, by at most half of those bytes, but only after three late samples in a row.
+// The window never falls below what the thinnest supported uplink sends in 60 ms, so sending never stops.
+//
+// Example: the base is 40 ms, so the target is 70 ms. In a full window, 100 KB are acknowledged after 75 ms. The queue
+// was 35 ms, half of the target, so the window grows by 50 KB.
+//
+// The window only affects speed, never safety. It reads no clock: the caller passes the time.
 
 import type { Millis } from './types.ts';
 

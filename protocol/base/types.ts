@@ -1,4 +1,21 @@
-// The basic types. They are branded, so that the compiler keeps a View, a Height and a ReplicaId apart.
+// The basic types of every protocol. Read this file first in protocol/base/, which holds what all layers share and
+// imports nothing from the rest of protocol/.
+//
+// A height, a view, an epoch and a replica id are all numbers, and swapping two of them in a call would compile. So
+// each is branded: the compiler keeps them apart, and at run time they are plain numbers. The `as...` functions check
+// nothing, so use them only for a number that was validated or computed.
+//
+// How they relate: a chain is a sequence of blocks, numbered by height. An epoch is a range of heights with one list of
+// members. Within an epoch, each view has one primary. Heights continue across epochs, but views restart at 0, and a
+// member's id may change. So a view or an id means nothing without its epoch.
+//
+// The other files:
+//   modes.ts, quorum.ts          the protocols, the faults that they tolerate, and the sizes of their quorums
+//   certificate.ts, seen.ts      what a vote signs, and a cache of verified signatures
+//   layout.ts, msgpack.ts        the two encodings: fixed layouts for hashes and signatures, MessagePack for messages
+//   bounds.ts, versions.ts       how far replicas work ahead, and which formats this build knows
+//   send-window.ts, requests.ts  flow control for sending and for catching up
+//   assert.ts, printable.ts      invariants, and safe printing of a peer's text
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 

@@ -1,4 +1,8 @@
-// The wire formats and the rules that this build knows. docs/how-to/upgrade.md says when each number rises.
+// The two version numbers that this build knows. docs/how-to/upgrade.md says when each one rises.
+//   wire   The format of messages. The two ends of a connection use the highest one that both know, so replicas can be
+//          upgraded one at a time.
+//   rules  What makes a block valid. All replicas must apply the same rules, so the epoch names them, and only an epoch
+//          change raises them.
 
 const WIRE_MIN = 4;
 const WIRE_MAX = 4;

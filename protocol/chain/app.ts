@@ -1,4 +1,10 @@
-// The application that an epoch names (ADR 33).
+// Says which version of the application executes a block (ADR 33). All nodes must switch code and settings at the same
+// height, or their states would diverge. So the epoch document names the application, with the first block it applies
+// to.
+//
+// That block is normally the first one of the epoch. A repair names an earlier block, and so also replaces the version
+// for blocks that are already decided. So `appAt` searches backwards from the latest document, not from the block's own
+// epoch.
 
 import type { WireValue } from '../base/msgpack.ts';
 

@@ -1,6 +1,24 @@
-// Blocks: a fixed-layout header and a body of bundles. The header commits to everything: the body by its hash, the
-// transactions by an RFC 6962 root, the whole history by the parent hash and by the root of the log tree.
-// A block has the same format in every protocol.
+// The block: a header of 256 bytes in a fixed layout, and a body of bundles (batches of transactions). Its format is
+// the same in every protocol. Read this file first in protocol/chain/, which defines the data of a chain.
+//
+// The hash of a block is the hash of its header alone, and votes sign that hash. The header commits to everything else:
+//   bodyHash         the bundles, with their clients' signatures
+//   transactionRoot  a Merkle tree (RFC 6962) over the transactions, so that a receipt needs no body
+//   parent           the previous block, so that a certificate also proves all blocks below it
+//   logRoot          the log tree, with one leaf for each block up to this one, so that an old block has a short proof
+//   chainId, epoch, memberSetHash: the chain, and the members who may certify the block
+//
+// Example: to prove one transaction, a replica shows its path to `transactionRoot`, the header, and a commit
+// certificate for the header's hash. The verifier needs nothing else but the members' keys.
+//
+// This file only encodes and hashes. engine/chain-state.ts decides whether a block is valid.
+//
+// The other files:
+//   genesis.ts, genesis-block.ts  the document that founds a chain, and the block at height 0
+//   bundle.ts, grant.ts           what clients and issuers sign
+//   transaction-tree.ts           the header fields that follow from a body
+//   log-records.ts, gaps.ts       what a core writes to its log, and which heights a log holds
+//   app.ts                        which version of the application executes a block
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

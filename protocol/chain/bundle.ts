@@ -1,4 +1,8 @@
-// A bundle: one client's signed list of transactions, the unit of admission and of deduplication.
+// A bundle (a batch) is one client's signed list of transactions. Replicas admit, order and deduplicate whole bundles,
+// so one signature check serves many transactions. wire/encode-bundle.ts has the encoding.
+//
+// A bundle is ordered at most once, however often it is sent. Its sequence number must be the next one in its session,
+// and after `validUntil` no block may hold it. So replicas can forget a session once its bundles have expired.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutWriter, pooledBytes } from '../base/layout.ts';

@@ -1,4 +1,9 @@
-// The heights that a log holds. A checkpoint from peers moves the head past blocks that the log never had, and leaves a gap (LOG-10).
+// Describes which heights a log holds. A log lacks old blocks that were pruned, and it may have gaps. A gap arises when
+// a replica that is far behind takes a checkpoint from its peers, and so moves its head past blocks that it never had
+// (LOG-10).
+//
+// For example, a replica at height 100 takes the checkpoint at 640. It keeps blocks 1 to 100, has the gap 101 to 640,
+// and continues with 641. It may fill the gap later. The functions here are pure, and return new lists.
 
 import { asHeight, type Height } from '../base/types.ts';
 

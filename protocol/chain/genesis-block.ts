@@ -1,4 +1,7 @@
-// The block at height 0: the parent of the first ordered block.
+// Computes the block at height 0, the parent of the first ordered block. It is empty, and follows from the genesis
+// document alone. So every replica and verifier computes the same block, and it needs no certificate.
+//
+// Its header holds the chain id, so the parent hashes bind every later block to that document.
 
 import { merkleRoot } from '../../crypto/merkle.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

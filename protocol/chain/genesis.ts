@@ -1,5 +1,13 @@
-// The genesis document: the first epoch's members, protocol and parameters. A JSON file that every replica, client and verifier
-// holds byte for byte the same; its hash is the chain id, so two chains never mistake each other's signatures.
+// Parses and validates the genesis document: the JSON file with the members, protocol and parameters of the first
+// epoch. It is the root of trust. From it alone, a verifier can check every later epoch, block and receipt.
+//
+// The chain id is the hash of the file's bytes, not of the parsed values. So every replica, client and verifier must
+// hold the same file byte for byte, and reformatting it makes another chain. Votes, bundles and frames are signed with
+// the chain id, so two chains never accept each other's signatures.
+//
+// `parseGenesis` refuses unknown fields, invalid or repeated keys, and parameters that do not fit together. Later
+// epochs must pass the same `parameterProblem`. `Genesis.initial` describes only epoch 0: for the members and
+// parameters in force, use the current `EpochDocument` (epoch/document.ts).
 
 import * as z from 'zod';
 import { type Bytes, concat, fromHex } from '../../crypto/bytes.ts';

@@ -1,5 +1,9 @@
-// A grant transaction: an issuer allows one client to write, or revokes that. This file checks its form and signature, which needs no
-// state. engine/grants.ts decides whether it is valid in a block.
+// The grant transaction. On a closed chain (a permissioned network), an issuer uses it to let one client write, or to
+// revoke that right. A grant is an allowlist entry.
+//
+// The layout is fixed: tag, issuer key, epoch, serial number, client key, share and end, then the issuer's signature
+// over those bytes and the chain id. This file checks only the form and the signature, which needs no state.
+// engine/grants.ts checks the issuer, the epoch and the serial number, and so prevents a replay.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

@@ -1,5 +1,9 @@
-// The records that a core writes to the log, the same in every protocol: accepted values, decided blocks with their proofs, hard state and
-// checkpoints. The store (storage/) keeps them and never interprets them.
+// The contract between a core and its log: the records that a core writes, and what it gets back after a restart. The
+// records are the same in every protocol. storage/ keeps them, and treats certificates, hard state and chunks as opaque
+// bytes.
+//
+// The records of one Ready are written atomically and in order. A block must be written as `block` before an `accepted`
+// or `decided` record names its hash. So its bytes are stored once, however many views accept it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Hash, Height, View } from '../base/types.ts';

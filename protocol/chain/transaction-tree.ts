@@ -1,4 +1,8 @@
-// Computes the header fields that describe a body. The transaction tree is cached, because receipts need it soon after the root.
+// Computes the header fields that describe a block's body: the Merkle root of its transactions, the body hash and the
+// counts.
+//
+// Receipts need the same tree soon after the root, so the tree is cached. The key of the cache is the identity of the
+// array of bundles, and the tree is freed with that array. So never change such an array after this file has seen it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

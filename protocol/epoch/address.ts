@@ -1,4 +1,8 @@
-// Chooses the address at which to dial a member: the one in the epoch document, or one that the caller was given.
+// Chooses the address at which to dial a member: the one in the epoch document, or one that the caller was given, such
+// as a tunnel in its config.
+//
+// The newer of the two wins. A given address remembers what the document said at that time, and counts until the
+// document says something else. So a member that moves is found again, without an edit to anybody's config.
 
 import type { EpochDocument } from './document.ts';
 

@@ -1,5 +1,11 @@
-// Checks the control transaction in a bundle before a core receives the bundle. A stranger can put thousands of signatures and new keys
-// into one frame. So the cheap checks come first, and each check runs only if the previous one passed.
+// Checks the control transaction in a bundle before a core receives the bundle. A stranger (an unauthenticated client)
+// can put thousands of signatures and new keys into one frame, so the order of the checks bounds the cost of an attack:
+//   1. The form, the epoch, and whether the named signers are operators. This needs no signature check.
+//   2. The operators' signatures. A stranger's transaction fails at the first one.
+//   3. The changes (successor.ts), and then the new keys and their signatures.
+//
+// The result has three values, because a transaction that does not fit this epoch may come from an honest replica in
+// another epoch. Only an invalid transaction proves that its sender is faulty.
 
 import type { Crypto } from '../../crypto/provider.ts';
 import { SeenSignatures, verifyOnce } from '../base/seen.ts';

@@ -1,5 +1,14 @@
-// A control transaction ends an epoch and defines the next. In the log it is an ordinary transaction, recognised by its first 16 bytes.
-// This file checks its form and signatures, which needs no state. successor.ts decides whether it may end the current epoch.
+// The format of a control transaction, which ends an epoch and defines the next one (a reconfiguration). In the log it
+// is an ordinary transaction, recognised by its first 16 bytes. MessagePack follows, with three parts:
+//   payload     the encoded body: the chain, the epoch to end, a last valid height, and the list of changes
+//   signatures  of operators, who approve the body
+//   joins       of new replica keys, which show that their replicas are running, and at which height
+//
+// Both kinds of signature cover the digest of the payload. So operators can sign one after another, offline, and
+// anybody can assemble the transaction. The lists are strictly sorted by key, so no key counts twice.
+//
+// This file checks the form and the signatures, which needs no state. A valid signature does not show that the signer
+// is an operator: successor.ts decides that, and whether the transaction may end the current epoch.
 
 import { type Bytes, compareBytes, concat } from '../../crypto/bytes.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';

@@ -1,6 +1,12 @@
-// The epoch document lists an epoch's members, keys, protocol, parameters, policy and starting block. Every node computes it: for epoch 0
-// from the genesis document, later from the previous document and the control transaction (successor.ts). Every header of the epoch
-// contains its hash, so replicas with different documents cannot decide a block together.
+// The epoch document lists an epoch's members, keys, protocol, parameters, policy and starting block. This file defines
+// it, with its encoding and its hash.
+//
+// Nobody signs the document. Every node computes it: for epoch 0 from the genesis document, and later from the previous
+// document and the control transaction (successor.ts). Every header of the epoch contains its hash, as `memberSetHash`,
+// so replicas with different documents cannot decide a block together.
+//
+// The optional fields follow the ten fixed ones, in the order issuers, application, own changes. An absent field takes
+// no bytes, so the decoder recognises each by its type.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

@@ -1,4 +1,9 @@
-// The number of an epoch's rules, and the statement in which a member says which rules it knows (ADR 22).
+// An epoch's rules are the version of the logic that decides whether a block is valid (ADR 22). A replica that does not
+// know the rules of an epoch cannot take part in it.
+//
+// So before operators raise the number, each member signs a statement that names the highest rules it knows. This file
+// has the bytes of that statement. The change carries the statements, and successor.ts refuses it if more than f are
+// left out.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';

@@ -1,5 +1,32 @@
-// Decides whether a control transaction ends an epoch, and computes the next epoch. Admission, voting and offline verifiers all use this
-// pure, stateless code, so they get the same answer. control.ts checks the signatures.
+// Decides whether a control transaction may end an epoch, and computes the next epoch. An epoch change is a
+// reconfiguration: it changes members, keys, parameters, the protocol or the application. Read this file first in
+// protocol/epoch/.
+//
+// The problem. All replicas must switch at the same block, and a client that knows only the genesis document must be
+// able to follow. So a change is a transaction that operators sign, and that the old members order like any other. Its
+// block is the last one of the epoch. The next epoch is a pure function of the old document, the transaction and that
+// block. Admission, voting and offline verifiers all call this code, so they get the same answer (EPO-7).
+//
+// `judgeControl` checks, in this order:
+//   1. The transaction names this chain and epoch, and has not expired.
+//   2. Its signers are operators, and as many as the policy requires.
+//   3. Each change applies, in order, to a draft of the next epoch.
+//   4. The draft is valid, and its operators will be able to end it again.
+//   5. At most f members leave or change their keys, and each new replica key has signed at a recent height.
+// It only counts signers. The caller must also verify their signatures, with control.ts.
+//
+// There are two special cases:
+//   own change  One operator alone may change its own member's replica key or address. Such a change does not void the
+//               signatures that others are collecting, or one operator could block every change (EPO-34).
+//   recovery    If too many members are lost to order anything, a quorum of operators ends the epoch outside the log
+//               (`judgeRecovery`). Rule 5 is relaxed, and every node must be told to accept the result.
+//
+// Example: epoch 2 has four members, and three of their operators sign `add-member` for a fifth, whose key signs too.
+// The transaction is decided in block 500. Epoch 3 has five members, starts from block 500, and decides block 501.
+//
+// The other files: control.ts has the transaction's format and signatures, and document.ts the result.
+// control-verdict.ts orders the checks so that junk is cheap to refuse. rules.ts and address.ts serve upgrades and
+// moves.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

@@ -1,5 +1,20 @@
-// Encodes and decodes the flight recorder's data: the inputs of each step, and a short digest of the resulting Ready. This code is pure;
-// inspect/replay/format.ts handles files, segments and checksums. docs/explain/adr/0007-flight-recorder.md explains the split.
+// Encodes and decodes the steps that the flight recorder stores. Read this file first in protocol/recording/.
+//
+// The problem. An operator wants to know why a replica did something, after the fact and on another machine. A core is
+// deterministic, so its state at one moment and its inputs since then are enough to repeat every step, without keys. A
+// recording therefore has two kinds of data (docs/explain/adr/0007-flight-recorder.md):
+//   a snapshot  the core's whole state, at the start of a segment (state-snapshot.ts, snapshot.ts, snapshot-writer.ts)
+//   steps       the time and the inputs of each call, and a 32-bit digest of the Ready that the core returned
+//
+// Outputs are not stored. A replay computes them again and compares the digests, so it finds the first step that
+// differs.
+//
+// A step is a 4-byte length, the MessagePack array [time, input, ...], and then its large payloads. For example, a
+// pre-prepare of 500 KB adds only its length to the array. The recorder writes the payload from the buffer in which it
+// arrived.
+//
+// A recording is no evidence, since anybody can write one. The decoder checks no signature, but it bounds its memory
+// and never throws. This code is pure; inspect/replay/format.ts handles files, segments and checksums.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader } from '../base/layout.ts';

@@ -1,4 +1,11 @@
-// Writes snapshots. snapshot.ts describes the format.
+// Encodes a core's state for the flight recorder. snapshot.ts says which values are allowed, and decodes them.
+//
+// A snapshot is the MessagePack array [version, root value, blocks, bundles, shapes]. Each composite value is an array
+// that begins with its type (`SORT`). An object names its shape, which is its sorted list of keys, by an index. Blocks
+// and bundles are indexes too, so a bundle that is both in the pool and in a block is written once.
+//
+// Indexes are assigned in the order of the walk, and by content, never by object identity. So equal states give equal
+// bytes.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { Frontier } from '../../crypto/merkle.ts';

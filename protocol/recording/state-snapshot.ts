@@ -1,5 +1,11 @@
-// Converts a replica's whole state to bytes and back (snapshot.ts). [FLR-1] Every field is included, except the constant ones listed here.
-// A protocol's own state is one more field, which the protocol dumps and loads.
+// Takes a snapshot of a replica's whole state, and loads one, for the flight recorder. snapshot.ts encodes the values.
+//
+// [FLR-1] Every field is included, except the constant ones that are listed here. So a field that somebody adds to the
+// state is recorded without any change to this file. A class with private fields takes part through `dump` and `load`,
+// and a protocol's own state is one more such part.
+//
+// Loading first compares the names of the fields with those of this software. So a snapshot from a version with other
+// fields is refused, instead of being replayed with a part of its state missing.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

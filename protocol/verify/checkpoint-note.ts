@@ -1,5 +1,11 @@
-// A checkpoint vote signs the text of a C2SP checkpoint (c2sp.org/tlog-checkpoint). So a quorum of votes forms a signed note that
-// transparency log verifiers can read directly (docs/reference/wire.md, "Checkpoint notes").
+// Converts between a stable checkpoint and a signed note, the text format of transparency logs
+// (c2sp.org/tlog-checkpoint; docs/reference/wire.md, "Checkpoint notes"). crypto/note.ts has the syntax.
+//
+// A checkpoint vote signs the text of the note itself. So a quorum of votes already is a signed note, which the
+// verifiers of transparency logs can read, and no replica has to sign a second time.
+//
+// The text names the chain, the height and the log root, then the epoch, the block, the members and the state digest.
+// Parsing accepts only the canonical text, so a checkpoint has one text and a text has one meaning.
 
 import { ascii, type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import {

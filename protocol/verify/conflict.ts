@@ -1,5 +1,17 @@
-// Offences are statements that an honest replica never signs. Most are pairs: two different statements of one key at one place, as the vote
-// guard defines places. One vote is enough if its block extends the end of its epoch. evidence.ts makes such a proof portable.
+// Defines the offences: what an honest PBFT replica never signs, even after a crash. The functions compare statements
+// of one key and check no signature. evidence.ts does that, and makes the proof portable.
+//   two-prepares, two-commits, two-checkpoints, two-view-changes, two-new-views
+//                   Two different statements at one position (equivocation). The vote guard refuses the second one.
+//   two-chains      Two votes in one view for blocks of which neither extends the other. Headers show that.
+//   commit-denied   A commit, and a later view-change that hides the prepared certificate behind that commit.
+//   vote-after-end  One vote for a block that extends the last block of its epoch.
+//
+// Example: a member commits block A in view 3 at height 7. Its view-change for view 4 then shows a prepared certificate
+// of view 2. An honest member would have shown one of view 3 at height 7, or a later one, so the pair is
+// `commit-denied`.
+//
+// A wrong rule here would convict an honest member. So each function returns an offence only if its arguments alone
+// prove it.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { isLater, type VotePosition } from '../base/certificate.ts';

@@ -1,5 +1,26 @@
-// The epoch chain proves the members of any epoch from the genesis document. Each epoch proof holds an epoch's certified last block and its
-// control transaction, which determine the next epoch. So a verifier learns every epoch without trusting the source.
+// The epoch chain proves the members of any epoch from the genesis document, as a light client follows validator sets.
+//
+// The problem. Members change, so the keys in the genesis document cannot check a recent certificate. A replica could
+// simply name the current members, but that replica may lie.
+//
+// So each epoch ends with an epoch proof: the header of its last block, that block's certificate, and the control
+// transaction in it. `add` checks the certificate against the members that it already knows, and the operators'
+// signatures. It then computes the next document itself (epoch/successor.ts). By induction, every known epoch follows
+// from the genesis document, whoever supplied the proofs.
+//
+// Invariants:
+//   - The known epochs are 0 to `last`, without a gap. The chain only grows.
+//   - An epoch has one end. A second valid end is refused with `epoch-fork`: more than f of its keys are in wrong
+//     hands.
+//   - Once an end is known, the epoch's keys count for no block above it, also in signer sets that were handed out
+//     before.
+//   - A recovery, in which operators end an epoch outside the log, counts only if the caller has named its hash.
+//
+// Example: a client knows only epoch 0, and gets a receipt from epoch 2 with two proofs. The members of epoch 0 have
+// certified the first proof, which yields epoch 1. Those of epoch 1 have certified the second, which yields the keys
+// for the receipt.
+//
+// The chain cannot show that `last` is the current epoch, because a source may withhold later proofs.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';

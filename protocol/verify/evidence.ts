@@ -1,5 +1,12 @@
-// A piece of evidence holds statements of one key that an honest replica never signs. The genesis document is enough to check it offline
-// (docs/reference/wire.md, "Evidence"). A piece has two statements, or one vote and the epoch end that the vote's block extends.
+// Encodes and verifies evidence (proof of equivocation): statements of one key that an honest replica never signs.
+// conflict.ts defines the offences, and docs/reference/wire.md, "Evidence", the bytes.
+//
+// A piece has two statements, or one vote and the epoch end that the vote's block extends. The statements are kept
+// exactly as they were signed. So anybody can check a piece offline, with the genesis document and the proofs of later
+// epochs.
+//
+// The piece does not name its offence. The verifier derives the offence and checks the accused key's signatures, so the
+// accuser need not be trusted. A pair is sorted, so all replicas that saw it produce the same bytes.
 
 import { type Bytes, compareBytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';

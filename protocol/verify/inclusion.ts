@@ -1,8 +1,10 @@
-// Proof that a block lies below the end of its epoch. A certificate alone proves nothing in an epoch that has ended: old keys may have been
-// stolen since. The last header of an epoch holds the log root over all blocks, so each earlier block has a proof of inclusion in it.
+// Verifies an inclusion proof: that a block is an ancestor of the block that ended its epoch. In an epoch that has
+// ended, a certificate alone proves nothing, because the old keys may have been stolen since (a long-range attack). But
+// the epoch's last header holds the log root over all blocks, and the epoch chain fixes that header.
 //
-// A log leaf does not name the hash of its own block, because the header holds the root over that leaf. The leaf of the next block does:
-// it names its parent. So the proof shows the next block's leaf.
+// A log leaf cannot name the hash of its own block, because the block's header holds the root over that leaf. The leaf
+// of the next block does: it names its parent. So the proof for block 70 shows the leaf of block 71, and its path to
+// the root.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';

@@ -1,4 +1,18 @@
-// Is this a quorum of valid signatures by members? (docs/reference/wire.md, "Votes and certificates".)
+// Verifies certificates: that a quorum of an epoch's members has signed a block or a checkpoint
+// (docs/reference/wire.md, "Votes and certificates"). Receipts, streams, epoch proofs and peers' messages all depend on
+// this check.
+//
+// The caller passes a `SignerSet`: the members of one epoch, and the heights for which they may sign. A certificate
+// passes if:
+//   1. It is of that epoch, and its phase fits the protocol's mode. So one signature never passes under PBFT.
+//   2. Its height lies above the epoch's start, and not above the epoch's end.
+//   3. It has exactly a quorum of signatures, by strictly rising member id. So no member counts twice.
+//   4. Each signature is valid. The signed bytes are rebuilt here, with the verifier's own chain id.
+//   5. If the epoch has ended, an inclusion proof shows that the block lies below the end (place.ts).
+// In crash-fault mode, one member's signature takes the role of the quorum for a block.
+//
+// A valid certificate is not always a decision: a prepared certificate passes too. A caller that needs a decided block
+// must also check the phase (`canDecide`), and that the certificate names the block in question.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

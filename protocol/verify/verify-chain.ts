@@ -1,6 +1,21 @@
-// Verifies a stream of blocks for a follower. A certificate covers its block and, through the parent hashes, every block below it (BLK-7).
-// So uncertified blocks wait here for the next certificate (docs/reference/wire.md, "The client API"). If the end of the epoch is known, a certificate is
-// not enough: blocks wait for an inclusion proof (inclusion.ts) or for the end itself (EPO-28).
+// Verifies a stream of blocks for a follower, such as a client or an observer, that does not trust its source
+// (docs/reference/wire.md, "The client API").
+//
+// Not every block has a certificate of its own. A certificate covers its block and, through the parent hashes, every
+// block below it (BLK-7). So a block that `feed` accepts is in one of two states:
+//   pending  It links to the block before it, and its body matches its header. The caller does not get it yet.
+//   proven   This block or a later one came with a proof. `feed` returns all pending blocks, in order.
+//
+// While the epoch runs, the proof is a certificate. If the epoch's end is known, a certificate is not enough, because
+// old keys may have been stolen. Blocks then wait for an inclusion proof (place.ts), or for the end itself (EPO-28).
+//
+// Example: blocks 11 and 12 arrive without a certificate, and `feed` returns nothing. Block 13 arrives with one, and
+// `feed` returns 11, 12 and 13. If block 13 holds a control transaction, block 14 is checked against the next epoch's
+// members.
+//
+// Invariants: the returned blocks form one chain, without a gap, from the trusted head on. At most `pendingMax` blocks
+// wait, so a source cannot fill the memory. A refused block is not kept, so the follower can ask another replica for
+// it.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

@@ -1,5 +1,15 @@
-// Checks a peer's frame before the core sees it: the sender's membership, its signature, and every certificate inside (WIRE-18 to WIRE-22).
-// The core makes the checks that depend on protocol state.
+// Checks a peer's frame before the core sees it (WIRE-18 to WIRE-22). A core accepts only the type `Verified`, so it
+// can count a message without checking a signature.
+//
+// Signatures are the expensive part, so the work has two steps:
+//   1. `openFrame` finds the sender among the members, and decodes the payload. The caller can now ask the core whether
+//      it wants the message, and drop a late vote at no further cost.
+//   2. `verifyMessage` checks the sender's signature, and then what is inside: certificates, the view-changes of a
+//      new-view, the parent hashes of fetched blocks, and in Byzantine mode the clients' signatures on new bundles.
+//
+// Only checks that need no protocol state are made here. For example, a verified pre-prepare is signed by a member, and
+// its bundles by their clients. The core decides whether that member is the primary, and whether the block extends the
+// chain.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { type Certificate, type ProofPhase, voteSigningBytes } from '../base/certificate.ts';

@@ -1,5 +1,21 @@
-// A receipt proves that transactions are in the decided log. The genesis document is enough to check it offline (docs/reference/wire.md, "Receipts").
-// Replicas send bundle receipts. A transaction receipt is a self-contained JSON file.
+// Builds and verifies receipts. A receipt proves that transactions are in the decided log, to somebody who has only the
+// genesis document and trusts no replica (docs/reference/wire.md, "Receipts").
+//
+// The proof is a chain of hashes that ends in signatures:
+//   1. A Merkle proof leads from the transactions to the root in their block's header.
+//   2. If that block has no certificate of its own, `links` are the headers up to a block that has one.
+//   3. A quorum of the epoch's members has signed that block's hash.
+//   4. Epoch proofs lead from the genesis document to those members (epoch-chain.ts).
+//   5. If the verifier knows that the epoch has ended, an inclusion proof puts the block below the end (place.ts).
+//
+// There are two forms. Replicas send a bundle receipt, which is binary and covers all transactions of a bundle with one
+// range proof. From it a client derives a transaction receipt: a self-contained JSON file for one transaction.
+//
+// Example: a transaction is in block 41, and only block 42 has a certificate. The receipt holds the path to the root in
+// header 41, header 41 itself, header 42 as its only link, and the certificate of block 42.
+//
+// A receipt proves the order, and not what an application made of the transaction. A file must also state if it depends
+// on crash-fault mode or on a recovery, so that a weaker proof cannot pass for a stronger one.
 
 import * as z from 'zod';
 import { fromBase64, toBase64 } from '../../crypto/base64.ts';

@@ -1,5 +1,22 @@
-// Verification of certificates, messages, chains and receipts, for ledgers, clients, auditors and the daemon. The code is portable, pure
-// and independent of protocol state. Each refusal is a value with a stable code. docs/reference/wire.md lists the codes and their rules.
+// The entry point `synod/verify`: checks of receipts, blocks, certificates, messages and evidence. Clients, auditors
+// and the daemon all use this code. It is portable and pure, and needs none of a core's state.
+//
+// The problem. Any single replica may lie, so a reader must be able to check what it is told. The only thing that it
+// trusts is the genesis document. Each link of the proof has its file:
+//   epoch-chain.ts         The genesis document names the first members, and each epoch certifies the next one's.
+//   verify-certificate.ts  A quorum of an epoch's members has signed a block's hash.
+//   place.ts               If that epoch has ended, the block lies below its end. Old keys may have been stolen since.
+//   verify-receipt.ts      The block's header has a Merkle root, and the transaction is under that root.
+//
+// The other files use the same links:
+//   verify-chain.ts                      verifies a stream of blocks
+//   verify-message.ts                    verifies a peer's frame before a core sees it
+//   checkpoint-note.ts                   writes and reads checkpoints in the format of transparency logs
+//   conflict.ts, evidence.ts, audit.ts   prove that a member has equivocated
+//
+// Untrusted bytes never cause an exception. A refusal is a value with a stable code in its field `refused`, so the
+// caller must look at every result. docs/reference/wire.md lists the codes and their rules. Functions named `decode...`
+// and `parse...` check only the form, and prove nothing.
 
 export { mainMembers, type Trust } from '../base/modes.ts';
 export { type Seen, SeenSignatures, verifyOnce } from '../base/seen.ts';

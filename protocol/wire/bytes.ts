@@ -1,4 +1,7 @@
-// Views and copies. A Buffer's own slice() is a view, so it is never called here.
+// Makes the difference between a view and a copy explicit. Decoders return views into a frame where they can, to save
+// copying. But a view keeps its whole frame in memory, so a value that is kept for long needs `own`.
+//
+// Never use `slice()` for that copy: on a Uint8Array it copies, but on a Buffer it returns another view.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 

@@ -1,4 +1,8 @@
-// Certificates and checkpoints, inside payloads and in the store (docs/reference/wire.md, "Votes and certificates").
+// Encodes and decodes certificates and checkpoints (docs/reference/wire.md, "Votes and certificates"). The same bytes
+// serve inside messages, in the log, and in the vote guard's file.
+//
+// The decoder requires signatures in strictly rising order of member id, so no member can appear twice. It checks
+// nothing else about them: verify/verify-certificate.ts counts the quorum and verifies the signatures.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate, ProofPhase, SignatureOf } from '../base/certificate.ts';

@@ -1,5 +1,9 @@
-// The messages between a client and a replica's gateway (docs/reference/wire.md). A client need not trust the replica, because blocks, heads and
-// receipts carry certificates.
+// The types of the messages between a client and a node's gateway, which is its WebSocket API. layouts.ts and
+// client-payloads.ts encode them, and docs/reference/wire.md, "The client API", defines the bytes.
+//
+// A client submits bundles (batches of transactions), follows the blocks, and asks queries. It need not trust the node
+// about what is decided, because blocks, heads and receipts carry certificates. Other answers, such as an admission or
+// "bundle not found", are only that node's claim.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate } from '../base/certificate.ts';

@@ -1,4 +1,8 @@
-// The payloads of the client API that hold bundles or blocks. layouts.ts has the others.
+// Encodes and decodes the two payloads of the client API that hold bundles or blocks: `submit` and `follow-blocks`.
+// layouts.ts has the others.
+//
+// A stream of blocks can fill a frame, so the encoder computes its size first and writes directly into the frame. The
+// decoder leaves the bodies as unchecked views. verify/verify-chain.ts compares them with their headers.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeMsgpack } from '../base/msgpack.ts';

@@ -1,7 +1,8 @@
-// Reads and writes the MessagePack subset directly, for the hot paths: the frame, the bundle, the body of a block.
-// Accepts exactly what the scan of base/msgpack.ts accepts (WIRE-6; a property test compares the two).
+// Reads and writes the MessagePack subset directly, for the hot paths: the frame, the vote, the bundle and the body of
+// a block. It is up to four times faster than the library there (ADR 3), so measure before you change it.
 //
-// It is up to four times faster than the library on these paths (ADR 3), so measure before you change it.
+// The reader must accept exactly the integers, arrays and byte strings that the scan of base/msgpack.ts accepts, or one
+// value would have two encodings (WIRE-6). A property test compares the two. The writer always uses the shortest form.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeUtf8 } from '../../crypto/utf8.ts';

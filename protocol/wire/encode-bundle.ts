@@ -1,4 +1,9 @@
-// Bundles on the wire: [client, session, sequence, validUntil, [transaction, ...]]. The signature covers exactly this encoding.
+// Encodes and decodes a bundle (a client's batch of transactions): [client, session, sequence, validUntil,
+// [transaction, ...]].
+//
+// The client signs the digest of exactly these bytes. So a decoded bundle keeps its payload, and replicas forward and
+// store that payload without encoding it again. The decoder checks the form and the epoch's limits, but not the
+// signature: verify/verify-message.ts does that.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { HASH_BYTES, leafHash } from '../../crypto/merkle.ts';

@@ -1,7 +1,8 @@
-// The typed reader over decoded MessagePack: arrays of fields by position, each with its bounds (WIRE-8).
+// Reads typed fields from a decoded MessagePack array, by position, and checks the bounds of each (WIRE-8).
 //
-// A failed read returns a harmless value and records the first problem. The caller checks once, at the end of the message. So a decoder
-// looks like the table in docs/reference/wire.md, and never throws.
+// A failed read returns a harmless value, such as 0 or an empty list, and records the first problem. So a decoder needs
+// no check after each field, looks like the table in docs/reference/wire.md, and never throws. In return, the caller
+// must look at `problem` before it uses the result. `decodeFields` of table.ts does that.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { WireValue } from '../base/msgpack.ts';

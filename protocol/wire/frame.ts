@@ -1,4 +1,9 @@
-// The frame: [version, kind, payload, sender, signature], one per WebSocket message (docs/reference/wire.md, "Frame").
+// The frame is the envelope of every message: [version, kind, payload, sender, signature], one for each WebSocket
+// message (docs/reference/wire.md, "Frame").
+//
+// The payload is a byte string, not a nested value. So a receiver can see the kind and the sender before it decodes the
+// payload, and can check the signature against the bytes that arrived. The signed bytes include the chain id and the
+// kind, so a frame is invalid on another chain or as another kind. `decodeFrame` does not verify the signature.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

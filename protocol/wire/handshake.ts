@@ -1,5 +1,6 @@
-// The handshake: both sides prove their keys over fresh nonces. The connection is bound to the chain, both epochs, both keys and its
-// direction (docs/reference/wire.md, "Handshake"; adversary A10, A27). The code is pure; the daemon and the client supply the sockets.
+// The handshake that opens every connection: both sides prove their keys over fresh nonces. The connection is bound to
+// the chain, both epochs, both keys and its direction (docs/reference/wire.md, "Handshake"; attacks A10 and A27 in
+// docs/explain/adversary.md). The code is pure; the daemon and the client supply the sockets, and sign.
 //
 //   initiator                     responder
 //   hello  ------------------------->
@@ -7,8 +8,15 @@
 //   auth   ------------------------->             signs the transcript as direction 1
 //          <-------------------------  auth       signs the transcript as direction 2
 //
-// Each message is a signed frame. The transcript covers both keys and both hellos, so an auth is valid for only one peer. The
-// direction prevents an auth from being sent back to its signer (no reflection).
+// Each side passes through the states new, hello, auth and done. The two in the middle name the frame that it expects
+// next. Any other frame, and any refusal, ends the handshake.
+//
+// Each message is a signed frame, but a hello proves nothing, because anybody can replay one. The proof is the auth:
+//   - Its transcript covers both keys and both hellos with their nonces. So it is valid for one peer and one
+//     connection.
+//   - Its direction prevents an attacker from sending an auth back to its signer (reflection).
+//   - Under TLS it also covers the connection's exporter. A man in the middle has two TLS connections with different
+//     exporters, so the auth that he relays does not match.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

@@ -1,5 +1,11 @@
-// The fields and the scan limits of every message that holds no block and no other message. They are those of
-// docs/reference/wire.md, "Kinds" and "The client API".
+// The fields of every flat message, which is one that holds no block, bundle or other message. The table mirrors
+// docs/reference/wire.md, "Kinds" and "The client API". One entry drives both the encoder and the decoder (table.ts),
+// and the compiler checks it against the message's type.
+//
+// The order of an entry's keys is the order on the wire, so reordering them changes the format.
+//
+// Each kind also has scan limits, which fit its largest honest message. They apply before anything is decoded, so a
+// peer cannot make a replica decode a megabyte as a vote.
 
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import { encodeMsgpack, type ScanLimits } from '../base/msgpack.ts';

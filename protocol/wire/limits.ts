@@ -1,4 +1,8 @@
-// The size limits of the wire format.
+// The size limits of the wire format that are the same on every chain. The limits of blocks and bundles are parameters
+// of the epoch instead (chain/genesis.ts).
+//
+// Decoders refuse a message above a limit, which bounds the work and memory that a peer can cause. Senders must keep to
+// the same numbers, so changing one changes the wire format.
 
 import { ACCEPTED_MAX, HORIZON_MAX, WINDOW_MAX } from '../base/bounds.ts';
 import { HEADER_BYTES } from '../chain/block.ts';

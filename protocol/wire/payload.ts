@@ -1,4 +1,8 @@
-// Encodes and decodes any message, by dispatching to the replica, client or handshake codec.
+// Encodes and decodes the payload of any message, by passing it to the codec for its kind: handshake.ts,
+// replica-payloads.ts, client-payloads.ts or layouts.ts.
+//
+// A payload does not name its kind, which is in the frame. A `submit` is special: its payload is the bundle itself, and
+// the frame's signature is the bundle's. So only `decodeMessage`, which has the whole frame, can decode that kind.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientMessage, GatewayMessage } from './client-messages.ts';

@@ -1,4 +1,8 @@
-// A decoding refusal holds a stable code, the kind and the field (WIRE-4). User-facing code turns these into sentences.
+// The result of a decoder for malformed bytes: a stable code, the kind of the message, and the field (WIRE-4). It is a
+// value and not an exception, because an exception means a bug and stops the replica. A peer's bytes must not be able
+// to do that.
+//
+// A refusal quotes none of those bytes, so it is safe to log. User-facing code turns it into a sentence.
 
 import type { MsgpackRefusal } from '../base/msgpack.ts';
 import type { Kind } from './kinds.ts';

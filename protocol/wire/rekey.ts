@@ -1,6 +1,11 @@
-// Tracks a connection's keys after the handshake, so that it survives a key change (docs/reference/wire.md, "Another key"; adversary A27). An end
-// proves its new key with a statement that is valid once, for this connection and this pair of old and new key. The statement does not
-// prove membership: the epoch documents determine the key's owner (EPO-23).
+// Lets a connection survive a change of a replica's key, so that an epoch change needs no new handshake
+// (docs/reference/wire.md, "Another key"; attack A27 in docs/explain/adversary.md).
+//
+// The end whose key changes sends a `rekey`, signed with the new key. Its transcript covers the connection's id, the
+// direction, the epoch, and the old and the new key. So it is invalid on any other connection. Epochs must rise, so it
+// is also valid only once.
+//
+// A rekey proves that the sender holds the key, not that it is a member: the epoch documents decide that (EPO-23).
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

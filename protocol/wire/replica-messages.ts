@@ -1,5 +1,11 @@
-// The types of all messages between replicas. codec.ts encodes them, and docs/reference/wire.md defines the layout. The names follow the papers. All
-// protocols share the first group.
+// The types of all messages between replicas, with the meaning of each. codec.ts encodes them, and
+// docs/reference/wire.md defines the bytes. The groups are: shared by all protocols, PBFT, Paxos, Raft, and reads. The
+// names follow the papers.
+//
+// Two distinctions matter for safety, and the types enforce both:
+//   - A pledge (`ReplicaPledge`) binds its sender, as a vote does. The vote guard signs it only after a durable write.
+//   - A `SignedMessage` only claims a sender. A core accepts nothing but `Verified` messages, whose signatures and
+//     certificates verify/verify-message.ts has checked.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate, SignatureOf, VotePhase } from '../base/certificate.ts';

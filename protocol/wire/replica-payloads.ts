@@ -1,5 +1,10 @@
-// The payloads between replicas that hold blocks or other messages, and the fast path for votes. layouts.ts has the
-// others. The fields are those of docs/reference/wire.md, "Kinds".
+// Encodes and decodes the payloads between replicas that hold bundles, blocks or other messages. It also has a fast
+// path for votes. All other kinds go to the table in layouts.ts. The fields are those of docs/reference/wire.md,
+// "Kinds".
+//
+// These payloads can be large, so each kind is first scanned against its own limits, and no body is hashed after a bad
+// field. A view-change inside another message keeps the bytes that its sender signed, so that its signature can still
+// be checked. No signature is checked here.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { encodeMsgpack, type ScanLimits } from '../base/msgpack.ts';

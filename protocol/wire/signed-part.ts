@@ -1,5 +1,10 @@
-// The part of a payload that a frame's signature covers. Ed25519 hashes its input twice, and SHA-512 has no hardware support. For half a
-// megabyte of bundles, that would dominate the cost of signing. Bundles are hashed once anyway, so their hashes are signed instead.
+// Says which bytes a frame's signature covers. For most kinds that is the payload itself.
+//
+// Ed25519 hashes its input twice, and SHA-512 has no hardware support. For half a megabyte of bundles, that would
+// dominate the cost of signing. Bundles and blocks are hashed once anyway, so their hashes are signed instead. The
+// receiver computes those hashes from the bytes that arrived, so the signature still covers all of the content.
+//
+// A client's query may also be signed with the connection's id and a counter, so that nobody can replay it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutWriter, pooledBytes } from '../base/layout.ts';
