@@ -1,4 +1,4 @@
-// The secret half of an Ed25519 key (RFC 8032), and `signBytes`, through which every such key signs. Read this file
+// The secret half of an Ed25519 key (RFC 8032), and `signBytes`, the only function that signs with it. Read this file
 // first in keys/.
 //
 // The problem. A signature on the wrong bytes can make an honest replica guilty, and a secret in a log line is lost for

@@ -31,18 +31,18 @@
 //   - The journal is never trimmed past the floor, so a start can always compare the two (LOG-3, LOG-4).
 //
 // AFTER A CRASH, recover.ts checks the journal, compares it with the floor, and checks every value that it lists:
-//   the process died before the sync     The batch is there completely or not at all. Nothing was signed for it.
-//   it died after writing a body file    Bytes that no key refers to stay behind, and are never read.
-//   the disk lost batches, above floor   The log opens, shorter. The guard's own file prevents a contradicting vote.
-//   it lost the floor's batch or more    `storage-lost-writes`. So does an old backup, even if written to since.
-//   it lost a batch in the middle        `storage-damaged`: the journal has a hole.
-//   it changed a value                   `storage-damaged`: at the start if the journal lists the key, else on reading.
+//   the process died before the sync      The batch is there completely or not at all. No vote was signed for it.
+//   it died after writing a body file     Bytes that no key refers to stay behind, and are never read.
+//   the disk lost a tail above the floor  The log opens, shorter. The guard's own file prevents a contradicting vote.
+//   it lost the floor's batch or more     `storage-lost-writes`. So does an old backup, even if written to since.
+//   it lost a batch in the middle         `storage-damaged`: the journal has a hole.
+//   it changed a value                    `storage-damaged`: at the start if the journal lists the key, or on a read.
 // The log never repairs itself by guessing. After an error the operator runs `synod repair`, and peers supply the data.
 //
 // EXAMPLE. Batch 41 stores block 7. Batch 42 stores block 8, while the guard records the vote for block 8 with floor
-// 41: the two writes run in parallel. Then the power fails. If batch 42 is lost, the log ends at the floor and opens,
-// and the vote was never sent. If the disk has also lost batch 41, on which the sent vote for block 7 depends, the log
-// ends below the floor and does not open.
+// 41: the two writes run in parallel. The power fails, and the guard's write survives. If batch 42 is lost, the log
+// ends at the floor and opens, and the vote was never sent. If the disk has also lost batch 41, on which the sent vote
+// for block 7 depends, the log ends below the floor and does not open.
 //
 // THE OTHER FILES, from the top down:
 //   port.ts                        the interface that this file implements

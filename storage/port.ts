@@ -1,8 +1,8 @@
 // The log's interface for the daemon, the simulator and the tests. log-store.ts is the only implementation, and
 // explains the design. The differences between disk and memory are behind kv.ts.
 //
-// A caller can rely on two things. When `write` resolves, its records survive a crash. A read returns checked data or
-// rejects with a StorageError, so `undefined` never hides damage: it means that the log does not keep the item.
+// A caller can rely on two things. When `write` resolves, its records survive a crash. A read never returns damaged
+// data: it checks what it finds, and rejects with a StorageError.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Sha256 } from '../crypto/provider.ts';

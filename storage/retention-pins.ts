@@ -3,7 +3,7 @@
 // that node never catches up.
 //
 // A reader may be faulty, so pins are bounded: each owner has one, and a pin ends when it is idle or too far below the
-// head. Pins are not durable. Losing one only makes the reader start again from a newer checkpoint.
+// head. Pins are not durable. If one is lost, the reader at worst starts again from a newer checkpoint.
 
 /** A member's number, or the address or key of a client. */
 export type PinOwner = number | string;

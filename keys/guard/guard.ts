@@ -15,7 +15,8 @@
 //
 // Invariants:
 //   - No signature on a pledge exists before its mark is durable. So a crash can lose a vote, but never its record.
-//   - A refusal records nothing and signs nothing. After a conflict, the guard refuses all further votes of that view.
+//   - A refusal records nothing and signs nothing. After a conflicting vote, the guard refuses all further votes of
+//     that view until the process ends.
 //   - Writes never overlap. Calls that arrive during a write share the next one.
 //   - After a failed write the durable state is unknown, so the guard signs nothing until a restart (GRD-14).
 //   - A file lock allows only one process to use the file. A missing or damaged file is never replaced by guessing.

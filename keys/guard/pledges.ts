@@ -1,8 +1,8 @@
 // Translates a pledge of any protocol into the terms of the vote guard: its position, the digest of its content, and
 // the bytes to sign. marks.ts checks the position and the digest, and only guard.ts signs the bytes.
 //
-// All three are derived here, and the caller cannot pass the bytes to sign. So a vote cannot be recorded at one
-// position and signed for another.
+// For a prepare or a commit, all three come from the same fields, so the vote cannot be recorded at one position and
+// signed for another. Checkpoints work alike. Other pledges are signed over the caller's encoded payload.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -19,7 +19,7 @@
 //   own change  One operator alone may change its own member's replica key or address. Such a change does not void the
 //               signatures that others are collecting, or one operator could block every change (EPO-34).
 //   recovery    If too many members are lost to order anything, a quorum of operators ends the epoch outside the log
-//               (`judgeRecovery`). Rule 5 is relaxed, and every node must be told to accept the result.
+//               (`judgeRecovery`). Check 5 is relaxed, and every node must be told to accept the result.
 //
 // Example: epoch 2 has four members, and three of their operators sign `add-member` for a fifth, whose key signs too.
 // The transaction is decided in block 500. Epoch 3 has five members, starts from block 500, and decides block 501.

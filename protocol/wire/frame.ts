@@ -3,7 +3,8 @@
 //
 // The payload is a byte string, not a nested value. So a receiver can see the kind and the sender before it decodes the
 // payload, and can check the signature against the bytes that arrived. The signed bytes include the chain id and the
-// kind, so a frame is invalid on another chain or as another kind. `decodeFrame` does not verify the signature.
+// kind, so a frame cannot be replayed on another chain or as another kind. Votes, proposals and bundles are signed in
+// layouts of their own instead. `decodeFrame` does not verify the signature.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

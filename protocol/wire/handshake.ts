@@ -15,8 +15,8 @@
 //   - Its transcript covers both keys and both hellos with their nonces. So it is valid for one peer and one
 //     connection.
 //   - Its direction prevents an attacker from sending an auth back to its signer (reflection).
-//   - Under TLS it also covers the connection's exporter. A man in the middle has two TLS connections with different
-//     exporters, so the auth that he relays does not match.
+//   - Under TLS it also covers the connection's exporter, between replicas and for a client that asks for that. A man
+//     in the middle has two TLS connections with different exporters, so a relayed auth does not match.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

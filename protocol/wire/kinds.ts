@@ -1,7 +1,7 @@
 // The kinds of frames and their numbers (docs/reference/wire.md, "Kinds"). A number is never used again for another
 // kind. The functions below classify a kind by its range, so a new kind needs a number in the right one:
 //   1 to 15   all protocols        48 to 55  Raft                   96 to 127  from a node to a client
-//   16 to 31  PBFT                 56 to 63  all crash-fault modes  from 128   the handshake
+//   16 to 31  PBFT                 56 to 63  Paxos and Raft: reads  from 128   the handshake
 //   32 to 47  Paxos                64 to 95  from a client
 
 import { isByzantine, type Protocol } from '../base/modes.ts';
