@@ -17,7 +17,7 @@
 //   frontier.ts                the same tree with only its right edge, to append to the log
 //   sparse-tree.ts             proofs from leaves and a few stored frontiers
 //   note.ts                    the signed text format of checkpoints
-//   seal.ts                    encryption of a secret key under a passphrase
+//   encrypt.ts                 encryption of a secret key under a passphrase
 //   crc32.ts                   the checksum against faults of disks
 //   bytes.ts, base64.ts, utf8.ts, cache.ts: helpers. "Portable" in a file's comment means that it uses no API of Node.
 

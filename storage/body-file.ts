@@ -1,4 +1,4 @@
-// One append-only file of block bodies. The file holds only their bytes: bulk.ts stores each body's position in the
+// One append-only file of block bodies. The file holds only their bytes: bulk.ts stores each body's location in the
 // engine, and the block's header record has its checksum.
 //
 // Each append begins at a disk block boundary and is padded with zeros. So an append that a crash interrupts cannot
@@ -104,14 +104,14 @@ async function openDirect(path: string, flags: number, stage: Bytes): Promise<Fi
   }
 }
 
-/** The position of a body in a file. */
+/** The location of a body in a file. */
 export interface FileSpan {
   readonly at: number;
   readonly bytes: number;
 }
 
 /**
- * Returns the bodies at these positions, in order, or undefined if there is no such file. A truncated file gives short bodies, which the
+ * Returns the bodies at these locations, in order, or undefined if there is no such file. A truncated file gives short bodies, which the
  * caller detects by length and checksum. Throws system errors.
  */
 export async function readParts(path: string, parts: readonly FileSpan[]): Promise<readonly Bytes[] | undefined> {

@@ -7,16 +7,16 @@
 //
 // On disk:
 //   bodies-NNNNNNNNNN  bodies, one after another. A file gets no more after 64 MiB, or after a restart.
-//   a position record  in the engine, under the body's key plus one byte: file number, offset and length
+//   a location record  in the engine, under the body's key plus one byte: file number, offset and length
 //   a file record      in the engine, for each file: the lowest and the highest height of its bodies
 //
 // A batch with a file has two steps: append the bodies and sync the file, then write the engine's batch with the
-// positions. So a durable position never points to bytes that are not durable.
+// locations. So a durable location never points to bytes that are not durable.
 //
 // After a crash between the two steps, the batch has not happened. If the file was new, it has no file record, and is
 // deleted as an orphan before the next file is created. Otherwise the file ends with bytes that nothing refers to.
 //
-// Deleting a body deletes only its position. A file is deleted later, as a whole, when no body of its heights is left.
+// Deleting a body deletes only its location. A file is deleted later, as a whole, when no body of its heights is left.
 
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -35,7 +35,7 @@ const fileBytesMax = 64 << 20;
 
 /** Above every column of the log (layout.ts): one record for each file. */
 const FILES = 0xff;
-/** Appended to a body's key to form the key of its position, so that the two keys are adjacent. */
+/** Appended to a body's key to form the key of its location, so that the two keys are adjacent. */
 const LOCATION = Uint8Array.of(1);
 /** Only nine digits are used, since the engine stores a file number in four bytes. */
 const fileNamePattern = /^bodies-0(\d{9})$/;
@@ -187,7 +187,7 @@ class BulkStore implements KeyValueStore {
     if (file.bytes >= fileBytesMax) await this.#leaveFile();
   }
 
-  /** Adds the deletion of each deleted body's position, since the body may be in the engine or in a file. */
+  /** Adds the deletion of each deleted body's location, since the body may be in the engine or in a file. */
   #withLocations(ops: readonly KvOp[], always = this.#known.size > 0): readonly KvOp[] {
     if (!always) return ops;
     return ops.flatMap((op) =>

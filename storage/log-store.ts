@@ -8,7 +8,7 @@
 // ON DISK, in one directory:
 //   FORMAT, BACKEND     one line each: the number of the format, and the name of the engine (open.ts)
 //   the engine's files  ordered keys and values: blocks, decisions, checkpoints, state chunks, the journal (layout.ts)
-//   bodies-NNNNNNNNNN   block bodies that arrived in bulk; the engine stores their positions (bulk.ts)
+//   bodies-NNNNNNNNNN   block bodies that arrived in bulk; the engine stores their locations (bulk.ts)
 //
 // Every write is one atomic, synced batch with a sequence number. A batch begins with a journal entry, which lists the
 // batch's keys with their checksums, and holds the hash of the previous entry (journal.ts). So a `LogPosition`, a
@@ -48,7 +48,7 @@
 //   port.ts                        the interface that this file implements
 //   batch.ts                       collects one batch and its journal items
 //   reader.ts, log-tree.ts         verified reads of blocks, and proofs that a block is in the log
-//   recent.ts, holds.ts            blocks in memory, and retention pins for checkpoints that peers are fetching
+//   recent.ts, retention-pins.ts   blocks in memory, and retention pins for checkpoints that peers are fetching
 //   kv.ts                          the interface below the log; memory.ts implements it for the simulator
 //   bulk.ts, body-file.ts          the layer that moves large bodies into files
 //   engine-store.ts                one wrapper for both engines, rocks.ts and classic.ts

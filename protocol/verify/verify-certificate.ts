@@ -8,7 +8,7 @@
 //   2. Its height lies above the epoch's start, and not above the epoch's end.
 //   3. It has exactly a quorum of signatures, by strictly rising member id. So no member counts twice.
 //   4. Each signature is valid. The signed bytes are rebuilt here, with the verifier's own chain id.
-//   5. If the epoch has ended, an inclusion proof shows that the block lies below the end (place.ts).
+//   5. If the epoch has ended, an inclusion proof shows that the block lies below the end (inclusion.ts).
 // In crash-fault mode, one member's signature takes the role of the quorum for a block.
 //
 // A valid certificate is not always a decision: a prepared certificate passes too. A caller that needs a decided block

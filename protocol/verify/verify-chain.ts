@@ -7,7 +7,8 @@
 //   proven   This block or a later one came with a proof. `feed` returns all pending blocks, in order.
 //
 // While the epoch runs, the proof is a certificate. If the epoch's end is known, a certificate is not enough, because
-// old keys may have been stolen. Blocks then wait for an inclusion proof (place.ts), or for the end itself (EPO-28).
+// old keys may have been stolen. Blocks then wait for an inclusion proof (inclusion.ts), or for the end itself
+// (EPO-28).
 //
 // Example: blocks 11 and 12 arrive without a certificate, and `feed` returns nothing. Block 13 arrives with one, and
 // `feed` returns 11, 12 and 13. If block 13 holds a control transaction, block 14 is checked against the next epoch's

@@ -6,7 +6,7 @@
 //   2. If that block has no certificate of its own, `links` are the headers up to a block that has one.
 //   3. A quorum of the epoch's members has signed that block's hash.
 //   4. Epoch proofs lead from the genesis document to those members (epoch-chain.ts).
-//   5. If the verifier knows that the epoch has ended, an inclusion proof puts the block below the end (place.ts).
+//   5. If the verifier knows that the epoch has ended, an inclusion proof puts the block below the end (inclusion.ts).
 //
 // There are two forms. Replicas send a bundle receipt, which is binary and covers all transactions of a bundle with one
 // range proof. From it a client derives a transaction receipt: a self-contained JSON file for one transaction.

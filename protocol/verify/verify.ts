@@ -5,7 +5,7 @@
 // trusts is the genesis document. Each link of the proof has its file:
 //   epoch-chain.ts         The genesis document names the first members, and each epoch certifies the next one's.
 //   verify-certificate.ts  A quorum of an epoch's members has signed a block's hash.
-//   place.ts               If that epoch has ended, the block lies below its end. Old keys may have been stolen since.
+//   inclusion.ts           If that epoch has ended, the block lies below its end, since old keys may be stolen.
 //   verify-receipt.ts      The block's header has a Merkle root, and the transaction is under that root.
 //
 // The other files use the same links:
