@@ -67,7 +67,7 @@ export class GuardError extends CodedError<GuardErrorCode> {
 
 /** Stable codes of why the guard does not sign something. Nothing has changed when one is thrown. */
 export type GuardRefusalCode =
-  /** A different statement was signed or recorded at the same place. */
+  /** A different statement was signed or recorded at the same position. */
   | 'guard-conflict'
   /** The view is lower than one this key has made a mark in. */
   | 'guard-view-passed'

@@ -173,7 +173,7 @@ class BulkStore implements KeyValueStore {
     const { file, start } = await this.#append(bodies.map(({ value }) => value));
     let at = start;
     let heights = this.#known.get(file.number);
-    const placed = this.#withLocations(ops, true).map((op) => {
+    const located = this.#withLocations(ops, true).map((op) => {
       if (op.type === 'del' || !isBody(op.key)) return op;
       const location = { file: file.number, at, bytes: op.value.length };
       at += op.value.length;
@@ -183,7 +183,7 @@ class BulkStore implements KeyValueStore {
     assert(heights !== undefined, 'a batch of bodies has a body');
     this.#known.set(file.number, heights);
     // The file's record comes first: a file without a record is deleted as an orphan.
-    await this.#engine.write([putFile(file.number, heights), ...placed, ...forget]);
+    await this.#engine.write([putFile(file.number, heights), ...located, ...forget]);
     if (file.bytes >= fileBytesMax) await this.#leaveFile();
   }
 

@@ -37,7 +37,7 @@ import { GuardRefusal } from '../errors.ts';
 export const heightsMax = GUARDED_HEIGHTS_MAX;
 export const checkpointsMax = 8;
 
-/** The place of a pledge, and the digest of its content. A key signs only one digest at each place. */
+/** The position of a pledge, and the digest of its content. A key signs only one digest at each position. */
 export type PledgePosition =
   | {
       readonly kind: VotePhase;
@@ -156,10 +156,10 @@ export class MarksDraft {
     return this.#marks;
   }
 
-  /** Marks the place, unless it is already marked with the same digest. Copies the digest. @throws GuardRefusal */
+  /** Marks the position, unless it is already marked with the same digest. Copies the digest. @throws GuardRefusal */
   mark(position: PledgePosition): void {
     assertEpoch(this.#marks, position.epoch);
-    assert(position.digest.length === 32, 'a place is taken for a digest of 32 bytes');
+    assert(position.digest.length === 32, 'a position is taken for a digest of 32 bytes');
     if ('view' in position) assertCount(position.view, 'view');
     if ('height' in position) assertCount(position.height, 'height');
     switch (position.kind) {
@@ -200,7 +200,7 @@ export class MarksDraft {
     if (this.#marks.led !== view) this.#marks = { ...this.#marks, led: view, request: null };
   }
 
-  /** [GRD-12] Gives up every place at or below the view or the height. */
+  /** [GRD-12] Gives up every position at or below the view or the height. */
   abstain(view: View, height: Height): void {
     assertCount(view, 'view');
     assertCount(height, 'height');
@@ -388,7 +388,7 @@ export class DecidedWords {
   }
 }
 
-/** Returns a name for the place, without the digest. If a place allows several pledges, `of` distinguishes them. */
+/** Returns a name for the position, without the digest. If a position allows several pledges, `of` distinguishes them. */
 export function positionName(position: PledgePosition, of: Bytes | undefined): string {
   switch (position.kind) {
     case 'prepare':
@@ -444,7 +444,7 @@ export function assertVoteFree(
   return 'free';
 }
 
-/** Returns the marked votes as places, by rising height. */
+/** Returns the marked votes as positions, by rising height. */
 export function votesOf({ view, votes }: Marks): Omit<VotePosition, 'epoch'>[] {
   const marks: Omit<VotePosition, 'epoch'>[] = [];
   for (const [height, held] of [...votes].sort(([a], [b]) => a - b)) {

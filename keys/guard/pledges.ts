@@ -23,7 +23,7 @@ export interface PledgeLayouts {
 export interface ReadPledge {
   readonly position: PledgePosition;
   readonly signingBytes: Bytes;
-  /** Distinguishes the pledges of a place at which several may be signed. */
+  /** Distinguishes the pledges of a position at which several may be signed. */
   readonly of?: Bytes;
 }
 

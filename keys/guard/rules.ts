@@ -77,7 +77,7 @@ export interface GuardState {
   readonly led: View | null;
   /** No vote is signed at or below this view in this incarnation; null: no such view. */
   readonly burned: View | null;
-  /** Nothing is signed at or below these, ever (GRD-12); null and 0: no such place. */
+  /** Nothing is signed at or below these, ever (GRD-12); null and 0: no such position. */
   readonly abstained: { readonly view: View | null; readonly height: Height };
   /** True if the key's earlier signatures are unknown. No pledge is signed until `readmit`. */
   readonly quarantined: boolean;
@@ -104,7 +104,7 @@ interface Promised {
   readonly change: number;
 }
 
-/** A place to give up: nothing is signed at or below either. */
+/** A position to give up: nothing is signed at or below either. */
 export interface GivenUp {
   readonly view: View;
   readonly height: Height;
@@ -117,7 +117,7 @@ export class VoteGuard {
   /** [GRD-7] The highest view led before the start, or abstained from. Only rises. */
   #burned: number;
   #proposals = new Proposals();
-  /** The pledges remembered since the start, by place. Older ones must be remembered again, which checks them against the marks. */
+  /** The pledges remembered since the start, by position. Older ones must be remembered again, which checks them against the marks. */
   readonly #promised = new Map<string, Promised>();
   readonly #decided = new DecidedWords();
   /** Counts changes of `#state`: how many there were, and how many are durable. */

@@ -33,7 +33,7 @@ import {
   type ViewMark,
 } from './marks.ts';
 
-/** The prepared certificate of 128 replicas is 86 signatures of 68 bytes and its place. */
+/** The prepared certificate of 128 replicas is 86 signatures of 68 bytes and its position. */
 export const lockBytesMax = 16 * 1024;
 
 export interface SignState {

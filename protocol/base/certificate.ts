@@ -32,7 +32,7 @@ export interface SignatureOf {
   readonly signature: Bytes;
 }
 
-/** At least a quorum of signatures over one place, by strictly rising replica. */
+/** At least a quorum of signatures over one position, by strictly rising replica. */
 export interface Certificate extends VotePosition {
   readonly signatures: readonly SignatureOf[];
 }

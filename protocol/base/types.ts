@@ -28,7 +28,7 @@ export type Height = Branded<number, 'Height'>;
 export type View = Branded<number, 'View'>;
 /** A membership, protocol and parameter set, from 0. An integer up to 2^53 - 1. */
 export type Epoch = Branded<number, 'Epoch'>;
-/** The place of a replica in the member list of its epoch, from 0 to n - 1. */
+/** The index of a replica in the member list of its epoch, from 0 to n - 1. */
 export type ReplicaId = Branded<number, 'ReplicaId'>;
 /** Milliseconds of a monotonic clock, for timers. The core receives them as an input and never reads a clock. */
 export type Millis = Branded<number, 'Millis'>;

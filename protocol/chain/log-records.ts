@@ -54,7 +54,7 @@ export type LogRecord =
   /** [LOG-15] The frontier of the log tree over the blocks up to this height, which are decided (crypto/sparse-tree.ts). */
   | { readonly type: 'log-tree'; readonly height: Height; readonly hashes: readonly Hash[] };
 
-/** The place of a durable write in the store's own hash chain; the sign-state file keeps it as the floor the log must reach. */
+/** The position of a durable write in the store's own hash chain; the sign-state file keeps it as the floor the log must reach. */
 export interface LogPosition {
   /** Number of the batch, from 1. 0: nothing was ever written. */
   readonly sequence: number;

@@ -114,8 +114,8 @@ export function judgeRecovery(sha256: Sha256, epoch: EpochDocument, control: Con
   const isStart = epoch.epoch > 0 && equalBytes(blockHash(sha256, recovery.header), epoch.start.hash);
   if (!isStart && (!isOfEpoch || !equalBytes(base.chainId, epoch.chainId) || base.height <= epoch.start.height))
     return refuse('control-recovery', 'changes.0.header', `not a block of epoch ${epoch.epoch}`);
-  const misplaced = outOfPlace(epoch, control, base.height);
-  if (misplaced !== null) return misplaced;
+  const mismatch = outOfPlace(epoch, control, base.height);
+  if (mismatch !== null) return mismatch;
   const signers = signersOf(epoch, control);
   if ('refused' in signers) return signers;
   const { quorum } = quorumsOf(epoch);

@@ -144,7 +144,7 @@ interface Guilt extends Pick<Culprit, 'epoch' | 'member' | 'epochs'> {
 
 export class Audit {
   readonly #context: EvidenceContext;
-  /** The first statement of each key at each place. */
+  /** The first statement of each key at each position. */
   readonly #said = new Map<string, Stated>();
   /** By key, in hex. */
   readonly #votes = new Map<string, Stated<Vote>[]>();
@@ -269,12 +269,12 @@ export class Audit {
     for (const [branch, { headers }] of branches.entries())
       for (const [index, bytes] of headers.entries()) positions.set(toHex(blockHash(sha256, bytes)), { branch, index });
     for (const votes of this.#votes.values()) {
-      const placed = votes.flatMap((vote) => {
+      const located = votes.flatMap((vote) => {
         const position = positions.get(toHex(vote.message.hash));
         return position === undefined ? [] : { vote, ...position };
       });
-      for (const [i, a] of placed.entries())
-        for (const b of placed.slice(i + 1)) {
+      for (const [i, a] of located.entries())
+        for (const b of located.slice(i + 1)) {
           if (a.branch === b.branch || votesOfOneView(a.vote, b.vote) === null) continue;
           if (positionName(a.vote.message) === positionName(b.vote.message)) continue; // proved already
           const [low, high] = a.index <= b.index ? [a, b] : [b, a];

@@ -30,7 +30,7 @@ export const offenceKinds = [
 ] as const;
 export type Offence = (typeof offenceKinds)[number];
 
-/** The offence of a pair or of a single vote, and its place. */
+/** The offence of a pair or of a single vote, and its position. */
 export interface Conflict {
   readonly offence: Offence;
   readonly epoch: Epoch;
@@ -40,7 +40,7 @@ export interface Conflict {
   readonly height: Height | null;
 }
 
-/** A pledge with its encoded message: at one place an honest key signs one payload. */
+/** A pledge with its encoded message: at one position an honest key signs one payload. */
 export type Said = Pick<SignedMessage<PbftPledge>, 'message' | 'payload'>;
 
 const offences = {
@@ -51,7 +51,7 @@ const offences = {
   'new-view': 'two-new-views',
 } as const satisfies Record<PbftPledge['kind'], Offence>;
 
-/** Returns the name of a pledge's place. Two pledges of one key with the same name and different payloads prove guilt. */
+/** Returns the name of a pledge's position. Two pledges of one key with the same name and different payloads prove guilt. */
 export function positionName(pledge: PbftPledge): string {
   const { kind, epoch, view, height } = positionOf(pledge);
   return `${kind} ${epoch} ${view ?? '-'} ${height ?? '-'}`;
@@ -134,7 +134,7 @@ export function afterEndOf({ message }: Said, links: readonly ChainedBlock[]): C
 }
 
 /**
- * [ACC-3] True if a view-change for a later view shows no prepared certificate, an earlier one, or another block at the commit's place. An
+ * [ACC-3] True if a view-change for a later view shows no prepared certificate, an earlier one, or another block at the commit's position. An
  * honest replica that commits keeps the prepared certificate (PBFT-C-1), and never votes below a view that it has requested. Each of its
  * view-changes shows the highest prepared certificate that it ever held (PBFT-VC-2).
  */

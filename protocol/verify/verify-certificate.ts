@@ -129,10 +129,13 @@ export function canDecide(
 }
 
 /** A block's position in the chain. */
-type Placed = Pick<Certificate, 'height' | 'hash'>;
+type BlockPosition = Pick<Certificate, 'height' | 'hash'>;
 
 /** [EPO-29] Returns null if signatures of this epoch may count for this block. */
-function verifySpan({ height, hash }: Placed, { span: { start, end } }: Pick<SignerSet, 'span'>): VerifyRefusal | null {
+function verifySpan(
+  { height, hash }: BlockPosition,
+  { span: { start, end } }: Pick<SignerSet, 'span'>,
+): VerifyRefusal | null {
   if (height <= start || (end !== null && height > end.height))
     return refuseVerify('certificate-span', 'certificate', 'height');
   const isRival = height === end?.height && !equalBytes(hash, end.hash);
@@ -141,7 +144,7 @@ function verifySpan({ height, hash }: Placed, { span: { start, end } }: Pick<Sig
 
 /** [EPO-28] Returns null if no end of the epoch is known, or if this block is proven to be the end or its ancestor. */
 export function verifyEpochInclusion(
-  block: Placed,
+  block: BlockPosition,
   inclusion: EpochInclusion | null,
   { crypto, span }: Pick<SignerSet, 'crypto' | 'span'>,
 ): VerifyRefusal | null {
@@ -163,8 +166,8 @@ export function verifyVotes(certificate: Certificate, signers: SignerSet): Verif
   const isWord = certificate.phase === 'decided';
   if (isWord === isByzantine(signers.protocol)) return refuseVerify('certificate-phase', 'certificate', 'phase');
   if (isWord && view !== 0) return refuseVerify('certificate-malformed', 'certificate', 'view');
-  const misplaced = verifySpan(certificate, signers);
-  if (misplaced !== null) return misplaced;
+  const outsideSpan = verifySpan(certificate, signers);
+  if (outsideSpan !== null) return outsideSpan;
   const needed = isWord ? { ...signers, quorum: 1 } : signers;
   return verifySignatures(certificate.signatures, voteSigningBytes(signers.chainId, certificate), needed);
 }

@@ -168,7 +168,7 @@ export function verifyDecided(
   if (!canDecide(certificate, signers)) return refuseVerify('certificate-phase', 'receipt', 'certificate.phase');
   if (certificate.height !== tip.height || !equalBytes(certificate.hash, tip.hash))
     return refuseVerify('certificate-position', 'receipt', 'certificate');
-  // The place may be that of either block: the upper one proves the lower one.
+  // The inclusion proof may be that of either block: the upper one proves the lower one.
   const notIncluded = verifyEpochInclusion({ height: header.height, hash }, inclusion, signers);
   if (
     notIncluded !== null &&

@@ -79,7 +79,7 @@ export function encodeCheckpointContent(content: CheckpointContent): Bytes {
 }
 
 export function decodeCheckpointContent(bytes: Bytes): CheckpointContent | WireRefusal {
-  return checkpointContent.decode('checkpoint-place', bytes, storedLimits);
+  return checkpointContent.decode('checkpoint-content', bytes, storedLimits);
 }
 
 export function encodeCheckpointCertificate(checkpoint: CheckpointCertificate): Bytes {

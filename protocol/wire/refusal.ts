@@ -30,7 +30,7 @@ export interface WireRefusal {
 /** The kinds of values that are encoded for storage and have no frame of their own. */
 export type StoredKind = 'bundle' | 'body' | 'block' | 'certificate' | CheckpointKind | 'evidence' | EpochKind;
 type EpochKind = 'epoch' | 'control' | 'epoch-link';
-type CheckpointKind = 'checkpoint-place' | 'checkpoint-certificate';
+type CheckpointKind = 'checkpoint-content' | 'checkpoint-certificate';
 
 export function refuse(
   refused: WireCode,

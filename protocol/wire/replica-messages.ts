@@ -120,7 +120,7 @@ export interface CheckpointContent {
   readonly stateDigest: Hash;
 }
 
-/** A stable checkpoint: a quorum of signatures over one place, by strictly ascending replica id. */
+/** A stable checkpoint: a quorum of signatures over one content, by strictly ascending replica id. */
 export interface CheckpointCertificate extends CheckpointContent {
   readonly signatures: readonly SignatureOf[];
 }
@@ -259,7 +259,7 @@ export interface StandingMessage {
   readonly asked: SignedMessage<ViewChange> | null;
 }
 
-/** [ACC-5] [ACC-6] Votes of `signer` at one place, as they were signed. Two different ones are evidence. Not binding. */
+/** [ACC-5] [ACC-6] Votes of `signer` at one position, as they were signed. Two different ones are evidence. Not binding. */
 export interface ShownVotes {
   readonly kind: 'shown-votes';
   readonly epoch: Epoch;

@@ -81,14 +81,14 @@ async function stored(log: LogStore): Promise<string> {
   return runs.join(' ');
 }
 
-/** Returns those of the heights whose place below the head the log proves. Throws if a proof is wrong. */
-async function placed(log: LogStore, ...heights: number[]): Promise<number[]> {
+/** Returns those of the heights whose inclusion below the head the log proves. Throws if a proof is wrong. */
+async function included(log: LogStore, ...heights: number[]): Promise<number[]> {
   const end = { ...at(log.head), logRoot: asHash(frontiers[log.head - 1]!.root()) };
   const proved: number[] = [];
   for (const height of heights) {
     const position = await log.readInclusionProof(asHeight(height), log.head);
     if (position === undefined) continue;
-    if (!isIncluded(sha256, at(height), position, end)) throw new Error(`a wrong place of ${height}`);
+    if (!isIncluded(sha256, at(height), position, end)) throw new Error(`a wrong inclusion proof of ${height}`);
     proved.push(height);
   }
   return proved;
@@ -104,7 +104,7 @@ t.test('LOG-10: checkpoints leave gaps, and every decided block stays readable',
       { from: 211, to: 300 },
     ]);
     t.equal(await log.readBlock(asHeight(71), at(71).hash), undefined, 'an undecided block is gone');
-    t.same(await placed(log, 5, 100, 301, 329), [301, 329]);
+    t.same(await included(log, 5, 100, 301, 329), [301, 329]);
   };
   await pins(first);
   const { log, recovered } = await open(disk, { floor: first.position });
@@ -120,7 +120,7 @@ t.test('LOG-10: checkpoints leave gaps, and every decided block stays readable',
 t.test('LOG-10 LOG-15: a short gap does not hide the frontier of its checkpoint', async (t) => {
   const { log } = await open(new MemoryDisk());
   await log.write([...decide(1, 70), ...skipTo(80), ...decide(81, 90)]);
-  t.same(await placed(log, 81, 89), [81, 89]);
+  t.same(await included(log, 81, 89), [81, 89]);
 });
 
 t.test('LOG-10: a log that begins at a checkpoint lacks all blocks below', async (t) => {
@@ -130,10 +130,10 @@ t.test('LOG-10: a log that begins at a checkpoint lacks all blocks below', async
   t.same([log.lowest, log.head, log.gaps], [101, 100, [{ from: 1, to: 100 }]]);
   await log.write(decide(101, 102));
   t.ok(await fill(log, 1, 100));
-  t.same([log.lowest, log.gaps, await placed(log, 1, 64, 100)], [1, [], [1, 64, 100]]);
+  t.same([log.lowest, log.gaps, await included(log, 1, 64, 100)], [1, [], [1, 64, 100]]);
 });
 
-t.test('LOG-18: gaps are filled in any order, and then every block has its place', async (t) => {
+t.test('LOG-18: gaps are filled in any order, and then every block has its inclusion proof', async (t) => {
   const { disk, log: first } = await withGaps();
   t.ok(await fill(first, 100, 199));
   t.ok(await fill(first, 211, 300));
@@ -145,7 +145,7 @@ t.test('LOG-18: gaps are filled in any order, and then every block has its place
   const { log: last } = await open(disk, { floor: log.position });
   t.same([await stored(last), last.gaps], ['1-330', []]);
   const heights = [1, 63, 70, 71, 100, 127, 128, 192, 200, 211, 256, 300, 329];
-  t.same(await placed(last, ...heights), heights);
+  t.same(await included(last, ...heights), heights);
 });
 
 t.test('LOG-18: blocks that do not link to their neighbours are refused, and the log goes on', async (t) => {
@@ -193,13 +193,13 @@ t.test('LOG-8 DISK-4: the retention drops old ranges and gaps without a new bloc
   t.equal(await stored((await open(disk, { floor: log.position })).log), '320-330');
 });
 
-t.test('LOG-16: the lowest block keeps its place, whatever the retention has deleted', async (t) => {
+t.test('LOG-16: the lowest block keeps its inclusion proof, whatever the retention has deleted', async (t) => {
   const { log } = await open(new MemoryDisk());
   await log.write([...decide(1, 200), checkpoint(200)]);
   for (const lowest of [63, 64, 130]) {
     log.retainAtMost(200 - lowest);
     await log.prune();
-    t.same(await placed(log, lowest - 1, lowest), [lowest]);
+    t.same(await included(log, lowest - 1, lowest), [lowest]);
   }
 });
 

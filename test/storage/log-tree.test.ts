@@ -1,4 +1,4 @@
-// Tests proofs of a block's place in an ended epoch, built from a mostly pruned tree, and the log that stores the data for them.
+// Tests proofs of a block's inclusion in an ended epoch, built from a mostly pruned tree, and the log that stores the data for them.
 // Suite: long, every Node, 15 s.
 
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -122,7 +122,7 @@ class Written {
       .flatMap((block) => [block, decided(block), ...(isFrontierKept(block.height) ? [this.tree(block.height)] : [])]);
   }
 
-  /** Returns the heights from `from` to `end` whose place the log cannot prove, if `end` ends an epoch. */
+  /** Returns the heights from `from` to `end` whose inclusion the log cannot prove, if `end` ends an epoch. */
   async unproven(log: LogStore, from: number, end: number): Promise<readonly number[]> {
     const { height, hash } = this.blocks[end - 1]!;
     const epochEnd = { height, hash, logRoot: asHash(merkleRoot(sha256, this.#leaves.slice(0, end))) };

@@ -82,7 +82,7 @@ t.test(
     t.ok(equalBytes(unchanged, await readFile(path)), 'a mark that is held needs no write');
     t.ok(equalBytes(sign(guard, one), signature));
     await promise(guard, prepare(0, 3, B));
-    t.strictSame(held(), ['1 aa', '2 bb', '3 bb'], 'the place that the conflict came with was not taken');
+    t.strictSame(held(), ['1 aa', '2 bb', '3 bb'], 'the position that the conflict came with was not taken');
 
     // Concurrent pledges share writes. Each waits for the write that contains it.
     const many = Array.from({ length: 20 }, (_, i) => prepare(0, 10 + i, A));

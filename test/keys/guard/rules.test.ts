@@ -72,7 +72,7 @@ t.test('GRD-2: at one view, height and phase a key signs one hash', async (t) =>
   await guard.close();
 });
 
-/** Returns the place and the content of a pledge, as peers see them. */
+/** Returns the position and the content of a pledge, as peers see them. */
 function positionOf({ pledge, payload }: PledgePayload): [string, Bytes] {
   switch (pledge.kind) {
     case 'prepare':
@@ -246,7 +246,7 @@ class VoteModel {
 }
 
 t.test(
-  'GRD-2, GRD-6, GRD-7 and GRD-17: no sequence of requests, restarts and power cuts gets two signatures at one place',
+  'GRD-2, GRD-6, GRD-7 and GRD-17: no sequence of requests, restarts and power cuts gets two signatures at one position',
   async (t) => {
     // Views are counted from the highest one marked, so that most requests are near what is allowed.
     const ahead = fc.constantFrom(-1, 0, 0, 0, 0, 0, 0, 1);
@@ -358,7 +358,7 @@ t.test(
       }),
       { numRuns: 70 },
     );
-    t.ok(reached.signatures > 150, `${reached.signatures} places signed at`);
+    t.ok(reached.signatures > 150, `${reached.signatures} positions signed at`);
     t.ok(reached.burns > 5, `${reached.burns} views burned by a conflict`);
     t.ok(reached.bases > 20, `${reached.bases} prepares below a proposal`);
   },

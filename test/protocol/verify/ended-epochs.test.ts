@@ -180,7 +180,7 @@ t.test('[EPO-30] a checkpoint of an epoch that has ended proves no state, and ne
   );
 });
 
-t.test('[EPO-28] [WIRE-40] receipts: a place, or the end, and nothing else', (t) => {
+t.test('[EPO-28] [WIRE-40] receipts: an inclusion proof, or the end, and nothing else', (t) => {
   const world = worldWith();
   const rival = rivalOf(world, { shared: 2 });
   const known = { genesis: world.genesis, crypto: native, epochs: epochsOf(world, world.links) };
@@ -191,8 +191,8 @@ t.test('[EPO-28] [WIRE-40] receipts: a place, or the end, and nothing else', (t)
     const { height } = entry.block.header;
     const bare = fileOf(world, entry);
     t.equal(verdict(bare, { ...ignorant, epochs: epochsOf(world) }), 'ok', `${height}, by the genesis document alone`);
-    t.equal(verdict(bare), height < 6 ? 'inclusion-unproven' : 'ok', `${height} without a place`);
-    t.equal(verdict(fileOf(world, entry, world.positionAt(height))), 'ok', `${height} with its place`);
+    t.equal(verdict(bare), height < 6 ? 'inclusion-unproven' : 'ok', `${height} without an inclusion proof`);
+    t.equal(verdict(fileOf(world, entry, world.positionAt(height))), 'ok', `${height} with its inclusion proof`);
     t.equal(verdict(fileOf(world, entry, world.positionAt(height)), { ...ignorant, epochs: epochsOf(world) }), 'ok');
   }
   for (const entry of rival.blocks.slice(2)) {
@@ -201,9 +201,9 @@ t.test('[EPO-28] [WIRE-40] receipts: a place, or the end, and nothing else', (t)
     t.equal(verdict(forged, ignorant), 'ok', `${height} is forged well`);
     t.equal(verdict(forged), height < 6 ? 'inclusion-unproven' : height === 6 ? 'epoch-fork' : 'certificate-span');
     for (const inclusion of [1, 2, 3, 4, 5].map((at) => world.positionAt(at)))
-      t.not(verdict(fileOf(rival, entry, inclusion)), 'ok', `${height} with the place of another`);
+      t.not(verdict(fileOf(rival, entry, inclusion)), 'ok', `${height} with the inclusion proof of another`);
   }
-  // The place of the certified block above proves those below.
+  // The inclusion proof of the certified block above proves those below.
   const [low, high] = [world.blocks[2]!, world.blocks[4]!];
   const linked = {
     headerBytes: low.block.headerBytes,
@@ -295,7 +295,7 @@ const verifierOf = (world: EpochWorld, epochs: EpochChain, more: object = {}) =>
     ...more,
   });
 
-t.test('[EPO-28] [WIRE-23] a stream of an epoch that has ended: by places, or up to the end', (t) => {
+t.test('[EPO-28] [WIRE-23] a stream of an epoch that has ended: by inclusion proofs, or up to the end', (t) => {
   const world = worldWith(100);
   const feed = (blocks: readonly StreamedBlock[], verifier: ChainVerifier) => {
     let proven = 0;
@@ -322,7 +322,7 @@ t.test('[EPO-28] [WIRE-23] a stream of an epoch that has ended: by places, or up
       known(),
     ),
     103,
-    'one place proves all below it, and the end the rest',
+    'one inclusion proof proves all below it, and the end the rest',
   );
   t.equal(
     feed(
@@ -414,7 +414,7 @@ t.test('[WIRE-41] a chain file is proven when all of it was read', async (t) => 
   };
   t.equal(await read('whole', world, 83), '83', 'it runs to the end of the epoch, and proves itself');
   t.equal(await read('part', world, 79), 'inclusion-unproven', 'it was written before the end');
-  t.equal(await read('placed', world, 79, [79]), '79');
+  t.equal(await read('included', world, 79, [79]), '79');
   t.equal(await read('forged', rival, 79), 'inclusion-unproven');
   t.equal(await read('bent', rival, 79, [79]), 'inclusion-unproven');
 });
@@ -493,7 +493,7 @@ t.test('[WIRE-42] [EPO-28] a client completes a receipt that was made before the
   t.same(await client.complete(fileOf(world, world.blocks[9]!)), fileOf(world, world.blocks[9]!), 'nothing is missing');
   const forged = fileOf(rivalOf(world), rivalOf(world).blocks[3]!);
   await t.rejects(client.complete(forged), { code: 'history-fork' });
-  // Nodes that cannot prove the place yet are not lying. The stream continues when one of them can.
+  // Nodes that cannot prove the inclusion yet are not lying. The stream continues when one of them can.
   for (const node of nodes) node.inclusions = false;
   const suspected: string[] = [];
   client.on('suspected', ({ code }) => suspected.push(code));
@@ -570,7 +570,7 @@ t.test('[WIRE-17] in crash-fault mode, a statement of view 1 is invalid', (t) =>
 const quick = { reconnectMs: 5, reconnectMsMax: 40, headIntervalMs: 20, retryMs: 300, connectTimeoutMs: 20_000 };
 
 t.test(
-  '[EPO-28] a client believes no receipt of an epoch that has ended without a place, and gets it later',
+  '[EPO-28] a client believes no receipt of an epoch that has ended without an inclusion proof, and gets it later',
   async (t) => {
     const world = worldWith();
     const client = await (async () => {
@@ -585,7 +585,7 @@ t.test(
       t.teardown(() => made.close());
       world.onBundle = (bundle) => {
         if (world.height > 20) return;
-        // The second-last block of its epoch. The nodes report it when they know the end of the epoch, but not yet its place.
+        // The second-last block of its epoch. The nodes report it when they know the end of the epoch, but not yet its inclusion proof.
         for (const node of nodes) node.inclusions = false;
         world.decide(bundle);
         world.end(window(4));
@@ -729,7 +729,7 @@ t.test('[EPO-28] several epochs that have ended: each by its own keys, and none 
     const height = i + 1;
     const isBelow = height < 15 && height % 5 !== 0;
     t.equal(verdict(entry, null), isBelow ? 'inclusion-unproven' : 'ok', `${height}`);
-    t.equal(verdict(entry, world.positionAt(height)), 'ok', `${height} with its place`);
+    t.equal(verdict(entry, world.positionAt(height)), 'ok', `${height} with its inclusion proof`);
     // Try another block of this height signed by its own epoch, and the same block signed by every other epoch.
     const header = { ...entry.block.header, time: asWallTime(entry.block.header.time + 1) };
     const headerBytes = encodeHeader(header);

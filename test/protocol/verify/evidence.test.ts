@@ -168,7 +168,7 @@ t.test('EVD-3: a view-change denies exactly the commits that its sender could no
   t.notOk(denies({ ...viewChangeOf(4, null), epoch: asEpoch(1) }, position(3, 7)), 'of another epoch');
 });
 
-t.test('EVD-3: two pledges conflict at one place, or if a view-change denies a commit', async (t) => {
+t.test('EVD-3: two pledges conflict at one position, or if a view-change denies a commit', async (t) => {
   const pledges: Record<string, PbftPledge> = {
     'prepare A': voteAt('prepare', 4).message,
     'prepare B': voteAt('prepare', 4, B).message,
@@ -203,7 +203,7 @@ t.test('EVD-3: two pledges conflict at one place, or if a view-change denies a c
   ]);
 });
 
-t.test('EVD-3: a view-change denies a commit of its epoch with an earlier place or another block', async (t) => {
+t.test('EVD-3: a view-change denies a commit of its epoch with an earlier position or another block', async (t) => {
   const commit = voteAt('commit', 4).message;
   const showing = (height: number, hash = A) => {
     const prepared: Certificate = { ...voteAt('prepare', height, hash).message, phase: 'prepare', signatures };

@@ -74,7 +74,7 @@ const headerOnly = ({ headerBytes }: Block, certificate: Certificate | null = nu
 });
 const bare = (height: number) => headerOnly(block(height));
 const certified = (height: number) => headerOnly(block(height), entry(height).certificate);
-const placed = (height: number) => ({ ...certified(height), inclusion: world.positionAt(height) });
+const included = (height: number) => ({ ...certified(height), inclusion: world.positionAt(height) });
 
 /** Returns for each block the heights that it proves, or the code of its refusal. */
 const fed = (verifier: ChainVerifier, ...blocks: Parameters<ChainVerifier['feed']>[0][]) =>
@@ -137,36 +137,39 @@ t.test('[EPO-11] [WIRE-27] a follower enters a known epoch only from its start, 
   t.strictSame(fed(follower([link1]), bare(3), certified(5), certified(4)), [[], 'certificate-epoch', [3, 4]]);
 });
 
-t.test('EPO-28: a block is placed if it is the end, or if a whole leaf below the end names it', async (t) => {
-  const placed = (height: number, hash = A, leafBytes = LOG_LEAF_BYTES) => {
+t.test('EPO-28: a block is included if it is the end, or if a whole leaf below the end names it', async (t) => {
+  const included = (height: number, hash = A, leafBytes = LOG_LEAF_BYTES) => {
     const nextLeaf = new Uint8Array(leafBytes).fill(0xa);
     const end = { height: asHeight(2), hash: B, logRoot: asHash(merkleRoot(sha256, [C, leafHash(sha256, nextLeaf)])) };
     return isIncluded(sha256, { height: asHeight(height), hash }, { nextLeaf, path: [C] }, end);
   };
-  t.same([placed(1, A), placed(2, B)], [true, true]);
-  t.same([placed(1, B), placed(2, A), placed(3, B), placed(1, A, LOG_LEAF_BYTES + 1)], Array(4).fill(false));
+  t.same([included(1, A), included(2, B)], [true, true]);
+  t.same([included(1, B), included(2, A), included(3, B), included(1, A, LOG_LEAF_BYTES + 1)], Array(4).fill(false));
 });
 
-t.test('[EPO-28] in an ended epoch a bounded number of blocks wait for a place', async (t) => {
+t.test('[EPO-28] in an ended epoch a bounded number of blocks wait for an inclusion proof', async (t) => {
   const verifier = follower([link1], { trusted: epoch0.start });
   t.strictSame(fed(verifier, bare(1)), [[]]);
   t.notOk(verifier.lacksInclusionProof);
   t.strictSame(fed(verifier, certified(2)), [[]]);
   t.ok(verifier.lacksInclusionProof);
-  t.strictSame(fed(verifier, certified(3), placed(3)), ['inclusion-unproven', [1, 2, 3]]);
+  t.strictSame(fed(verifier, certified(3), included(3)), ['inclusion-unproven', [1, 2, 3]]);
 });
 
-t.test('[EPO-28] [EPO-29] a place proves no forged block below it, and a rival end does not wait', async (t) => {
-  t.strictSame(fed(follower([link1]), headerOnly(altered(1, { logRoot: other })), placed(2)), [[], 'chain-broken']);
-  t.strictSame(fed(follower([link1]), headerOnly(altered(4, { parent: other })), headerOnly(pastEnd)), [
-    'epoch-fork',
-    'certificate-span',
-  ]);
-});
+t.test(
+  '[EPO-28] [EPO-29] an inclusion proof proves no forged block below it, and a rival end does not wait',
+  async (t) => {
+    t.strictSame(fed(follower([link1]), headerOnly(altered(1, { logRoot: other })), included(2)), [[], 'chain-broken']);
+    t.strictSame(fed(follower([link1]), headerOnly(altered(4, { parent: other })), headerOnly(pastEnd)), [
+      'epoch-fork',
+      'certificate-span',
+    ]);
+  },
+);
 
 t.test('[EPO-30] a follower stops if its head does not lead to the end', async (t) => {
   const from = (height: number) => follower([link1], { trusted: { ...headAt(height), hash: other } });
-  t.strictSame(fed(from(1), certified(2), placed(3)), [[], 'history-fork']);
+  t.strictSame(fed(from(1), certified(2), included(3)), [[], 'history-fork']);
   t.strictSame(fed(from(4), certified(5)), ['history-fork']);
 });
 
@@ -330,17 +333,20 @@ t.test('WIRE-27: a header of another epoch or member set is refused, regardless 
   }
 });
 
-t.test('[WIRE-41] the blocks of a chain file need parents and certificates before their place comes', async (t) => {
-  const verifier = follower([link1], { trusted: epoch0.start, inclusionLater: true });
-  t.strictSame(fed(verifier, headerOnly(altered(1, { parent: other })), bare(1), certified(2)), [
-    'chain-broken',
-    [],
-    [1, 2],
-  ]);
-  t.ok(verifier.lacksInclusion);
-  t.strictSame(fed(verifier, placed(3)), [[3]]);
-  t.notOk(verifier.lacksInclusion);
-});
+t.test(
+  '[WIRE-41] the blocks of a chain file need parents and certificates before their inclusion proof comes',
+  async (t) => {
+    const verifier = follower([link1], { trusted: epoch0.start, inclusionLater: true });
+    t.strictSame(fed(verifier, headerOnly(altered(1, { parent: other })), bare(1), certified(2)), [
+      'chain-broken',
+      [],
+      [1, 2],
+    ]);
+    t.ok(verifier.lacksInclusion);
+    t.strictSame(fed(verifier, included(3)), [[3]]);
+    t.notOk(verifier.lacksInclusion);
+  },
+);
 
 t.test('[REC-22] a recovery counts even if its base holds a control transaction', async (t) => {
   const control = recoveryAt(block(4));

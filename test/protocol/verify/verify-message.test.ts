@@ -101,7 +101,7 @@ const noMsgpack = Uint8Array.of(0xc1);
 const answer = (blocks: Blocks['blocks'], tail: Blocks['tail'] = null) => check({ kind: 'blocks', blocks, tail });
 const uncertified = { block: first, certificate: null };
 
-t.test('[WIRE-53] each shown vote has the signature of the named member, for that very place', async (t) => {
+t.test('[WIRE-53] each shown vote has the signature of the named member, for that very position', async (t) => {
   const shown = fx.shownVotes([b1, fx.block([])]);
   const [one, other] = shown.votes;
   const framed: Partial<typeof shown>[] = [

@@ -240,7 +240,7 @@ t.test('[WIRE-40] a receipt has the last epoch proofs up to its epoch, in order,
   t.equal(codeOf(verifyTransactionReceipt(JSON.stringify(file), { genesis, crypto: native })), 'certificate-epoch');
 });
 
-t.test('[EPO-28] [WIRE-40] a receipt holds the place of its block or of its last header', async (t) => {
+t.test('[EPO-28] [WIRE-40] a receipt holds the inclusion proof of its block or of its last header', async (t) => {
   const above = { links: [block(2).headerBytes], certificate: entry(2).certificate };
   const codes = [1, 2, 3].map((height) =>
     checkFile(fileAt(1, { ...above, inclusion: world.positionAt(height) }, []), link1),

@@ -1100,7 +1100,7 @@ t.test('WIRE-10: the body of a followed block is the received bytes', async (t) 
   }
 });
 
-/** The bytes of `of` at the place that `view` has in `original`. */
+/** The bytes of `of` at the offset that `view` has in `original`. */
 function viewAt(of: Uint8Array, view: Uint8Array, original: Uint8Array): Uint8Array {
   const start = view.byteOffset - original.byteOffset;
   return of.subarray(start, start + view.length);
@@ -1141,7 +1141,7 @@ t.test('WIRE-10 WIRE-11: stored forms', async (t) => {
   t.ok(same(decodeCheckpointContent(encodeCheckpointContent(position)), position));
   t.match(decodeCheckpointContent(encodeCheckpointCertificate(checkpoint)), {
     refused: 'payload-malformed',
-    kind: 'checkpoint-place',
+    kind: 'checkpoint-content',
   });
   t.match(decodeCertificate(bytesOf('96')), { refused: 'payload-malformed', msgpack: 'msgpack-truncated' });
   t.equal(certificateBytesMax(3) >= encodeCheckpointCertificate(checkpoint).length, true);
