@@ -275,10 +275,10 @@ class Log implements LogStore {
   get #retainByLimits(): number {
     const { retainBlocks } = this.#options;
     const { head } = this.#state;
-    const held = head - Math.min(...this.#pins.heights(head));
+    const pinnedBlocks = head - Math.min(...this.#pins.heights(head));
     return Math.max(
       this.#retainMin,
-      retainBlocks === 'all' ? this.#retainMax : Math.min(Math.max(retainBlocks, held), this.#retainMax),
+      retainBlocks === 'all' ? this.#retainMax : Math.min(Math.max(retainBlocks, pinnedBlocks), this.#retainMax),
     );
   }
 

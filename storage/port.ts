@@ -35,11 +35,11 @@ export interface LogOptions {
   readonly floor: LogPosition | null;
   /** Decided blocks kept below the head. Blocks above the newest stable checkpoint are always kept. */
   readonly retainBlocks: RetainBlocks;
-  /** Holds until the first call of `retainFrom`. */
+  /** The height from which blocks are kept, until the first call of `LogStore.retainFrom`. */
   readonly retainFrom?: number;
   /** Decided blocks kept in memory, in bytes. Default: 32 MiB. */
   readonly recentBytesMax?: number;
-  /** The clock of the holds, in ms. Default: the process's. */
+  /** The clock of the retention pins, in ms. Default: the process's. */
   readonly now?: () => number;
 }
 
@@ -96,7 +96,7 @@ export interface LogStore {
   findBundle(digest: Hash): Promise<Height | undefined>;
   /** The checkpoint at this height, stable or not; without a height the newest stable one. */
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined>;
-  /** Returns the chunk's newest version at or below the checkpoint. Only the last two stable checkpoints, and held ones, are complete. */
+  /** Returns the chunk's newest version at or below the checkpoint. Only the last two stable checkpoints, and pinned ones, are complete. */
   readStateChunk(checkpointHeight: Height, chunk: number): Promise<Bytes | undefined>;
   /** Bytes on disk. */
   sizeBytes(): Promise<number>;

@@ -9,12 +9,12 @@
 export type PinOwner = number | string;
 
 export const PIN_LIMITS = {
-  /** A hold ends if nobody has used it for this long. */
+  /** A pin ends if nobody has used it for this long. */
   idleMsMax: 10_000,
-  /** A hold ends when the head is this far above its checkpoint, so that a faulty reader cannot fill the disk. */
+  /** A pin ends when the head is this far above its checkpoint, so that a faulty reader cannot fill the disk. */
   blocksMax: 32_768,
-  /** A client gets no new hold while the log has this many. A member always gets one. */
-  holdsMax: 8,
+  /** A client gets no new pin while the log has this many. A member always gets one. */
+  pinsMax: 8,
 } as const;
 
 export class RetentionPins {
@@ -26,20 +26,20 @@ export class RetentionPins {
     this.#now = now;
   }
 
-  /** Begins or renews the owner's only hold. Does nothing if the state is gone: `log` has the heights of its last two stable checkpoints. */
+  /** Begins or renews the owner's only pin. Does nothing if the state is gone: `log` has the heights of its last two stable checkpoints. */
   set(owner: PinOwner, height: number, log: { head: number; stable: number; previousStable: number }): void {
-    const held = this.heights(log.head);
-    if (height !== log.stable && height !== log.previousStable && !held.includes(height)) return;
-    if (typeof owner === 'string' && !this.#pins.has(owner) && held.length >= PIN_LIMITS.holdsMax) return;
+    const pinned = this.heights(log.head);
+    if (height !== log.stable && height !== log.previousStable && !pinned.includes(height)) return;
+    if (typeof owner === 'string' && !this.#pins.has(owner) && pinned.length >= PIN_LIMITS.pinsMax) return;
     if (height > 0) this.#pins.set(owner, { height, usedAt: this.#now() });
   }
 
-  /** Notes a read of a block that the retention alone would not keep. Renews the holds below that block. */
+  /** Notes a read of a block that the retention alone would not keep. Renews the pins below that block. */
   read(height: number): void {
     for (const pin of this.#pins.values()) if (pin.height < height) pin.usedAt = this.#now();
   }
 
-  /** Returns the heights of the held checkpoints, and forgets the holds that have ended. */
+  /** Returns the heights of the pinned checkpoints, and forgets the pins that have ended. */
   heights(head: number): number[] {
     for (const [owner, { height, usedAt }] of this.#pins)
       if (this.#now() - usedAt > PIN_LIMITS.idleMsMax || head - height > PIN_LIMITS.blocksMax) this.#pins.delete(owner);

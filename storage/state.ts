@@ -36,12 +36,12 @@ export interface LogState {
   chunkGarbage: { readonly chunk: number; readonly height: number }[];
 }
 
-/** [LOG-9] Moves the versions older than what the last two stable checkpoints need to the garbage, except those of `held` checkpoints. */
-export function retireChunks(state: LogState, held: readonly number[] = []): void {
+/** [LOG-9] Moves the versions older than what the last two stable checkpoints need to the garbage, except those of `pinned` checkpoints. */
+export function retireChunks(state: LogState, pinned: readonly number[] = []): void {
   for (const [chunk, versions] of state.chunkVersions) {
     let keepFrom = 0;
     for (let i = 0; i < versions.length; i++) if (versions[i]! <= state.previousStable) keepFrom = i;
-    const needed = held.map((at) => versions.findLastIndex((height) => height <= at));
+    const needed = pinned.map((at) => versions.findLastIndex((height) => height <= at));
     const kept = versions.filter(
       (height, i) => (i >= keepFrom || needed.includes(i)) && height >= state.bounds.chunkFloor,
     );

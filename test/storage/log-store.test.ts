@@ -318,7 +318,7 @@ t.test('LOG-20: a held checkpoint keeps its state and the blocks above it, while
   t.same([await readAfter(9_000, 31), await readAfter(9_000, 50)], [30, 30]);
   log.retainAtMost(65);
   t.equal(await readAfter(9_000, 100), 45, 'the limit of the disk binds');
-  t.equal(await readAfter(2_000, 110), 115, 'a reader at the head needs no hold');
+  t.equal(await readAfter(2_000, 110), 115, 'a reader at the head needs no pin');
   t.equal(await keysIn(kv, 'chunk'), 2);
 });
 
@@ -327,6 +327,6 @@ t.test('LOG-20: holds are bounded in number and length', async (t) => {
   const log = { head: 20, stable: 20, previousStable: 10 };
   for (let client = 0; client < 20; client++) pins.set(`client ${client}`, 10, log);
   for (const height of [10, 20]) pins.set(1, height, log);
-  t.same(pins.heights(20), [...Array(PIN_LIMITS.holdsMax).fill(10), 20]);
+  t.same(pins.heights(20), [...Array(PIN_LIMITS.pinsMax).fill(10), 20]);
   t.same(pins.heights(20 + PIN_LIMITS.blocksMax), [20]);
 });
