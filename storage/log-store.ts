@@ -129,9 +129,10 @@ class Log implements LogStore {
   #retainFrom: number | undefined;
   #retainMax = Number.POSITIVE_INFINITY;
   #isWriting = false;
-  /** Resolves when the last batch has ended. The batches of `write`, `fill` and `prune` take turns. */
-  #turn: Promise<unknown> = Promise.resolve();
-  #turns = 0;
+  /** Resolves when the last batch has ended. The batches of `write`, `fill` and `prune` run one after another. */
+  #lastBatch: Promise<unknown> = Promise.resolve();
+  /** The number of batches that run or wait. */
+  #queued = 0;
   #failure: unknown;
   #failed = false;
   #closing: Promise<void> | undefined;
@@ -185,7 +186,7 @@ class Log implements LogStore {
     if (records.length === 0) return this.#position;
     this.#isWriting = true;
     try {
-      return await this.#inTurn(() => this.#write(records));
+      return await this.#enqueue(() => this.#write(records));
     } finally {
       this.#isWriting = false;
     }
@@ -196,7 +197,7 @@ class Log implements LogStore {
     if (!(await isLinked(this.#reader(), blocks))) return false;
     const frontiers = await frontiersWith(this.#reader(), blocks);
     this.#assertUsable();
-    await this.#inTurn(async () => {
+    await this.#enqueue(async () => {
       const batch = new Batch();
       this.#addPurge(batch);
       for (const { size, hashes } of frontiers) batch.put(keys.tree(size), ...hashes);
@@ -216,7 +217,7 @@ class Log implements LogStore {
       if (this.#state.bounds.purged >= lowestWanted(this.#state, this.#retain)) return;
       if (this.#purge === undefined) await this.#planPurge();
       this.#assertUsable();
-      await this.#inTurn(() => this.#write([]));
+      await this.#enqueue(() => this.#write([]));
     }
   }
 
@@ -228,7 +229,7 @@ class Log implements LogStore {
   }
 
   /** Runs the batch after the earlier ones, and at once if there are none. */
-  #inTurn<Result>(batch: () => Promise<Result>): Promise<Result> {
+  #enqueue<Result>(batch: () => Promise<Result>): Promise<Result> {
     const run = async (): Promise<Result> => {
       try {
         if (this.#failed) throw this.#failure;
@@ -239,11 +240,11 @@ class Log implements LogStore {
         this.#failure = error;
         throw error;
       } finally {
-        this.#turns -= 1;
+        this.#queued -= 1;
       }
     };
-    const result = this.#turns++ === 0 ? run() : this.#turn.then(run);
-    this.#turn = result.catch(() => undefined);
+    const result = this.#queued++ === 0 ? run() : this.#lastBatch.then(run);
+    this.#lastBatch = result.catch(() => undefined);
     return result;
   }
 
@@ -290,7 +291,7 @@ class Log implements LogStore {
   async recover(): Promise<RecoveredLog> {
     this.#assertUsable();
     assert(!this.#isWriting, 'no write in flight');
-    return await this.#inTurn(async () => {
+    return await this.#enqueue(async () => {
       // This process has written or checked every batch, so it need not read the journal.
       const journal = { position: this.#position, first: this.#state.journalFirst, latest: new Map() };
       return (await load(this.#kv, this.#options, { journal, recent: this.#recent })).recovered;
@@ -365,7 +366,7 @@ class Log implements LogStore {
 
   close(): Promise<void> {
     this.#closing ??= (async () => {
-      await Promise.allSettled([this.#turn, this.#housekeeping]);
+      await Promise.allSettled([this.#lastBatch, this.#housekeeping]);
       await this.#kv.close();
     })();
     return this.#closing;
@@ -471,7 +472,7 @@ class Log implements LogStore {
     const to = this.#state.bounds.purged;
     this.#unreclaimed = { from: to, bytes: 0 };
     // The last of the deletions may not be durable yet.
-    await this.#turn;
+    await this.#lastBatch;
     for (const name of columns) await this.#kv.reclaim(keys.at(name, from), keys.at(name, to));
   }
 

@@ -257,7 +257,7 @@ class FileGuard implements Guard {
     return this.#flush();
   }
 
-  /** Writes never overlap: the slots take turns. */
+  /** Starts a write, or joins the next one. Writes never overlap, so one slot of the file is always whole. */
   #flush(): Promise<void> {
     if (this.#waiting !== null) return this.#waiting;
     if (this.#writing === null) return this.#write();

@@ -139,8 +139,8 @@ export function nextEpoch(
   const { chainId } = epoch;
   const start = { height: header.height, hash };
   // [PBFT-VC-8] The proposer of the last block goes on leading. If it leaves, the next member that stays leads.
-  const inTurn = [...epoch.members.slice(header.proposer), ...epoch.members];
-  const staying = inTurn.flatMap(({ name }) => members.find((member) => member.name === name) ?? []);
+  const fromProposer = [...epoch.members.slice(header.proposer), ...epoch.members];
+  const staying = fromProposer.flatMap(({ name }) => members.find((member) => member.name === name) ?? []);
   return epochDocument(sha256, {
     rules,
     chainId,

@@ -157,7 +157,7 @@ t.test('LOG-18: blocks that do not link to their neighbours are refused, and the
   t.equal(await stored(log), '1-70 201-210 301-331');
 });
 
-t.test('LOG-12 LOG-18: a fill, a deletion and a write take turns', async (t) => {
+t.test('LOG-12 LOG-18: a fill, a deletion and a write run one after another', async (t) => {
   const { disk, log } = await withGaps();
   log.retainAtMost(300);
   const writes = async () => {
