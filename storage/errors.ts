@@ -28,8 +28,8 @@ export class StorageError extends Error {
   readonly fields: StorageErrorFields;
 
   constructor(code: StorageErrorCode, fields: StorageErrorFields = {}, cause?: unknown) {
-    const words = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
-    super([code, ...words].join(' '), cause === undefined ? undefined : { cause });
+    const details = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
+    super([code, ...details].join(' '), cause === undefined ? undefined : { cause });
     this.code = code;
     this.fields = fields;
   }

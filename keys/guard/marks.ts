@@ -372,15 +372,15 @@ export class Proposals {
 }
 
 /** [GRD-20] The blocks that this replica has signed as decided since its start: one for each recent height. */
-export class DecidedWords {
+export class SignedDecisions {
   readonly #hashes = new Map<Height, Bytes>();
 
   /** The hash is copied. @throws GuardRefusal guard-conflict */
-  say(height: Height, hash: Bytes): void {
-    const said = this.#hashes.get(height);
-    if (said !== undefined && !equalBytes(said, hash))
+  record(height: Height, hash: Bytes): void {
+    const signed = this.#hashes.get(height);
+    if (signed !== undefined && !equalBytes(signed, hash))
       throw new GuardRefusal('guard-conflict', { kind: 'decided', height });
-    if (said === undefined) this.#hashes.set(height, new Uint8Array(hash));
+    if (signed === undefined) this.#hashes.set(height, new Uint8Array(hash));
     for (const oldest of this.#hashes.keys()) {
       if (this.#hashes.size <= heightsMax) break;
       this.#hashes.delete(oldest);

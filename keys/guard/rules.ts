@@ -38,10 +38,10 @@ import {
   assertEpoch,
   assertVotable,
   assertVoteFree,
-  DecidedWords,
   MarksDraft,
   Proposals,
   positionName,
+  SignedDecisions,
   type ViewMark,
   votesOf,
 } from './marks.ts';
@@ -119,7 +119,7 @@ export class VoteGuard {
   #proposals = new Proposals();
   /** The pledges remembered since the start, by position. Older ones must be remembered again, which checks them against the marks. */
   readonly #promised = new Map<string, Promised>();
-  readonly #decided = new DecidedWords();
+  readonly #decided = new SignedDecisions();
   /** Counts changes of `#state`: how many there were, and how many are durable. */
   #changes = 1;
   #durable = 0;
@@ -322,7 +322,7 @@ export class VoteGuard {
   /** [GRD-20] Returns the bytes to sign. @throws GuardRefusal guard-conflict */
   decidedBytes({ epoch, height, hash }: Omit<ProposalPosition, 'view'>): Bytes {
     assertEpoch(this.#state.marks, epoch);
-    this.#decided.say(height, hash);
+    this.#decided.record(height, hash);
     return decidedSigningBytes(this.#layouts.chainId, { epoch, height, hash });
   }
 

@@ -13,7 +13,7 @@ import type { Member, ReplicaId } from './types.ts';
 export const protocols = ['pbft', 'basic-paxos', 'multi-paxos', 'cheap-paxos', 'fast-paxos', 'raft'] as const;
 export type Protocol = (typeof protocols)[number];
 
-export const isProtocol = (word: string): word is Protocol => protocols.some((protocol) => protocol === word);
+export const isProtocol = (name: string): name is Protocol => protocols.some((protocol) => protocol === name);
 
 /** The protocol that determines a chain's proofs. The default is PBFT, so weaker proofs must be requested explicitly. */
 export interface OfProtocol {

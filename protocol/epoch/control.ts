@@ -174,7 +174,7 @@ export function decodeControlBody(payload: Bytes): ControlBody | WireRefusal {
   });
 }
 
-const changeWords = [
+const changeNames = [
   'add-member',
   'remove-member',
   'replace-replica-key',
@@ -190,7 +190,7 @@ const changeWords = [
 ] as const satisfies readonly Change['change'][];
 
 function readChange(fields: Fields): Change {
-  const change = fields.word('change', changeWords);
+  const change = fields.word('change', changeNames);
   const name = () => fields.text('name', NAME_PATTERN);
   const key = (field: string) => (item: Fields) => item.owned(field, 32);
   const address = () => fields.nullable((item) => item.text('address', ADDRESS_PATTERN));

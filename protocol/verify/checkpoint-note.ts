@@ -137,8 +137,8 @@ function parseCheckpointPosition(text: string, chainId: Hash): CheckpointContent
   };
 }
 
-function digestLine(line: string | undefined, word: string): Hash | undefined {
+function digestLine(line: string | undefined, label: string): Hash | undefined {
   const hex = /^([a-z]+) ([0-9a-f]{64})$/.exec(line ?? '');
-  const bytes = hex?.[1] === word ? fromHex(hex[2]!) : undefined;
+  const bytes = hex?.[1] === label ? fromHex(hex[2]!) : undefined;
   return bytes === undefined ? undefined : asHash(bytes);
 }

@@ -163,12 +163,12 @@ export function verifyVotes(certificate: Certificate, signers: SignerSet): Verif
     return refuseVerify('certificate-malformed', 'certificate');
   if (epoch !== signers.epoch) return refuseVerify('certificate-epoch', 'certificate', 'epoch');
   // [CFT-PR-1] Crash-fault mode accepts only `decided` statements, and Byzantine mode accepts only votes.
-  const isWord = certificate.phase === 'decided';
-  if (isWord === isByzantine(signers.protocol)) return refuseVerify('certificate-phase', 'certificate', 'phase');
-  if (isWord && view !== 0) return refuseVerify('certificate-malformed', 'certificate', 'view');
+  const isCrashProof = certificate.phase === 'decided';
+  if (isCrashProof === isByzantine(signers.protocol)) return refuseVerify('certificate-phase', 'certificate', 'phase');
+  if (isCrashProof && view !== 0) return refuseVerify('certificate-malformed', 'certificate', 'view');
   const outsideSpan = verifySpan(certificate, signers);
   if (outsideSpan !== null) return outsideSpan;
-  const needed = isWord ? { ...signers, quorum: 1 } : signers;
+  const needed = isCrashProof ? { ...signers, quorum: 1 } : signers;
   return verifySignatures(certificate.signatures, voteSigningBytes(signers.chainId, certificate), needed);
 }
 

@@ -110,7 +110,7 @@ class Files {
     return { ...run, json: JSON.parse(run.stdout === '' ? 'null' : run.stdout) };
   }
 
-  words(...args: string[]) {
+  printed(...args: string[]) {
     return synod(['audit', ...args, '--network', this.path('genesis.json')]);
   }
 }
@@ -157,14 +157,14 @@ t.test(
     // A file that contains the end is enough evidence.
     t.strictSame(named((await files.audit(lies['without the certificate of the end']!)).json), afterEnd('b', 'c', 'd'));
 
-    const words = await files.words(truth, files.path('above.chain'), '--out', files.path('guilty.witness'));
-    t.match(words.stdout, /the chains fork at height 4:\n/);
-    t.match(words.stdout, /builds on the end of epoch 0, decided at height 3 in view 0 by a, b, c\n/);
+    const printed = await files.printed(truth, files.path('above.chain'), '--out', files.path('guilty.witness'));
+    t.match(printed.stdout, /the chains fork at height 4:\n/);
+    t.match(printed.stdout, /builds on the end of epoch 0, decided at height 3 in view 0 by a, b, c\n/);
     t.match(
-      words.stdout,
+      printed.stdout,
       /b voted in view 7 for a block at height 4 of epoch 0, above the block that had ended the epoch\n/,
     );
-    t.match(words.stdout, /3 of 4 members are named; f is 1, and a fork takes at least 2\n$/);
+    t.match(printed.stdout, /3 of 4 members are named; f is 1, and a fork takes at least 2\n$/);
     t.match(await synod(['verify', files.path('guilty.witness'), '--network', files.path('genesis.json')]), {
       code: 0,
       stdout: /c voted in view 7 for a block at height 4/,
@@ -247,7 +247,7 @@ t.test('EVD-5: another block of an ended epoch, signed by old keys', async (t) =
   const unknown = await files.audit(late, low);
   t.match(unknown, { code: 0, json: { verdict: 'clean' } });
   t.strictSame(unknown.json.needs, [{ file: low, what: 'blocks', epoch: 0, from: 2, to: 3 }]);
-  t.match((await files.words(late, low)).stdout, /give a chain file that holds the blocks 2 to 3\n$/);
+  t.match((await files.printed(late, low)).stdout, /give a chain file that holds the blocks 2 to 3\n$/);
   t.strictSame(named((await files.audit(late, low, truth)).json), ['b 0 two-commits', 'c 0 two-commits']);
   // If the forger invents a view, only its new-views could show which members hid the decided block.
   const { code, json } = await files.audit(truth, await inView(4));

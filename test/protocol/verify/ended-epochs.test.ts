@@ -559,9 +559,10 @@ t.test('[WIRE-17] in crash-fault mode, a statement of view 1 is invalid', (t) =>
   const [entry] = world.blocks;
   const signers = { ...epochsOf(world).signersOf(asEpoch(0))!, protocol: 'multi-paxos' } as const;
   const signatures = entry!.certificate.signatures.slice(0, 1);
-  const word = (view: number) => ({ ...entry!.certificate, signatures, phase: 'decided', view: asView(view) }) as const;
-  t.equal(codeOf(verifyCertificate(word(1), signers)), 'certificate-malformed');
-  t.equal(codeOf(verifyCertificate(word(0), signers)), 'certificate-signature', 'the votes that it was made of');
+  const crashProof = (view: number) =>
+    ({ ...entry!.certificate, signatures, phase: 'decided', view: asView(view) }) as const;
+  t.equal(codeOf(verifyCertificate(crashProof(1), signers)), 'certificate-malformed');
+  t.equal(codeOf(verifyCertificate(crashProof(0), signers)), 'certificate-signature', 'the votes that it was made of');
   t.ok(controlFor(world.epoch, window(7)).length > 0);
   t.end();
 });

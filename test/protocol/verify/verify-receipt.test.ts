@@ -288,25 +288,25 @@ t.test('CFT-PR-1 WIRE-26: a receipt states exactly how far the members must be t
   } as const;
   const position = { epoch: fx.epoch, height: base.header.height, hash: base.hash };
   const signature = fx.replicas[2]!.sign(decidedSigningBytes(fx.chainId, position));
-  const word: Certificate = {
+  const crashProof: Certificate = {
     phase: 'decided',
     view: asView(0),
     ...position,
     signatures: [{ replica: asReplicaId(2), signature }],
   };
   const list = bundles[0]!.transactions;
-  const made = fx.must(transactionReceipt({ ...fx.receipt(base, 0), certificate: word }, trusted, list, 1));
+  const made = fx.must(transactionReceipt({ ...fx.receipt(base, 0), certificate: crashProof }, trusted, list, 1));
   const verified = (receipt: object, of: typeof receiptContext = trusted) =>
     verifyTransactionReceipt(JSON.stringify(receipt), of);
   t.equal(fx.must(verified(made)).trust, 'crash-fault');
   const { trust, ...silent } = made;
   t.equal(trust, 'crash-fault');
-  t.equal(codeOf(verified(silent)), 'receipt-trust', 'one word looks like the proof of a quorum');
+  t.equal(codeOf(verified(silent)), 'receipt-trust', 'one signature looks like the proof of a quorum');
   const proof = fx.must(transactionReceipt(fx.receipt(base, 0), receiptContext, list, 1));
   t.equal(fx.must(verified(proof, receiptContext)).trust, 'byzantine');
   t.equal(codeOf(verified({ ...proof, trust }, receiptContext)), 'receipt-trust', 'a proof claims less than it is');
   // No signature covers the view of such a certificate.
   const signers = { ...context, protocol: 'raft' } as const;
-  t.equal(verifyCertificate(word, signers), null);
-  t.equal(codeOf(verifyCertificate({ ...word, view: asView(1) }, signers)), 'certificate-malformed');
+  t.equal(verifyCertificate(crashProof, signers), null);
+  t.equal(codeOf(verifyCertificate({ ...crashProof, view: asView(1) }, signers)), 'certificate-malformed');
 });
