@@ -105,7 +105,7 @@ function readSlot(file: Buffer, slot: 0 | 1): Slot {
   }
   const generations = [first];
   for (let i = 1; i < sectors; i++) generations.push(readSector(file, start + i * SECTOR_BYTES, slot, i));
-  if (generations.includes(UNSOUND)) return { is: 'damaged' };
+  if (generations.includes(INVALID)) return { is: 'damaged' };
   const highest = Math.max(...generations);
   if (highest === EMPTY) return { is: 'empty' };
   if (generations.some((generation) => generation !== highest)) return { is: 'torn', highest };
@@ -117,14 +117,16 @@ function readSlot(file: Buffer, slot: 0 | 1): Slot {
 }
 
 const EMPTY = 0;
-const UNSOUND = -1;
+const INVALID = -1;
 
-/** The generation of a sector, EMPTY if it was never written, or UNSOUND. */
+/** The generation of a sector, EMPTY if it was never written, or INVALID. */
 function readSector(file: Buffer, at: number, slot: 0 | 1, index: number): number {
   if (file.subarray(at, at + SECTOR_BYTES).every((byte) => byte === 0)) return EMPTY;
   const generation = file.readUInt32BE(at + 4) * 0x1_0000_0000 + file.readUInt32BE(at + 8);
-  const sound = file.readUInt32BE(at) === sectorCrc(file, at, slot * sectorsPerSlot + index);
-  return sound && Number.isSafeInteger(generation) && generation > 0 && generation % 2 === slot ? generation : UNSOUND;
+  const hasValidCrc = file.readUInt32BE(at) === sectorCrc(file, at, slot * sectorsPerSlot + index);
+  return hasValidCrc && Number.isSafeInteger(generation) && generation > 0 && generation % 2 === slot
+    ? generation
+    : INVALID;
 }
 
 function joinContent(file: Buffer, start: number, sectors: number): Bytes {

@@ -139,7 +139,7 @@ class SnapshotReader {
 
   #bundleIn(item: WireValue): SignedBundle {
     const [payload, signature] = list(item);
-    const bundle = sound(decodeBundle({ payload: bin(payload), signature: bin(signature, 64) }, this.#context));
+    const bundle = orMalformed(decodeBundle({ payload: bin(payload), signature: bin(signature, 64) }, this.#context));
     this.#transactions += bundle.transactions.length;
     if (this.#transactions > TRANSACTIONS_MAX) throw new Malformed('more transactions than a core holds');
     return bundle;
@@ -154,7 +154,7 @@ class SnapshotReader {
     }
     if (this.#bodyBytes > BODY_BYTES_MAX || this.#transactions > TRANSACTIONS_MAX)
       throw new Malformed('more in its blocks than a core holds');
-    return sound(decodeStoredBlock({ header: bin(header), body: encodeBody(inside) }, this.#context));
+    return orMalformed(decodeStoredBlock({ header: bin(header), body: encodeBody(inside) }, this.#context));
   }
 
   #signed(
@@ -180,10 +180,10 @@ function messageIn(number: number, payload: Bytes, context: WireContext): Replic
   const kind = kindOf(number);
   if (kind === undefined || !isReplicaKind(kind)) throw new Malformed('a message of an unknown kind');
   // The cast is safe: a replica kind decodes to a replica message.
-  return sound(decodePayload(kind, payload, context)) as ReplicaMessage;
+  return orMalformed(decodePayload(kind, payload, context)) as ReplicaMessage;
 }
 
-function sound<T extends object>(value: T): Exclude<T, { readonly refused: string }> {
+function orMalformed<T extends object>(value: T): Exclude<T, { readonly refused: string }> {
   if (isRefusal(value)) throw new Malformed(value.refused);
   return value as Exclude<T, { readonly refused: string }>; // not a refusal, as just checked
 }

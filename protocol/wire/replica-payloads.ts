@@ -185,7 +185,7 @@ export function decodeReplicaPayload(
   switch (kind) {
     case 'prepare':
     case 'commit':
-      return soundVote(kind, payload) ?? decodeFlat(kind, payload);
+      return fastVote(kind, payload) ?? decodeFlat(kind, payload);
     case 'forward':
       return decodeFields(kind, payload, forwardLimits, 1, (f) => withBundles({ kind }, f, context));
     case 'offer':
@@ -228,7 +228,7 @@ export function decodeReplicaPayload(
 }
 
 /** The fast path for votes, the most frequent messages. Returns undefined on any error, which the general decoder then identifies. */
-function soundVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
+function fastVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
   const cursor = new Cursor(plain(payload));
   const fields = cursor.array();
   const epoch = asEpoch(cursor.uint());

@@ -139,9 +139,9 @@ t.test(
     }
 
     // After any bit flip, a read gives the newest content or nothing, never the previous content.
-    const sound = fileOf(old, fresh);
+    const valid = fileOf(old, fresh);
     for (let at = 0; at < FILE_BYTES; at += at % SLOT_BYTES < written.length ? 3 : 997) {
-      const rotten = Buffer.from(sound);
+      const rotten = Buffer.from(valid);
       rotten.writeUInt8(rotten.readUInt8(at) ^ (1 << (at % 8)), at);
       const got = decodeFile(rotten);
       const inUse = at < SLOT_BYTES ? at < written.length : at - SLOT_BYTES < encodeSlot(old).length;
@@ -150,7 +150,7 @@ t.test(
     }
     t.pass('flipped bits');
     // A sector from another position is not valid here.
-    const misplaced = Buffer.from(sound);
+    const misplaced = Buffer.from(valid);
     misplaced.copyWithin(512 * 2, 512 * 3, 512 * 4);
     t.equal(read(misplaced), undefined);
     t.throws(() => encodeSlot({ number: 1, content: content(contentBytesMax + 1, 0) }));

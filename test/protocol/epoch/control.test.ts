@@ -194,20 +194,20 @@ t.test('[EPO-4] new replica keys must sign the change, and must have nearly caug
     'also a key for an old member',
   );
 
-  const sound = opened(controlFor(epoch, draft({ e: 1 })));
-  for (const crypto of [native, portable]) t.equal(controlFlaw(crypto, epoch.chainId, sound), null);
+  const valid = opened(controlFor(epoch, draft({ e: 1 })));
+  for (const crypto of [native, portable]) t.equal(controlFlaw(crypto, epoch.chainId, valid), null);
   const bent = (bytes: Bytes) => Uint8Array.from(bytes, (byte, i) => (i === 3 ? byte ^ 1 : byte));
   const wrong: [string, Control][] = [
     [
       'control-signature',
-      { ...sound, signatures: sound.signatures.map((s) => ({ ...s, signature: bent(s.signature) })) },
+      { ...valid, signatures: valid.signatures.map((s) => ({ ...s, signature: bent(s.signature) })) },
     ],
-    ['control-signature', { ...sound, joins: sound.joins.map((s) => ({ ...s, signature: bent(s.signature) })) }],
-    ['control-signature', { ...sound, joins: sound.joins.map((s) => ({ ...s, height: asHeight(s.height + 1) })) }],
-    ['control-signature', { ...sound, digest: asHash(bent(sound.digest)) }],
+    ['control-signature', { ...valid, joins: valid.joins.map((s) => ({ ...s, signature: bent(s.signature) })) }],
+    ['control-signature', { ...valid, joins: valid.joins.map((s) => ({ ...s, height: asHeight(s.height + 1) })) }],
+    ['control-signature', { ...valid, digest: asHash(bent(valid.digest)) }],
     [
       'control-key',
-      { ...sound, body: { ...sound.body, changes: [{ ...adding('e'), publicKey: new Uint8Array(32) } as Change] } },
+      { ...valid, body: { ...valid.body, changes: [{ ...adding('e'), publicKey: new Uint8Array(32) } as Change] } },
     ],
   ];
   for (const [code, control] of wrong) t.equal(codeOf(controlFlaw(native, epoch.chainId, control)), code);
@@ -226,7 +226,7 @@ t.test('[EPO-4] new replica keys must sign the change, and must have nearly caug
   t.notOk(verifyBundle(world.bundle('before', bad), context), 'wherever in the bundle it stands');
 });
 
-t.test('[EPO-4] [EPO-7] [EPO-8] only a sound control transaction goes to the core', async (t) => {
+t.test('[EPO-4] [EPO-7] [EPO-8] only a valid control transaction goes to the core', async (t) => {
   const joining = controlFor(epoch0, { changes: [adding('e')], by: abc, joins: { e: 0 } });
   const cases: [string, Bytes[], string][] = [
     ['an ordinary transaction', [text('x')], 'valid'],

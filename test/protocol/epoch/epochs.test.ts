@@ -218,18 +218,18 @@ t.test('[EPO-10] the next epoch starts with the whole state, as at a checkpoint'
 
 t.test('operators, addresses and the policy of a genesis document are checked, and errors name them', async (t) => {
   const { document } = genesisWith(['a', 'b', 'c', 'd'], { policy: { signatures: 2 } });
-  const sound = JSON.parse(new TextDecoder().decode(document));
+  const valid = JSON.parse(new TextDecoder().decode(document));
   const parsed = (json: object) => {
     const text = JSON.stringify(json);
     const result = parseGenesis(native, Buffer.from(text), text);
     return 'refused' in result ? result.field : 'ok';
   };
-  t.equal(parsed(sound), 'ok');
-  t.equal(parsed({ ...sound, policy: { signatures: 5 } }), 'policy.signatures');
+  t.equal(parsed(valid), 'ok');
+  t.equal(parsed({ ...valid, policy: { signatures: 5 } }), 'policy.signatures');
   const member = (change: object) =>
-    parsed({ ...sound, members: [{ ...sound.members[0], ...change }, ...sound.members.slice(1)] });
-  t.equal(member({ operatorKey: sound.members[1].publicKey }), 'members.1.publicKey');
-  t.equal(member({ operatorKey: sound.members[0].publicKey }), 'members.0.operatorKey');
+    parsed({ ...valid, members: [{ ...valid.members[0], ...change }, ...valid.members.slice(1)] });
+  t.equal(member({ operatorKey: valid.members[1].publicKey }), 'members.1.publicKey');
+  t.equal(member({ operatorKey: valid.members[0].publicKey }), 'members.0.operatorKey');
   t.equal(member({ operatorKey: '00'.repeat(32) }), 'members.0.operatorKey');
   t.equal(member({ address: 'http://10.0.0.1:7000' }), 'members.0.address');
   t.equal(member({ address: 'ws://10.0.0.1' }), 'members.0.address');

@@ -71,10 +71,10 @@ t.test('VER-7: a chain begins with the rules of its genesis document, if they ar
 });
 
 t.test('VER-7: a genesis document with earlier rules, or with none, is refused by name', async (t) => {
-  const sound = JSON.parse(Buffer.from(genesisWith(['a', 'b', 'c', 'd']).document).toString());
+  const valid = JSON.parse(Buffer.from(genesisWith(['a', 'b', 'c', 'd']).document).toString());
   for (const rules of [undefined, 1, 2, 3])
     for (const more of [{}, { parameters: { forgotten: 1 } }]) {
-      const document = Buffer.from(JSON.stringify({ ...sound, rules, ...more }));
+      const document = Buffer.from(JSON.stringify({ ...valid, rules, ...more }));
       t.has(parseGenesis(native, document, document.toString()), { refused: 'genesis-older', field: 'rules' });
       t.throws(() => chainIdOf(document), { code: 'genesis-older' });
     }

@@ -181,7 +181,7 @@ t.test('WIRE-17: a signature that was checked is not checked again, and no other
   t.notOk(seen.has(fx.members[0]!.publicKey, fx.text('x'), signature));
 });
 
-t.test('[WIRE-17] [EPO-29] a certificate has sound numbers, and lies in the span of its epoch', async (t) => {
+t.test('[WIRE-17] [EPO-29] a certificate has valid numbers, and lies in the span of its epoch', async (t) => {
   const certificate = fx.certificate(second);
   // The cast: numbers that no decoder gives.
   for (const changes of [{ hash: shortHash }, { view: -1 }, { view: 0.5 }])

@@ -312,7 +312,7 @@ t.test('WIRE-27: a header of another epoch or member set is refused, regardless 
       },
     });
     t.equal(verdict(blocksOf([foreign], [])), 'certificate-epoch', `${name} in an answer`);
-    t.equal(verdict(blocksOf([foreign], [above])), 'certificate-epoch', `${name} below a sound header`);
+    t.equal(verdict(blocksOf([foreign], [above])), 'certificate-epoch', `${name} below a valid header`);
     t.equal(verdict(blocksOf([b1], [over])), 'certificate-epoch', `${name} in a tail`);
 
     const receipt = (of: typeof b1, links: readonly (typeof b1)[]) =>

@@ -479,7 +479,7 @@ t.test('WIRE-22: view changes', async (t) => {
   t.equal(verdict(opens([v0, v1, v2], { epoch: asEpoch(1) })), 'view-change-position', 'for another epoch');
   t.equal(verdict(opens([v0, v1, { ...v2, signature: v1.signature }])), 'view-change-signature');
   const hollow = fx.signed(change({ prepared: fx.certificate(b1, 'prepare', 0, [0, 1]) }) as typeof v0.message, 2);
-  t.equal(verdict(opens([v0, v1, hollow])), 'certificate-below-quorum', 'signed, and unsound inside');
+  t.equal(verdict(opens([v0, v1, hollow])), 'certificate-below-quorum', 'signed, and invalid inside');
 });
 
 t.test('[WIRE-22] view-changes are of this epoch, and of the epoch of their new-view', async (t) => {

@@ -135,7 +135,7 @@ t.test('WIRE-13 WIRE-14: no message of one handshake is valid in another', async
     return { a, b, helloA, helloB, authA };
   };
   const fresh = begin();
-  t.match(outcome(fresh.b.machine.receive(fresh.authA)), { replica: 0 }, 'sound so far');
+  t.match(outcome(fresh.b.machine.receive(fresh.authA)), { replica: 0 }, 'valid so far');
 
   const later = begin({ nonce: fx.filled(0x42) });
   t.equal(outcome(later.b.machine.receive(fresh.authA)), 'handshake-transcript', 'an auth of an earlier connection');
