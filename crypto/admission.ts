@@ -17,7 +17,8 @@ const verdictsMax = 16_384;
 /** The whole of rule (b) with points of @noble/ed25519. The subgroup test takes about a millisecond for a key that was not seen lately. */
 export const admitKey = remembered((publicKey) => {
   const point = decodeKey(publicKey);
-  return typeof point === 'string' ? point : point.isTorsionFree() ? 'ok' : 'key-torsion';
+  if (typeof point === 'string') return point;
+  return point.isTorsionFree() ? 'ok' : 'key-torsion';
 });
 
 /** Wraps `judge` with its own bounded cache. */

@@ -7,8 +7,9 @@
 import type { Bytes } from './bytes.ts';
 
 const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/';
-/** By character code; 255: no letter. */
-const valueOfCode = new Uint8Array(128).fill(255);
+const NO_LETTER = 255;
+/** The value of each letter, by its character code. */
+const valueOfCode = new Uint8Array(128).fill(NO_LETTER);
 for (const [value, letter] of [...alphabet].entries()) valueOfCode[letter.charCodeAt(0)] = value;
 
 export function toBase64(bytes: Bytes): string {
@@ -23,17 +24,22 @@ export function toBase64(bytes: Bytes): string {
   return out;
 }
 
+function paddingOf(text: string): number {
+  if (text.endsWith('==')) return 2;
+  return text.endsWith('=') ? 1 : 0;
+}
+
 /** The bytes, or undefined. Strict: one text per byte string, so no blanks, no missing padding, no stray low bits. */
 export function fromBase64(text: string): Bytes | undefined {
   if (text.length % 4 !== 0) return undefined;
-  const padding = text.endsWith('==') ? 2 : text.endsWith('=') ? 1 : 0;
+  const padding = paddingOf(text);
   const out = new Uint8Array((text.length / 4) * 3 - padding);
   let at = 0;
   let held = 0;
   let bits = 0;
   for (let i = 0; i < text.length - padding; i++) {
-    const value = valueOfCode[text.charCodeAt(i)] ?? 255;
-    if (value === 255) return undefined;
+    const value = valueOfCode[text.charCodeAt(i)] ?? NO_LETTER;
+    if (value === NO_LETTER) return undefined;
     held = ((held << 6) | value) & 0xffff;
     bits += 6;
     if (bits >= 8) {

@@ -6,10 +6,14 @@ import { readFileSync } from 'node:fs';
 
 /** Returns the text without a byte order mark, and with LF as the end of each line. */
 export function textOf(bytes: Uint8Array): string {
-  const isBigEndian = bytes[0] === 0xfe && bytes[1] === 0xff;
-  const isLittleEndian = bytes[0] === 0xff && bytes[1] === 0xfe;
-  const encoding = isBigEndian ? 'utf-16be' : isLittleEndian ? 'utf-16le' : 'utf-8';
-  return new TextDecoder(encoding).decode(bytes).replaceAll('\r\n', '\n');
+  return new TextDecoder(encodingOf(bytes)).decode(bytes).replaceAll('\r\n', '\n');
+}
+
+/** Returns the encoding that the byte order mark names, or UTF-8. */
+function encodingOf([first, second]: Uint8Array): string {
+  if (first === 0xfe && second === 0xff) return 'utf-16be';
+  if (first === 0xff && second === 0xfe) return 'utf-16le';
+  return 'utf-8';
 }
 
 export const readTextFile = (path: string): string => textOf(readFileSync(path));

@@ -197,10 +197,7 @@ function readSignState(input: LayoutReader): SignState | undefined {
   const votes = new Map<Height, HeightMarks>();
   for (let left = input.u8() * 256 + input.u8(); left > 0; left--) {
     const height = asHeight(input.u64());
-    const flags = input.u8();
-    const prepare = (flags & hasPrepare) === 0 ? null : input.bytes(32);
-    const commit = (flags & isShared) !== 0 ? prepare : (flags & hasCommit) === 0 ? null : input.bytes(32);
-    votes.set(height, { prepare, commit });
+    votes.set(height, readHeightMarks(input));
   }
   const hasLock = input.u8() === 1;
   const lockLength = input.u32();
@@ -226,6 +223,13 @@ function readSignState(input: LayoutReader): SignState | undefined {
   const replaced = layout === MARKS_PBFT_REPLACING ? input.bytes(32) : null;
   const quarantined = layout === MARKS_PBFT_QUARANTINED || replaced !== null;
   return { publicKey, chainId, marks, floor, lock: hasLock ? lockBytes : null, quarantined, replaced };
+}
+
+function readHeightMarks(input: LayoutReader): HeightMarks {
+  const flags = input.u8();
+  const prepare = (flags & hasPrepare) === 0 ? null : input.bytes(32);
+  if ((flags & isShared) !== 0) return { prepare, commit: prepare };
+  return { prepare, commit: (flags & hasCommit) === 0 ? null : input.bytes(32) };
 }
 
 /** Writes directly to memory, since this part is the longest and every vote waits for it. Measured: 5 us less than LayoutWriter. */

@@ -186,16 +186,30 @@ function isUtf8(bytes: Bytes, start: number, end: number): boolean {
     const first = bytes[at]!;
     at += 1;
     if (first < 0x80) continue;
-    const more =
-      first >= 0xc2 && first < 0xe0 ? 1 : first >= 0xe0 && first < 0xf0 ? 2 : first >= 0xf0 && first < 0xf5 ? 3 : 0;
+    const more = continuationBytes(first);
     if (more === 0 || at + more > end) return false;
-    const second = bytes[at]!;
-    const low = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80;
-    const high = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf;
-    if (second < low || second > high) return false;
+    if (!isSecondByte(first, bytes[at]!)) return false;
     for (let i = 1; i < more; i++) if ((bytes[at + i]! & 0xc0) !== 0x80) return false;
     at += more;
   }
+  return true;
+}
+
+/** Returns how many bytes follow this first byte of a character beyond ASCII, or 0 if no character begins so. */
+function continuationBytes(first: number): number {
+  if (first >= 0xc2 && first < 0xe0) return 1;
+  if (first >= 0xe0 && first < 0xf0) return 2;
+  if (first >= 0xf0 && first < 0xf5) return 3;
+  return 0;
+}
+
+/** True if `second` may follow `first`. Four first bytes allow only a part of the usual range (RFC 3629, section 4). */
+function isSecondByte(first: number, second: number): boolean {
+  if (second < 0x80 || second > 0xbf) return false;
+  if (first === 0xe0) return second >= 0xa0; // no overlong form
+  if (first === 0xed) return second <= 0x9f; // no surrogate
+  if (first === 0xf0) return second >= 0x90; // no overlong form
+  if (first === 0xf4) return second <= 0x8f; // nothing above U+10FFFF
   return true;
 }
 

@@ -232,6 +232,10 @@ export function digestOf(ready: AnyReady): number {
 export type AnyReady = { readonly [Field in keyof Ready]: unknown };
 
 const SEED = 0x2f0b_4c47;
+/** Arbitrary numbers that differ from each other. */
+const HASH_OF = { null: 0x51ed, true: 0x7a11, false: 0x0fa1, undefined: 0x0def } as const;
+/** Mixed in first, so that values of different types get different hashes. */
+const TYPE = { integer: 1, double: 2, block: 3, bundle: 4, storedBlock: 5 } as const;
 
 function mix(hash: number, next: number): number {
   const h = Math.imul(hash ^ next, 0x9e37_79b1);
@@ -245,21 +249,23 @@ function hashOf(value: unknown): number {
     case 'string':
       return hashString(value);
     case 'object':
-      if (value === null) return 0x51ed;
+      if (value === null) return HASH_OF.null;
       if (value instanceof Uint8Array) return hashBytes(value);
       if (Array.isArray(value)) return hashList(value);
       return hashObject(value);
+    case 'boolean':
+      return value ? HASH_OF.true : HASH_OF.false;
     default:
-      return value === true ? 0x7a11 : value === false ? 0x0fa1 : 0x0def;
+      return HASH_OF.undefined;
   }
 }
 
 const doubles = new DataView(new ArrayBuffer(8));
 
 function hashNumber(value: number): number {
-  if ((value | 0) === value) return mix(1, value);
+  if ((value | 0) === value) return mix(TYPE.integer, value);
   doubles.setFloat64(0, value);
-  return mix(mix(2, doubles.getInt32(0)), doubles.getInt32(4));
+  return mix(mix(TYPE.double, doubles.getInt32(0)), doubles.getInt32(4));
 }
 
 function hashBytes(bytes: Bytes): number {
@@ -294,10 +300,11 @@ function hashString(text: string): number {
 function hashObject(value: object): number {
   // The cast: any object can be read by its own keys.
   const fields = value as Readonly<Record<string, unknown>>;
-  if ('headerBytes' in fields && 'bundles' in fields) return mix(3, hashOf(fields.hash)); // a block
-  if ('digest' in fields && 'leaves' in fields) return mix(mix(4, hashOf(fields.digest)), hashOf(fields.signature));
+  if ('headerBytes' in fields && 'bundles' in fields) return mix(TYPE.block, hashOf(fields.hash));
+  if ('digest' in fields && 'leaves' in fields)
+    return mix(mix(TYPE.bundle, hashOf(fields.digest)), hashOf(fields.signature));
   // A stored block: the header contains the hash of the body.
-  if ('header' in fields && 'body' in fields) return mix(5, hashOf(fields.header));
+  if ('header' in fields && 'body' in fields) return mix(TYPE.storedBlock, hashOf(fields.header));
   const isSigned = 'payload' in fields && 'message' in fields;
   let hash = SEED;
   for (const key in fields)

@@ -223,11 +223,11 @@ export class Audit {
     const culprits = [...this.#guilt.values()]
       .sort((a, b) => a.epoch - b.epoch || a.member.id - b.member.id)
       .map(({ proofs, ...whose }): Culprit => ({ ...whose, proofs: [...proofs.values()] }));
-    const isEnough =
-      fork === null ? culprits.length > 0 : culprits.filter((each) => each.epoch === epoch).length >= oneHonest;
-    const verdict = isEnough ? 'guilty' : fork === null ? 'clean' : 'too-few';
-    const needs = verdict === 'too-few' && fork !== null ? this.#needs(fork) : [];
-    return { epoch, f, n: members.length, fork, culprits, verdict, needs };
+    const found = { epoch, f, n: members.length, fork, culprits };
+    if (fork === null) return { ...found, verdict: culprits.length > 0 ? 'guilty' : 'clean', needs: [] };
+    const isEnough = culprits.filter((each) => each.epoch === epoch).length >= oneHonest;
+    if (isEnough) return { ...found, verdict: 'guilty', needs: [] };
+    return { ...found, verdict: 'too-few', needs: this.#needs(fork) };
   }
 
   #carried({ commit, prepared }: ViewChange, epochs: EpochChain | undefined): void {

@@ -94,17 +94,25 @@ export class Cursor {
 
 /** Bytes of an integer in its canonical form. */
 export function uintBytes(value: number): number {
-  return value < 0x80 ? 1 : value < 0x100 ? 2 : value < 0x1_0000 ? 3 : value < 0x1_0000_0000 ? 5 : 9;
+  if (value < 0x80) return 1;
+  if (value < 0x100) return 2;
+  if (value < 0x1_0000) return 3;
+  if (value < 0x1_0000_0000) return 5;
+  return 9;
 }
 
 /** Bytes of a bin of this length, header included. */
 export function binBytes(length: number): number {
-  return length + (length < 0x100 ? 2 : length < 0x1_0000 ? 3 : 5);
+  if (length < 0x100) return 2 + length;
+  if (length < 0x1_0000) return 3 + length;
+  return 5 + length;
 }
 
 /** Bytes of an array's header. */
 export function arrayBytes(count: number): number {
-  return count < 0x10 ? 1 : count < 0x1_0000 ? 3 : 5;
+  if (count < 0x10) return 1;
+  if (count < 0x1_0000) return 3;
+  return 5;
 }
 
 /** Writes into memory of a size that the caller has computed with the three functions above; a wrong size is a bug and throws. */

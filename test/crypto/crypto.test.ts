@@ -139,13 +139,12 @@ t.test('CCTV: only the vector without a flag is accepted, and admission follows 
     const got = verdict(A, M, signature);
     if (got) accepted += 1;
     if (got !== (flags === null)) t.fail(`${flags} but ${got}: ${key} ${sig}`);
-    const expected = flags?.includes('non_canonical_A')
-      ? 'key-not-canonical'
-      : flags?.includes('low_order_A')
-        ? 'key-small-order'
-        : flags?.includes('low_order_component_A')
-          ? 'key-torsion'
-          : 'ok';
+    const refusals = [
+      ['non_canonical_A', 'key-not-canonical'],
+      ['low_order_A', 'key-small-order'],
+      ['low_order_component_A', 'key-torsion'],
+    ] as const;
+    const expected = refusals.find(([flag]) => flags?.includes(flag))?.[1] ?? 'ok';
     if (portable.admitKey(A) !== expected || native.admitKey(A) !== expected) t.fail(`${flags}: ${native.admitKey(A)}`);
     if (opensslVerify(null, M, publicKeyObject(A), signature)) acceptedByOpenssl += 1;
   }

@@ -81,10 +81,8 @@ function positionOf({ pledge, payload }: PledgePayload): [string, Bytes] {
     case 'checkpoint':
       return [`${pledge.kind} ${pledge.height}`, pledge.hash];
     default:
-      return [
-        `${pledge.kind} ${'view' in pledge ? pledge.view : 'ballot' in pledge ? pledge.ballot : pledge.term}`,
-        payload,
-      ];
+      if ('view' in pledge) return [`${pledge.kind} ${pledge.view}`, payload];
+      return [`${pledge.kind} ${'ballot' in pledge ? pledge.ballot : pledge.term}`, payload];
   }
 }
 

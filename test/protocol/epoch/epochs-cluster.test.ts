@@ -640,6 +640,12 @@ t.test('[EPO-12] [ACC-4] changes and faults of all kinds together, from seeds', 
     const untilMs = 25_000;
     const sent = load(cluster, { clients: 3, everyMs: 150, untilMs });
     torment(cluster, { untilMs, blackouts: seed % 4 === 0 });
+    const parameterChange = (roll: number) => {
+      const { window, checkpointInterval, viewTimeoutMs } = operators.epoch.parameters;
+      if (roll === 2) return set('window', 1 + ((window + 2) % 8));
+      if (roll === 3) return set('checkpointInterval', checkpointInterval === 16 ? 32 : 16);
+      return set('viewTimeoutMs', viewTimeoutMs === 500 ? 400 : 500);
+    };
     const change = () => {
       if (cluster.now - cluster.start > untilMs) return;
       const roll = Math.floor(cluster.random.next() * 5);
@@ -647,13 +653,7 @@ t.test('[EPO-12] [ACC-4] changes and faults of all kinds together, from seeds', 
         roll < 2
           ? // Two keep their keys, so a replica that is several epochs behind still knows a peer (ADR 10).
             operators.rekey(2 + Math.floor(cluster.random.next() * 2))
-          : operators.bundle([
-              roll === 2
-                ? set('window', 1 + ((operators.epoch.parameters.window + 2) % 8))
-                : roll === 3
-                  ? set('checkpointInterval', operators.epoch.parameters.checkpointInterval === 16 ? 32 : 16)
-                  : set('viewTimeoutMs', operators.epoch.parameters.viewTimeoutMs === 500 ? 400 : 500),
-            ]);
+          : operators.bundle([parameterChange(roll)]);
       submitUntilTaken(cluster, operators, bundle, untilMs + 20_000);
       cluster.after(cluster.between([500, 4_000]), change);
     };

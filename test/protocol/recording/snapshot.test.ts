@@ -499,10 +499,12 @@ t.test('FLR-2: the digest of a Ready covers every field, in any order of fields'
   t.ok(out.send.length > 0 && out.records.length > 0 && out.pledges.length > 0);
   const digest = digestOf(out);
   t.equal(digestOf(Object.fromEntries(Object.entries(out).reverse()) as typeof out), digest);
+  const otherThan = (before: unknown) => {
+    if (Array.isArray(before)) return [...before, { a: 1 }];
+    return before === null ? { view: 1 } : 1;
+  };
   for (const key of Object.keys(out) as (keyof typeof out)[]) {
-    const before = out[key];
-    const other = Array.isArray(before) ? [...before, { a: 1 }] : before === null ? { view: 1 } : 1;
-    t.not(digestOf({ ...out, [key]: other }), digest, key);
+    t.not(digestOf({ ...out, [key]: otherThan(out[key]) }), digest, key);
   }
   const [record, ...rest] = out.records;
   t.not(digestOf({ ...out, records: [...rest, record!] }), digest, 'order counts'); // checked above

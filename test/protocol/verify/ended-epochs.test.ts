@@ -199,7 +199,8 @@ t.test('[EPO-28] [WIRE-40] receipts: an inclusion proof, or the end, and nothing
     const { height } = entry.block.header;
     const forged = fileOf(rival, entry);
     t.equal(verdict(forged, ignorant), 'ok', `${height} is forged well`);
-    t.equal(verdict(forged), height < 6 ? 'inclusion-unproven' : height === 6 ? 'epoch-fork' : 'certificate-span');
+    if (height < 6) t.equal(verdict(forged), 'inclusion-unproven');
+    else t.equal(verdict(forged), height === 6 ? 'epoch-fork' : 'certificate-span');
     for (const inclusion of [1, 2, 3, 4, 5].map((at) => world.positionAt(at)))
       t.not(verdict(fileOf(rival, entry, inclusion)), 'ok', `${height} with the inclusion proof of another`);
   }

@@ -41,8 +41,10 @@ const signFrame = (message: HandshakeMessage, key: fx.TestKey, chainId = fx.chai
     signature: key.sign(frameSigningBytes(chainId, message.kind, payload)),
   };
 };
-const outcome = (step: HandshakeStep | undefined) =>
-  step === undefined ? 'waiting' : 'refused' in step ? step.refused : step.peer;
+function resultOf(step: HandshakeStep | undefined) {
+  if (step === undefined) return 'waiting';
+  return 'refused' in step ? step.refused : step.peer;
+}
 
 /** Runs both sides to the end, and returns the result of each. */
 function run(a: Side, b: Side): { readonly initiator: unknown; readonly responder: unknown } {
@@ -62,7 +64,7 @@ function run(a: Side, b: Side): { readonly initiator: unknown; readonly responde
       if ('send' in ofA) toB.push(...ofA.send.map((message) => signFrame(message, a.key)));
     }
   }
-  return { initiator: outcome(ofA), responder: outcome(ofB) };
+  return { initiator: resultOf(ofA), responder: resultOf(ofB) };
 }
 
 t.test('WIRE-13 WIRE-14: the handshake', async (t) => {
@@ -135,20 +137,20 @@ t.test('WIRE-13 WIRE-14: no message of one handshake is valid in another', async
     return { a, b, helloA, helloB, authA };
   };
   const fresh = begin();
-  t.match(outcome(fresh.b.machine.receive(fresh.authA)), { replica: 0 }, 'valid so far');
+  t.match(resultOf(fresh.b.machine.receive(fresh.authA)), { replica: 0 }, 'valid so far');
 
   const later = begin({ nonce: fx.filled(0x42) });
-  t.equal(outcome(later.b.machine.receive(fresh.authA)), 'handshake-transcript', 'an auth of an earlier connection');
+  t.equal(resultOf(later.b.machine.receive(fresh.authA)), 'handshake-transcript', 'an auth of an earlier connection');
   const mirror = begin();
-  t.equal(outcome(mirror.a.machine.receive(mirror.authA)), 'handshake-key-changed', 'its own auth sent back');
+  t.equal(resultOf(mirror.a.machine.receive(mirror.authA)), 'handshake-key-changed', 'its own auth sent back');
   t.equal(
-    outcome(begin().a.machine.receive(signFrame({ kind: 'auth', transcript: fx.hashOf(1) }, r1))),
+    resultOf(begin().a.machine.receive(signFrame({ kind: 'auth', transcript: fx.hashOf(1) }, r1))),
     'handshake-transcript',
   );
   const { authA, a } = begin();
   const echoed = { ...authA, sender: r1.publicKey };
   t.equal(
-    outcome(a.machine.receive(echoed)),
+    resultOf(a.machine.receive(echoed)),
     'handshake-transcript',
     'its own auth under the other name: the direction differs',
   );
@@ -156,25 +158,25 @@ t.test('WIRE-13 WIRE-14: no message of one handshake is valid in another', async
   relay.machine.start();
   relay.machine.receive(fresh.helloA);
   t.equal(
-    outcome(relay.machine.receive(fresh.authA)),
+    resultOf(relay.machine.receive(fresh.authA)),
     'handshake-transcript',
     'an auth that was made for another replica',
   );
   const forged = begin();
   const bad = { ...forged.authA, signature: bin(64) };
-  t.equal(outcome(forged.b.machine.receive(bad)), 'handshake-signature');
-  t.equal(outcome(forged.b.machine.receive(forged.authA)), 'handshake-order', 'after a refusal there is nothing');
+  t.equal(resultOf(forged.b.machine.receive(bad)), 'handshake-signature');
+  t.equal(resultOf(forged.b.machine.receive(forged.authA)), 'handshake-order', 'after a refusal there is nothing');
   const swapped = begin();
-  t.equal(outcome(swapped.b.machine.receive({ ...swapped.authA, sender: r2.publicKey })), 'handshake-key-changed');
+  t.equal(resultOf(swapped.b.machine.receive({ ...swapped.authA, sender: r2.publicKey })), 'handshake-key-changed');
 
-  t.equal(outcome(begin().b.machine.receive(frame)), 'handshake-order', 'another kind');
+  t.equal(resultOf(begin().b.machine.receive(frame)), 'handshake-order', 'another kind');
   const twice = begin();
-  t.equal(outcome(twice.b.machine.receive(twice.helloA)), 'handshake-order', 'a second hello');
+  t.equal(resultOf(twice.b.machine.receive(twice.helloA)), 'handshake-order', 'a second hello');
   const early = side('replica', 'responder', r1);
-  t.equal(outcome(early.machine.receive(twice.helloA)), 'handshake-order', 'before the start');
+  t.equal(resultOf(early.machine.receive(twice.helloA)), 'handshake-order', 'before the start');
   const torn = side('replica', 'responder', r1);
   torn.machine.start();
-  t.equal(outcome(torn.machine.receive({ ...twice.helloA, payload: bin(3) })), 'payload-malformed');
+  t.equal(resultOf(torn.machine.receive({ ...twice.helloA, payload: bin(3) })), 'payload-malformed');
   t.strictSame(torn.machine.start(), [], 'one start only');
 });
 
