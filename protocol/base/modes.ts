@@ -26,12 +26,12 @@ export const isByzantine = (protocol: Protocol = 'pbft'): boolean => protocol ==
 /** True if one member proposes for all. In Basic Paxos each member proposes for itself. */
 export const hasLeader = ({ protocol }: OfProtocol): boolean => protocol !== 'basic-paxos';
 
-/** [PBFT-Q-1] [CFT-Q-1] */
+/** [PBFT-Q-1] [CFT-Q-1] Returns the quorum sizes for these members: Byzantine ones for PBFT, majorities otherwise. */
 export function quorumsOf({ protocol, members }: OfProtocol & { readonly members: readonly Member[] }): Quorums {
   return quorumsAmong(protocol, members.length);
 }
 
-/** `n` must be at least the protocol's minimum. */
+/** Returns the quorum sizes for `n` members. Throws InvariantViolation unless `n` is from `membersMin` to 128. */
 export const quorumsAmong = (protocol: Protocol | undefined, n: number): Quorums =>
   isByzantine(protocol) ? byzantineQuorums(n) : crashQuorums(n);
 
@@ -41,7 +41,11 @@ export function mainsOf({ protocol, members }: OfProtocol & { readonly members: 
   return members.slice(0, protocol === 'cheap-paxos' ? quorum : members.length).map(({ id }) => id);
 }
 
-/** [CHP-1] Returns the members that serve clients. An auxiliary takes no bundles and has no blocks. */
+/**
+ * [CHP-1] Returns the members that serve clients. An auxiliary takes no bundles and has no blocks.
+ * @throws InvariantViolation if the protocol cannot run with this number of members. A parsed genesis document and a
+ * proved epoch never cause that.
+ */
 export function mainMembers(of: OfProtocol & { readonly members: readonly Member[] }): Member[] {
   const mains = mainsOf(of);
   return of.members.filter(({ id }) => mains.includes(id));
@@ -54,7 +58,7 @@ export function mainMembers(of: OfProtocol & { readonly members: readonly Member
 export const checkpointQuorum = ({ protocol }: OfProtocol, quorum: number): number =>
   protocol === 'cheap-paxos' ? 1 : quorum;
 
-/** Replicas that a chain of this protocol needs at least. */
+/** Returns the smallest number of members with which this protocol tolerates one fault. */
 export const membersMin = (protocol: Protocol): number => (isByzantine(protocol) ? 4 : 3);
 
 /**

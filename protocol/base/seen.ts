@@ -18,6 +18,7 @@ export interface Seen {
 /** Longer messages are not cached, because certificates hold only votes and checkpoint notes. */
 const messageBytesMax = 1024;
 
+/** A bounded cache of valid signatures, for `verifyOnce` and the `seen` option of the verifiers. No method throws. */
 export class SeenSignatures implements Seen {
   /** Key, signature and message in one piece. */
   readonly #entries: BoundedCache<Bytes, number>;
@@ -56,7 +57,7 @@ function standsAt(entry: Bytes, at: number, part: Bytes): boolean {
   return true;
 }
 
-/** Verifies an Ed25519 signature, using the cache. */
+/** True if the Ed25519 signature is valid. Looks in `seen` first, and adds a valid signature to it. Never throws. */
 export function verifyOnce(
   crypto: Crypto,
   seen: Seen | undefined,

@@ -32,7 +32,10 @@ export interface GrantChange extends Grant {
 const tag = domainTag('synod-v1:grant');
 const BODY_BYTES = 16 + 32 + 8 + 8 + 32 + 1 + 8;
 
-/** True if the transaction begins with the reserved tag, whether or not it is valid. */
+/**
+ * True if the transaction begins with the tag that is reserved for grants (allowlist entries), whether or not it is
+ * valid. An application can use this to skip such transactions. Never throws.
+ */
 export const isGrant = (transaction: Bytes): boolean =>
   transaction[0] === tag[0] && tag.every((byte, i) => transaction[i] === byte);
 

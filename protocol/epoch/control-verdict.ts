@@ -24,8 +24,10 @@ import { judgeAuthority, judgeControl } from './successor.ts';
 export type ControlVerdict = 'valid' | 'unfit' | 'invalid';
 
 /**
- * [EPO-4] [EPO-7] [EPO-8] Returns the verdict on a bundle's control transaction. A stranger's transaction costs at most one signature
- * check, because the operators' signatures are checked first.
+ * [EPO-4] [EPO-7] [EPO-8] Returns the verdict on a bundle's control transaction. A stranger's transaction costs at most
+ * one signature check, because the operators' signatures are checked first.
+ *
+ * Never throws, and has no refusal codes: the result is `valid`, `unfit` or `invalid`.
  */
 export function controlVerdict(
   { transactions }: Pick<SignedBundle, 'transactions'>,
@@ -59,7 +61,10 @@ function withMemory(crypto: Crypto, epoch: EpochDocument): Crypto {
   return { ...crypto, verify: (key, message, signature) => verifyOnce(crypto, seen, key, message, signature) };
 }
 
-/** True if a client's transactions may go to the core. Unfit ones may not, because the next epoch's core might receive them. */
+/**
+ * True if `controlVerdict` is `valid`, so that a client's bundle may go to the core. An unfit bundle may not, because
+ * the next epoch's core might receive it with unchecked signatures. Never throws.
+ */
 export const isControlValid = (
   bundle: Pick<SignedBundle, 'transactions'>,
   crypto: Crypto,

@@ -29,6 +29,7 @@ import { decodeFields } from '../wire/table.ts';
 import { readApp } from './document.ts';
 import { type RulesStatement, rulesPayload } from './rules.ts';
 
+/** One change that a control transaction makes to the next epoch. */
 export type Change =
   /** Appends a member to the list. Its key must sign the change (`Join`). */
   | {
@@ -87,6 +88,7 @@ export interface Join {
   readonly signature: Bytes;
 }
 
+/** A decoded control transaction. Decoding verifies no signature: see `controlFlaw`. */
 export interface Control {
   /** The signed bytes. A body is never re-encoded to check a signature. */
   readonly payload: Bytes;
@@ -103,24 +105,37 @@ const controlTag = domainTag('synod-v1:control');
 const joinTag = domainTag('synod-v1:join');
 const VERSION = 1;
 
-/** [EPO-2] True if the transaction begins with the reserved 16-byte control tag, whether or not it is valid. */
+/**
+ * [EPO-2] True if the transaction begins with the reserved 16-byte control tag, whether or not it is valid. Never
+ * throws.
+ */
 export function isControl(transaction: Bytes): boolean {
   if (transaction.length < controlTag.length) return false;
   for (let i = 0; i < controlTag.length; i++) if (transaction[i] !== controlTag[i]) return false;
   return true;
 }
 
-/** [WIRE-33] Returns the 80 bytes that an operator signs. */
+/**
+ * [WIRE-33] Returns the 80 bytes that an operator signs. `digest` is the SHA-256 of the encoded body.
+ * @throws InvariantViolation if a hash does not have 32 bytes
+ */
 export function controlSigningBytes(chainId: Hash, digest: Hash): Bytes {
   return new LayoutWriter(80).bytes(controlTag, 16).bytes(chainId, 32).bytes(digest, 32).done();
 }
 
-/** [WIRE-33] Returns the 88 bytes that a new replica key signs. */
+/**
+ * [WIRE-33] Returns the 88 bytes that a new replica key signs. `digest` is the SHA-256 of the encoded body.
+ * @throws InvariantViolation if a hash does not have 32 bytes, or if the height is not an integer from 0 to 2^53 - 1
+ */
 export function joinSigningBytes(chainId: Hash, digest: Hash, height: Height): Bytes {
   return new LayoutWriter(88).bytes(joinTag, 16).bytes(chainId, 32).bytes(digest, 32).u64(height).done();
 }
 
-/** Returns the payload of a body. Throws if the decoder would refuse it, which is a bug in the caller. */
+/**
+ * Encodes a body. The result is the payload whose digest the operators sign.
+ * @throws InvariantViolation if `decodeControlBody` would refuse the result
+ * @throws RangeError if a number is not an integer from 0 to 2^53 - 1
+ */
 export function encodeControlBody(body: ControlBody): Bytes {
   const { chainId, epoch, epochHash, validUntil, changes } = body;
   const payload = encodeMsgpack([VERSION, chainId, epoch, epochHash, validUntil, changes.map(changeValue)]);
@@ -159,7 +174,11 @@ function changeValue(change: Change): readonly WireValue[] {
   }
 }
 
-/** [WIRE-33] Decodes untrusted bytes. Never throws. */
+/**
+ * [WIRE-33] Decodes the payload of a control transaction from untrusted bytes, and checks only its form.
+ *
+ * Never throws. A refusal has the code `payload-malformed` or `field-out-of-range`.
+ */
 export function decodeControlBody(payload: Bytes): ControlBody | WireRefusal {
   const limits = { bytesMax: CONTROL_PAYLOAD_BYTES_MAX, depthMax: 5, valuesMax: 8 + 7 * CHANGES_MAX + 4 * MEMBERS_MAX };
   return decodeFields('control', payload, limits, 6, (fields) => {
@@ -247,12 +266,17 @@ function readChange(fields: Fields): Change {
   }
 }
 
-/** [REC-21] Returns the recovery, or null for an ordinary control transaction, which goes into a block. */
+/**
+ * [REC-21] Returns the recovery, or null for an ordinary control transaction, which goes into a block. Never throws.
+ */
 export function recoveryIn({ changes: [first] }: Pick<ControlBody, 'changes'>): Recovery | null {
   return first?.change === 'recover' ? first : null;
 }
 
-/** [WIRE-33] Returns the transaction's bytes. Sorts the signatures and joins. */
+/**
+ * [WIRE-33] Returns the transaction's bytes. Sorts the signatures and joins.
+ * @throws RangeError if a join's height is not an integer from 0 to 2^53 - 1
+ */
 export function encodeControl({
   payload,
   signatures,
@@ -270,7 +294,11 @@ export function encodeControl({
   );
 }
 
-/** [WIRE-33] Decodes untrusted bytes and checks only their form. Never throws, and keeps no view into the input. */
+/**
+ * [WIRE-33] Decodes a control transaction from untrusted bytes, and checks only its form. Keeps no view into the input.
+ *
+ * Never throws. A refusal has the code `payload-malformed` or `field-out-of-range`.
+ */
 export function decodeControl(sha256: Sha256, transaction: Bytes): Control | WireRefusal {
   if (!isControl(transaction)) return refuse('payload-malformed', 'control', 'tag');
   if (transaction.length > CONTROL_BYTES_MAX) return refuse('field-out-of-range', 'control', '(size)');
@@ -306,7 +334,12 @@ function isRising(keys: readonly Bytes[]): boolean {
 /** A flaw that makes a control transaction invalid in every epoch. */
 export type ControlFlaw = { readonly refused: 'control-signature' | 'control-key'; readonly field: string };
 
-/** [EPO-4] Returns the first invalid signature or inadmissible new key. Null if there is none. */
+/**
+ * [EPO-4] Verifies every signature of a control transaction, and every key that it adds. Returns null if all are valid.
+ * It does not check that the signers are operators: `judgeControl` does.
+ *
+ * Never throws. A refusal has the code `control-signature` or `control-key`.
+ */
 export function controlFlaw(crypto: Crypto, chainId: Hash, control: Control): ControlFlaw | null {
   return operatorFlaw(crypto, chainId, control) ?? newKeyFlaw(crypto, chainId, control);
 }

@@ -33,6 +33,7 @@ import { genesisBlock } from '../chain/genesis-block.ts';
 import { Fields, FirstError, MEMBERS_MAX } from '../wire/fields.ts';
 import { refuse, type WireRefusal } from '../wire/refusal.ts';
 
+/** All that holds for one epoch: its members and their keys, its protocol and parameters, and its starting block. */
 export interface EpochDocument extends EpochSettings {
   readonly chainId: Hash;
   readonly epoch: Epoch;
@@ -72,7 +73,10 @@ const MEMBER_FIELDS = 4;
 /** Exceeds the largest document: 128 members, each with a name, two keys and an address of 480 characters. */
 export const EPOCH_DOCUMENT_BYTES_MAX = 96 << 10;
 
-/** [EPO-1] Returns the document of epoch 0. Its hash covers only the members' keys, because the chain id covers the rest. */
+/**
+ * [EPO-1] Returns the document of epoch 0. Its hash covers only the members' keys, because the chain id covers the
+ * rest. Never throws for a parsed genesis document.
+ */
 export function genesisEpoch(sha256: Sha256, genesis: Genesis): EpochDocument {
   const hash = memberSetHash(sha256, asEpoch(0), genesis.initial.members);
   return {
@@ -91,7 +95,10 @@ export function epochDocument(sha256: Sha256, fields: Omit<EpochDocument, 'hash'
   return { ...fields, hash: asHash(sha256(concat(tag, encodeFields(fields)))) };
 }
 
-/** Returns the bytes that are hashed, kept in the replicated state and served on request. Only for epochs above 0. */
+/**
+ * Returns the bytes of a document, which are hashed, kept in the replicated state and served on request. Only for
+ * epochs above 0: `decodeEpoch` refuses the bytes of epoch 0. Never throws for a document that was decoded or proved.
+ */
 export const encodeEpoch = (document: EpochDocument): Bytes => encodeFields(document);
 
 function encodeFields({
@@ -139,7 +146,12 @@ function readOwnChanges(fields: Fields, members: readonly Member[]): OwnChanges 
   return { agreed, changedIn: members.map(() => asEpoch(reader.u64())) };
 }
 
-/** Decodes a document and checks only its form. Only an epoch proof shows that it belongs to a chain (verify/epoch-chain.ts). */
+/**
+ * Decodes a document from untrusted bytes, and checks only its form. Only an `EpochChain` shows that a document belongs
+ * to a chain.
+ *
+ * Never throws. A refusal has the code `payload-malformed` or `field-out-of-range`.
+ */
 export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireRefusal {
   const limits = { bytesMax: EPOCH_DOCUMENT_BYTES_MAX, depthMax: 3, valuesMax: 40 + ISSUERS_MAX + 5 * MEMBERS_MAX };
   const decoded = decodeMsgpack(bytes, limits);
@@ -210,7 +222,10 @@ function readMember(fields: Fields, index: number): Member {
   };
 }
 
-/** Returns how many operators must sign to end this epoch, and how many operators there are. */
+/**
+ * Returns how many operators must sign to end this epoch, and how many operators there are.
+ * @throws InvariantViolation if the policy is `quorum` and the protocol cannot run with this number of members
+ */
 export function signaturesNeeded({
   policy,
   protocol,

@@ -71,6 +71,7 @@ export type ControlCode =
   | 'control-join-far'
   | 'control-recovery';
 
+/** The reason why a control transaction may not end an epoch. */
 export interface ControlRefusal {
   readonly refused: ControlCode;
   /** The refused field, such as `changes.2.name`. */
@@ -89,8 +90,17 @@ export type Successor = Pick<
 >;
 
 /**
- * [EPO-7] Returns the next epoch if this control transaction is valid at `height`, otherwise a refusal. If `height` is null, the rules
- * about heights are skipped, so a refusal applies to every height.
+ * [EPO-7] Returns the next epoch if this control transaction is valid at `height`, otherwise a refusal. If `height` is
+ * null, the rules about heights are skipped, so a refusal applies to every height. It verifies no signature:
+ * `controlFlaw` does.
+ *
+ * Never throws. The codes of a refusal:
+ * - not for this epoch: `control-chain`, `control-epoch`, `control-expired`, `control-recovery`
+ * - the signers: `control-signer-unknown`, `control-unauthorised`, `control-too-soon`
+ * - the changes: `control-name-unknown`, `control-name-taken`, `control-key-taken`, `control-member-count`,
+ *   `control-parameter`, `control-policy`, `control-protocol-unknown`, `control-rules`, `control-rules-unconfirmed`,
+ *   `control-too-many-leave`, `control-nothing`
+ * - the new keys: `control-join-missing`, `control-join-unneeded`, `control-join-far`
  */
 export function judgeControl(
   epoch: EpochDocument,
@@ -101,8 +111,17 @@ export function judgeControl(
 }
 
 /**
- * [REC-21] Returns the next epoch if this recovery may end the epoch at its base, otherwise a refusal. A quorum of operators must sign,
- * regardless of the policy. Any number of members may leave or change keys, and a new key's replica may still be empty.
+ * [REC-21] Returns the next epoch if this recovery may end the epoch at its base, otherwise a refusal. A quorum of
+ * operators must sign, regardless of the policy. Any number of members may leave or change keys, and a new key's
+ * replica may still be empty. It verifies neither the signatures nor the base's certificate.
+ *
+ * Never throws. The codes of a refusal:
+ * - not a recovery of this epoch: `control-recovery`, `control-chain`, `control-epoch`, `control-expired`
+ * - the signers: `control-signer-unknown`, `control-unauthorised`
+ * - the changes: `control-name-unknown`, `control-name-taken`, `control-key-taken`, `control-member-count`,
+ *   `control-parameter`, `control-policy`, `control-protocol-unknown`, `control-rules`, `control-rules-unconfirmed`,
+ *   `control-too-many-leave`
+ * - the new keys: `control-join-missing`, `control-join-unneeded`
  */
 export function judgeRecovery(sha256: Sha256, epoch: EpochDocument, control: Control): Successor | ControlRefusal {
   const recovery = recoveryIn(control.body);
@@ -129,7 +148,10 @@ export function judgeAuthority(epoch: EpochDocument, control: Control, height: H
   return outOfPlace(epoch, control, height) ?? unauthorised(epoch, control, height);
 }
 
-/** [EPO-1] Returns the epoch that starts from this block. The caller must have validated the block's control transaction. */
+/**
+ * [EPO-1] Returns the epoch that starts from this block. The caller must have validated the block's control
+ * transaction. Never throws for a successor that `judgeControl` or `judgeRecovery` has returned.
+ */
 export function nextEpoch(
   sha256: Sha256,
   epoch: EpochDocument,

@@ -70,6 +70,7 @@ export interface Branch {
   readonly epochs?: EpochChain | undefined;
 }
 
+/** Two or more certified histories that differ from `height` on. */
 export interface Fork {
   readonly height: Height;
   /** At least two. */
@@ -84,6 +85,7 @@ export interface Continuation {
   readonly headers: readonly Bytes[];
 }
 
+/** A member whose guilt is proved, with the proofs. */
 export interface Culprit {
   /** The epoch of the offence. A member that is guilty in two epochs is listed twice. */
   readonly epoch: Epoch;
@@ -108,6 +110,7 @@ export type Need =
     }
   | { readonly what: 'blocks'; readonly epoch: Epoch; readonly from: Height; readonly to: Height };
 
+/** The result of an audit: the guilty members, and the data that would identify more. */
 export interface AuditReport {
   /** The epoch of the fork or, without a fork, the last known epoch. */
   readonly epoch: Epoch;
@@ -142,6 +145,13 @@ interface Guilt extends Pick<Culprit, 'epoch' | 'member' | 'epochs'> {
   readonly proofs: Map<string, Culprit['proofs'][number]>;
 }
 
+/**
+ * Collects signed statements of PBFT members, and names the members whose statements prove an offence. Add
+ * certificates, messages and evidence, then call `report`.
+ *
+ * The audit refuses nothing, because the caller must have verified all input. Input that was not verified can make any
+ * method throw InvariantViolation.
+ */
 export class Audit {
   readonly #context: EvidenceContext;
   /** The first statement of each key at each position. */
@@ -208,7 +218,10 @@ export class Audit {
     this.#continuations.push({ ...continuation, epoch: document.epoch });
   }
 
-  /** [EVD-5] Reports the culprits, based on all input so far. */
+  /**
+   * [EVD-5] Reports the culprits, based on all input so far.
+   * @throws InvariantViolation if some input was not verified, or if the epoch has fewer than four members
+   */
   report(fork: Fork | null): AuditReport {
     const branches = fork?.branches ?? [];
     for (const { certificates, epochs } of branches)

@@ -29,7 +29,11 @@ export function checkpointOrigin(chainId: Hash): string {
   return `synod/${toHex(chainId)}`;
 }
 
-/** [WIRE-15] Origin, height, log root, then four lines: epoch, block hash, member set hash, state digest. */
+/**
+ * [WIRE-15] Returns the text that a checkpoint vote signs. Its lines are the origin, the height, the log root, the
+ * epoch, the block hash, the member set hash and the state digest.
+ * @throws Error if the height is not an integer from 0 to 2^53 - 1, or if the log root does not have 32 bytes
+ */
 export function checkpointSigningText(chainId: Hash, position: CheckpointContent): string {
   return checkpointText({
     origin: checkpointOrigin(chainId),
@@ -45,7 +49,10 @@ export function checkpointSigningText(chainId: Hash, position: CheckpointContent
   });
 }
 
-/** Returns the text as ASCII bytes. */
+/**
+ * Returns `checkpointSigningText` as ASCII bytes.
+ * @throws Error if the height is not an integer from 0 to 2^53 - 1, or if the log root does not have 32 bytes
+ */
 export function checkpointSigningBytes(chainId: Hash, position: CheckpointContent): Bytes {
   return ascii(checkpointSigningText(chainId, position));
 }
@@ -55,14 +62,23 @@ export function noteKeyName(chainId: Hash, member: Member): string {
   return `${checkpointOrigin(chainId)}/${member.name}`;
 }
 
-/** Returns the member's key in the format that note verifiers expect. */
+/**
+ * Returns the member's key in the format that note verifiers expect.
+ * @throws Error if the member's name has a character that no note allows, such as a blank. A valid epoch has no such
+ * name.
+ */
 export function memberVerifierKey(sha256: Sha256, chainId: Hash, member: Member): string {
   return noteVerifierKey(sha256, noteKeyName(chainId, member), member.publicKey);
 }
 
+/** The members whose lines count in a note. `EpochChain.signersOf` returns a value of this type. */
 export type NoteSigners = Pick<SignerSet, 'crypto' | 'chainId' | 'epoch' | 'span' | 'members' | 'quorum'>;
 
-/** The signed note of a stable checkpoint: one line per replica. The certificate has been verified; unknown replicas are a bug. */
+/**
+ * Returns a stable checkpoint as a signed note, with one line for each signer. Verify the certificate first.
+ * @throws InvariantViolation if a signer is not one of `members`
+ * @throws Error if the certificate is malformed, for example if it has no signature
+ */
 export function exportCheckpointNote(
   checkpoint: CheckpointCertificate,
   { crypto, chainId, members }: Pick<NoteSigners, 'crypto' | 'chainId' | 'members'>,
@@ -76,6 +92,7 @@ export function exportCheckpointNote(
   return formatNote(checkpointSigningText(chainId, checkpoint), lines);
 }
 
+/** The codes with which `importCheckpointNote` refuses a note. */
 export type NoteProblem =
   | 'note-malformed'
   | 'checkpoint-malformed'
@@ -85,8 +102,11 @@ export type NoteProblem =
   | 'note-below-quorum';
 
 /**
- * [WIRE-16] Returns the stable checkpoint that a note proves. Ignores lines from unknown keys, as the format requires. Refuses the whole
- * note if a line claims a member's key and does not verify.
+ * [WIRE-16] Returns the stable checkpoint that a note proves. Ignores lines from unknown keys, as the format requires.
+ * Refuses the whole note if a line claims a member's key and does not verify.
+ *
+ * Never throws. A refusal has the code `note-malformed`, `checkpoint-malformed`, `checkpoint-origin`, `note-signature`,
+ * `note-below-quorum` or `checkpoint-epoch`.
  */
 export function importCheckpointNote(
   note: string,

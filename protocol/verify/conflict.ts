@@ -28,6 +28,7 @@ export const offenceKinds = [
   'commit-denied',
   'vote-after-end',
 ] as const;
+/** The name of something that an honest PBFT replica never signs. */
 export type Offence = (typeof offenceKinds)[number];
 
 /** The offence of a pair or of a single vote, and its position. */

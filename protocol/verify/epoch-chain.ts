@@ -64,11 +64,19 @@ export interface EpochProof {
   readonly control: Bytes;
 }
 
+/**
+ * [WIRE-34] Returns the bytes of an epoch proof, as `EpochChain.add` takes them.
+ * @throws RangeError if a number in the certificate is not an integer from 0 to 2^53 - 1
+ */
 export function encodeEpochProof({ headerBytes, certificate, control }: EpochProof): Bytes {
   return encodeMsgpack([headerBytes, certificateField.write(certificate), control]);
 }
 
-/** [WIRE-34] Decodes untrusted bytes and checks only their form. Never throws, and keeps no view into the input. */
+/**
+ * [WIRE-34] Decodes an epoch proof from untrusted bytes, and checks only its form. Keeps no view into the input.
+ *
+ * Never throws. A refusal has the code `payload-malformed` or `field-out-of-range`.
+ */
 export function decodeEpochProof(bytes: Bytes): EpochProof | WireRefusal {
   const limits = { bytesMax: EPOCH_PROOF_BYTES_MAX, depthMax: 4, valuesMax: 3 + CERTIFICATE_VALUES_MAX };
   return decodeFields('epoch-link', bytes, limits, 3, (f) => ({
@@ -101,7 +109,12 @@ export function signersOf(document: EpochDocument, crypto: Crypto, seen?: Seen |
 /** A shared, mutable span. When the epoch's end becomes known, every holder of the span sees it. */
 type GrowingSpan = { -readonly [Field in keyof Span]: Span[Field] };
 
-/** [EPO-11] All known epochs, each proved by the previous one. Grows by one verified epoch proof at a time. */
+/**
+ * [EPO-11] All known epochs, each proved by the previous one. Grows by one verified epoch proof at a time. A new chain
+ * knows only epoch 0.
+ *
+ * Untrusted bytes never make a method throw. `add` returns a refusal instead, and lists the codes.
+ */
 export class EpochChain {
   readonly #crypto: Crypto;
   readonly #seen: Seen | undefined;
@@ -141,6 +154,7 @@ export class EpochChain {
     return this.#documents;
   }
 
+  /** Returns the document of this epoch, or undefined if the epoch is not known yet. */
   at(epoch: Epoch): EpochDocument | undefined {
     return this.#documents[epoch];
   }
@@ -176,7 +190,10 @@ export class EpochChain {
     return this.#spans[epoch]?.end ?? undefined;
   }
 
-  /** [EPO-29] Returns undefined if the epoch is unknown. The set's span stays current: an end that becomes known later also applies to it. */
+  /**
+   * [EPO-29] Returns the members whose signatures count in this epoch, or undefined if the epoch is unknown. The set's
+   * span stays current: an end that becomes known later also applies to it.
+   */
   signersOf(epoch: Epoch): SignerSet | undefined {
     const document = this.#documents[epoch];
     const span = this.#spans[epoch];
@@ -191,7 +208,18 @@ export class EpochChain {
     return height > end.height || !equalBytes(hash, end.hash);
   }
 
-  /** [EPO-11] Verifies an epoch proof and returns the proved epoch. A proof of a known epoch is still checked, but changes nothing. */
+  /**
+   * [EPO-11] Verifies an epoch proof and returns the proved epoch. A proof of a known epoch is still checked, but
+   * changes nothing.
+   *
+   * Never throws. The codes of a refusal:
+   * - the form: `payload-malformed`, `field-out-of-range`
+   * - the block: `chain-mismatch`, `chain-broken`, `certificate-epoch`
+   * - its certificate: `certificate-phase`, `certificate-position`, `certificate-span`, `certificate-malformed`,
+   *   `certificate-order`, `certificate-signer-unknown`, `certificate-below-quorum`, `certificate-above-quorum`,
+   *   `certificate-signature`
+   * - the change: `epoch-control`, `epoch-fork`, `recovery-unknown`, `rules-unknown`
+   */
   add(bytes: Bytes): EpochDocument | VerifyRefusal {
     const proof = decodeEpochProof(bytes);
     if ('refused' in proof) return proof;

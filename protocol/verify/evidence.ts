@@ -42,6 +42,7 @@ export interface Statement {
   readonly signature: Bytes;
 }
 
+/** Evidence (proof of equivocation) against one key, decoded but not verified. */
 export interface EvidencePiece {
   readonly chainId: Hash;
   readonly epoch: Epoch;
@@ -67,6 +68,7 @@ export interface ProvenEvidence {
   readonly second: SignedMessage<PbftPledge> | null;
 }
 
+/** The chain against which evidence is verified. */
 export interface EvidenceContext {
   readonly genesis: Genesis;
   readonly crypto: Crypto;
@@ -85,7 +87,11 @@ export const EVIDENCE_BYTES_MAX =
 const isStatementKind = (kind: string | undefined): kind is StatementKind =>
   kind === 'prepare' || kind === 'commit' || kind === 'checkpoint' || kind === 'view-change' || kind === 'new-view';
 
-/** [EVD-1] The same pair gives the same bytes, whichever of the two came first. */
+/**
+ * [EVD-1] Returns the bytes of a piece of evidence. `evidenceOf` sorts a pair, so the pair has the same bytes whichever
+ * statement came first.
+ * @throws InvariantViolation if the piece has too many headers or bytes
+ */
 export function encodeEvidence({ chainId, epoch, key, first, second, links }: EvidencePiece): Bytes {
   assert(links.length <= EVIDENCE_HEADERS_MAX, 'no more headers than a piece holds');
   const other = second instanceof Uint8Array ? second : fieldsOf(second);
@@ -96,7 +102,11 @@ export function encodeEvidence({ chainId, epoch, key, first, second, links }: Ev
 
 const fieldsOf = ({ kind, payload, signature }: Statement) => [kindNumbers[kind], payload, signature];
 
-/** [EVD-1] Checks only the form. See verifyEvidence. */
+/**
+ * [EVD-1] Decodes a piece of evidence from untrusted bytes, and checks only its form. `verifyEvidence` checks the rest.
+ *
+ * Never throws. A refusal has the code `payload-malformed` or `field-out-of-range`.
+ */
 export function decodeEvidence(bytes: Bytes): EvidencePiece | WireRefusal {
   const limits = { bytesMax: EVIDENCE_BYTES_MAX, depthMax: 2, valuesMax: 13 + EVIDENCE_HEADERS_MAX };
   return decodeFields('evidence', bytes, limits, PIECE_FIELDS, (fields) => ({
@@ -120,7 +130,10 @@ function readStatement(fields: Fields, name: string): Statement {
   };
 }
 
-/** Builds a piece from two messages of one member that a core reported. verifyEvidence checks whether they conflict. */
+/**
+ * Builds a piece from two messages of one member that a core reported. verifyEvidence checks whether they conflict.
+ * @throws InvariantViolation unless both messages are PBFT pledges or proposals of the same member
+ */
 export function evidenceOf(
   { chainId, members }: Pick<EpochDocument, 'chainId' | 'members'>,
   a: SignedMessage<ReplicaMessage>,
@@ -137,7 +150,11 @@ export function evidenceOf(
   return { chainId, epoch: one.message.epoch, key: member.publicKey, first, second, links };
 }
 
-/** [EVD-6] Builds a piece from a vote after the end of its epoch. `headers` ascend from the epoch's last block to the vote's block. */
+/**
+ * [EVD-6] Builds a piece from a vote after the end of its epoch. `headers` ascend from the epoch's last block to the
+ * vote's block.
+ * @throws InvariantViolation if the vote's sender is not one of `members`
+ */
 export function evidenceAfterEnd(
   { chainId, members }: Pick<EpochDocument, 'chainId' | 'members'>,
   vote: SignedMessage<PbftPledge>,
@@ -191,8 +208,14 @@ function linksOf(sha256: Sha256, headers: readonly Bytes[]): ChainedBlock[] {
 }
 
 /**
- * [EVD-2] Returns the culprit and the offence that these bytes prove, or a refusal. Needs only the genesis document, and never throws. The
- * expensive checks come last.
+ * [EVD-2] Returns the culprit and the offence that these bytes prove, or a refusal. Evidence from a later epoch than 0
+ * needs `context.epochs`. The expensive checks come last.
+ *
+ * Never throws. The codes of a refusal:
+ * - the form: `payload-malformed`, `field-out-of-range`, `evidence-order`
+ * - the accused: `chain-mismatch`, `evidence-epoch`, `sender-unknown`, `signature-invalid`
+ * - the offence: `evidence-no-conflict`
+ * - the epoch's end, for a vote after it: `certificate-epoch`, `epoch-control`
  */
 export function verifyEvidence(bytes: Bytes, context: EvidenceContext): ProvenEvidence | VerifyRefusal {
   const piece = decodeEvidence(bytes);
@@ -240,7 +263,9 @@ function verifyPair(
   return forged ?? { culprit: accused.culprit, conflict, first, second };
 }
 
-/** [EVD-6] */
+/**
+ * [EVD-6] Verifies that the accused voted for a descendant of the first header, and that this header ends the epoch.
+ */
 function verifyAfterEnd(
   piece: EvidencePiece,
   { control, ...accused }: Accused & { readonly control: Bytes },

@@ -60,6 +60,7 @@ export interface SignerSet {
   readonly seen?: Seen | undefined;
 }
 
+/** The stable codes of all refusals. docs/reference/wire.md explains each one. */
 export type VerifyCode =
   | WireCode
   | 'kind-not-allowed'
@@ -97,6 +98,10 @@ export type VerifyCode =
   | 'inclusion-unproven'
   | 'history-fork';
 
+/**
+ * The result of a failed check: a stable code, the kind of value that was refused, and the path of the wrong field.
+ * Recognise it by `'refused' in result`.
+ */
 export interface VerifyRefusal {
   readonly refused: VerifyCode;
   readonly kind: Kind | StoredKind | 'receipt' | 'chain' | null;
@@ -107,7 +112,14 @@ export function refuseVerify(refused: VerifyCode, kind: VerifyRefusal['kind'], f
   return { refused, kind, field };
 }
 
-/** [WIRE-17] [EPO-28] Returns null if the certificate proves its block. A block below a known end of the epoch also needs `position`. */
+/**
+ * [WIRE-17] [EPO-28] Returns null if a quorum of `signers` has signed the certificate. A block below a known end of the
+ * epoch also needs `inclusion`. A prepared certificate passes too, so check the phase if you need a decision.
+ *
+ * Never throws. A refusal has the code `certificate-malformed`, `certificate-epoch`, `certificate-phase`,
+ * `certificate-span`, `epoch-fork`, `certificate-order`, `certificate-signer-unknown`, `certificate-below-quorum`,
+ * `certificate-above-quorum`, `certificate-signature` or `inclusion-unproven`.
+ */
 export function verifyCertificate(
   certificate: Certificate,
   signers: SignerSet,
@@ -173,8 +185,13 @@ export function verifyVotes(certificate: Certificate, signers: SignerSet): Verif
 }
 
 /**
- * [WIRE-17] [EPO-30] Returns null if a stable checkpoint is valid. An epoch's members also sign the block that it starts from. Checkpoints
- * of ended epochs are refused: no header holds a state digest, so no inclusion proof can prove one.
+ * [WIRE-17] [EPO-30] Returns null if a stable checkpoint is valid. An epoch's members also sign the block that it
+ * starts from. Checkpoints of ended epochs are refused: no header holds a state digest, so no inclusion proof can prove
+ * one.
+ *
+ * Never throws. A refusal has the code `certificate-malformed`, `certificate-epoch`, `certificate-span`,
+ * `certificate-order`, `certificate-signer-unknown`, `certificate-below-quorum`, `certificate-above-quorum` or
+ * `certificate-signature`.
  */
 export function verifyCheckpoint(checkpoint: CheckpointCertificate, signers: SignerSet): VerifyRefusal | null {
   const { epoch, height, hash, logRoot, memberSetHash, stateDigest } = checkpoint;
@@ -190,7 +207,10 @@ export function verifyCheckpoint(checkpoint: CheckpointCertificate, signers: Sig
 /** The fields that all headers of one epoch share, and the parent of the first one. */
 export type HeaderMarks = Pick<BlockHeader, 'chainId' | 'epoch' | 'memberSetHash'> & Pick<SignerSet, 'start'>;
 
-/** May hash the member list, so call it once per chain or message, not for each header. */
+/**
+ * Returns the fields that every header of this epoch must have. May hash the member list, so call it once for a chain
+ * or a message, not for each header.
+ */
 export function headerMarks({
   crypto,
   chainId,

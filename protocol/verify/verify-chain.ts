@@ -71,6 +71,7 @@ type Head = Omit<ProvenBlock, 'bundles'>;
 /** `lacksInclusion`: proven by a certificate of an epoch that has ended, for callers with `inclusionLater`. */
 type ProofStatus = 'proven' | 'lacks-inclusion' | 'waits';
 
+/** The signers and parameters of the first block's epoch, and the block from which to continue. */
 export interface ChainOptions extends SignerSet {
   readonly parameters: Parameters;
   /** If null, the first block may have any height, and its certificate is the trust anchor. */
@@ -88,7 +89,12 @@ export interface ChainOptions extends SignerSet {
   readonly goesPastEnd?: boolean | undefined;
 }
 
-/** Takes blocks in order. A refusal changes nothing, so the same blocks may be fetched again from another replica. */
+/**
+ * Verifies consecutive blocks from an untrusted source, and returns each one when it is proven. A refusal changes
+ * nothing, so the same blocks may be fetched again from another replica.
+ *
+ * Untrusted blocks never make a method throw. `feed` returns a refusal instead, and lists the codes.
+ */
 export class ChainVerifier {
   readonly #options: ChainOptions;
   /** The signers of the next block's epoch. */
@@ -127,7 +133,18 @@ export class ChainVerifier {
     return this.#lacksInclusion;
   }
 
-  /** [WIRE-23] Returns the newly proven blocks in ascending order, ending with this one. Empty if their proof is still to come. */
+  /**
+   * [WIRE-23] Returns the newly proven blocks in ascending order, ending with this one. Empty if their proof is still
+   * to come.
+   *
+   * Never throws. The codes of a refusal:
+   * - the form: `payload-malformed`, `field-out-of-range`, `bundle-too-large`, `block-body-mismatch`
+   * - the chain: `chain-mismatch`, `chain-broken`, `chain-uncertified`, `history-fork`
+   * - the certificate: `certificate-epoch`, `certificate-phase`, `certificate-position`, `certificate-span`,
+   *   `certificate-malformed`, `certificate-order`, `certificate-signer-unknown`, `certificate-below-quorum`,
+   *   `certificate-above-quorum`, `certificate-signature`
+   * - an epoch's end: `inclusion-unproven`, `epoch-control`, `epoch-fork`, `rules-unknown`
+   */
   feed(block: StreamedBlock | CertifiedBlock): readonly ProvenBlock[] | VerifyRefusal {
     const headerBytes = 'block' in block ? block.block.headerBytes : block.headerBytes;
     const header = decodeHeader(headerBytes);

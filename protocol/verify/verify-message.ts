@@ -54,6 +54,7 @@ import {
   verifyMarks,
 } from './verify-certificate.ts';
 
+/** The epoch against which a peer's or a client's frame is verified. */
 export interface VerifyContext extends SignerSet, Omit<WireContext, 'sha256'> {
   /** The document of the current epoch. */
   readonly document: EpochDocument;
@@ -64,7 +65,10 @@ export interface VerifyContext extends SignerSet, Omit<WireContext, 'sha256'> {
 /** Enough to decode a frame and identify its sender. */
 export type OpenContext = Omit<VerifyContext, 'document'>;
 
-/** [WIRE-18] Returns the bytes that a message's signature covers. */
+/**
+ * [WIRE-18] Returns the bytes that a message's signature covers.
+ * @throws InvariantViolation or Error if a hash or a number is out of range. A decoded message never causes that.
+ */
 export function signingBytes(chainId: Hash, message: Message, payload: Bytes): Bytes {
   switch (message.kind) {
     case 'pre-prepare':
@@ -90,7 +94,13 @@ export function signingBytes(chainId: Hash, message: Message, payload: Bytes): B
 
 const ownedPayloadBytesMax = 16_384;
 
-/** Decodes a frame and identifies its sender, without verifying it. This is enough for a core to decide whether it wants the message. */
+/**
+ * Decodes a frame and identifies its sender, without verifying it. This is enough for a core to decide whether it wants
+ * the message.
+ *
+ * Never throws. A refusal has the code `kind-not-allowed`, `sender-unknown`, `payload-malformed`, `field-out-of-range`,
+ * `bundle-too-large` or `block-body-mismatch`.
+ */
 export function openFrame(frame: Frame, context: OpenContext): SignedMessage<ReplicaMessage> | VerifyRefusal {
   const { kind, sender, signature } = frame;
   if (!isReplicaKind(kind)) return refuseVerify('kind-not-allowed', kind);
@@ -105,8 +115,9 @@ export function openFrame(frame: Frame, context: OpenContext): SignedMessage<Rep
 }
 
 /**
- * [EPO-13] Returns the epoch of a frame that the current epoch's members or limits rule out. A sender in another epoch may be honest. Null
- * for a `forward`, whose limits depend on an epoch that it does not name. Undefined if no epoch could excuse the frame.
+ * [EPO-13] Tells whether a refused frame could be honest in another epoch, with other members or limits. Returns the
+ * epoch that the frame names. Returns null for a member's `forward`, which names none. Returns undefined if no epoch
+ * could excuse the frame. Never throws.
  */
 export function epochOfFrame({ kind, payload, sender }: Frame, context: VerifyContext): Epoch | null | undefined {
   if (!isReplicaKind(kind)) return undefined;
@@ -116,7 +127,7 @@ export function epochOfFrame({ kind, payload, sender }: Frame, context: VerifyCo
   return epochIn(message) ?? (isForward ? null : undefined);
 }
 
-/** Returns the epoch that a message or its content names. Null if there is none. */
+/** Returns the epoch that a message or its content names. Null if there is none. Never throws. */
 export function epochIn(message: ReplicaMessage): Epoch | null {
   if ('epoch' in message) return message.epoch;
   if (message.kind === 'blocks') return message.blocks[0]?.block.header.epoch ?? null;
@@ -124,11 +135,24 @@ export function epochIn(message: ReplicaMessage): Epoch | null {
   return message.kind === 'checkpoint-proof' ? message.checkpoint.epoch : null;
 }
 
-/** [EPO-13] True if a message of epoch `named` counts in `epoch`. A large offer may travel for longer than a short epoch lasts. */
+/**
+ * [EPO-13] True if a message of epoch `named` counts in `epoch`. A large offer may travel for longer than a short epoch
+ * lasts. Never throws.
+ */
 export const countsIn = (epoch: Epoch, named: Epoch, kind: string): boolean =>
   named === epoch || (named < epoch && (kind === 'offer' || kind === 'holding'));
 
-/** [WIRE-19] Checks everything that needs no protocol state. The expensive checks come last. */
+/**
+ * [WIRE-19] Verifies a message from `openFrame`: the sender's signature, and the signatures and certificates inside. It
+ * makes no check that needs protocol state. The expensive checks come last.
+ *
+ * Never throws. The codes of a refusal:
+ * - the sender: `sender-unknown`, `signature-invalid`
+ * - blocks and bundles: `chain-mismatch`, `chain-broken`, `chain-uncertified`, `bundle-signature`, `checkpoint-header`
+ * - view-changes: `view-change-position`, `view-change-twice`, `view-change-signature`, `new-view-below-quorum`
+ * - certificates, besides the codes of `verifyCertificate`: `certificate-position`
+ * @param under the key that must have signed; by default the sender's key in `context.members`
+ */
 export function verifyMessage(
   signed: SignedMessage<ReplicaMessage>,
   context: VerifyContext,
@@ -144,12 +168,22 @@ export function verifyMessage(
   return problem ?? asVerified(signed);
 }
 
+/**
+ * Decodes and verifies a frame of another replica: `openFrame`, then `verifyMessage`.
+ *
+ * Never throws. A refusal has one of the codes of those two functions.
+ */
 export function verifyFrame(frame: Frame, context: VerifyContext): Verified<ReplicaMessage> | VerifyRefusal {
   const signed = openFrame(frame, context);
   return isRefusal(signed) ? signed : verifyMessage(signed, context);
 }
 
-/** [WIRE-20] Checks that a client's frame is signed by its sender. The sender of a submit must be the bundle's client. */
+/**
+ * [WIRE-20] Checks that a client's frame is signed by its sender. The sender of a submit must be the bundle's client.
+ *
+ * Never throws. A refusal has the code `kind-not-allowed`, `payload-malformed`, `field-out-of-range`,
+ * `bundle-too-large`, `sender-unknown`, `bundle-signature` or `signature-invalid`.
+ */
 export function verifyClientFrame(frame: Frame, context: VerifyContext): ClientMessage | VerifyRefusal {
   const { kind, payload, sender, signature } = frame;
   if (!isClientKind(kind)) return refuseVerify('kind-not-allowed', kind);
@@ -166,8 +200,9 @@ export function verifyClientFrame(frame: Frame, context: VerifyContext): ClientM
 }
 
 /**
- * [EPO-4] True if the client signed this bundle for this chain, and all signatures of its control transaction are valid. A control
- * transaction that cannot end this epoch also passes: the chain state refuses it, and nobody is blamed (EPO-13).
+ * [EPO-4] True if the client signed this bundle for this chain, and all signatures of its control transaction are
+ * valid. A control transaction that cannot end this epoch also passes: the chain state refuses it, and nobody is blamed
+ * (EPO-13). Never throws.
  */
 export function verifyBundle(
   bundle: SignedBundle,
@@ -291,6 +326,11 @@ function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): V
   return null;
 }
 
+/**
+ * Returns null if the checkpoint is stable, and the header is that of the block that the checkpoint names.
+ *
+ * Never throws. A refusal has the code `checkpoint-header`, or one of the codes of `verifyCheckpoint`.
+ */
 export function verifyCheckpointProof(
   { checkpoint, headerBytes, kind }: CheckpointProof,
   context: VerifyContext,

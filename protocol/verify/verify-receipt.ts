@@ -65,6 +65,7 @@ import {
   verifyVotes,
 } from './verify-certificate.ts';
 
+/** The chain against which a receipt is verified. */
 export interface ReceiptContext {
   /** Without `createdAt` and `epochs`, the genesis block is unknown, so the parent of block 1 is not checked. */
   readonly genesis: Pick<Genesis, 'chainId' | 'initial'> & Partial<Pick<Genesis, 'createdAt'>>;
@@ -88,8 +89,10 @@ export interface ProvenRange {
 }
 
 /**
- * [WIRE-24] Verifies that the receipt proves exactly these transactions, in order. Pass those of the submitted bundle. The receipt's digest
- * is only a lookup key, and is not proven.
+ * [WIRE-24] Verifies that the receipt proves exactly these transactions, in order. Pass those of the submitted bundle.
+ * The receipt's digest is only a lookup key, and is not proven.
+ *
+ * Never throws. A refusal has the code `receipt-range`, `epoch-control`, or one of the codes of `verifyDecided`.
  */
 export function verifyReceipt(
   receipt: WireReceipt,
@@ -139,8 +142,15 @@ export interface DecidedHeader {
 }
 
 /**
- * [WIRE-25] [EPO-28] Returns the header if a quorum of its epoch decided the block or a descendant. If the epoch's end is known, the block
- * must also be proven to be the end or its ancestor.
+ * [WIRE-25] [EPO-28] Returns the header if a quorum of its epoch decided the block or a descendant. If the epoch's end
+ * is known, the block must also be proven to be the end or its ancestor.
+ *
+ * Never throws. The codes of a refusal:
+ * - the headers: `receipt-malformed`, `chain-mismatch`, `chain-broken`, `certificate-epoch`
+ * - the certificate: `certificate-phase`, `certificate-position`, `certificate-span`, `certificate-malformed`,
+ *   `certificate-order`, `certificate-signer-unknown`, `certificate-below-quorum`, `certificate-above-quorum`,
+ *   `certificate-signature`
+ * - the epoch's end: `inclusion-unproven`, `epoch-fork`
  */
 export function verifyDecided(
   { headerBytes, links, certificate, inclusion = null }: DecidedHeader,
@@ -184,7 +194,10 @@ function trustOf({ genesis, epochs }: ReceiptContext, epoch: Epoch): Trust {
   return epochs === undefined ? proofOf(genesis.initial).trust : epochs.trustUpTo(epoch);
 }
 
-/** The signers of epoch 0. */
+/**
+ * Returns the signers of epoch 0, as if that epoch had not ended. If later epochs are known, use
+ * `EpochChain.signersOf`. Never throws for a parsed genesis document.
+ */
 export function genesisSigners({ genesis, crypto, seen }: ReceiptContext): SignerSet {
   const { chainId, createdAt } = genesis;
   const { members, protocol } = genesis.initial;
@@ -196,14 +209,14 @@ export function genesisSigners({ genesis, crypto, seen }: ReceiptContext): Signe
   return { ...signers, start: { height: firstSpan.start, hash: genesisBlock({ sha256, ...marks }).hash } };
 }
 
-/** A transaction's receipt in its JSON file format. */
+/** A transaction's receipt in its JSON file format. The value proves nothing until it is verified. */
 export type TransactionReceipt = JsonOf<typeof receiptSchema>;
 
 /** Returns the epoch that must be known for this certificate: its own, or [REC-22] the one that a recovery started from its block. */
 export const epochNeeded = ({ epoch, phase }: { readonly epoch: number; readonly phase?: string | undefined }): Epoch =>
   asEpoch(phase === 'prepare' ? epoch + 1 : epoch);
 
-/** [WIRE-26] Returns the certificate in the format of a receipt file. */
+/** [WIRE-26] Returns the certificate in the format of a receipt file. Never throws. */
 export const certificateForm = ({
   epoch,
   phase,
@@ -220,7 +233,7 @@ export const certificateForm = ({
   signatures: signatures.map(({ replica, signature }) => ({ replica, signature: toHex(signature) })),
 });
 
-/** Returns the certificate of a receipt file, given the protocol of its epoch. */
+/** Returns the certificate of a receipt file, given the protocol of its epoch. Does not verify it, and never throws. */
 export function certificateOf(
   { certificate }: Pick<TransactionReceipt, 'certificate'>,
   protocol: OfProtocol,
@@ -239,13 +252,18 @@ export function certificateOf(
   };
 }
 
-/** [WIRE-40] Returns the inclusion proof in the format of a receipt file. */
+/** [WIRE-40] Returns the inclusion proof in the format of a receipt file. Never throws. */
 export const inclusionForm = ({ nextLeaf, path }: EpochInclusion): NonNullable<TransactionReceipt['inclusion']> => ({
   nextLeaf: toHex(nextLeaf),
   path: path.map(toHex),
 });
 
-/** Derives one transaction's receipt from a verified bundle receipt. Checks only the transactions again. `index` is relative to the bundle. */
+/**
+ * Derives one transaction's receipt from a verified bundle receipt. Checks only the transactions again. `index` is
+ * relative to the bundle.
+ *
+ * Never throws. A refusal has the code `receipt-malformed`, `receipt-range` or `epoch-control`.
+ */
 export function transactionReceipt(
   receipt: WireReceipt,
   context: ReceiptContext,
@@ -347,7 +365,11 @@ export const receiptSchema = z.strictObject({
 /** Enough for the proofs of 30,000 epochs of four members. */
 export const RECEIPT_CHARS_MAX = 64 << 20;
 
-/** Parses a JSON receipt and checks only its form. */
+/**
+ * Parses a JSON receipt and checks only its form.
+ *
+ * Never throws. A refusal has the code `receipt-malformed`.
+ */
 export function parseReceipt(text: string): TransactionReceipt | VerifyRefusal {
   if (text.length > RECEIPT_CHARS_MAX) return refuseVerify('receipt-malformed', 'receipt', '(size)');
   let json: unknown;
@@ -374,7 +396,16 @@ export interface ProvenTransaction {
   readonly recoveries: readonly Hash[];
 }
 
-/** [WIRE-26] Verifies a receipt file. Needs only its text and the genesis document. */
+/**
+ * [WIRE-26] Verifies the JSON text of a receipt, and returns the transaction that it proves. A receipt from a later
+ * epoch than 0 needs `context.epochs`, to which this function adds the epoch proofs in the receipt.
+ *
+ * Never throws. The codes of a refusal:
+ * - the file: `receipt-malformed`, `chain-mismatch`, `receipt-trust`
+ * - the transaction: `receipt-range`, `epoch-control`
+ * - the block: the codes of `verifyDecided`
+ * - the epoch proofs: the codes of `EpochChain.add`
+ */
 export function verifyTransactionReceipt(text: string, context: ReceiptContext): ProvenTransaction | VerifyRefusal {
   const receipt = parseReceipt(text);
   if ('refused' in receipt) return receipt;

@@ -18,6 +18,37 @@
 // caller must look at every result. docs/reference/wire.md lists the codes and their rules. Functions named `decode...`
 // and `parse...` check only the form, and prove nothing.
 
+/**
+ * Verifies receipts, blocks, certificates, epoch proofs, checkpoints and evidence, without trusting any replica.
+ *
+ * Untrusted input never makes a verifier throw. A failed check returns a refusal, whose field `refused` has a stable
+ * code. To check only a receipt file, `verifyReceipt` of the main entry point is simpler.
+ *
+ * @example
+ * A connected client supplies the parsed genesis document, the proved epochs and the cryptography.
+ * ```ts
+ * import { readFileSync } from 'node:fs';
+ * import { connect } from 'synod-client';
+ * import { verifyTransactionReceipt } from 'synod-client/verify';
+ *
+ * const client = await connect({
+ *   genesis: readFileSync('net/genesis.json'),
+ *   replicas: [{ name: 'node-0', url: 'ws://127.0.0.1:7000' }],
+ *   key: readFileSync('net/client.key'),
+ * });
+ * const text = JSON.stringify(await client.submit(new TextEncoder().encode('pay bob 5')));
+ *
+ * const { genesis, epochs } = client;
+ * const { crypto } = epochs.signersOf(epochs.last.epoch)!;
+ * const result = verifyTransactionReceipt(text, { genesis, crypto, epochs });
+ * if ('refused' in result) console.error(`not proven: ${result.refused} at ${result.field}`);
+ * else console.log(`"${new TextDecoder().decode(result.transaction)}" is in block ${result.height}`);
+ * await client.close();
+ * ```
+ *
+ * @module
+ */
+
 export { mainMembers, type Trust } from '../base/modes.ts';
 export { type Seen, SeenSignatures, verifyOnce } from '../base/seen.ts';
 export {
