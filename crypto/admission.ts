@@ -14,7 +14,10 @@ import { isCanonical, isSmallOrder, PUBLIC_KEY_BYTES } from './rule.ts';
 /** About 200 bytes each. Refused keys are remembered too: a refusal may cost as much as an admission. */
 const verdictsMax = 16_384;
 
-/** The whole of rule (b) with points of @noble/ed25519. The subgroup test takes about a millisecond for a key that was not seen lately. */
+/**
+ * Checks a key by the whole of rule (b), with @noble/ed25519. Returns 'ok' or the reason for the refusal. The subgroup
+ * test takes about a millisecond for a key that is not in the cache.
+ */
 export const admitKey = remembered((publicKey) => {
   const point = decodeKey(publicKey);
   if (typeof point === 'string') return point;

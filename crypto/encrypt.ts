@@ -62,7 +62,7 @@ export interface EncryptOptions {
   readonly allowWeakCost?: boolean;
 }
 
-/** Throws on options out of bounds; they come from the caller, not from outside. */
+/** Returns the secret in a new envelope. Throws if an option is out of bounds, which is a bug in the caller. */
 export async function encrypt(options: EncryptOptions): Promise<Envelope> {
   const { secret, passphrase, context, cost = defaultCost, allowWeakCost = false } = options;
   if (secret.length === 0 || secret.length > secretBytesMax)
@@ -96,7 +96,10 @@ export interface OpenOptions {
   readonly allowWeakCost?: boolean;
 }
 
-/** @param envelope parsed JSON of unknown origin. The caller should fill the secret with zeros after use. */
+/**
+ * Decrypts an envelope, and returns the secret or a refusal. The caller should fill the secret with zeros after use.
+ * @param envelope parsed JSON of unknown origin
+ */
 export async function open(
   envelope: unknown,
   { passphrase, context, allowWeakCost = false }: OpenOptions,
@@ -127,7 +130,10 @@ export async function open(
 
 type Header = Omit<Envelope, 'ciphertext'>;
 
-/** From the parsed values, in one fixed order, so that the order of keys and blanks in the file do not matter. */
+/**
+ * Returns the bytes that are authenticated but not encrypted. They come from the parsed values in a fixed order, so the
+ * order of keys and the blanks in the file do not matter.
+ */
 function associatedData({ version, kdf, cipher, salt, nonce }: Header, context: string): Bytes {
   return encodeUtf8(
     JSON.stringify(['synod-seal', version, kdf.name, kdf.n, kdf.r, kdf.p, cipher, salt, nonce, context]),

@@ -20,7 +20,7 @@ import type { Sha256 } from './provider.ts';
 export { Frontier, type FrontierState } from './frontier.ts';
 export { emptyRoot, HASH_BYTES, leafHash, nodeHash } from './merkle-node.ts';
 
-/** MTH of RFC 9162 section 2.1.1, from leaf hashes. One hash per leaf. */
+/** Returns the root over these leaf hashes (MTH of RFC 9162 section 2.1.1). Costs one hash for each leaf. */
 export function merkleRoot(sha256: Sha256, leafHashes: readonly Bytes[]): Bytes {
   let level = leafHashes;
   while (level.length > 1) level = parents(sha256, level);
@@ -52,7 +52,7 @@ export interface InclusionClaim {
   readonly root: Bytes;
 }
 
-/** RFC 9162 section 2.1.3.2. */
+/** True if the proof leads from this leaf, at this index, to the root (RFC 9162 section 2.1.3.2). Never throws. */
 export function verifyInclusion({ sha256, leaf, index, size, proof, root }: InclusionClaim): boolean {
   if (!isCount(index) || !isCount(size) || index >= size) return false;
   if (!isHash(leaf) || !isHash(root) || !isHashList(proof)) return false;
@@ -80,7 +80,10 @@ export interface RangeClaim {
   readonly root: Bytes;
 }
 
-/** The verifier of `MerkleTree.rangeProof`. Costs one hash per leaf and per proof hash. */
+/**
+ * True if these leaves stand at `start` in the tree with this root. `MerkleTree.rangeProof` makes the proof. Costs one
+ * hash for each leaf and each hash of the proof. Never throws.
+ */
 export function verifyRange({ sha256, leaves, start, size, proof, root }: RangeClaim): boolean {
   if (!isCount(start) || !isCount(size) || !isHash(root) || !isHashList(proof)) return false;
   if (!Array.isArray(leaves) || leaves.length === 0 || !leaves.every(isHash)) return false;

@@ -90,7 +90,10 @@ export function formatNote(text: string, signatures: readonly NoteSignature[]): 
   return note;
 }
 
-/** Strict and bounded: at most 256 Ki characters and 256 signatures. */
+/**
+ * Splits a note into its text and its signature lines, or returns a refusal. Accepts at most 256 Ki characters and 256
+ * signatures, and verifies none of them.
+ */
 export function parseNote(note: string): Note | { readonly refused: NoteRefusal } {
   if (note.length > noteCharsMax) return { refused: 'note-too-large' };
   if (!isNoteText(note)) return { refused: 'note-text' };
@@ -134,7 +137,7 @@ export function checkpointText({ origin, size, root, extensions }: Checkpoint): 
   return text;
 }
 
-/** Strict and bounded: at most 64 extension lines, 4096 characters a line. */
+/** Parses a checkpoint's text, or returns a refusal. Accepts at most 64 extension lines, of 4,096 characters each. */
 export function parseCheckpointText(text: string): Checkpoint | { readonly refused: CheckpointRefusal } {
   if (text.length > noteCharsMax || !isNoteText(text)) return { refused: 'checkpoint-text' };
   const [origin, sizeText, rootText, ...extensions] = text.split('\n');

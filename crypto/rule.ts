@@ -30,7 +30,7 @@ import { type Bytes, fromHex } from './bytes.ts';
 export const PUBLIC_KEY_BYTES = 32;
 export const SIGNATURE_BYTES = 64;
 
-/** Rule (a). */
+/** Rule (a): true if the key has 32 bytes and the signature 64. */
 export function lengthsHold(publicKey: Bytes, signature: Bytes): boolean {
   return publicKey.length === PUBLIC_KEY_BYTES && signature.length === SIGNATURE_BYTES;
 }
@@ -38,7 +38,7 @@ export function lengthsHold(publicKey: Bytes, signature: Bytes): boolean {
 /** L, the order of the base point, little-endian (RFC 8032 section 5.1). */
 const ORDER = constant('edd3f55c1a631258d69cf7a2def9de1400000000000000000000000000000010');
 
-/** Rule (c) for a signature of 64 bytes. */
+/** Rule (c): true if S, the second half of a signature of 64 bytes, is below L. */
 export function scalarHolds(signature: Bytes): boolean {
   for (let i = 31; i >= 0; i--) {
     const s = signature[32 + i]!;

@@ -23,7 +23,10 @@ export type PassphraseSource =
 
 const passphraseBytesMax = 4096;
 
-/** @throws KeyError key-passphrase-missing, key-file-io */
+/**
+ * Returns the passphrase from its source. An empty or overlong one counts as missing.
+ * @throws KeyError key-passphrase-missing, key-file-io
+ */
 export async function readPassphrase(source: PassphraseSource): Promise<string> {
   const passphrase = await read(source);
   if (!passphrase || passphrase.length > passphraseBytesMax)

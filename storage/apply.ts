@@ -191,7 +191,10 @@ class Run {
     }
   }
 
-  /** [LOG-9] */
+  /**
+   * [LOG-9] Stores a checkpoint. If it is the newest stable one, marks the chunk versions that no restart needs any
+   * more for deletion.
+   */
   async #checkpoint({ height, content, certificate }: Of<'checkpoint'>): Promise<void> {
     const state = this.#state;
     // A block decided in this batch has no checkpoint yet. Skip the read, which would delay this write.

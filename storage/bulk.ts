@@ -195,7 +195,7 @@ class BulkStore implements KeyValueStore {
     );
   }
 
-  /** Durable when it resolves. */
+  /** Appends the bodies to the current file or a new one, and resolves when they are durable. */
   async #append(values: readonly Bytes[]): Promise<{ readonly file: BodyFile; readonly start: number }> {
     try {
       this.#file ??= await this.#begin();

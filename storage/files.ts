@@ -206,7 +206,7 @@ export async function directoryBytes(directory: string): Promise<number> {
   return total;
 }
 
-/** `lock`: the engine failed at its lock file. */
+/** Translates the error of an engine that did not open. `lock` is true if the engine failed at its lock file. */
 export function openError(directory: string, error: unknown, lock: boolean): StorageError {
   const reason = reasonOf(error);
   const fields = { directory, reason };

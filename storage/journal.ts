@@ -80,7 +80,10 @@ function decodeEntry(key: Bytes, payload: Bytes): JournalEntry {
   }
 }
 
-/** [LOG-3] Returns the hash of a LogPosition, which depends on every batch since the first. */
+/**
+ * [LOG-3] Returns the hash of a LogPosition. The payload holds the previous hash, so the result depends on every batch
+ * since the first.
+ */
 export function entryHash(sha256: Sha256, chainId: Bytes, sequence: number, payload: Bytes): Bytes {
   return sha256(concat(journalTag, chainId, keys.journal(sequence), payload));
 }

@@ -140,7 +140,7 @@ export function addChecksum(key: Bytes, ...parts: readonly Bytes[]): Checksummed
   return { value: concat(...parts, tail), crc };
 }
 
-/** The checksum a checksummed value carries, unchecked. */
+/** Returns the checksum at the end of a value, without checking it. Returns -1 if the value is too short. */
 export function crcOf(value: Bytes): number {
   return value.length < 4 ? -1 : new DataView(value.buffer, value.byteOffset + value.length - 4, 4).getUint32(0);
 }
@@ -159,7 +159,7 @@ export interface HeaderRecord {
   readonly bodyCrc: number;
 }
 
-/** The header must have been checked, either when it was written or by its hash. */
+/** Returns the body hash in a header. The header must have been checked, either when it was written or by its hash. */
 export function bodyHashIn(header: Bytes): Hash {
   const decoded = decodeHeader(header);
   assert(decoded !== undefined, 'a header that was checked');
@@ -188,7 +188,10 @@ export function decodeAccepted(key: Bytes, value: Bytes): { readonly hash: Hash;
   return { hash: asHash(reader.bytes(32)), view: asView(reader.u64()) };
 }
 
-/** A decided entry: hash, whether a certificate follows, certificate. Parts, so that adding the checksum copies once. */
+/**
+ * Returns the parts of a decided record: the hash, a flag for the certificate, and the certificate. They stay apart, so
+ * that `addChecksum` copies them only once.
+ */
 export function decidedParts(hash: Hash, certificate: Bytes | null): readonly Bytes[] {
   return certificate === null ? [hash, Uint8Array.of(0)] : [hash, Uint8Array.of(1), certificate];
 }

@@ -382,6 +382,7 @@ class Log implements LogStore {
     return this.#position;
   }
 
+  /** Writes the batch with its journal entry, and shows it to readers once it is durable. */
   async #commit(batch: Batch, applied?: Applied): Promise<void> {
     this.#addChunkDeletes(batch);
     const { entry, position } = this.#makeEntry(batch);
@@ -419,7 +420,7 @@ class Log implements LogStore {
     }
   }
 
-  /** [LOG-3] */
+  /** [LOG-3] Returns the batch's journal entry and its position. Also adds the deletion of old entries to the batch. */
   #makeEntry(batch: Batch): { readonly entry: KvOp; readonly position: LogPosition } {
     const state = this.#state;
     const sequence = state.position.sequence + 1;

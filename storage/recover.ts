@@ -49,6 +49,7 @@ export interface LogRecovery {
   readonly recovered: RecoveredLog;
 }
 
+/** Checks the log on disk, and loads its state. Throws StorageError if the log is damaged, too short or foreign. */
 export async function recover(kv: KeyValueStore, options: LogOptions, recent: RecentBlocks): Promise<LogRecovery> {
   await claim(kv, options);
   const journal = await readJournal(kv, options, options.floor);
@@ -167,6 +168,10 @@ async function readCheckpoints(kv: KeyValueStore, bounds: LogBounds, head: numbe
 
 type WithHeader = StoredCheckpoint & { readonly header: Bytes };
 
+/**
+ * Returns the checkpoint with its block's header. Reads the header if the block was decided after the record was
+ * written.
+ */
 async function completed(context: ReaderContext, newest: FoundCheckpoints['newest']): Promise<WithHeader | null> {
   if (newest === null) return null;
   const { content, certificate } = newest;
@@ -251,6 +256,7 @@ async function readChunks(kv: KeyValueStore, state: LogState, height: number): P
   return out;
 }
 
+/** Returns the batch that wrote the checkpoint at this height, or 0 if the journal no longer has it. */
 function writtenAt(journal: Journal, height: number): number {
   if (height === 0) return 0;
   return journal.latest.get(String.fromCharCode(...keys.checkpoint(height)))?.sequence ?? 0;

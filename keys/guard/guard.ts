@@ -125,7 +125,11 @@ export interface Guard {
   close(): Promise<void>;
 }
 
-/** @throws GuardError guard-missing, guard-damaged, guard-wrong-owner, guard-epoch-passed, guard-locked, guard-lock-unavailable; a system error */
+/**
+ * Locks and reads the sign-state file, and returns its guard once that state is durable.
+ * @throws GuardError guard-missing, guard-damaged, guard-wrong-owner, guard-unbound, guard-epoch-passed, guard-locked,
+ * guard-lock-unavailable, guard-poisoned; a system error
+ */
 export async function openGuard(options: GuardOptions): Promise<Guard> {
   const { path, create, chainId } = options;
   const owner = { publicKey: options.secret.publicKey, chainId };
@@ -251,7 +255,10 @@ class FileGuard implements Guard {
     await this.#file.close();
   }
 
-  /** Also called at the start, since the content read may come from a write whose sync failed. */
+  /**
+   * Resolves when every change is durable. Also called at the start, since the content that was read may come from a
+   * write whose sync failed.
+   */
   settle(): Promise<void> {
     if (!this.#rules.isWriteDue) return this.#writing ?? Promise.resolve();
     return this.#flush();

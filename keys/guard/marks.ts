@@ -280,8 +280,11 @@ export class MarksDraft {
     this.#marks = { ...this.#marks, checkpoints: risen.slice(-checkpointsMax) };
   }
 
-  /** [GRD-9] [GRD-18] Allows one payload per view. Below the highest marked view, allows only the payload that is already marked. */
-  /** @param request the payload to retransmit after a restart (GRD-18) */
+  /**
+   * [GRD-9] [GRD-18] Allows one payload per view. Below the highest marked view, allows only the payload that is
+   * already marked.
+   * @param request the payload to retransmit after a restart (GRD-18)
+   */
   #viewMark(field: 'viewChange' | 'newView', { kind, view, digest }: ViewPosition, request: Bytes | null): void {
     const held = this.#marks[field];
     const { abstainedView } = this.#marks;
@@ -375,7 +378,10 @@ export class Proposals {
 export class SignedDecisions {
   readonly #hashes = new Map<Height, Bytes>();
 
-  /** The hash is copied. @throws GuardRefusal guard-conflict */
+  /**
+   * Records that this block is signed as decided. Copies the hash.
+   * @throws GuardRefusal guard-conflict if another block was signed for this height
+   */
   record(height: Height, hash: Bytes): void {
     const signed = this.#hashes.get(height);
     if (signed !== undefined && !equalBytes(signed, hash))

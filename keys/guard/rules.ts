@@ -155,7 +155,7 @@ export class VoteGuard {
     return shown(state, burnedAtFirst(state));
   }
 
-  /** As durable as the marks. */
+  /** The position that the log must reach at the next start, as the file on disk has it. */
   get floor(): LogPosition {
     return this.#floor;
   }
@@ -183,7 +183,11 @@ export class VoteGuard {
 
   // ---- pledges and proposals --------------------------------------------------------------------------------------
 
-  /** [GRD-1] All or nothing. At least the last `keep` pledges stay signable. @throws GuardRefusal: nothing has changed */
+  /**
+   * [GRD-1] Checks the pledges and marks them, all or none. Each becomes signable when a write has made its mark
+   * durable. At least the last `keep` pledges stay signable.
+   * @throws GuardRefusal, and then nothing is marked
+   */
   remember({ pledges, lock, log, decided }: PledgeBatch, keep = pledges.length): void {
     this.#assertRemembers();
     const floor = this.#risenFloor(log);
@@ -339,12 +343,17 @@ export class VoteGuard {
 
   // ---- abstaining -------------------------------------------------------------------------------------------------
 
-  /** [GRD-12] */
+  /**
+   * [GRD-12] Gives up signing at or below this view and this height, for good. Remembered pledges stop being signable.
+   */
   abstain({ view, height }: GivenUp): void {
     this.#giveUp((draft) => draft.abstain(view, height), view, {});
   }
 
-  /** [REC-4] @throws GuardRefusal guard-lock-too-large */
+  /**
+   * [REC-4] Ends a quarantine: abstains up to this view and height, and stores the lock.
+   * @throws GuardRefusal guard-lock-too-large
+   */
   readmit({ view, height, lock }: GivenUp & { readonly lock: Bytes }): void {
     if (lock.length > lockBytesMax) throw new GuardRefusal('guard-lock-too-large', { bytes: lock.length });
     this.#giveUp((draft) => draft.readmit(view, height), view, { lock: new Uint8Array(lock), quarantined: false });
@@ -369,7 +378,7 @@ export class VoteGuard {
     this.#state = { ...this.#state, ...changes, marks: draft.marks };
   }
 
-  /** [GRD-10] `epoch` must be later than the current one. */
+  /** [GRD-10] Moves to a later epoch, in which views begin at 0 again. Keeps the marks of checkpoints. */
   beginEpoch(epoch: Epoch): void {
     assert(epoch > this.#state.marks.epoch, 'epochs of the guard rise');
     this.#state = beginEpoch(this.#state, epoch);
@@ -379,6 +388,7 @@ export class VoteGuard {
     this.#changes += 1;
   }
 
+  /** Replaces the floor after a repair of the log. This is the only way in which a running guard lowers it. */
   resetFloor(log: LogPosition): void {
     this.#changes += 1;
     this.#state = { ...this.#state, floor: copyOf(log) };

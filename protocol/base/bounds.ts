@@ -31,7 +31,10 @@ export const horizonAbove = (height: Height, { window }: { readonly window: numb
 export const PROPOSED_INTERVALS = 4;
 export const ACCEPTED_INTERVALS = PROPOSED_INTERVALS + 1;
 
-/** Blocks that a replica holds above its decided one, at most: those that lead to the base of its view, and what it has accepted since. */
+/**
+ * Returns how many blocks a replica holds above its decided one, at most: those that lead to the base of its view, and
+ * those that it has accepted since.
+ */
 export const undecidedMax = ({
   checkpointInterval,
   window,

@@ -248,8 +248,9 @@ export const parameterDefaults: Parameters = parametersSchema.parse({});
 const BYTES_PER_TRANSACTION = 32;
 
 /**
- * [BLK-8] Transactions of one block. Each costs every replica a hash and some 350 bytes of heap, however small it is: without this bound a
- * block of one-byte transactions would take longer to check than a view waits.
+ * [BLK-8] Returns how many transactions a block may have. Each costs every replica a hash and some 350 bytes of heap,
+ * however small it is. Without this bound, a block of one-byte transactions would take longer to check than a view
+ * waits.
  */
 export const blockTransactionsMax = ({ blockBytesMax, bundleTransactionsMax }: Parameters): number =>
   Math.max(bundleTransactionsMax, Math.floor(blockBytesMax / BYTES_PER_TRANSACTION));

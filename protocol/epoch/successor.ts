@@ -358,7 +358,10 @@ function apply(draft: Draft, change: Exclude<Change, { change: 'set-rules' }>, a
   }
 }
 
-/** [VER-7] The verdict must not depend on the rules that this build knows, or builds would disagree about one block. */
+/**
+ * [VER-7] Raises the rules of the draft, or returns a refusal. The result must not depend on the rules that this build
+ * knows, or builds would disagree about one block.
+ */
 function raiseRules(
   draft: Draft,
   { rules, statements, behind }: Extract<Change, { change: 'set-rules' }>,
@@ -393,7 +396,7 @@ function replace(draft: Draft, name: string, at: string, by: (member: Member) =>
   return null;
 }
 
-/** [FND-7] Holds a new network to the rules of every later epoch. */
+/** [FND-7] Returns a problem if a genesis document breaks a rule that every later epoch must meet. Otherwise null. */
 export function foundingProblem({ initial }: Genesis): GenesisProblem | null {
   const refusal = illFormed(initial);
   if (refusal === null) return null;
@@ -434,7 +437,10 @@ function illFormed(draft: Draft): ControlRefusal | null {
   return null;
 }
 
-/** [EPO-6] At most f members may leave or change keys. [EPO-4] Every new replica key must have signed, at a height close to the head. */
+/**
+ * Returns a refusal if the next epoch might be unable to continue the chain, or if nothing changes. [EPO-6] At most f
+ * members may leave or change keys. [EPO-4] Every new replica key must have signed, at a height close to the head.
+ */
 function discontinuous(
   epoch: EpochDocument,
   draft: Draft,

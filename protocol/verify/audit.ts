@@ -315,7 +315,9 @@ export class Audit {
     }
   }
 
-  /** One proof for each name is enough. */
+  /**
+   * Keeps two conflicting statements as a proof against their key, unless the offence of this name is already proved.
+   */
   #prove(name: string, a: Stated, b: Stated, links: readonly Bytes[] = []): void {
     if (this.#isProved(name, a)) return;
     // If an epoch has two ends, the same key may have a different id in each successor.
@@ -352,7 +354,10 @@ export class Audit {
     if (guilt.proofs.size < PROOFS_PER_MEMBER_MAX && !guilt.proofs.has(name)) guilt.proofs.set(name, proof);
   }
 
-  /** Two branches decided in one view yield enough culprits, because their first certificates lie within LINKS_MAX (WIRE-23). */
+  /**
+   * Returns the data that would identify more culprits. Two branches that were decided in one view need no new-views,
+   * and their first certificates lie within LINKS_MAX blocks (WIRE-23).
+   */
   #needs(fork: Fork): Need[] {
     const { branches } = fork;
     const epoch = epochOf(fork);
@@ -387,7 +392,7 @@ const inOrder = (a: number, b: number): readonly [number, number] => (a <= b ? [
 
 const guiltName = ({ key, message }: Stated): string => `${message.epoch} ${key}`;
 
-/** One proof for a view is enough. */
+/** Names the offence of votes on two chains. The name has only the view, because one proof for a view is enough. */
 const splitName = ({ view }: { readonly view: View | null }): string => `split ${view}`;
 
 /** Returns the name of an offence whose proof needs headers. Null if the statements are enough. */
@@ -396,7 +401,7 @@ function nameOfShown(conflict: Conflict): string | null {
   return conflict.offence === 'vote-after-end' ? afterEndName(conflict) : null;
 }
 
-/** One proof for an epoch is enough. */
+/** Names the offence of a vote after an epoch's end. One proof for an epoch is enough. */
 const afterEndName = ({ epoch }: { readonly epoch: Epoch }): string => `after-end ${epoch}`;
 
 function listed<Value>(map: Map<string, Value[]>, key: string): Value[] {

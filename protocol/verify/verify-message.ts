@@ -422,7 +422,10 @@ function wireContext({ crypto, parameters, knownBundle }: OpenContext): WireCont
   return { sha256: crypto.sha256, parameters, knownBundle };
 }
 
-/** A linear search is enough: there are at most 128 members, and most keys differ in the first byte. */
+/**
+ * Returns the id of the member with this key. A linear search is enough: there are at most 128 members, and most keys
+ * differ in the first byte.
+ */
 function memberOf(key: Bytes, members: readonly Member[]): ReplicaId | undefined {
   return members.find(({ publicKey }) => equalBytes(publicKey, key))?.id;
 }

@@ -53,7 +53,10 @@ export function encodeFollowed(blocks: readonly StreamedBlock[]): Bytes {
   return writer.done();
 }
 
-/** Bodies are not copied, because they are most of the frame and the verifier decodes them next. */
+/**
+ * Decodes a `follow-blocks`. Bodies are not copied, because they are most of the frame and the verifier decodes them
+ * next.
+ */
 export function decodeFollowed(payload: Bytes, { parameters }: WireContext): FollowBlocks | WireRefusal {
   return decodeFields('follow-blocks', payload, frameLimits, 1, (f) => ({
     kind: 'follow-blocks',

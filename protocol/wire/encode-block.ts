@@ -165,7 +165,7 @@ export function blockOf(
 /** [CFT-V-4] Only trusted members send these kinds, in frames under their own key. The proposer computed the root from the same body. */
 const valueKinds: ReadonlySet<Kind | StoredKind> = new Set(['accept', 'fast-accept', 'append-entries'] as const);
 
-/** Uses a frontier, so that the tree is not kept in memory. */
+/** Returns the Merkle root of the transactions. Uses a frontier, so that the tree is not kept in memory. */
 function transactionRoot(sha256: Sha256, bundles: readonly SignedBundle[]): Bytes {
   const tree = Frontier.empty(sha256);
   for (const bundle of bundles) for (const leaf of bundle.leaves) tree.append(leaf);

@@ -34,7 +34,10 @@ export interface BundleBytes {
   readonly signature: Bytes;
 }
 
-/** Throws if `decodeBundle` would refuse the bundle under all parameters, which is a bug in the client. */
+/**
+ * Returns the bytes whose digest the client signs. Throws if `decodeBundle` would refuse the bundle under all
+ * parameters, which is a bug in the client.
+ */
 export function encodeBundlePayload({ client, session, sequence, validUntil, transactions }: Bundle): Bytes {
   assert(client.length === 32, 'a public key of 32 bytes');
   assert(sequence >= 1, 'a session counts from 1');

@@ -52,7 +52,10 @@ export interface UnwrittenPayload {
   write(writer: Writer): void;
 }
 
-/** Throws on an invalid frame. That is a bug, because senders split their answers at PAYLOAD_BYTES_MAX. */
+/**
+ * Returns the bytes of a frame. Throws if it is invalid or too large. That is a bug, because senders split their
+ * answers at PAYLOAD_BYTES_MAX.
+ */
 export function encodeFrame({ payload, ...rest }: Frame): Bytes {
   return writeFrame({ ...rest, payload: { bytes: payload.length, write: (writer) => writer.raw(payload) } });
 }

@@ -35,7 +35,10 @@ const LIMITS = { bytesMax: 1024, depthMax: 4, valuesMax: 64 };
 
 export type PeerRole = 'replica' | 'client';
 
-/** [WIRE-51] The thing that ties a client's frames to its proof: the TLS connection, or the session in each query's signature. */
+/**
+ * [WIRE-51] Says what binds a client's later frames to its handshake: the TLS connection, or the session id in each
+ * query's signature.
+ */
 export type BoundTo = 'session' | 'tls';
 
 export interface Hello {
