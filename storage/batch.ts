@@ -5,7 +5,7 @@
 // index entries of a block's bundles, and the deletions of `delUnlisted`.
 
 import { type Bytes, concat } from '../crypto/bytes.ts';
-import type { JournalItem } from './journal.ts';
+import { type JournalItem, TOMBSTONE } from './journal.ts';
 import type { KvOp } from './kv.ts';
 import {
   addChecksum,
@@ -18,6 +18,11 @@ import {
   keys,
   type LogBounds,
 } from './layout.ts';
+
+/** An index entry is a key (column and digest), then a height, then the checksum of both. */
+const INDEX_HEIGHT_AT = 1 + 32;
+const INDEX_CRC_AT = INDEX_HEIGHT_AT + 8;
+const INDEX_ENTRY_BYTES = INDEX_CRC_AT + 4;
 
 export class Batch {
   readonly ops: KvOp[] = [];
@@ -44,23 +49,26 @@ export class Batch {
   }
 
   /**
-   * Adds the list of a block's bundles, and an index entry for each: key (33 bytes), height, checksum. All entries share one buffer, so
+   * Adds the list of a block's bundles, and an index entry for each. All entries share one buffer, so
    * each costs one checksum and no allocation. The journal records only the list.
    */
   putBundles(height: number, digests: readonly Bytes[]): void {
     if (digests.length === 0) return;
     this.put(keys.bundles(height), concat(...digests));
     const heightBytes = encodeHeight(height);
-    const row = 33 + 8 + 4;
-    const slab = new Uint8Array(digests.length * row);
+    const slab = new Uint8Array(digests.length * INDEX_ENTRY_BYTES);
     const view = new DataView(slab.buffer);
     for (const [i, digest] of digests.entries()) {
-      const at = i * row;
+      const at = i * INDEX_ENTRY_BYTES;
       slab[at] = column.bundle;
       slab.set(digest, at + 1);
-      slab.set(heightBytes, at + 33);
-      view.setUint32(at + 41, checksum(slab.subarray(at, at + 41)));
-      this.ops.push({ type: 'put', key: slab.subarray(at, at + 33), value: slab.subarray(at + 33, at + row) });
+      slab.set(heightBytes, at + INDEX_HEIGHT_AT);
+      view.setUint32(at + INDEX_CRC_AT, checksum(slab.subarray(at, at + INDEX_CRC_AT)));
+      this.ops.push({
+        type: 'put',
+        key: slab.subarray(at, at + INDEX_HEIGHT_AT),
+        value: slab.subarray(at + INDEX_HEIGHT_AT, at + INDEX_ENTRY_BYTES),
+      });
     }
   }
 
@@ -70,7 +78,7 @@ export class Batch {
 
   del(key: Bytes): void {
     this.ops.push({ type: 'del', key });
-    this.items.push({ key, length: 0, crc: -1 });
+    this.items.push({ key, length: 0, crc: TOMBSTONE });
   }
 
   /** Deletes a key without a journal item. The bounds record, or the journal's first sequence, implies the deletion. */

@@ -25,11 +25,14 @@ import { StorageError } from './errors.ts';
 import type { KeyValueStore } from './kv.ts';
 import { checksum, column, crcOf, damaged, decodeHeight, keys, parseKey, verifyChecksum } from './layout.ts';
 
-/** A key the batch wrote, with the length and checksum of its value; or deleted (`crc` -1). */
+/** The `crc` of a deleted key. No checksum is negative. */
+export const TOMBSTONE = -1;
+
+/** A key that the batch wrote, with the length and checksum of its value, or a key that it deleted. */
 export interface JournalItem {
   readonly key: Bytes;
   readonly length: number;
-  /** CRC-32 over key and value as layout.ts computes it; -1: a tombstone. */
+  /** CRC-32 over key and value as layout.ts computes it, or TOMBSTONE. */
   readonly crc: number;
 }
 
@@ -49,14 +52,14 @@ const WRITTEN = 1;
 
 export function encodeEntry(entry: JournalEntry): Bytes {
   let size = 32 + 8 + 4;
-  for (const item of entry.items) size += 2 + item.key.length + (item.crc < 0 ? 0 : 8);
+  for (const item of entry.items) size += 2 + item.key.length + (item.crc === TOMBSTONE ? 0 : 8);
   const out = new LayoutWriter(size).bytes(entry.previous, 32).u64(entry.first).u32(entry.items.length);
   for (const { key, length, crc } of entry.items) {
     out
-      .u8(crc < 0 ? DELETED : WRITTEN)
+      .u8(crc === TOMBSTONE ? DELETED : WRITTEN)
       .u8(key.length)
       .bytes(key, key.length);
-    if (crc >= 0) out.u32(length).u32(crc);
+    if (crc !== TOMBSTONE) out.u32(length).u32(crc);
   }
   return out.done();
 }
@@ -71,7 +74,9 @@ function decodeEntry(key: Bytes, payload: Bytes): JournalEntry {
       const written = reader.u8() === WRITTEN;
       const itemKey = reader.bytes(reader.u8());
       items.push(
-        written ? { key: itemKey, length: reader.u32(), crc: reader.u32() } : { key: itemKey, length: 0, crc: -1 },
+        written
+          ? { key: itemKey, length: reader.u32(), crc: reader.u32() }
+          : { key: itemKey, length: 0, crc: TOMBSTONE },
       );
     }
     return { previous, first, items };
@@ -171,7 +176,7 @@ function isBelow(key: Bytes, lowest: number): boolean {
 
 async function checkValue(kv: KeyValueStore, item: JournalItem, value: Bytes | undefined): Promise<void> {
   const { key, length, crc } = item;
-  if (crc < 0) {
+  if (crc === TOMBSTONE) {
     if (value !== undefined) throw damaged(key, 'undeleted');
     return;
   }

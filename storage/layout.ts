@@ -214,11 +214,16 @@ export interface CheckpointRecord {
   readonly certificate: Bytes | null;
 }
 
+/** A checkpoint record begins with one byte of flags, and the length of the content in four bytes. */
+const CHECKPOINT_PREFIX_BYTES = 5;
+const HAS_HEADER = 1;
+const HAS_CERTIFICATE = 2;
+
 export function encodeCheckpoint({ header, content, certificate }: CheckpointRecord): Bytes {
   const empty = new Uint8Array(0);
   return concat(
-    new LayoutWriter(5)
-      .u8((header === null ? 0 : 1) + (certificate === null ? 0 : 2))
+    new LayoutWriter(CHECKPOINT_PREFIX_BYTES)
+      .u8((header === null ? 0 : HAS_HEADER) + (certificate === null ? 0 : HAS_CERTIFICATE))
       .u32(content.length)
       .done(),
     header ?? empty,
@@ -229,16 +234,17 @@ export function encodeCheckpoint({ header, content, certificate }: CheckpointRec
 
 export function decodeCheckpoint(key: Bytes, value: Bytes): CheckpointRecord {
   const payload = verifyChecksum(key, value);
-  if (payload.length < 5) throw damaged(key, 'length');
+  if (payload.length < CHECKPOINT_PREFIX_BYTES) throw damaged(key, 'length');
   const reader = new LayoutReader(payload);
   const flags = reader.u8();
   const contentBytes = reader.u32();
-  const headerBytes = flags & 1 ? HEADER_BYTES : 0;
-  if (payload.length < 5 + headerBytes + contentBytes) throw damaged(key, 'length');
+  const headerBytes = flags & HAS_HEADER ? HEADER_BYTES : 0;
+  if (payload.length < CHECKPOINT_PREFIX_BYTES + headerBytes + contentBytes) throw damaged(key, 'length');
   return {
     header: headerBytes === 0 ? null : reader.bytes(headerBytes),
     content: reader.bytes(contentBytes),
-    certificate: flags & 2 ? payload.subarray(5 + headerBytes + contentBytes) : null,
+    certificate:
+      flags & HAS_CERTIFICATE ? payload.subarray(CHECKPOINT_PREFIX_BYTES + headerBytes + contentBytes) : null,
   };
 }
 

@@ -18,5 +18,10 @@ export function openFilesMax(): number {
   return known;
 }
 
-/** LevelDB uses at least 74, even with a lower setting. */
-export const engineFilesMax = (limit = openFilesMax()): number => Math.max(74, Math.min(1_000, Math.floor(limit / 4)));
+/** LevelDB uses this many files, even with a lower setting. */
+const ENGINE_FILES_MIN = 74;
+const ENGINE_FILES_MAX = 1_000;
+
+/** Returns how many files the engine may keep open: a quarter of the limit, within the two bounds. */
+export const engineFilesMax = (limit = openFilesMax()): number =>
+  Math.max(ENGINE_FILES_MIN, Math.min(ENGINE_FILES_MAX, Math.floor(limit / 4)));

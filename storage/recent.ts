@@ -92,6 +92,9 @@ function unpinned(bytes: Bytes): Bytes {
   return bytes.buffer.byteLength > 2 * bytes.length + 64 ? Uint8Array.from(bytes) : bytes;
 }
 
+/** An estimate of the memory that a block's objects take besides its bytes. */
+const BLOCK_OVERHEAD_BYTES = 100;
+
 function sizeOf(block: StoredBlock): number {
-  return block.bytes.header.length + block.bytes.body.length + (block.certificate?.length ?? 0) + 100;
+  return block.bytes.header.length + block.bytes.body.length + (block.certificate?.length ?? 0) + BLOCK_OVERHEAD_BYTES;
 }

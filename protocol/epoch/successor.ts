@@ -404,6 +404,10 @@ export function foundingProblem({ initial }: Genesis): GenesisProblem | null {
   return { refused: 'genesis-invalid', field, problem: refusal.problem };
 }
 
+/** The room that an epoch must leave for the transaction that ends it: for a small change, and for each signature. */
+const CONTROL_BASE_BYTES = 1024;
+const CONTROL_SIGNATURE_BYTES = 128;
+
 /** [EPO-5] Checks the members and parameters of an epoch, and that its operators will be able to end it. */
 function illFormed(draft: Draft): ControlRefusal | null {
   const { members, parameters, policy, protocol } = draft;
@@ -431,7 +435,7 @@ function illFormed(draft: Draft): ControlRefusal | null {
       'changes',
       `${policy.signatures} needs ${need} signatures of ${operators} operators`,
     );
-  const bytes = 1024 + 128 * need;
+  const bytes = CONTROL_BASE_BYTES + CONTROL_SIGNATURE_BYTES * need;
   if (parameters.transactionBytesMax < bytes)
     return refuse('control-parameter', 'transactionBytesMax', `at least ${bytes}, or nobody could end the epoch again`);
   return null;

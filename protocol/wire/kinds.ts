@@ -95,9 +95,14 @@ export function kindOf(number: number): Kind | undefined {
   return kindByNumber.get(number);
 }
 
+/** The first number of each range of kinds. Those between replicas come before all three. */
+const FIRST_FROM_CLIENT = 64;
+const FIRST_TO_CLIENT = 96;
+const FIRST_HANDSHAKE = 128;
+
 /** True for the kinds that only replicas send to each other. */
 export function isReplicaKind(kind: Kind): kind is ReplicaKind {
-  return kindNumbers[kind] < 64;
+  return kindNumbers[kind] < FIRST_FROM_CLIENT;
 }
 
 /** The upper four bits of the numbers of each protocol's own kinds. */
@@ -122,10 +127,10 @@ export function isKindOf(protocol: Protocol | undefined, kind: ReplicaKind): boo
 
 /** True for the kinds that a client sends to a replica. */
 export function isClientKind(kind: Kind): kind is ClientMessage['kind'] {
-  return kindNumbers[kind] >= 64 && kindNumbers[kind] < 96;
+  return kindNumbers[kind] >= FIRST_FROM_CLIENT && kindNumbers[kind] < FIRST_TO_CLIENT;
 }
 
 /** True for the kinds that a replica sends to a client. */
 export function isGatewayKind(kind: Kind): kind is GatewayMessage['kind'] {
-  return kindNumbers[kind] >= 96 && kindNumbers[kind] < 128;
+  return kindNumbers[kind] >= FIRST_TO_CLIENT && kindNumbers[kind] < FIRST_HANDSHAKE;
 }
