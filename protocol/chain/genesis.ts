@@ -162,9 +162,10 @@ export function chainIdOf(sha256: Sha256, document: Bytes): Hash {
   return asHash(sha256(concat(genesisTag, document)));
 }
 
+const refuse = (field: string, problem: string): GenesisProblem => ({ refused: 'genesis-invalid', field, problem });
+
 /** Parses untrusted UTF-8 JSON. Returns the genesis, or which field is wrong and why. Never throws. */
 export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Genesis | GenesisProblem {
-  const refuse = (field: string, problem: string): GenesisProblem => ({ refused: 'genesis-invalid', field, problem });
   let json: unknown;
   try {
     json = JSON.parse(text);
@@ -184,43 +185,13 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
   const { name, protocol, rules, createdAt, members, app, parameters, policy } = parsed.data;
   if (members.length < membersMin(protocol))
     return refuse('members', `${protocol} needs at least ${membersMin(protocol)} of them`);
-  const names = new Set<string>();
-  const keys = new Set<string>();
-  const list: Member[] = [];
-  let operators = 0;
-  for (const [index, member] of members.entries()) {
-    const take = (field: 'publicKey' | 'operatorKey', hex: string): Bytes | GenesisProblem => {
-      const bytes = fromHex(hex);
-      const verdict = bytes === undefined ? 'key-length' : crypto.admitKey(bytes);
-      if (bytes === undefined || verdict !== 'ok') return refuse(`members.${index}.${field}`, verdict);
-      if (keys.has(hex)) return refuse(`members.${index}.${field}`, 'the key of another member, or its other key');
-      keys.add(hex);
-      return bytes;
-    };
-    if (names.has(member.name)) return refuse(`members.${index}.name`, `${member.name} appears twice`);
-    names.add(member.name);
-    const publicKey = take('publicKey', member.publicKey);
-    if ('refused' in publicKey) return publicKey;
-    const operatorKey = member.operatorKey === undefined ? undefined : take('operatorKey', member.operatorKey);
-    if (operatorKey !== undefined && 'refused' in operatorKey) return operatorKey;
-    if (operatorKey !== undefined) operators += 1;
-    list.push({
-      id: asReplicaId(index),
-      name: member.name,
-      publicKey,
-      ...(operatorKey === undefined ? {} : { operatorKey }),
-      ...(member.address === undefined ? {} : { address: member.address }),
-    });
-  }
-  const issuers: Bytes[] = [];
-  for (const [index, hex] of (parsed.data.issuers ?? []).entries()) {
-    const bytes = fromHex(hex)!; // the schema has checked it
-    const verdict = parsed.data.issuers?.indexOf(hex) === index ? crypto.admitKey(bytes) : 'appears twice';
-    if (verdict !== 'ok') return refuse(`issuers.${index}`, verdict);
-    issuers.push(bytes);
-  }
+  const list = readMembers(crypto, members);
+  if ('refused' in list) return list;
+  const issuers = readIssuers(crypto, parsed.data.issuers ?? []);
+  if ('refused' in issuers) return issuers;
   const problem = parameterProblem(parameters, protocol);
   if (problem !== null) return refuse(`parameters.${problem.field}`, problem.problem);
+  const operators = list.filter(({ operatorKey }) => operatorKey !== undefined).length;
   if (policy !== undefined && policy.signatures > operators)
     return refuse('policy.signatures', `there are ${operators} operator keys`);
   return {
@@ -237,6 +208,51 @@ export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Gen
       policy: policy ?? { signatures: 'quorum' },
     },
   };
+}
+
+/** Returns the members with their ids, or the first repeated name, repeated key or invalid key. */
+function readMembers(crypto: Crypto, entries: GenesisDocument['members']): Member[] | GenesisProblem {
+  const names = new Set<string>();
+  const keys = new Set<string>();
+  const readKey = (field: string, hex: string): Bytes | GenesisProblem => {
+    const bytes = fromHex(hex)!; // the schema has checked it
+    const verdict = crypto.admitKey(bytes);
+    if (verdict !== 'ok') return refuse(field, verdict);
+    if (keys.has(hex)) return refuse(field, 'the key of another member, or its other key');
+    keys.add(hex);
+    return bytes;
+  };
+  const members: Member[] = [];
+  for (const [index, entry] of entries.entries()) {
+    const at = `members.${index}`;
+    if (names.has(entry.name)) return refuse(`${at}.name`, `${entry.name} appears twice`);
+    names.add(entry.name);
+    const publicKey = readKey(`${at}.publicKey`, entry.publicKey);
+    if ('refused' in publicKey) return publicKey;
+    const operatorKey = entry.operatorKey === undefined ? undefined : readKey(`${at}.operatorKey`, entry.operatorKey);
+    if (operatorKey !== undefined && 'refused' in operatorKey) return operatorKey;
+    members.push({
+      id: asReplicaId(index),
+      name: entry.name,
+      publicKey,
+      ...(operatorKey === undefined ? {} : { operatorKey }),
+      ...(entry.address === undefined ? {} : { address: entry.address }),
+    });
+  }
+  return members;
+}
+
+/** Returns the issuers' keys, or the first repeated or invalid one. */
+function readIssuers(crypto: Crypto, hexKeys: readonly string[]): Bytes[] | GenesisProblem {
+  const issuers: Bytes[] = [];
+  for (const [index, hex] of hexKeys.entries()) {
+    if (hexKeys.indexOf(hex) !== index) return refuse(`issuers.${index}`, 'appears twice');
+    const bytes = fromHex(hex)!; // the schema has checked it
+    const verdict = crypto.admitKey(bytes);
+    if (verdict !== 'ok') return refuse(`issuers.${index}`, verdict);
+    issuers.push(bytes);
+  }
+  return issuers;
 }
 
 /** In the order of docs/reference/wire.md, which is that of an epoch document. */
