@@ -31,9 +31,11 @@
  * import { connect } from 'synod-client';
  * import { verifyTransactionReceipt } from 'synod-client/verify';
  *
+ * const document = readFileSync('net/genesis.json'); // from `synod init`
+ * const members: { name: string; address: string }[] = JSON.parse(`${document}`).members;
  * const client = await connect({
- *   genesis: readFileSync('net/genesis.json'),
- *   replicas: [{ name: 'node-0', url: 'ws://127.0.0.1:7000' }],
+ *   genesis: document,
+ *   replicas: members.map(({ name, address }) => ({ name, url: address })),
  *   key: readFileSync('net/client.key'),
  * });
  * const text = JSON.stringify(await client.submit(new TextEncoder().encode('pay bob 5')));
