@@ -24,7 +24,7 @@ const seed = Number(SYNOD_DRILL_SEED ?? 0);
 const random = new Random(seedOf(seed));
 const days = daysOf(SYNOD_DRILL_DAYS ?? (seed === 0 ? 'application-upgraded,all-hosts-burnt' : '3'), random);
 
-t.test('the documents say all that the drill quotes, for every day', async (t) => {
+t.test('the documents have every command that the drill quotes, for every day', async (t) => {
   const all = quotations();
   t.ok(all.length > 50, `${all.length} quotations`);
   t.strictSame(

@@ -79,7 +79,7 @@ export class Consortium {
   /** Carries a member's epoch proofs to a laptop, as the file `epochs`. */
   async #bringEpochs(from: Party, to: Shell): Promise<void> {
     await this.tellRecoveries(to);
-    pages.change('`curl http://REPLICA/v1/epochs`');
+    pages.change('curl http://REPLICA/v1/epochs');
     await to.write('epochs', await until('the epochs are served', () => from.get('/v1/epochs')));
   }
 
@@ -129,7 +129,6 @@ export class Consortium {
 
   /** Carries the folder `data` of the newest backup of any member to a machine. */
   sendNewestData(to: Shell, as: string): void {
-    pages.restore('`log.to` in its `data/backup.json` is the highest');
     const all = this.members.flatMap(({ laptop }) =>
       readdirSync(laptop.path('backups')).map((name) => {
         const data = `backups/${name}/data`;

@@ -41,11 +41,10 @@ export async function hostBurnt(net: Consortium): Promise<void> {
   next(await until('the backup is restored', attempt), 'synod start');
   if (hasMoved) await announce(net, party);
   await party.start();
-  pages.restore("Create the node's [tokens](tokens.md) again.");
+  // A backup holds no tokens.
   await party.createToken();
-  // At the shop's pace, the blocks that end the quarantine would take a minute.
+  // At the shop's pace, the blocks that end the quarantine would take a minute. There are at most 33 of them.
   await net.hearsWhy(party, /votes again when block/);
-  pages.repair('That takes at most 33 blocks');
   await net.shop.growChain(33);
 }
 
@@ -67,7 +66,7 @@ export const allHostsBurnt = (net: Consortium) => recover(net, net.members);
 async function recover(net: Consortium, burnt: readonly Party[]): Promise<void> {
   const { members, issuer, shop } = net;
   for (const { host } of burnt) await host.burn();
-  pages.sdk('A running client stops making progress, so restart it with the hash.');
+  // A running client cannot follow a recovery. The shop connects again below, with the recovery's hash.
   await shop.close();
 
   const isTotal = burnt.length === members.length;
@@ -101,7 +100,7 @@ async function recover(net: Consortium, burnt: readonly Party[]): Promise<void> 
     await member.start();
   });
   await everywhere(burnt, (party) => party.createToken());
-  pages.recover('publish it where your genesis document is');
+  // The operators publish the hash.
   net.recoveries.push(hash);
 
   // Only the loss of all hosts may lose a payment, and then only one that is newer than every backup.

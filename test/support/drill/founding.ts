@@ -43,7 +43,7 @@ async function makeKeys({ name, shell, laptop, address, operatorPassphrase }: Pa
     values,
   );
   await shell.run(`${generate} ${pages.found('--operator-passphrase-file')} typed`);
-  pages.found('take it off the host now');
+  // The operator's key must not stay on the host.
   shell.send('operator.key', laptop);
   await shell.quietly('rm operator.key typed');
 }
@@ -53,9 +53,8 @@ async function acceptAndStart(party: Party): Promise<void> {
   const shown = await shell.run(pages.found('synod genesis show genesis.json --party $NAME', { $NAME: name }));
   // The shop fetches its proofs from the HTTP APIs.
   await shell.run(`${next(shown, 'synod genesis accept')} ${pages.found('--http')} 0.0.0.0:8000`);
-  pages.install('move them up with `mv`');
+  // The unit expects the config in the top folder.
   await shell.run(`mv ${name}/* . && rmdir ${name}`);
-  pages.history('Set `retainBlocks` or `retainMiB` in the config');
   await party.editConfig(SETTINGS);
   await party.createToken();
   await party.start();

@@ -30,7 +30,6 @@ export async function memberAdded(net: Consortium): Promise<void> {
 /** Starts a node with a new key on an empty host, and returns that key when the node has caught up. */
 export async function observe(net: Consortium, party: Party, helper: Party): Promise<string> {
   const others = net.members.filter((member) => member !== party);
-  pages.change('write a [config](../reference/config.md) with the usual `peers`, beside `genesis.json`');
   const config = {
     genesis: 'genesis.json',
     member: party.name,
@@ -44,7 +43,7 @@ export async function observe(net: Consortium, party: Party, helper: Party): Pro
   await party.shell.write('config.json', JSON.stringify(config));
   await net.introduce(party.shell);
   const key = hexIn(await party.shell.run(pages.change('synod keys generate replica.key --sign-state')));
-  pages.tokens('An observer or a future member needs a grant for its replica key');
+  // On a closed chain, a node that is no member needs a grant to read blocks.
   await net.grant(key, helper);
   await party.createToken();
   await party.start(pages.change('--observe'));
@@ -67,8 +66,7 @@ export async function memberRemoved(net: Consortium): Promise<void> {
   const leaver = net.anyone();
   const remove = pages.change('synod member remove east --out remove.json', { east: leaver.name });
   await net.change(net.anyone(leaver), remove);
-  pages.change("The member's process ends with `not-a-member`.");
-  const journal = 'systemctl is-failed synod && journalctl -u synod -n 20 | grep not-a-member';
+  const journal = `systemctl is-failed synod && journalctl -u synod -n 20 | grep ${pages.change('not-a-member')}`;
   await until('the process has ended', async () => (await leaver.host.root.quietly(journal)).ok, 1_000);
   await leaver.host.burn();
   net.members = net.members.filter((member) => member !== leaver);
@@ -77,10 +75,8 @@ export async function memberRemoved(net: Consortium): Promise<void> {
 export async function memberMoved(net: Consortium): Promise<void> {
   const mover = net.anyone();
   const old = mover.host;
-  pages.move('Stop the replica');
   await mover.stop();
   await mover.getHost(net.newAddress(), net.software);
-  pages.move('Copy the whole folder');
   const files = (await old.synod.run('ls -A -I lost+found')).stdout.trim().split('\n');
   for (const file of files) old.synod.send(file, mover.shell);
   await old.burn();
@@ -105,21 +101,19 @@ export async function keyStolen(net: Consortium): Promise<void> {
   const stolen = shell.read(oldKey);
 
   await shell.run(pages.change('synod keys generate new.key --sign-state', { 'new.key': newKey }));
-  pages.change('Name that key as `nextKey` in the config, and restart the replica.');
   await victim.editConfig({ nextKey: newKey });
   await victim.restart();
   const values = { east: victim.name, 'new.key': newKey };
   await shell.run(pages.change('synod member rotate east --key new.key --out rotate.json', values));
   await promote(net, victim, victim, 'rotate.json', newKey);
-  pages.change('name the new key as `key` in the config, and remove `nextKey`');
   await victim.editConfig({ key: newKey, nextKey: undefined });
-  pages.change('destroy the old key, also in older backups');
+  // Older backups hold the old key too.
   await shell.run(`rm -rf ${oldKey} /var/backups/synod/*`);
   // The member must survive its next start.
   await victim.restart();
 
   await shell.write('stolen.key', stolen);
   await shell.quietly('chmod 600 stolen.key');
-  pages.tokens('Streams of other keys fail with `read-refused`.');
-  assert.match((await shell.attempt('synod export --key stolen.key --out loot.chain')).text, /read-refused/);
+  const { text } = await shell.attempt('synod export --key stolen.key --out loot.chain');
+  assert(text.includes(pages.tokens('read-refused')), text);
 }

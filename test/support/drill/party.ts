@@ -125,7 +125,6 @@ export class Party {
   async backUp(acknowledged: number): Promise<void> {
     const { root } = this.host;
     await root.run(pages.backUp('systemctl start synod-backup'));
-    pages.backUp('Copy that folder to another host.');
     root.send(pages.backUp('/var/backups/synod'), this.laptop, 'backups');
     this.backedUpTo = acknowledged;
   }

@@ -15,8 +15,7 @@ export async function diskFull(net: Consortium): Promise<void> {
   // It depends on the moment whether a replica first sees the full disk, or fails to write.
   await net.hearsWhy(net.anyone(...victims), /disk-low|member-away|no-quorum/);
   if (victims.length === 1) await net.shop.isServed();
-  pages.causes('delete other files');
-  pages.repair('make space or repair the disk, and start');
+  // The remedy is to free the space, and to start the replica if it has stopped.
   for (const victim of victims) {
     await victim.host.root.run(`rm ${FILLER}`);
     await victim.host.root.run(pages.install('systemctl enable --now synod'));
@@ -31,7 +30,7 @@ export async function wrongClocks(net: Consortium): Promise<void> {
   await net.shop.isServed();
   for (const { host } of net.members) host.setClockError(2 * HOUR_MS);
   await until('a block has the wrong time', () => net.shop.time > Date.now() + HOUR_MS);
-  pages.causes('run NTP');
+  // NTP puts the clocks right.
   for (const { host } of net.members) host.setClockError(0);
   await net.shop.isServed();
 

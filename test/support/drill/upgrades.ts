@@ -9,8 +9,7 @@ import { laterRelease } from './releases.ts';
 export async function synodUpgraded(net: Consortium): Promise<void> {
   const release = laterRelease(net.software.release);
   net.software = { ...net.software, release };
-  for (const member of net.random.shuffled(net.members)) {
-    pages.upgrade('Check that `synod why` reports a healthy network.');
+  for (const member of net.dice.shuffled(net.members)) {
     await net.isHealthy();
     await member.install(release);
     await member.host.root.run(pages.install('systemctl daemon-reload'));
@@ -40,7 +39,7 @@ export async function applicationUpgraded(net: Consortium): Promise<void> {
   await author.shell.write('settings.json', JSON.stringify({ since: version }));
   const write = pages.appUpgrade('synod app switch 2 --settings settings.json --out switch.json', { 2: version });
   await net.change(author, `${write} ${pages.appUpgrade('--leave-behind')} ${late.map(({ name }) => name).join(' ')}`);
-  pages.appUpgrade('A member that lacks it votes on, and its application catches up after step 3.');
+  // The members that lack the version go on voting. Their applications catch up when they get the code.
   await net.shop.isServed();
   await net.hearsWhy(author, /lacks the version/);
   for (const member of late) await install(member);
