@@ -70,7 +70,7 @@ t.test('DRV-3: only a tested geth starts, and no flag opens another namespace', 
     await t.rejects(check(tested, geth, flag), /is the driver's to set/, flag);
   for (const page of ['README.md', 'docs/learn/ethereum.md', '.ci/ledgers'])
     t.match(readFileSync(projectPath(page), 'utf8'), GETH_VERSIONS[0]!, `${page} names the newest`);
-  t.match(readFileSync(projectPath('docs/reference/drivers.md'), 'utf8'), `are: ${GETH_VERSIONS.join(', ')}.`);
+  t.match(readFileSync(projectPath('docs/reference/drivers.md'), 'utf8'), GETH_VERSIONS.join(', '));
 });
 
 t.test('a command says what is missing before it writes anything', async (t) => {

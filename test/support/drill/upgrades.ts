@@ -9,7 +9,7 @@ import { laterRelease } from './releases.ts';
 export async function synodUpgraded(net: Consortium): Promise<void> {
   const release = laterRelease(net.software.release);
   net.software = { ...net.software, release };
-  for (const member of net.dice.shuffled(net.members)) {
+  for (const member of net.random.shuffled(net.members)) {
     await net.isHealthy();
     await member.install(release);
     await member.host.root.run(pages.install('systemctl daemon-reload'));
