@@ -1,5 +1,8 @@
 #!/usr/bin/env -S node --inspect-port=192.0.2.1:0
-// The `synod` program. Each group of commands is a folder. Errors are printed in one place, and the exit code gives the result.
+// The entry point of the `synod` program. Read program.ts next: it lists the commands and explains this folder.
+//
+// This file installs the signal handlers before it loads anything else. Loading takes a while, and Node would open its
+// debugger on a SIGUSR1 in that time. Through the debugger, any user of the host could read the keys in this process.
 
 import { closeDebugger, takeSignals } from '../daemon/signals.ts';
 

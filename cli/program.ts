@@ -1,4 +1,31 @@
-// The command line as a whole: the list of commands, help, version, and the one place where errors become sentences.
+// The `synod` command line as a whole: the list of commands, the top-level help, and the one place that prints errors.
+//
+// The commands that diagnose or repair a network are used on bad days, often from scripts, and sometimes against
+// members that lie. So all of them keep the same rules:
+//   - A command reports a failure by throwing. `run` prints one message with a stable code, and returns the exit code
+//     (shared/errors.ts). A user's mistake never shows a stack trace.
+//   - Standard output has only the result, so that a pipe can read it. Progress and remarks go to standard error.
+//   - There is one way to name a node or a network (shared/network.ts).
+//   - A command checks its inputs before it takes a step that cannot be undone, such as signing or writing keys.
+//   - Text from other members or from foreign files is made printable before it reaches the terminal.
+//
+// Each file of a command exports a function that builds the command with commander. The folders are:
+//   dev/          demo, playground and dev: try synod on one machine
+//   genesis/      init, keys and genesis: create a network
+//   node/         the commands about one node's process and files: start, doctor, backup, restore, repair, replay
+//   log/          submit and follow: an ordinary client
+//   audit/        export, verify, evidence and audit: proofs that can be checked offline
+//   diagnose/     status, why, explain and console: the health of a running network
+//   reconfigure/  member, param, control, grant and recover: epoch changes (reconfiguration) and the allowlist
+//   app/          test, run and upgrade an application
+//   sim/          the command line of the simulator
+//   shared/       code that several of these folders use
+//
+// Example: for `synod verify a.receipt --network genesis.json`, `program` imports only audit/verify.ts, because the
+// first argument names that command. If the receipt is invalid, the command throws a Complaint. `run` then prints
+// `synod: not proved: a.receipt: ... [code]` and a remedy, and returns the exit code 3.
+//
+// `npm run docs` generates docs/reference/commands.md from the tree that `program` returns.
 
 import { Command, type CommandUnknownOpts } from 'commander';
 import { buildInWords, formats, version } from '../daemon/version.ts';

@@ -1,4 +1,21 @@
-// Writes and reads the chain file of `synod export` and `synod verify`. Blocks are streamed, so memory does not grow with the chain.
+// Writes and reads a chain file: a range of decided blocks that proves itself against the genesis document. `synod
+// export` writes the file. `verify`, `audit`, `recover draft` and `app check` read it.
+//
+// The format is a stream, so memory does not grow with the number of blocks:
+//   prefix   a tag of 16 bytes, then the chain id (32 bytes)
+//   records  each has one byte for its type, three bytes for its length, and its content:
+//            first the epoch proofs that the first block needs, then one record for each block
+//
+// The reader trusts nothing in the file:
+//   - A block is yielded only after a quorum's certificate covers it, directly or through the hashes of later blocks.
+//   - Every block must have its body. Headers alone would verify, and an archive without transactions would pass.
+//   - If the last block's epoch is known to have ended, the file must show that this block lies below that end. The
+//     keys of an ended epoch may have leaked, so their signatures alone prove nothing (WIRE-41).
+// The last rule is checked at the end of the file. So a caller must read to the end before it trusts any block.
+//
+// Example: a file has the blocks 1,000 to 2,000, and block 1,000 is in epoch 2. The file begins with the proofs that
+// ended the epochs 0 and 1, from which the reader computes the members of epoch 2. If block 1,500 ends epoch 2, the
+// reader learns the next members from that block.
 
 import { createReadStream } from 'node:fs';
 import { type FileHandle, open, rename, rm } from 'node:fs/promises';

@@ -1,4 +1,9 @@
-// Gets the verdict on a network for a command: from the members' signed reports, or else from a node that the user names.
+// Gets the health status of a network for `synod why`, `status` and `doctor`, and for the plan of an epoch change.
+//
+// The best source is the members' signed reports, which this process weighs itself, so that no single member can
+// mislead it. If the members refuse the reader's key or cannot be reached, the known HTTP APIs are asked for their own
+// health status. Such an answer is unsigned, so the result names the node that gave it. If the nodes disagree, the most
+// common answer is shown (CON-7).
 
 import { ClientError } from '../../client/errors.ts';
 import { isRecovered } from '../../client/net/epochs.ts';

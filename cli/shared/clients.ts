@@ -1,4 +1,8 @@
-// Runs the client SDK for a command: connects to a network, and always closes the client, also on Ctrl-C.
+// Connects the client SDK to a network, for the commands that submit or read blocks.
+//
+// The local files may be older than the network's last reconfiguration. So `openClient` first asks the replicas for
+// their epoch proofs, verifies them, and connects to the members of the newest epoch. `withClient` always closes the
+// client, also on Ctrl-C, so that no open socket keeps the command alive.
 
 import { type Client, type ClientOptions, connect } from '../../client/index.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';

@@ -1,5 +1,9 @@
-// Runs replicas as child processes, for `dev` and `demo`. Each is a real `synod start`. They stop when their standard input closes, so none
-// outlives this process.
+// Runs replicas as child processes, for `synod dev` and `synod demo`. Each child is a real `synod start`.
+//
+// No child may outlive this process, because it would keep its ports and go on voting. Three things ensure that:
+//   1. `stopAll` sends SIGTERM, and SIGKILL to a child that has not ended in time.
+//   2. If this process exits without `stopAll`, its exit handler kills the children.
+//   3. If this process is killed, the children's standard input closes, and `--with-parent` makes them stop.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createWriteStream, openSync } from 'node:fs';

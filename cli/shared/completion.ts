@@ -1,4 +1,7 @@
-// Completion for bash and zsh, by @bomb.sh/tab. At each Tab, the shell's script runs `synod complete -- WORDS`.
+// `synod completion`: tab completion for bash and zsh, built on @bomb.sh/tab.
+//
+// The printed script contains no list of commands. At each Tab it runs `synod complete -- ARGUMENTS`, which program.ts
+// passes to `complete` below. So the completions always match the installed version.
 
 import { Argument, Command } from 'commander';
 import { writeLine } from './output.ts';

@@ -1,5 +1,10 @@
-// The JSON file in which operators exchange an epoch change. Only the signed payload is authoritative. Each operator reviews the file
-// (`synod control show`), signs it and passes it on. Separately signed copies can be combined.
+// Reads and writes the JSON file in which operators pass an epoch change (reconfiguration) to each other. Each operator
+// reviews the file with `synod control show`, signs it, and passes it on. Copies that were signed separately can be
+// merged.
+//
+// Operators sign only the field `payload`, and every command decodes the change from that field. The fields `chainId`,
+// `epoch` and `changes` repeat it for people. Reading checks the first two against the payload, and ignores `changes`.
+// Reading verifies no signature; the plan of the change and the replicas do that.
 
 import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';

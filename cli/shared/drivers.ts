@@ -1,4 +1,8 @@
-// `--app evm` and `--app abci`, for the commands: a mistake is named before anything starts.
+// Tells the commands whether `--app` names a built-in driver (`evm` for geth, `abci` for an ABCI program) or the user's
+// own module.
+//
+// The commands check a driver's program, options and settings before they start anything. A mistake then gives one
+// `driver-unusable` error, and not a node whose application fails again and again.
 
 import { codeHashOf } from '../../daemon/app/code.ts';
 import { appModule, driverOf } from '../../daemon/own-files.ts';

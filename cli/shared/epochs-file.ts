@@ -1,4 +1,9 @@
-// The file of epochs as the commands read it, beside a genesis document.
+// Loads epoch proofs for a command. An epoch proof shows that one set of members ended its epoch and named the next
+// set, like a validator set change that a light client verifies.
+//
+// Every proof is verified, starting from the genesis document. So the file may come from anybody: a false file is
+// refused, and an old one only lacks the newest epochs. A proof of a recovery counts only if this host has accepted
+// that recovery's hash.
 
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import type { Bytes } from '../../crypto/bytes.ts';

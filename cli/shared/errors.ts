@@ -1,5 +1,12 @@
-// The one place that tells a user what went wrong: `synod: <sentence> [code]`, what to do about it, and the exit code. A user's
-// mistake never shows a stack trace; a bug does, and says that it is one.
+// The one place that turns an error into a message for the user and an exit code. Commands throw, and program.ts calls
+// `explainError`. The message has this form:
+//
+//   synod: the application ledger.js does not exist [app-missing]
+//     Give the path of its JavaScript module; ...
+//
+// The code in brackets is stable, so scripts may match it. The sentence and the remedy may change. A user's mistake
+// never shows a stack trace. An unknown error is a bug: it shows its stack, and asks for a report. `npm run docs`
+// copies the table `complaints` to docs/reference/errors.md.
 
 import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';

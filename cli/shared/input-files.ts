@@ -1,4 +1,6 @@
-// Reads the files that an operator passes to a command.
+// Reads the files that a user passes to a command. Such a file may come from another organisation, so `readJsonFile`
+// checks the size before it reads, and the schema before it returns. The caller supplies the error, because only the
+// caller knows which command writes a correct file.
 
 import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs';
 import type { z } from 'zod';

@@ -1,4 +1,8 @@
-// Creates, inspects, encrypts and decrypts key files. keys/keystore.ts defines the format.
+// Creates, inspects, encrypts and decrypts key files for the commands. keys/keystore.ts defines the format.
+//
+// A key file states its public key in the clear, so `inspectKeyFile` needs no passphrase, but also proves nothing.
+// `rewriteKeyFile` writes a new file, opens it as a test, and only then renames it over the old one. A failure on the
+// way leaves the old file in place.
 
 import { readFileSync, realpathSync, renameSync, rmSync } from 'node:fs';
 import { z } from 'zod';

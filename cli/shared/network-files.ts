@@ -1,5 +1,12 @@
-// The files of a network: genesis document, one directory per replica with everything its host needs, a client key. Written
-// into a new directory as a whole or not at all.
+// Writes the files of a new network, for `synod init`, `dev` and `demo`:
+//
+//   genesis.json, client.key   the genesis document, and the key of a first client
+//   operators/NAME.key         one operator key for each member
+//   NAME/                      all that one replica's host needs: genesis.json, config.json, replica.key, data/
+//
+// The directory is written completely or not at all, and existing files are never overwritten. Each replica key is
+// created together with its empty sign-state (the file of the double-sign protection). An empty sign-state is safe only
+// for a new key, which cannot have voted yet.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { isIPv4 } from 'node:net';

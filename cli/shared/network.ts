@@ -1,5 +1,25 @@
-// The one way to say where (OPS-8). A command about one node takes the argument `[node]`, and every other command takes
-// `--network`. `locate` resolves both, and the `find` functions read from that place what a command needs.
+// Finds the node or the network that a command acts on. All commands use this file, so all name it in one way (OPS-8).
+//
+// A command about one node takes the argument `[node]`, and every other command takes `--network`. The default of both
+// is SYNOD_NETWORK, or else the current folder. `locate` resolves the path, and the `find` functions read from it what
+// a command needs. The path can be one of three things:
+//
+//   the path is                         replicas' addresses come from           known HTTP APIs
+//   a node's directory or config file   that config, and the last known epoch   only that node's
+//   the directory of `synod init`       the configs in its subdirectories       those of all nodes
+//   a genesis file                      the last known epoch                    none
+//
+// `--replica` adds an address or replaces one, and `--epochs` supplies the proofs of later epochs.
+//
+// A default is convenient, but can name the wrong network. Two rules limit the harm:
+//   - Before a step that cannot be undone, a command calls `announceDefault`, which prints the default that was taken.
+//     It refuses if SYNOD_NETWORK names one path and the current folder is another node.
+//   - `verify` and `audit` call `findTrustedGenesis`, which never takes the current folder. The sender of a forged
+//     receipt could have put a matching genesis document beside it.
+//
+// Example: `synod status` runs in /etc/synod, which has a config.json. The genesis document is the one that this config
+// names, and the epoch proofs come from the node's data directory. The command dials this node on its local port, and
+// the other members at their addresses in the last epoch or in `peers`.
 
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';

@@ -1,4 +1,7 @@
-// Parsers of command-line values. Their errors state the expected form.
+// Options that several commands share, and the parsers of their values, such as numbers, durations and lists of hosts.
+//
+// Commander prints a parser's error after its own sentence "... argument 'x' is invalid.". So each error here only says
+// which form is expected.
 
 import { InvalidArgumentError, Option } from 'commander';
 import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';

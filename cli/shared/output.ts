@@ -1,5 +1,10 @@
-// Standard output and error for people and for pipes: waits when the reader is slow, ends quietly when it has gone, and colours
-// only a terminal that wants them.
+// Writes to standard output and standard error, for people and for pipes.
+//
+//   - `write` waits while the reader is slow, so a long stream does not fill the memory.
+//   - If the reader has gone, as in `synod follow | head`, `write` throws ReaderGone, which ends the command quietly.
+//   - If standard output is a file and the disk is full, the partial write is removed and the command fails (OPS-13).
+//   - `note` writes to standard error, so that remarks never mix with the result.
+//   - Colours appear only on a terminal, and only if NO_COLOR is not set.
 
 import { once } from 'node:events';
 import { fstatSync, ftruncateSync, writeSync } from 'node:fs';

@@ -1,5 +1,9 @@
-// Finds a replica's keys and sign-state files, for repair and backup. A sign-state belongs to a key and a chain (GRD-10), and public keys
-// are readable without a passphrase. So this file needs neither a secret nor the current epoch.
+// Finds a node's keys and their sign-state files (its double-sign protection), and opens its log. The commands that
+// back up, restore, repair or recover a node use this file.
+//
+// A sign-state belongs to one key and one chain (GRD-10), and a key file states its public key in the clear. So these
+// commands can find the files without a passphrase and without knowing the current epoch. During a key rotation a node
+// has two keys, each with its own sign-state; callers must treat both.
 
 import { existsSync } from 'node:fs';
 import { basename, relative } from 'node:path';

@@ -1,4 +1,8 @@
-// [OPS-16] Under sudo, a command becomes the user of the node before it touches the node's files. That user could not open root's files.
+// [OPS-16] Drops root's rights before a command touches a node's files.
+//
+// Operators often run commands with sudo. A file that root creates in the data directory would be unreadable for the
+// node's own user, and the next start would fail. So the process becomes the user that owns the node's files, and
+// cannot become root again. For any other user these functions do nothing.
 
 import { existsSync, lchownSync, lstatSync, mkdirSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';

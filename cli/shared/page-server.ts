@@ -1,4 +1,8 @@
-// The web server of `synod console` and `synod playground`. It listens on loopback only.
+// The web server of `synod console` and `synod playground`. It serves the built page, and the routes that the caller
+// adds.
+//
+// The server has no authentication, and the console uses the operator's key and tokens. So the server listens only on
+// the loopback interface, and refuses requests for other host names, which stops DNS rebinding.
 
 import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';

@@ -1,5 +1,7 @@
-// Reads a passphrase from a file, the environment or the keyboard (without echo). Never from an argument, which every user can read in the
-// process list.
+// Reads the passphrase of a key from a file, from SYNOD_PASSPHRASE or from the keyboard, in that order of preference.
+//
+// No command takes a passphrase as an argument, because every user of the host can read arguments in the process list.
+// The keyboard is asked only on a terminal, without echo, so a script fails instead of waiting for ever.
 
 import { createInterface } from 'node:readline';
 import { passphraseSource } from '../../daemon/config.ts';

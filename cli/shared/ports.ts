@@ -1,4 +1,8 @@
-// Free ports for a network on this machine.
+// Finds free ports for a network on this machine, and tells `synod doctor` whether a port is taken.
+//
+// A port is tested by listening on it for a moment, and nothing reserves it afterwards. The first port of a range is
+// random, so two networks that are created at the same time rarely collide. To rule collisions out, give each network
+// its own range in SYNOD_PORTS.
 
 import { once } from 'node:events';
 import { createServer } from 'node:net';

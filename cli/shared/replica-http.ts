@@ -1,4 +1,9 @@
-// Calls the HTTP API of a replica, with the token for its address.
+// Calls the HTTP API of a replica for the commands, with the access token for that address.
+//
+// The server may be a hostile member, or no synod at all. So every call has a time limit and a size limit, and control
+// characters in JSON strings are replaced before they can reach a terminal. A missing or malformed answer is a return
+// value and no exception, because callers usually ask several replicas. The token is chosen by the URL alone, and never
+// by a name that a server claims (AUTH-8).
 
 import { accessSync, constants, statSync } from 'node:fs';
 import { join } from 'node:path';

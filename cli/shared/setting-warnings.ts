@@ -1,4 +1,8 @@
-// Warns of settings that are valid, but would cripple a network. `synod genesis show` and the plan of a change both print these.
+// Warns of protocol parameters and addresses that are valid, but would cripple a network.
+//
+// The author of a genesis document or of an epoch change may be careless or hostile, and the others must notice before
+// they agree. `synod genesis show` and the plan of a change print these warnings. The limits here are advice only:
+// replicas do not enforce them.
 
 import type { EpochSettings, Parameters } from '../../protocol/chain/genesis.ts';
 

@@ -1,5 +1,11 @@
-// Counts the members that could still vote if one more lost its sign-state. A quarantine ends only with a quorum of intact peers (REC-3),
-// so two quarantines among four members deadlock. `restore` and `repair` refuse to cause that; `backup` warns.
+// Checks that the network keeps a quorum if one more member stops voting.
+//
+// A member that has lost its sign-state (double-sign protection) goes into quarantine: it does not vote until its
+// forgotten votes no longer matter. A quarantine ends only with the help of a quorum of intact members (REC-3). Among
+// four members the quorum is three, so two members in quarantine would wait for each other for ever.
+//
+// So `restore` and `repair --readmit` first ask the other members, and refuse unless a quorum of them answers and
+// votes. `backup` only warns. `recover freeze` asks the opposite: it refuses if the network could still heal itself.
 
 import { ClientError } from '../../client/errors.ts';
 import type { Client } from '../../client/index.ts';
