@@ -1,4 +1,9 @@
-// The application of a new network, and the files of settings.
+// The options `--app` and `--app-settings`, with which `init`, `genesis assemble` and `dev` name the application of a
+// new network.
+//
+// The genesis document records the application's name, version, settings and the hash of its code, so that all members
+// run the same state machine. To learn the name and the versions of a user's module, this file runs the module once, in
+// a child process on an empty state. A built-in driver is not run.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,10 @@
-// Describes a genesis document to a party that does not trust its assembler.
+// Describes a genesis document for `synod genesis show`. The reader is a founding member who does not trust the
+// document's author.
+//
+// Every field is shown, including fields that are added to the format later, and dangerous settings get a warning. The
+// chain id is the hash of the document. It is also shown as 32 English words, one for each byte, which members can read
+// to each other on the telephone. They must compare all words: the author could find two documents whose ids begin
+// alike.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';

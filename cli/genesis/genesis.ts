@@ -1,4 +1,23 @@
-// `synod genesis`: founds a network from the public files of parties that do not trust each other (docs/how-to/found-a-network.md).
+// `synod genesis`: creates a network among organisations ("parties") that do not trust each other.
+// docs/how-to/found-a-network.md has the steps for operators.
+//
+// `synod init` (init.ts) makes all keys on one machine, so its user could sign for every member. Here no secret leaves
+// its owner:
+//   1. Each party runs `keys generate --party` (keys.ts), and sends out a signed file with its name, address and public
+//      keys (party-files.ts).
+//   2. Anybody runs `genesis assemble` on these files, and sends the genesis document to all parties.
+//   3. Each party runs `genesis show`, reviews the document, and compares its chain id with every other party.
+//   4. Each party runs `genesis accept`, which writes the document and a config into the party's directory.
+//
+// Nobody needs to trust the assembler:
+//   - `show` and `accept` fail unless the document has the party's own name, keys and address unchanged (FND-2).
+//   - The chain id is the hash of the whole document. Parties with the same id have the same members and parameters.
+//   - `accept` takes the id that was compared, so the file cannot be swapped between the two steps.
+//   - `accept` refuses once the key has started on a chain, and writes the config last. An interrupted call leaves
+//     nothing that could start.
+//
+// Example: the assembler replaces the key of south with a key of its own. If south gets that document, `show` fails
+// there. If south gets the correct document and the others get the false one, their chain ids differ in step 3.
 
 import { rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';

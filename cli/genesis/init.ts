@@ -1,4 +1,8 @@
-// `synod init`: the files of a new network.
+// `synod init`: writes all files of a new network in one step: the genesis document, and each member's config and keys.
+// shared/network-files.ts shows the layout.
+//
+// All keys are made on this machine, so its user could sign for every member. That suits tests and a network with one
+// owner. Organisations that do not trust each other use `synod genesis` (genesis.ts) instead.
 
 import { relative } from 'node:path';
 import { Command, Option } from 'commander';

@@ -1,4 +1,8 @@
-// `synod keys`: creates key files, shows public keys, and adds or removes passphrases.
+// `synod keys`: creates key files, prints their public keys, and encrypts or decrypts them with a passphrase.
+//
+// Clients, operators, issuers and replicas all use the same kind of key file. A replica's key also needs a sign-state,
+// the file of its double-sign protection. `generate` creates that file only together with a new key. No command makes
+// an empty sign-state for an existing key, because that key may already have voted.
 
 import { dirname, join } from 'node:path';
 import { Command, Option } from 'commander';

@@ -1,4 +1,10 @@
-// A founder's directory, and the signed file that the founder sends to the assembler (docs/how-to/found-a-network.md).
+// The files of a party, which is an organisation that takes part in founding a network (genesis.ts,
+// docs/how-to/found-a-network.md).
+//
+// The party's directory holds its replica key, a client key, a sign-state that belongs to no chain yet, and party.json.
+// Only party.json is sent to the others. It has the party's name, address and two public keys, and both keys sign it
+// (FND-1). The signatures show that the sender holds these keys. They do not show who the sender is, so each party
+// later checks its own entry in the genesis document.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';

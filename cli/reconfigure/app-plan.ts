@@ -1,4 +1,13 @@
-// Compares a switch of the application with what the members report of their applications. Pure.
+// Checks an upgrade of the application (`synod app switch`) against what the members report about their applications.
+// The functions are pure.
+//
+// An ordinary switch applies to future blocks. A repair also applies to blocks that are already decided, because a bug
+// has stopped the applications there. A repair must not change a state that a quorum may have signed. So it must begin
+// above the settled heights of a quorum whose applications stand still (APP-32). A member's settled height is the
+// highest that it has executed, signed or seen certified.
+//
+// Example: four stopped applications report the settled heights 90, 99, 99 and 100. The quorum is three, so a repair
+// may begin at block 100.
 
 import type { MemberStatus } from '../../inspect/reports/feed.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';

@@ -1,4 +1,9 @@
-// `synod changes`: lists every change of the network with its time and signers, from verified epoch proofs.
+// `synod changes`: lists every epoch change (reconfiguration) of a network, with its time and the operators who signed
+// it.
+//
+// The list is computed from epoch proofs that are verified here, starting from the genesis document. So a replica
+// cannot invent or alter a change. It can withhold the newest ones, so the longest chain of proofs among all sources is
+// used.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

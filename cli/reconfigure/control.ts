@@ -1,4 +1,28 @@
-// `synod control`: shows, signs, combines and submits an epoch change that operators pass to each other.
+// `synod control`: shows, signs, combines and submits an epoch change (reconfiguration). This is the main file of its
+// folder.
+//
+// An epoch is a range of blocks with fixed members, keys, parameters and protocol. A control transaction ends one epoch
+// and defines the next. It needs the signatures of several operators, who work for different organisations and may keep
+// their keys offline. So the change travels as a file (shared/control-file.ts):
+//   1. Draft: `member`, `param` (both in member.ts) or `app switch` writes the file without signatures.
+//   2. Sign: each operator runs `control sign`, which first shows the effects (epoch-plan.ts). `control combine` merges
+//      copies that were signed in parallel.
+//   3. Join: each new replica key signs too, with `member promote`, to confirm that its replica has nearly caught up.
+//   4. Submit: anybody runs `control submit`, which posts the change until an epoch proof shows the result.
+//
+// These commands are safe because:
+//   - The replicas check every change themselves. The plan calls the same rules, only to report a refusal earlier.
+//   - The signed payload names the chain and the epoch, and a change runs at most once (EPO-34). So `submit` may post
+//     it again and again, to every replica.
+//   - `sign` refuses a change that would be invalid even with all signatures.
+//   - `submit` reports success only from a verified epoch proof, and never from a replica's answer.
+//
+// Example: operators sign "add east" and "remove north" for epoch 3, and submit both. If "add east" is ordered first,
+// epoch 4 begins, and the other change is void. Its `submit` finds the different digest in the proof of epoch 4, and
+// fails with `control-overtaken`.
+//
+// The other files: changes.ts lists past changes, grant.ts edits the allowlist of clients, and recover.ts ends an epoch
+// whose members can no longer order anything.
 
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';

@@ -1,5 +1,22 @@
-// Predicts the effect of an epoch change before it is signed: sizes, tolerated failures, required members and refusals. Pure: uses only the
-// epoch, the change and the replicas' reports.
+// Predicts the effects of an epoch change (reconfiguration) before operators sign it. `--plan`, `control show` and
+// `control sign` print the result. The functions are pure: they use only the epoch, the change and the heights that
+// replicas have reported.
+//
+// A valid change can still stop a network, for example if too few of the next members run. And an unsigned change is
+// always invalid, which would hide its real problems. So `planOf` runs the replicas' own rules twice:
+//   1. On the change as it is. This finds what is still missing, such as signatures.
+//   2. If that is refused, on a copy with a dummy signature of every operator and every new key. This finds the next
+//      epoch, or a problem that no signature can fix. In the second case `after` is null.
+// The dummy signatures never leave this file.
+//
+// A plan separates two kinds of findings:
+//   - A refusal comes from the protocol's rules, or from the check of a repair in app-plan.ts.
+//   - A warning is advice about a valid change, such as "afterwards fewer members may fail". Warnings may rest on the
+//     members' reports, and never block a change.
+//
+// Example: four PBFT members add a fifth, and one operator has signed. The first run is refused for lack of signatures.
+// The second gives five members with a quorum of four. The plan lists the missing signatures, and warns that five
+// members tolerate no more failures than four do.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,4 +1,10 @@
-// `synod grant`: an issuer allows clients to write, and revokes that. Signing needs no network, and submitting needs no key.
+// `synod grant`: edits the allowlist of a permissioned network (a "closed chain"). An issuer is a key that the epoch
+// names for this purpose, and a grant is its permission for one client key to write.
+//
+// A grant or a revocation is a transaction that the issuer signs. With `--out` it is only written to a file, so the
+// issuer's key can stay offline; anybody can submit the file. Each such transaction needs a higher serial number than
+// the issuer's last one, so an old file cannot undo a later revocation. A grant expires by the time in the blocks, and
+// not by the clock of this host.
 
 import { writeFileSync } from 'node:fs';
 import { Command, InvalidArgumentError } from 'commander';

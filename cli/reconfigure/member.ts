@@ -1,5 +1,11 @@
-// `synod member` and `synod param`: write an epoch change to a file, or show its effect. They ask replicas only for their status. Operators
-// then sign the file (`synod control`), and anyone may submit it.
+// `synod member` and `synod param`: draft an epoch change (reconfiguration). control.ts explains the steps that follow.
+//
+// Each subcommand only turns its arguments into a list of changes. `write` then finds the current epoch, and either
+// prints the plan or writes an unsigned file. It writes no file for a change that would be refused even with all
+// signatures. Nothing here changes the network: replicas are only asked for their status.
+//
+// `member promote` is the exception: it signs an existing file with a new replica key. The signature shows that
+// somebody holds the key, and states the height that the new replica has reached.
 
 import { Argument, Command, type CommandUnknownOpts } from 'commander';
 import { z } from 'zod';

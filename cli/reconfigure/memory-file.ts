@@ -1,6 +1,9 @@
-// The JSON file that `synod recover freeze` writes: one member's latest certificates, with the headers of their blocks. The operator who
-// drafts the recovery trusts only the certificates, and the claim that the member has its sign-state. The member's operator is responsible
-// for that claim.
+// The JSON file in which one member tells the others what it remembers, during a recovery (recover.ts). `synod recover
+// freeze` writes the file, and `synod recover draft` reads it.
+//
+// The file has the member's latest certificates, with the headers of their blocks, and its epoch proofs. The reader
+// verifies all of these. The reader cannot verify that the member is really frozen, or that it has left out no later
+// certificate. The member's operator answers for those two claims.
 
 import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';

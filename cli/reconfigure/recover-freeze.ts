@@ -1,5 +1,12 @@
-// `synod recover freeze`: the only step of a recovery that cannot be undone. It ends the epoch for one member, and writes down what the
-// member knows.
+// `synod recover freeze`: ends the current epoch for one stopped member, and writes down what the member knows
+// (memory-file.ts). recover.ts explains the whole recovery.
+//
+// A frozen key never votes in this epoch again, and nothing can undo that. So the command first refuses every case in
+// which a recovery is needless or impossible (REC-35): a quorum still votes, the protocol is not PBFT, too few members
+// have operators, or the chain has no block.
+//
+// The freeze is durable in the sign-state before the file is written (REC-20). In the other order, the member could
+// vote again after a crash, and the file would lack its latest certificate.
 
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';

@@ -1,5 +1,25 @@
-// `synod recover`: lets operators restart a network that has lost its quorum of sign-states (docs/explain/adr/0013-recovery.md). They freeze and
-// collect the surviving state, sign the epoch's end and the next members, and give every member the hash of that recovery.
+// `synod recover`: disaster recovery for a PBFT network in which too many members have lost their sign-state
+// (double-sign protection). docs/explain/adr/0013-recovery.md has the reasons.
+//
+// A member that has forgotten its votes must not vote with the same key, until a quorum of the others readmits it. If
+// more than f members have forgotten, no such quorum exists, and the network cannot even order a change of its keys. So
+// the operators end the epoch by hand:
+//   1. Freeze: each surviving member stops voting in this epoch for ever, and writes its latest certificates to a file.
+//   2. Draft: from these files, one operator chooses the last block of the epoch, the base (recovery-plan.ts). The
+//      draft also gives new keys to the members that have forgotten.
+//   3. Sign: a quorum of the operators and each new key sign the draft, like any other epoch change (control.ts).
+//   4. Accept: each node, client and verifier records the recovery's hash. The recovery then counts as an epoch proof
+//      there. It is never ordered in a block.
+//
+// With n members and a quorum of q, `draft` demands n - q + 1 frozen members, unless it is forced. Then:
+//   - No decided block is lost, if the frozen members tell the truth. q members have voted to commit a decided block,
+//     so one of them is frozen and has reported a certificate that is at least as late.
+//   - The old epoch cannot continue, because at most q - 1 members are not frozen.
+// In any case the operators cannot invent blocks: the base needs a certificate of the old replica keys.
+//
+// Example: of four members, node-2 and node-3 lose their disks. node-0 and node-1 are frozen, which is enough: 4 - 3 +
+// 1 = 2. node-0 has decided block 500, and node-1 also holds a prepared certificate for block 501. That block may have
+// been decided by the others, so it becomes the base, and the next epoch continues with block 502.
 
 import { mkdir } from 'node:fs/promises';
 import { Command } from 'commander';

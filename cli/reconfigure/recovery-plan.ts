@@ -1,4 +1,12 @@
-// Chooses the block at which a recovery ends its epoch, and says what is lost: from certificates alone. Pure.
+// Chooses the base of a recovery: the block at which the operators end a stuck epoch (recover.ts). Also lists the
+// certified blocks that would be lost. The functions are pure.
+//
+// The rule is that of a PBFT view change: take the latest certificate, by view and then by height. A block that may
+// have been decided is never replaced in a later view, so the latest certificate's chain contains it. A certificate
+// counts only if its signatures are valid. It can be the base only if some log also leads to its block.
+//
+// Example: the logs end at block 500, but a client's receipt proves block 503. The base is block 500, and block 503 is
+// listed as lost. `recover draft` then refuses, unless it is forced.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
