@@ -1,4 +1,11 @@
-// [REC-27] `synod backup --check`: does in a scratch folder what a restored node would do. It changes neither the backup nor any node.
+// [REC-27] `synod backup --check`: proves that a backup would restore, by doing what a restored node would do.
+//
+// The check opens a copy of the log as a start does. Each block must extend the one before, and a quorum must have
+// signed the last certificate, which then vouches for all blocks below it. If there is an application, the check
+// restores its snapshot, executes the later blocks, and compares the state with every certified hash in the backup.
+//
+// Opening a log changes its files, so the check works on a copy in a temporary folder. The application runs on a trial
+// state. Neither the backup nor a running node is changed.
 
 import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';

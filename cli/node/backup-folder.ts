@@ -1,4 +1,10 @@
-// Reads a backup: its description, the check that it is whole and cannot vote twice, and the numbered backups of `--keep`.
+// Reads and validates the folder of a backup, for `backup`, `restore` and the `app` commands. backup.ts explains what a
+// backup holds.
+//
+// The manifest, data/backup.json, lists the SHA-256 of the keys, the genesis document, the log and the snapshot. It
+// detects damage, but not forgery, because nobody signs it. `openBackup` demands that every sign-state is in
+// quarantine, so a plain copy of a node's directory is refused: it could vote twice. Links are refused too, because
+// they could lead to any file of this host.
 
 import { createHash, type Hash } from 'node:crypto';
 import {

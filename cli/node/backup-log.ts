@@ -1,5 +1,19 @@
-// [LOG-21] Copies a log while a node writes to it, without that node's help. Both engines only append to their files, and delete one only
-// after their manifest has grown. So if the files are opened while no name and no manifest changes, they hold what a crash would have left.
+// [LOG-21] Copies a log while a node writes to it, without that node's help.
+//
+// A plain copy of a live LevelDB or RocksDB can be corrupt: a compaction may delete a file that the copied manifest
+// still names. But both engines only append to their files, and delete a file only after their manifest has grown. So
+// this file takes a consistent cut:
+//   1. List the names of the files, and the size of each manifest.
+//   2. Open every file and note its length. An open file stays readable, even if the engine deletes it.
+//   3. List again. If a name or a manifest's size has changed, close everything and go back to step 1.
+//   4. Copy each file up to the noted length. This step may take as long as it needs.
+//
+// The copy is what a crash at one moment would have left, and the log recovers from any crash. The files with the
+// bodies of bundles are measured last. A body is durable before the database refers to it, so the copy has every body
+// that it refers to.
+//
+// Example: a compaction merges 7.ldb into 9.ldb during step 2. The manifest grows, and step 3 starts again. If the
+// compaction comes during step 4 instead, the copy still reads 7.ldb through its open descriptor.
 
 import { closeSync, createReadStream, createWriteStream, fstatSync, openSync, readdirSync, statSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';

@@ -1,4 +1,9 @@
-// [REC-25] Gets a snapshot for a backup: from the running node, or else from the application on the stopped node's state.
+// [REC-25] Gets a snapshot of the application's state for `synod backup --with-log`.
+//
+// If the node runs, the snapshot is downloaded from it, as a peer would do in state sync. If the node is stopped, this
+// file starts the application on the node's state, and holds the lock of the log so that the node cannot start
+// meanwhile. The node may be starting or stopping, so both ways are tried in turn for some seconds. In that time, a
+// running node's snapshot is accepted only if a quorum has signed its hash.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';

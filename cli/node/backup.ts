@@ -1,5 +1,26 @@
-// `synod backup`: copies the files that a replica needs on another disk, and nothing that could make it vote twice. Copied marks would be
-// outdated at once, so a backup holds a sign-state in quarantine instead.
+// `synod backup`: copies what a replica needs to come back on another disk, and nothing that could make it vote twice.
+//
+// A plain copy of a replica's directory is dangerous. Its sign-state (double-sign protection) is outdated with the next
+// vote, and a replica that starts from it could contradict its own later votes. So a backup never has the real
+// sign-state. It has a new one in quarantine: the restored replica does not vote until its forgotten votes no longer
+// matter (REC-7).
+//
+// A backup has the layout of a node's directory: config, genesis document, keys, epoch proofs and evidence. With
+// `--with-log` it also has the log and a snapshot of the application. The replica may run meanwhile, and no passphrase
+// is needed.
+//
+// The invariants:
+//   - The folder is written completely or not at all, and `--keep n` always leaves the newest n complete backups.
+//   - The snapshot is chosen first, and the log is cut afterwards, so that the log reaches the snapshot. A backup that
+//     could not rebuild the application is refused, unless `pruneWithoutSnapshots` is set (REC-25).
+//   - A backup on the node's own volume must leave twice the node's reserve of free space.
+//
+// Example: the log is pruned to the blocks 900 to 1,200, and the snapshot is at height 1,150. A restored node loads the
+// snapshot, executes the blocks from 1,151 on, and fetches newer ones from its peers. Without a snapshot the command
+// fails, because blocks 1 to 899 are gone.
+//
+// backup-log.ts copies the live log, backup-state.ts gets the snapshot, backup-check.ts tests a backup,
+// backup-folder.ts reads one, and restore.ts restores it.
 
 import {
   chmodSync,

@@ -1,4 +1,8 @@
-// `synod convert-log`: moves the log of a stopped node to the other storage engine (storage/convert.ts).
+// `synod convert-log`: moves the log of a stopped node between RocksDB and LevelDB. storage/convert.ts does the work,
+// and verifies the copy before it replaces the log.
+//
+// RocksDB loads only under Node 20, so a node needs this command before it moves to a later Node. The command holds the
+// locks of the node's sign-state files, so the replica cannot start during the conversion.
 
 import { existsSync } from 'node:fs';
 import { Command, Option } from 'commander';

@@ -1,4 +1,8 @@
 // `synod doctor`: checks a replica's host and peers, before a start or while the replica runs.
+//
+// This file asks the members once, runs the checks of the folder doctor/, and prints one row for each. A check that
+// throws becomes a failed row, so that one problem does not hide the others. Only a failure gives exit code 1; a
+// warning does not. The command never decrypts the replica's key, and never opens its log.
 
 import { Command } from 'commander';
 import { native } from '../../crypto/native.ts';

@@ -1,4 +1,7 @@
-// `synod probe`: a health check for containers, whose images have no HTTP client.
+// `synod probe`: a liveness or readiness check for containers, whose images have no curl.
+//
+// The command finds the HTTP port in the node's config, and requests /healthz, or /readyz with `--ready`. It exits with
+// 0 only for the status 200.
 
 import { Command } from 'commander';
 import { Complaint, usageError } from '../shared/errors.ts';

@@ -1,5 +1,29 @@
-// `synod repair`: checks a replica's files, and repairs it after a loss or a move. Damaged files are moved aside, never deleted. See REC-1
+// `synod repair`: checks the files of a stopped replica, and brings the replica back after a loss or a move. See REC-1
 // to REC-6 in docs/reference/spec.md for the rules, and docs/explain/adr/0006-amnesia.md for the reasons.
+//
+// A replica has two stores. Its peers can replace the log. Nobody can replace the sign-state (double-sign protection),
+// which records what the key has signed. A replica refuses to start if either is in doubt, and the operator says what
+// has happened:
+//
+//   what has happened                      option      effect
+//   the log is damaged or too old          --log       the log is moved aside, and fetched again from the peers
+//   the sign-state is lost or may be old   --readmit   a new sign-state in quarantine replaces it
+//   the directory was moved                --moved     the sign-state is accepted at its new location
+//   --readmit was a mistake                --undo      the replaced sign-state comes back, if the quarantine lasts
+//
+// In quarantine a replica follows the chain, but does not vote until its forgotten votes no longer matter.
+//
+// The invariants:
+//   - Without an option the command only reports. A log or a sign-state is never deleted, only renamed.
+//   - `--readmit` first checks that a quorum of the other members can vote meanwhile (shared/votes.ts).
+//   - If a node has two keys, `--readmit` treats both: if one sign-state is lost, the other may be outdated.
+//   - Paxos and Raft have no quarantine, so `--log` and `--readmit` are refused there. The member needs a new key.
+// The command cannot check the operator's claim behind `--moved`. If the original has voted since the copy, the replica
+// may vote twice.
+//
+// Example: the directory of node-3 is put back from last night's tar archive. `synod repair` reports that the
+// sign-state is a copy, and advises `--readmit`. After that, node-3 starts, catches up, and votes again when its
+// quarantine has ended.
 
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, rename, rm } from 'node:fs/promises';

@@ -1,4 +1,20 @@
-// `synod replay`: runs the same core on the inputs of a flight recording, step by step, offline and without keys.
+// `synod replay`: repeats what a replica did, step by step, from the files of its flight recorder.
+//
+// A protocol core is a deterministic state machine (protocol/core.ts). A recording is a series of segments, and each
+// segment holds a snapshot of the core, then the inputs of each step with a digest of the step's result.
+// inspect/replay/replay.ts runs the real core on these inputs, and compares the digests. This file walks through the
+// segments, prints the steps and sums up. It needs no network and no key, and writes no file.
+//
+// A replay ends in one of three ways:
+//   identical   Every step gave the recorded result, so the printed steps are what the replica did. Exit code 0.
+//   differs     A step gave another result. With the same version of synod, that is a bug. Exit code 1.
+//   damaged     A file is no valid recording. The steps before the damage are still printed. Exit code 2.
+// A segment without a proper end is not damaged: the replica was killed, or is still writing.
+//
+// A recording may come from anybody, so all output is limited to printable ASCII.
+//
+// Example: `--from 17.200 --to 17.204` skips the segments below 17. It runs segment 17 from its snapshot, because each
+// step needs the state that the earlier steps left, and prints only those five steps.
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';

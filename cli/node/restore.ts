@@ -1,5 +1,22 @@
-// `synod restore`: restores a backup. To prevent double votes, it accepts only a self-contained directory with a quarantined sign-state for
-// each key.
+// `synod restore`: turns a backup (backup.ts) into a node's directory that can be started.
+//
+// The danger of a restore is a key that votes twice. So the command accepts only a directory that `synod backup` wrote,
+// whose sign-states (double-sign protection) are in quarantine. The restored replica follows the chain, and votes only
+// when its forgotten votes no longer matter. The steps:
+//   1. Validate the backup and the hashes of its files (backup-folder.ts).
+//   2. With `--history`, take the log and the state from another member's backup if they reach further. That log is
+//      verified first, and that state must be signed by a quorum (REC-29).
+//   3. Check that a quorum of the other members can vote during the quarantine (shared/votes.ts).
+//   4. Write the new directory completely or not at all. The backup itself stays unchanged.
+//   5. Print which blocks may be lost, and what the operator must do before the start.
+//
+// With `--new-key` the replica gets a key that has signed nothing, so step 3 is not needed. The network must then learn
+// that key, by `synod member rotate` or by a recovery.
+//
+// The command cannot check that the old process has ended for good. The operator must make sure of that.
+//
+// Example: node-2 and node-3 of four members have both lost their disks. Step 3 refuses each of them, because only two
+// members vote and a quorum is three. Their operators restore with `--new-key`, and continue with `synod recover`.
 
 import { chmodSync, cpSync, existsSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';

@@ -1,4 +1,8 @@
-// `synod token`: creates, lists and revokes the tokens of one node's HTTP API.
+// `synod token`: creates, lists and revokes the bearer tokens of one node's HTTP API.
+//
+// The command only edits files in the node's data directory, and a running node notices the change without a restart. A
+// token is printed once and cannot be shown again. Tokens are local: no other member knows them, and they are not on
+// the chain.
 
 import { Command, InvalidArgumentError } from 'commander';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';

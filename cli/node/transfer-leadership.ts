@@ -1,4 +1,8 @@
-// `synod transfer-leadership`: makes the node on this host give up the lead, and keeps it running.
+// `synod transfer-leadership`: makes the replica on this host pass the leadership to another member, for example before
+// maintenance. The replica keeps running and voting.
+//
+// The command writes a request file into the node's data directory, and waits for an answer file there. So only a user
+// who may write to that directory can move the leader, and no network route needs protection (PLACE-6).
 
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';

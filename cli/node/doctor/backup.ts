@@ -1,4 +1,8 @@
-// Notes each backup in the data directory, and checks that note.
+// The check of `synod doctor` that asks whether this node has a useful backup.
+//
+// Backups belong on other hosts, so the check cannot look at them. Instead `synod backup` leaves a note in the data
+// directory, and the check compares that note with the node. A backup is outdated after 30 days, after a new key, or
+// after an epoch change. The note does not show that the backup still exists.
 
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { hasApp } from '../../../daemon/app/host.ts';

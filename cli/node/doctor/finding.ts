@@ -1,4 +1,5 @@
-// The result of one check of `synod doctor`.
+// The result of one check of `synod doctor`: ok, a warning or a failure, with what was found. A warning and a failure
+// always come with a remedy.
 
 import { reasonOf } from '../../../storage/errors.ts';
 

@@ -1,4 +1,8 @@
-// The checks of `synod doctor` that concern this host alone.
+// The checks of `synod doctor` that need only this host: the speed and space of the disk, the limit of open files, the
+// ports, and the modes of files.
+//
+// The checks measure what the replica would meet, so they must run as the replica's user. They may run beside the
+// replica: the only write is to a temporary file that is unlinked at once.
 
 import { randomBytes, randomUUID } from 'node:crypto';
 import { lookup } from 'node:dns/promises';

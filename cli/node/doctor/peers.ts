@@ -1,4 +1,8 @@
-// The checks of `synod doctor` that need the other members. They are asked for signed reports, at the addresses that the replica dials.
+// The checks of `synod doctor` that need the other members: service, clock, reachability and versions.
+//
+// The members are asked for signed reports at the addresses that the replica itself dials, so a wrong address or a
+// firewall shows up here. A missing quorum is a failure only if this replica runs. Before its start, the replica may be
+// the very member that the others wait for.
 
 import { toHex } from '../../../crypto/bytes.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
