@@ -1,4 +1,20 @@
-// `synod app check`: tests an application for determinism and crash safety, without a network.
+// `synod app`: the commands for an application, the deterministic state machine that executes the blocks. This file
+// defines the group, and `app check`. serve.ts, switch.ts and set-aside.ts have the other commands.
+//
+// An application that reads the clock, or stores half a block in a crash, makes the replicas' states diverge, perhaps
+// months later. `app check` looks for such bugs on one machine, without a network:
+//   1. With `--backup`, restore a real backup under the given code, and execute its blocks.
+//   2. With `--replay`, take the blocks of a real chain. With `--certified`, they must lead to the state that a quorum
+//      has signed. This shows that new code still executes old blocks as before.
+//   3. Generate further blocks from the module's `samples`, mixed with mutations and garbage (blocks.ts).
+//   4. Run the blocks of steps 2 and 3 through two copies of the application. One copy is killed and restored, and sees
+//      another host (twins.ts). The first difference ends the check.
+//
+// The seed determines the generated blocks, so `--seed` repeats them. A pass is no proof: it covers only the code that
+// these blocks reach. So the command fails if every sample was refused, and warns if the state never changed.
+//
+// Example: a ledger stores `Date.now()` with each payment. The two copies have clocks that are decades apart, so their
+// hashes differ after the first payment. The error names the block, the transaction and the key.
 
 import { randomInt } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';

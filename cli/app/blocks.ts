@@ -1,4 +1,9 @@
-// Makes the blocks of `synod app check` from a seed: samples, repeats, mutations and garbage.
+// Generates the blocks of `synod app check` (app.ts) from a seed.
+//
+// On a real chain any client can submit any bytes, and the application must refuse them without throwing. So about half
+// of the transactions are the module's own `samples`. The others are repeats, mutations, garbage, and correctly signed
+// transactions with one odd field. The time between blocks ranges from none to days. All choices come from the seed, so
+// a failure can be repeated.
 
 import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { type Bytes, concat } from '../../crypto/bytes.ts';

@@ -1,4 +1,8 @@
-// [APP-44] Says in words where two copies of an application have parted.
+// [APP-44] Describes the divergence of two copies of an application, for the errors of `synod app check`.
+//
+// Two different state hashes do not tell a developer where to look. So this file compares the traces of the block
+// (watched.ts), and names the first transaction, hook or timer whose writes or outcome differ. An application that
+// writes no trace gets no such description.
 
 import { isUtf8 } from 'node:buffer';
 import type { OrderedBlock, TracedStep } from '../../ledger/application.ts';

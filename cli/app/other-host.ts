@@ -1,4 +1,9 @@
-// [APP-44] Importing this module makes the process look like one on another host. An application that notices then differs from its twin.
+// [APP-44] Importing this module makes the process look as if it ran on another host. Only the twin of `synod app
+// check` imports it (twins.ts).
+//
+// The module changes the clock, the time zone, the host's name and memory, the version of Node, and the last bit of
+// inexact Math functions. A deterministic application uses none of these. An application that uses one then differs
+// from the reference copy, on a single machine.
 
 import { syncBuiltinESMExports } from 'node:module';
 import os from 'node:os';

@@ -1,4 +1,9 @@
-// `synod app set-aside`: makes a node build its state again, but only if there is something to build it from.
+// `synod app set-aside`: moves the application's state of a stopped node away, so that the next start builds it again.
+// Operators use it if the state is damaged or has diverged.
+//
+// The state may be the last copy, if the log is pruned. So the command first looks for a source of a new state: a
+// backup's snapshot, the node's complete log, or a snapshot that enough other members confirm. Without a source it
+// refuses, unless it is forced. The old state is never deleted (APP-27).
 
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,9 @@
-// `synod app switch`: writes the change that names another version, code or settings. It loads no code, so it may run beside keys.
+// `synod app switch`: drafts the epoch change that upgrades the application to another version, code or settings.
+// Operators then sign and submit the file with `synod control`.
+//
+// The hash of the code is taken from the members' reports, and all members must report the same one, except those left
+// behind by name (APP-35). So the new code is installed first, and activated afterwards. This command loads no
+// application code, so it is safe on a machine with an operator's key.
 
 import type { CommandUnknownOpts } from 'commander';
 import { asHeight } from '../../protocol/base/types.ts';

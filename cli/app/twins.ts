@@ -1,5 +1,21 @@
-// Runs two copies of an application over the same blocks, and stops at the first difference.
-// The reference only executes. The twin looks like another host, answers other calls, is killed, and is replaced by a restored snapshot.
+// Runs two copies of an application over the same blocks, each in its own process, and stops at the first difference.
+// `synod app check` (app.ts) uses this file.
+//
+// The reference copy only executes blocks. The twin meets everything that must not affect the state:
+//
+//   the twin                                            finds                             error code
+//   has another clock, locale and host, and less stack  a dependency on the environment   app-check-differs
+//   answers `admit` and `query` before each block       a read that changes the state     app-check-differs
+//   is killed between two blocks                        state that is only in memory      app-check-forgets
+//   is killed during a block                            a block that is stored in parts   app-check-not-atomic
+//   is replaced by a snapshot of the reference          an incomplete snapshot            app-check-snapshot
+//
+// The invariant: after each block, both copies have the same height, hash and results. After a kill during a block, the
+// twin has the state before that block or the state after it, and nothing in between.
+//
+// Example: an application writes a block's balances, and then its height, in two database transactions. The twin is
+// killed between the two, and comes back at the old height with a new hash. The moment of a kill is a random share of
+// the time that the reference took, so a narrow window may need many blocks.
 
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,8 @@
-// Runs inside each copy of `synod app check`: sets its clock, and writes down the steps of its last block.
+// Wraps the application inside each child process of `synod app check` (twins.ts).
+//
+// The wrapper shifts the clock, and can use up a part of the stack before each block. It also gives the application a
+// `trace` function, which writes the steps of the last block to a file. The parent process reads both copies' files to
+// say where they diverged. A real node never loads this file.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

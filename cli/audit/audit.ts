@@ -1,5 +1,24 @@
-// `synod audit`: names the culprits after a fork or other evidence. Works offline, from exported chains, evidence files and the genesis
-// document.
+// `synod audit`: finds out which members are to blame for a fork or for other equivocation. This is the main file of
+// its folder.
+//
+// PBFT cannot prevent a fork if more than f members lie. But two quorums share at least f+1 members, so a fork leaves
+// signatures that contradict each other. This command collects such signatures offline:
+//   1. Verify every input against the genesis document: chain files (export.ts) and evidence files (evidence.ts). One
+//      invalid file ends the audit.
+//   2. Read the chain files side by side, and find the lowest height at which they differ (forks.ts).
+//   3. Give the certificates and signed messages to `Audit` of protocol/verify/, which pairs the contradictions.
+//   4. Print the culprits. With `--out`, write the proofs to a file that anybody can check with `synod verify`.
+//
+// A member is named only for signatures of its own key. So the files may come from the suspects themselves, and no file
+// can frame an honest member. The result is one of three:
+//   clean     Nothing is proved against anybody. Exit code 0.
+//   guilty    Members are named; after a fork, at least f+1. Exit code 5.
+//   too-few   The chains fork, but these files name fewer than f+1. The output says which files would help. Exit code
+//   6.
+//
+// Example: of four members, node-0, node-1 and node-2 have committed block A at height 7 in view 0. node-0, node-1 and
+// node-3 have committed block B at the same height and view. node-0 and node-1 have signed both, and are named. If B
+// were of a later view, the audit would also need the new-view messages in between.
 
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';

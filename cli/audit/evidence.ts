@@ -1,4 +1,9 @@
-// `synod evidence`: collects the offences that replicas have seen. Verifies each locally and trusts no replica.
+// `synod evidence`: collects the evidence (proofs of equivocation) that replicas have stored, from their HTTP APIs or
+// from one node's files.
+//
+// No replica is trusted. Each record is verified here against the genesis document and the epoch proofs, and an invalid
+// record is reported and skipped. So a replica can withhold evidence, but cannot accuse an honest member. `--out` also
+// saves the new-view messages that replicas keep, which `synod audit` needs for a fork across views.
 
 import { writeFileSync } from 'node:fs';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';

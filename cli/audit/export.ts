@@ -1,4 +1,11 @@
-// `synod export`: decided blocks with their certificates into a file that proves itself (`synod verify`).
+// `synod export`: writes decided blocks to a chain file, which `synod verify` can check with only the genesis document.
+// shared/chain-file.ts has the format.
+//
+// The blocks come from the running network, or with `--offline` from the log of one stopped node. After a fork, only
+// the second way shows which branch that node has.
+//
+// Not every block has a certificate of its own; the certificate of a later block covers it through the parent hashes.
+// So the file may end a few blocks above `--to`. If a block in the range is missing, no file is written.
 
 import { existsSync } from 'node:fs';
 import type { Bytes } from '../../crypto/bytes.ts';

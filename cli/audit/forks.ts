@@ -1,5 +1,23 @@
-// Reads several chain files side by side until they fork. Memory does not grow with the chains: only epoch proofs, and blocks just above a
-// fork or an epoch's end, are kept. Each file proves its own epochs, so files of two histories may both be valid.
+// Finds the height at which several chain files fork, for `synod audit` (audit.ts).
+//
+// The files may be large, and may cover different ranges. So each file gets a cursor, and the cursors advance together,
+// lowest height first. The first height with two different hashes is the fork. Memory does not grow with the number of
+// blocks: only the epoch proofs, and the blocks just above a fork or an epoch's end, are kept.
+//
+// After a fork, the branches may have different members. So each file is verified against its own epoch proofs, and
+// files of two histories may both be valid.
+//
+// A fork can show in three ways:
+//   1. Two certified blocks have the same height and different hashes (`readChains`). The block in an epoch proof
+//      counts too.
+//   2. Two valid epoch proofs end the same epoch differently (`forkOfEpochs`).
+//   3. A certified block of an epoch lies above the certified end of that epoch (`forkAfterEnd`).
+// The last two need no common height. If a file stops below the end of its epoch, it cannot be compared with that end,
+// and `gapsBelowEnds` names the missing blocks.
+//
+// Example: one file has the blocks 1 to 100, and another 60 to 150. The first cursor reads alone up to block 59, then
+// both read together. If their hashes differ at 80, both read on for a bounded number of blocks, to collect the
+// certificates that cover block 80.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,4 +1,9 @@
-// The part of `synod verify` for an application's certified answers: outcomes, a value of the state, or an account of the EVM.
+// The part of `synod verify` for proofs about an application's state: the outcomes of transactions, the value of a key,
+// or an account of the EVM.
+//
+// Such a proof has a state hash that a quorum has signed, and a Merkle path from that hash to the answer. The SDK
+// verifies both; this file chooses the verifier and words the result. The file's own description of its question is
+// untrusted, and only selects the verifier. The result is printed from the values that the verifier returns.
 
 import { ClientError } from '../../client/errors.ts';
 import type { KnownHistory } from '../../client/ledger/certified-state.ts';

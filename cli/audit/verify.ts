@@ -1,4 +1,22 @@
-// `synod verify`: checks a receipt, a certified answer, a chain file or evidence against the genesis document. Works offline, except to complete a receipt.
+// `synod verify`: checks a proof against the genesis document, as a light client does. The content of the file tells
+// which kind it is:
+//
+//   receipt            A transaction has a certain position in a decided block.
+//   certified answer   The application's state had a certain value or outcome (verify-answer.ts).
+//   chain file         A range of blocks was decided (shared/chain-file.ts).
+//   evidence file      A member has signed contradicting messages.
+//
+// The verifiers are in protocol/verify/, inspect/proofs/ and the SDK. This file selects one, and says what was proved.
+// The command trusts only the genesis document and the hashes of accepted recoveries. So it never takes the genesis
+// document from the current folder by default, which the sender of the file may have filled. Only `--complete` uses the
+// network.
+//
+// The output also names the limits of a proof. Under Paxos and Raft, a proof holds only if no member lies. After a
+// recovery, a proof also rests on the operators' choice of where the history went on.
+//
+// Example: a receipt is of epoch 0, and `--epochs` shows that epoch 0 has ended. The old keys may have leaked since, so
+// their signatures alone are refused. `--complete` fetches an inclusion proof, which shows that the block lies below
+// the end of epoch 0, and the receipt is valid again.
 
 import { readFileSync, statSync } from 'node:fs';
 import { z } from 'zod';

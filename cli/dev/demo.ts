@@ -1,4 +1,7 @@
-// `synod demo`: the command line for the folder demo/.
+// `synod demo`: defines the options and the help. The folder demo/ has the demonstration itself; begin with
+// demo/run.ts.
+//
+// That folder is imported only when the command runs, so that `synod --help` stays fast.
 
 import { Command, Option } from 'commander';
 import { duration, type OptionsOf, protocolOption, replicasOf, wholeNumber } from '../shared/options.ts';

@@ -1,4 +1,8 @@
-// The part of `synod dev` that is only for `--app evm` and `--app abci`.
+// The part of `synod dev` for the built-in drivers, `--app evm` and `--app abci`.
+//
+// Each replica runs its own copy of geth or of the ABCI program, and all run on one machine. So each copy needs its own
+// RPC port. The first gets the program's usual port if possible, so that wallets and tools work with their defaults.
+// The addresses are printed only when every RPC shows a block.
 
 import { readFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';

@@ -1,4 +1,9 @@
-// `synod dev --watch`: when the application's files change, every replica drops its state and executes the chain again.
+// `synod dev --watch`: when the application's code changes, every replica drops its state and executes the whole chain
+// again.
+//
+// The new code is first opened once on an empty state, so a syntax error leaves the network running on the old code.
+// The logs stay, so the developer keeps all transactions. The replicas also forget which state hashes they have signed,
+// which would be unsafe outside development.
 
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';

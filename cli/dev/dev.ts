@@ -1,4 +1,23 @@
-// `synod dev`: a whole network on this machine, every replica a process, their logs in this terminal, until Ctrl-C.
+// `synod dev`: runs a whole network on this machine, with all logs in this terminal, until Ctrl-C. This is the main
+// file of its folder.
+//
+// A developer needs a real network without setting one up. The command does this:
+//   1. If the directory has no network, create one with unencrypted keys, on the loopback interface.
+//   2. Start a real `synod start` for each replica (shared/cluster.ts), with the application if `--app` is given.
+//   3. Print each line of their logs after the replica's name.
+//   4. On Ctrl-C stop all replicas. A temporary directory is then removed, and one from `--network` stays.
+//
+// Three things differ from production:
+//   - Replicas run with `--dev`, so they execute changed application code without the operators' signatures.
+//   - A replica that ends is not restarted, so the developer can kill one and watch the failover.
+//   - Unlike other commands, this one ignores SYNOD_NETWORK and the current folder (OPS-8). The keys there may already
+//     run on other hosts, and one key must never run twice.
+//
+// Example: `synod dev --app ledger.js --watch` starts four replicas, each with its own process of ledger.js. After each
+// edit of the file, they execute the chain again under the new code (dev-watch.ts).
+//
+// The other files: dev-driver.ts helps with geth and ABCI, demo.ts is a scripted demonstration, and playground.ts
+// serves the simulator's page.
 
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,8 @@
-// `synod playground`: serves the page without a network, or writes its files.
+// `synod playground`: serves the page on which a learner plays with Paxos, Raft and PBFT, or writes that page as a
+// static site.
+//
+// The page runs the real protocol code in the simulator, inside the browser. So this command starts no replica, and any
+// web server can serve the written files.
 
 import { copyFile } from 'node:fs/promises';
 import { join } from 'node:path';

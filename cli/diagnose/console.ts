@@ -1,4 +1,9 @@
-// `synod console`: serves the page from the operator's machine, with a snapshot made from the signed reports of all members.
+// `synod console`: serves the dashboard from the operator's own machine.
+//
+// Each node can serve the same page, but then the viewer must trust that node. Here this process polls all members for
+// signed reports, and computes the health status itself. Requests of the block explorer are relayed to any node's HTTP
+// API, because the page verifies those answers or marks them as unverified. The server listens only on loopback
+// (shared/page-server.ts).
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { equalBytes } from '../../crypto/bytes.ts';

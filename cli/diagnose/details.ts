@@ -1,4 +1,9 @@
-// Asks all members for a detail through the client API. An answer counts for the member that signed it.
+// Asks all members one question through the client API, such as the progress of a transaction or their past incidents.
+//
+// An answer counts only if the member's key has signed it, together with a fresh nonce and the topic of the question
+// (CON-13). So nobody on the path can forge an answer, replay an old one, or pass off the answer to another question. A
+// member can still lie. So `agreedProgress` confirms a stage only if so many members report it that one of them is
+// honest: f+1 under PBFT.
 
 import { z } from 'zod';
 import { Conversation, type ConversationRequest } from '../../client/net/conversation.ts';

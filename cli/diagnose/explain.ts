@@ -1,5 +1,8 @@
-// `synod explain`: shows the progress of a height, bundle or transaction. Each replica answers for itself (/v1/explain), and the most
-// advanced answer comes first.
+// `synod explain`: shows how far a block, a bundle (batch) or a transaction has come, and what it waits for.
+//
+// Replicas know different things: only one may have refused a transaction, or hold it in its pool (mempool). So each
+// replica answers for itself. The most advanced answer is printed first, with the names of its sources unless all
+// agree. The answers are a diagnosis and no proof; only a receipt proves that a transaction is decided.
 
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';

@@ -1,4 +1,9 @@
-// `synod status`: shows each member's position, and the verdict of `synod why`.
+// `synod status`: prints a table with each member's view, height, pool (mempool) and version, and below it the health
+// status of `synod why`.
+//
+// The rows come from the members' signed reports (shared/examine.ts). Observers sign no reports, so they appear only if
+// their HTTP API is known. Unlike `why`, this command exits with 0 even if the network is unhealthy, as long as one
+// node answers.
 
 import { buildInWords } from '../../daemon/version.ts';
 import type { MemberStatus } from '../../inspect/reports/feed.ts';

@@ -1,4 +1,22 @@
-// `synod why`: says whether users are served, and if not, the cause and the smallest fix.
+// `synod why`: says whether the network serves its users, and if not, names the cause and the smallest fix. This is the
+// main file of its folder.
+//
+// No single node can answer that question. A node that is cut off sees all others as down, and a faulty node may lie.
+// So the command asks every member for a signed report (shared/examine.ts), and inspect/why/ weighs the reports. This
+// file only prints the result, in this order:
+//   1. The headline, further causes and the remedy. Each cause has a stable code (docs/reference/causes.md).
+//   2. If the network is not healthy: the members that gave no report, and what the user's own node waits for.
+//   3. With `--since`: the incidents that the members remember. An incident that too few members confirm is printed
+//      with the names of its sources.
+//
+// If the reports could not be fetched and one node's HTTP API supplied the result, the output says that it was not
+// verified here. The exit code is 0 only if the network is healthy, so a monitor can run this command.
+//
+// Example: one of four members is stopped. Users are still served, so the headline is a warning. The output names the
+// silent member, and the exit code is 1.
+//
+// The other files: status.ts prints the same reports as a table, console.ts shows them in a browser, and explain.ts
+// follows one block or transaction.
 
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { type IncidentList, incidentListSchema, tellIncidents } from '../../inspect/reports/incidents.ts';

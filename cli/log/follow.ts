@@ -1,4 +1,18 @@
-// `synod follow`: prints verified blocks in order, each once. Can resume from a saved position.
+// `synod follow`: prints the decided blocks in order, like `tail -f`. The client SDK verifies each block's certificate
+// first, so it does not matter which replica sends the block.
+//
+// With `--state`, the command resumes after the last block of an earlier run. A consumer of the output must never miss
+// a block, so:
+//   - A position is saved only after its block was written. If standard output is a file, that file is synced first
+//     (OPS-13).
+//   - The position is saved at intervals and at the end. After a crash some blocks may be printed again, but none is
+//     skipped.
+//   - The position includes the block's hash. If the next block names another parent, the history has forked or been
+//     replaced, and the command stops.
+//
+// Example: the command prints the blocks up to 120, has saved position 118, and loses power. The next run ends any
+// half-written line, checks that block 119 extends the saved hash, and prints from 119 on. The consumer drops 119 and
+// 120 by their heights.
 
 import { createReadStream, existsSync, fdatasyncSync, fstatSync } from 'node:fs';
 import { text as wholeText } from 'node:stream/consumers';

@@ -1,4 +1,14 @@
-// `synod submit`: submits transactions from arguments, files or standard input, and waits for each receipt.
+// `synod submit`: submits transactions from arguments, files or standard input, and prints one line for each.
+//
+// The transactions are pipelined: the command does not wait for one answer before it sends the next. One client session
+// orders them as given, and the lines are printed in that order too. The number of unanswered transactions is bounded,
+// so endless input does not fill the memory.
+//
+// `--wait` selects what a line means:
+//   accepted    One replica has taken the transaction. This proves nothing.
+//   committed   A verified receipt proves the transaction's position in the chain.
+//   outcome     A verified proof also shows whether the application applied or refused the transaction.
+// A timeout is no refusal: the transaction may still be ordered, and a second `submit` would then order it twice.
 
 import { createReadStream, readFileSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';

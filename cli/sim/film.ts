@@ -1,4 +1,9 @@
-// A run of the playground as a moving SVG picture. It needs no script, so it also moves in a README.
+// Draws a run of the playground as an animated SVG, for `synod sim --script LINK --svg`. The picture in the README is
+// made in this way.
+//
+// The animation uses only SMIL elements and no script, so it also plays inside an <img>. Every element has the same
+// duration, and appears during its own part of that loop. The output depends only on the run, so a test can compare it
+// with docs/liar.svg.
 
 import { along, PEOPLE, type Point, positionsOf, STAGE } from '../../inspect/circle.ts';
 import { lookOf, type MessageLook, nameOf, replicaAt, WALLET_WORDS, walletsAt } from '../../sim/play/moment.ts';

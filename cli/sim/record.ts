@@ -1,4 +1,9 @@
-// `synod sim --record`: records the inputs of each simulated core for `synod replay`. Each replica gets a folder, and each start a segment.
+// `synod sim --record`: writes a flight recording of each simulated replica, so that `synod replay` can show a failing
+// seed step by step.
+//
+// A subclass of the simulator's replica wraps the core's `step`, and writes the same format as a real node. Each
+// replica gets a folder. A replay begins at a snapshot and knows only steps. So a new segment begins whenever the core
+// changes in another way: at a restart, and at a new epoch.
 
 import { closeSync, mkdirSync, openSync, writevSync } from 'node:fs';
 import { join } from 'node:path';

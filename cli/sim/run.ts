@@ -1,4 +1,9 @@
-// `synod sim`: runs the seeds and reports a verdict. The simulator uses no real clock; the clock here only measures its speed.
+// Runs the seeds of `synod sim`, or one script of the playground, and prints the result. sim.ts has the options.
+//
+// A seed and the options determine a run completely. So each failure is printed with the command that repeats it. The
+// first failures are also shrunk: the seed is run again with fewer faults, to find a small set that still fails. The
+// printed digest covers the traces in the order of the seeds, so it does not depend on `--jobs`. The real clock is used
+// only for progress and speed.
 
 import { createReadStream } from 'node:fs';
 import { availableParallelism } from 'node:os';

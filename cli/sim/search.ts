@@ -1,4 +1,9 @@
-// `synod sim --search` and `synod sim --attack`: searches for attacks on the bounds of progress, and replays one.
+// `synod sim --search` and `synod sim --attack`: looks for Byzantine behaviour that breaks PBFT's bounds of progress,
+// and replays one such attack.
+//
+// The search proposes attacks, worker processes simulate them, and the most harmful ones are varied further. Harm is
+// measured as a share of the bound, so a value above 1 means that the bound is broken. A search depends on the timing
+// of its workers, but each attack is deterministic, and is printed with the command that replays it.
 
 import { readFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';

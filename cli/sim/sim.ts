@@ -1,4 +1,18 @@
-// `synod sim`: runs whole clusters in virtual time, with everything going wrong that can.
+// `synod sim`: the command line of the deterministic simulator (sim/, docs/explain/simulator.md). This is the main file
+// of its folder.
+//
+// Bugs of consensus need rare orders of crashes, delays and lies, which real processes almost never produce and cannot
+// repeat. The simulator runs the real protocol code in virtual time, and draws every choice from a seed. This file
+// defines the options, rejects combinations that make no sense, and selects one of four modes:
+//   seeds (the default)   Run each seed and check safety and progress (run.ts). `--record` adds record.ts.
+//   --script              Run one scenario of the playground (run.ts). `--svg` draws it (film.ts).
+//   --search              Look for the attacks that slow honest users most (search.ts).
+//   --attack              Replay one attack that a search has printed (search.ts).
+// workers.ts spreads seeds and attacks over several processes. The simulator is imported only when a mode runs, so that
+// `synod --help` stays fast.
+//
+// Example: `synod sim --seeds 1..1000` reports that seed 63 fails, and that its faults 2, 5 and 9 are enough. `synod
+// sim --seed 63 --faults 2,5,9 --trace` then prints every event of that smaller run, the same on every machine.
 
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { isByzantine, membersMin, protocols, quorumsAmong } from '../../protocol/base/modes.ts';

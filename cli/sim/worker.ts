@@ -1,4 +1,8 @@
-// A process that simulates the runs and attacks that its parent requests, one at a time. It exits with its parent.
+// The child process of workers.ts. It receives one seed or one attack at a time, simulates it, and sends back the
+// result.
+//
+// A result depends only on its task, so it does not matter which worker gets a task. The worker ends when its parent
+// disconnects or dies.
 
 import { takeSignals } from '../../daemon/signals.ts';
 import type { SimulationOptions } from '../../sim/run.ts';

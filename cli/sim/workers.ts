@@ -1,4 +1,9 @@
-// Work in several processes: each gets the next task when it has done its last one.
+// Spreads the tasks of the simulator over several child processes (worker.ts), because one simulation uses only one
+// core.
+//
+// All workers draw from one iterator, and each takes its next task when it has answered the last one. So results arrive
+// in any order, and a search can choose its next task from the results so far. If a worker dies, the whole call fails
+// and names the task, so that no seed is silently skipped.
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { moduleUrl } from '../../daemon/own-files.ts';

@@ -1,6 +1,11 @@
-// Parses a Bitcoin block: 80 bytes of header, a count, the transactions (Bitcoin developer reference, "Block chain" and "Transactions";
-// pre-segwit serialization). Requires minimal compact sizes and no trailing bytes. The header's Merkle root fixes every byte and position
-// of the transactions, which makes the block a test of ordering.
+// Parses a raw Bitcoin block, whose transactions are the input of `synod demo`. To synod they are opaque bytes.
+//
+// The block's header has a Merkle root that depends on every byte and on the order of the transactions. So the root is
+// an independent test that synod has lost, changed and reordered nothing.
+//
+// The format is 80 bytes of header, a count, and the transactions (Bitcoin developer reference, "Block chain" and
+// "Transactions"). The parser reads only the serialization from before segwit, and refuses trailing bytes and sizes
+// that are not in their shortest form.
 
 import { type Bytes, concat } from '../../../crypto/bytes.ts';
 import type { Sha256 } from '../../../crypto/provider.ts';

@@ -1,4 +1,8 @@
-// The checks at the end of the demo. Each examines the output of the system's APIs, never the input.
+// The checks at the end of `synod demo` (run.ts). Each returns a line for the user, and whether it has passed.
+//
+// A check examines what came out of the system: receipts, the follower's stream, the replicas' HTTP answers and their
+// logs. It computes hashes itself, and does not believe a hash that a replica reports. The check of a receipt also
+// tries a forged copy, to show that the verifier can fail.
 
 import { execFile } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,8 @@
-// The demo's output: permanent lines and, on a terminal, a live panel below them. Without a terminal, the panel's last line is printed once
-// a second.
+// Prints the output of `synod demo`: permanent lines and, on a terminal, a live panel below them.
+//
+// The panel is erased by moving the cursor up by the number of lines drawn. So the demo must print through this class
+// while the panel is shown, and the panel's lines are cut to the terminal's width. Without a terminal, the panel's last
+// line is printed once a second.
 
 import { type Palette, paletteFor } from '../../shared/output.ts';
 

@@ -1,4 +1,8 @@
-// The demo's measurements and their descriptions.
+// Computes and formats the measurements that `synod demo` prints: rate, latency, and the durations of failover and
+// catch-up.
+//
+// All times come from one clock in the demo's process. The demo paces its submissions and includes a crash, so the rate
+// is no benchmark. For the same reason, the latency before the crash is shown separately.
 
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { table } from '../../shared/output.ts';

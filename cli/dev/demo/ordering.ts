@@ -1,5 +1,9 @@
-// The middle of the demo: submits the bundles at their pace, follows the chain beside it, kills the primary half-way and starts it
-// again, and measures. Times are on the clock of performance.now().
+// The three activities that run side by side in `synod demo` (run.ts): a client submits, another client follows the
+// chain, and the primary is killed and restarted.
+//
+// The kill comes when half of the transactions are committed, and the restart after three quarters. The last bundle
+// (batch) waits for the kill, so that something is always left to order after the crash. All times are on the clock of
+// `performance.now()`.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { BundleReceipt, Client } from '../../../client/index.ts';

@@ -1,4 +1,19 @@
-// The demo from its start to its end: set up, order, crash, recover, check, tell, clean up. All it prints was measured in this run.
+// `synod demo` from its start to its end. This is the main file of its folder.
+//
+// The demo shows a newcomer, in half a minute, that the log survives a crash and that its proofs hold. Nothing is
+// simulated, and every printed number was measured in this run:
+//   1. Create a network in a new directory, and start each replica as a real process (stage.ts).
+//   2. Submit the transactions of a real Bitcoin block (bitcoin.ts), while a second client follows the chain. Kill the
+//      primary half-way, and restart it later (ordering.ts).
+//   3. Check the result (checks.ts), and print the measurements (figures.ts).
+//   4. Unless `--once` is given, leave the network running for the user until Ctrl-C.
+//
+// The demo sees the replicas only from outside, through their APIs and logs (watch.ts). The main check needs no trust
+// in synod: the follower's transactions must hash to the Merkle root in the Bitcoin block's header. One lost, repeated
+// or swapped transaction would give another root.
+//
+// A signal, or a replica that ends by itself, interrupts any step. On every path the demo stops all replicas, and
+// removes their directory unless `--keep` is given.
 
 import { readFileSync } from 'node:fs';
 import { type Client, connect } from '../../../client/index.ts';

@@ -1,4 +1,8 @@
-// Sets up and removes the demo's directory, network files and replica processes.
+// Owns the resources of `synod demo` (run.ts): its directory, the network's files and the replicas' processes.
+//
+// The demo waits for conditions through `until`, which throws once the stage has ended. So after an error or Ctrl-C, no
+// such wait keeps the process alive. A replica that ends without being asked is reported at once, so that the demo
+// fails with the reason and not with a timeout.
 
 import { mkdirSync, mkdtempSync, rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';

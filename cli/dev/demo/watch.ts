@@ -1,4 +1,9 @@
-// Watches the replicas from outside, as an operator would: polls their HTTP APIs and reads their logs.
+// Watches the replicas of `synod demo` from outside, as an operator would: polls their HTTP APIs, and collects the
+// events in their logs.
+//
+// The demo draws its panel from these statuses, and uses them to find the primary and to time the failover. The
+// statuses are not verified, which is fine because the demo has started these replicas itself. If a poll fails, the
+// replica's old status is dropped.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LogEntry } from '../../shared/cluster.ts';
