@@ -2,7 +2,7 @@
 // main file of its folder.
 //
 // No single node can answer that question. A node that is cut off sees all others as down, and a faulty node may lie.
-// So the command asks every member for a signed report (shared/examine.ts), and inspect/why/ weighs the reports. This
+// So the command asks every member for a signed report (shared/check-health.ts), and inspect/why/ weighs the reports. This
 // file only prints the result, in this order:
 //   1. The headline, further causes and the remedy. Each cause has a stable code (docs/reference/causes.md).
 //   2. If the network is not healthy: the members that gave no report, and what the user's own node waits for.
