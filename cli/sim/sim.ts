@@ -18,13 +18,12 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { isByzantine, membersMin, protocols, quorumsAmong } from '../../protocol/base/modes.ts';
 import { usageError } from '../shared/errors.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
-import { writeLine } from '../shared/output.ts';
 
 /** Seeds are 32 bits. */
 const SEED_MAX = 0xffff_ffff;
 const FAULT_NUMBER_MAX = 100_000;
 /** The options that shape a seeded run. An attack brings its own setting. */
-const RUN_OPTIONS = 'seeds protocol n f ms realSignatures changes faults record explain svg trace'.split(' ');
+const RUN_OPTIONS = 'seeds protocol n f ms realSignatures changes faults record svg trace'.split(' ');
 
 const define = () =>
   new Command('sim')
@@ -53,16 +52,10 @@ const define = () =>
     .option('--jobs <n>', 'processes (default: one for each core)', wholeNumber(1, 256))
     .option('--trace', 'print everything that happens in one seed')
     .option('--record <dir>', 'a flight recording of every replica of one seed, for `synod replay DIR/node-0`')
-    .option(
-      '--explain',
-      'how a protocol works, as a chart of its messages: a decision, the crash of the leader, its return',
-    )
-    .addOption(
-      new Option('--svg', 'like --explain, as a picture; with --script, a moving picture of that run up to its moment'),
-    )
+    .option('--svg', 'with --script, a moving picture of that run up to its moment')
     .addOption(
       new Option('--script <url|file>', 'run a link from the playground, or a file that holds one').conflicts(
-        'seed seeds protocol n f ms realSignatures changes faults record explain'.split(' '),
+        'seed seeds protocol n f ms realSignatures changes faults record'.split(' '),
       ),
     )
     .addOption(
@@ -94,7 +87,6 @@ Examples:
   $ synod sim --seeds 1..10000
   $ synod sim --changes --seeds 1..1000
   $ synod sim --search 600
-  $ synod sim --explain --protocol raft
   $ synod sim --seed 63 --trace | less
   $ synod sim --seed 63 --faults 2,5,9
   $ synod sim --seed 63 --record runs && synod replay runs/node-0`,
@@ -118,7 +110,8 @@ async function sim(options: SimOptions): Promise<void> {
   }
   if (options.n !== undefined && options.n < membersMin(options.protocol))
     throw usageError(`--n ${options.n}: ${options.protocol} needs at least ${membersMin(options.protocol)} replicas`);
-  if (options.explain === true || options.svg === true) return explain(options);
+  if (options.svg === true)
+    throw usageError('--svg needs --script', 'Give a link from `synod playground` as --script.');
   if (options.seed !== undefined && options.seeds !== undefined)
     throw usageError('--seed and --seeds exclude each other');
   for (const [flag, value] of [
@@ -135,19 +128,6 @@ async function sim(options: SimOptions): Promise<void> {
   // Loaded only here: nothing else needs it.
   const { runSim } = await import('./run.ts');
   process.exitCode = await runSim(options);
-}
-
-/** Shows a fixed scenario for the protocol instead of a seeded run. */
-async function explain({ protocol, n, svg, ...others }: SimOptions): Promise<void> {
-  for (const flag of ['seed', 'seeds', 'f', 'realSignatures', 'changes', 'trace', 'json'] as const)
-    if (others[flag] !== undefined)
-      throw usageError(
-        `--explain shows a fixed scenario: leave out --${flag.replace(/[A-Z]/g, (a) => `-${a.toLowerCase()}`)}`,
-      );
-  const { explainProtocol } = await import('./explain.ts');
-  const lines: string[] = [];
-  explainProtocol({ protocol, n, svg }, (line) => void lines.push(line));
-  await writeLine(lines.join('\n'));
 }
 
 function seedRange(text: string): { readonly from: number; readonly to: number } {

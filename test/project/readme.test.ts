@@ -36,16 +36,6 @@ t.test('the simulator draws the moving picture of the README', async (t) => {
   for (const part of ['<animateMotion', 'node-0 lies', '✓ paid']) t.match(stdout, part);
 });
 
-t.test('the simulator draws the picture of a failover', async (t) => {
-  const { stdout } = await synod(['sim', '--svg']);
-  t.equal(read('docs/failover.svg'), stdout, 'to redraw it: synod sim --svg > docs/failover.svg');
-  t.equal(
-    [...stdout.matchAll(/class="kind">([^<]+)/g)].map(([, kind]) => kind).join(' '),
-    'pre-prepare prepare commit decided crash view-change pre-prepare new-view prepare commit decided',
-  );
-  t.equal(stdout.match(/<circle/g)?.length, 4 + 3, 'four replicas decide, then three');
-});
-
 t.test("the demo prints the README's two commands, and they give the README's answers", async (t) => {
   const [, submit = '', answer = '', verify = '', ...proved] =
     /```console\n\$ (.*)\n(.*)\n\$ (.*)\n(.*)\n(.*)\n(.*)\n```/.exec(readme)!;
