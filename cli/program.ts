@@ -107,7 +107,10 @@ export async function run(args: readonly string[]): Promise<number> {
 /** If the first argument names a command, only that command is loaded. */
 export async function program(first?: string): Promise<Command> {
   const all = new Command('synod')
-    .description('A Byzantine-tolerant Paxos daemon: a replicated log, with proofs anyone can check offline.')
+    .description(
+      'A replicated log that stays correct while fewer than a third of its servers crash or lie, with proofs that ' +
+        'anyone can check offline.',
+    )
     .version(buildInWords({ version: version(), ...formats }), '-V, --version')
     .showHelpAfterError(false)
     .configureHelp({ showGlobalOptions: false })
@@ -115,17 +118,24 @@ export async function program(first?: string): Promise<Command> {
       'after',
       `
 Examples:
-  $ synod demo                            a demonstration on this machine, in half a minute
-  $ synod init net --unencrypted             files for four replicas on this machine
-  $ synod dev --network net               runs them all in this terminal
+  $ synod demo                            # run a demonstration on this machine, in half a minute
+  $ synod init net --unencrypted             # write the files of four replicas
+  $ synod dev --network net               # run all four in this terminal
   $ echo hello | synod submit --network net --receipt hello.receipt
   $ synod verify hello.receipt --network net
 
-A command about one node takes its directory as an argument. The others take --network. The default of both is
-SYNOD_NETWORK, or else the current folder.
+A command about one node takes that node's directory as an argument. A command about a network takes --network.
+If you give neither, the command uses the path in SYNOD_NETWORK, or else the current folder.
 
-Exit codes: 0 done, 1 failed (why: not healthy), 2 wrong arguments or files, 3 not proved, 4 no replica in reach,
-5 guilty (audit), 6 a fork that is not explained (audit), 130 interrupted.`,
+Exit codes:
+  0    The command succeeded.
+  1    The command failed. For \`why\`: the network is not healthy.
+  2    An argument or a file is wrong.
+  3    A proof is invalid, or the replicas would refuse a change.
+  4    No replica answered.
+  5    \`audit\` has proved that members broke the protocol.
+  6    \`audit\` has found a fork, but cannot name enough of the members that caused it.
+  130  A signal interrupted the command.`,
     );
   const known = Object.entries(groups).flatMap(([heading, loaders]) =>
     Object.entries(loaders).map(([name, load]) => ({ heading, name, load })),

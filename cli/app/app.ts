@@ -54,22 +54,55 @@ Examples:
 
 const define = () =>
   offlineCommand('check')
-    .description('run two copies with kills, and name the transaction and the key at which they differ')
-    .argument('<module>', "the application's module")
-    .argument('[options...]', "the application's local options, after `--`")
-    .option('--blocks <n>', 'blocks to generate', wholeNumber(1, 10_000_000), 200)
-    .option('--kill-every <n>', 'blocks between two kills', wholeNumber(1, 10_000_000), 10)
-    .option('--seed <n>', 'decides the generated blocks (default: random)', wholeNumber(0, 2 ** 32))
-    .option('--replay <file>', 'first execute this file of `synod export`, each block under its own version')
-    .option('--certified <file>', `the replay must reach this state: ${CERTIFIED_FILE} of a node's data or of a backup`)
-    .option('--repair', 'replay the blocks above that state under the highest version')
-    .option('--backup <data>', "if the log is pruned: first restore a backup's folder `data`, and execute its blocks")
-    .option('--settings <file>', 'JSON for the generated blocks (default: that of the last replayed block)')
+    .summary('test an application for determinism and crash safety')
+    .description(
+      'Test an application for determinism and crash safety, without a running network. Two copies execute the ' +
+        'same generated blocks, and one copy is repeatedly killed and restarted. If their states diverge, the ' +
+        'command names the transaction and the key of the state that differ.',
+    )
+    .argument('<module>', "the path of the application's JavaScript module")
+    .argument('[options...]', 'arguments for the application, written after `--`')
+    .option('--blocks <n>', 'the number of test blocks to generate', wholeNumber(1, 10_000_000), 200)
+    .option('--kill-every <n>', 'kill and restart one copy once in this many blocks', wholeNumber(1, 10_000_000), 10)
+    .option(
+      '--seed <n>',
+      'the seed of the generated blocks; give the seed of a failed check to repeat it (default: random)',
+      wholeNumber(0, 2 ** 32),
+    )
+    .option(
+      '--replay <file>',
+      'before the generated blocks, execute the real blocks in this file from `synod export`, each with the ' +
+        'application version that was active for it',
+    )
+    .option(
+      '--certified <file>',
+      'with --replay: fail unless the replay reaches the state hash that a quorum has signed; give the file ' +
+        `${CERTIFIED_FILE} from the data directory of a node or a backup`,
+    )
+    .option(
+      '--repair',
+      "with --certified: execute the real blocks above the signed state with the module's newest version, to " +
+        'rehearse `synod app switch --repair`',
+    )
+    .option(
+      '--backup <data>',
+      'first check that the module can restore this backup from `synod backup --with-log`, and execute its ' +
+        'blocks; use this if old blocks are pruned, so that --replay is impossible',
+    )
+    .option(
+      '--settings <file>',
+      "a JSON file with the application's settings for the generated blocks (default: the settings of the last " +
+        'replayed block)',
+    )
     .addHelpText('after', examples);
 
 export function appCommand() {
   const command = new Command('app')
-    .description('test an application, run it apart from the node, and switch its version')
+    .summary('test, run and upgrade the application that executes the blocks')
+    .description(
+      'Test, run and upgrade an application: the deterministic state machine that executes the decided blocks, ' +
+        'like an ABCI application in CometBFT.',
+    )
     .addHelpText('after', examples)
     .addCommand(define().action(check))
     .addCommand(setAsideCommand())

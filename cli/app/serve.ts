@@ -25,11 +25,22 @@ const SOCKET_PATH_BYTES_MAX = 103;
 
 export const serveCommand = () =>
   new Command('serve')
-    .description('run an application for a node, as a user that cannot read the key')
-    .argument('<module>', "the application's module, `evm` or `abci`")
-    .argument('[options...]', "the application's local options, after `--`")
-    .requiredOption('--state <folder>', "the application's folder")
-    .requiredOption('--socket <path>', "the node's `appSocket`; this user and the socket's group may open it")
+    .summary('run the application under its own user, apart from the node')
+    .description(
+      'Run the application as a separate service, to which the node connects through a Unix socket. Run it under ' +
+        "another user than the node, so that the application cannot read the replica's key.",
+    )
+    .argument(
+      '<module>',
+      "the path of the application's JavaScript module, `evm` for geth, or `abci` for an ABCI program",
+    )
+    .argument('[options...]', 'arguments for the application, written after `--`')
+    .requiredOption('--state <folder>', 'the folder in which the application stores its state')
+    .requiredOption(
+      '--socket <path>',
+      "listen on this Unix socket, which the node's config names as `appSocket`; only this user and the socket's " +
+        'group may connect',
+    )
     .addHelpText(
       'after',
       '\nExamples:\n  $ synod app serve ledger.js --state /var/lib/synod-app --socket /run/synod-app/app.sock\n  $ synod app serve evm --state evm --socket app.sock -- --rpc 10.0.0.1:8545 geth --cache 4096',
@@ -50,15 +61,20 @@ async function serve(
     accessSync(host.module, constants.R_OK),
   );
   await checkDriver(host.module, options);
-  await orRefuse('--state', 'Give a folder that this user owns.', () =>
+  await orRefuse('--state', 'the folder in which the application stores its state', () =>
     makeDirectory(state).then(() => accessSync(state, constants.W_OK)),
   );
-  await orRefuse('--socket', 'Give a short, unused path in a folder that this user owns.', async () => {
-    if (Buffer.byteLength(socket) > SOCKET_PATH_BYTES_MAX) throw new Error('the path is too long');
-    await removeIfStale(socket);
-    await once(supervisor.server.listen({ path: socket }), 'listening');
-    chmodSync(socket, 0o660);
-  });
+  await orRefuse(
+    '--socket',
+    "listen on this Unix socket, which the node's config names as `appSocket`; only this user and the socket's " +
+      'group may connect',
+    async () => {
+      if (Buffer.byteLength(socket) > SOCKET_PATH_BYTES_MAX) throw new Error('the path is too long');
+      await removeIfStale(socket);
+      await once(supervisor.server.listen({ path: socket }), 'listening');
+      chmodSync(socket, 0o660);
+    },
+  );
   process.stdout.write(`serving ${host.module} at ${socket}\n`);
   await stopped;
   await supervisor.close();

@@ -35,11 +35,24 @@ const ANSWER_MS_MAX = 60_000;
 
 const define = () =>
   new Command('set-aside')
-    .description("move a stopped node's state aside, if its log, a backup or the other nodes can supply a new one")
+    .summary("make a stopped node rebuild its application's state")
+    .description(
+      "Move the application's state of a stopped node out of the way, so that the next start rebuilds it. Use " +
+        "this if the state is damaged or has diverged. The command refuses unless the node's own blocks, a backup " +
+        "or another node's snapshot can supply a new state. The old state is not deleted.",
+    )
     .addArgument(nodeArgument())
-    .option('--from <backup>', "take the state of any member's backup, or of its folder `data`")
-    .option('--passphrase-file <file>', "opens the node's key, to ask the others on a closed chain")
-    .option('--force', 'even if no source is found, or the state in the backup is not certified')
+    .option(
+      '--from <backup>',
+      "rebuild the state from the snapshot in this backup, which may be of any member; the backup's folder `data` " +
+        'is enough',
+    )
+    .option(
+      '--passphrase-file <file>',
+      "read the passphrase of the node's key from this file; the key is needed to ask the other nodes of a " +
+        'permissioned network',
+    )
+    .option('--force', "go on even if no source of a new state is found, or if no quorum has signed the backup's state")
     .addHelpText(
       'after',
       '\nExamples:\n  $ synod app set-aside net/node-3\n  $ synod app set-aside --from /var/backups/synod',

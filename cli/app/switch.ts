@@ -18,12 +18,35 @@ import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 
 const define = (parent: CommandUnknownOpts) =>
   changing(parent, 'switch')
-    .description('name the code that the members have loaded, and the version and settings of the next blocks')
-    .argument('[version]', "one of the application's `versions`", wholeNumber(1))
-    .option('--settings <file>', 'JSON for `block.settings` (default: unchanged)')
-    .option('--repair', 'while the applications are down: apply from the first block that is not certified')
-    .option('--leave-behind <names...>', 'go on although these members lack the code')
-    .option('--undo', 'take back a repair that the members do not follow');
+    .summary('draft an upgrade of the application to a new version')
+    .description(
+      'Draft a reconfiguration that activates another version, code or settings of the application. Install the ' +
+        "new code on all members first: the command takes the code's hash from their reports. Operators then sign " +
+        'and submit the file with `synod control`.',
+    )
+    .argument(
+      '[version]',
+      'the version to activate, which the module must list in its `versions`; required unless you give --undo',
+      wholeNumber(1),
+    )
+    .option(
+      '--settings <file>',
+      'a JSON file with new settings for the application (default: keep the current settings)',
+    )
+    .option(
+      '--repair',
+      'use this if a bug has stopped the applications: the new version also executes the blocks that are already ' +
+        'decided, but whose resulting state no quorum has signed',
+    )
+    .option(
+      '--leave-behind <names...>',
+      'go on although these members do not report the new code; their applications wait until it is installed',
+    )
+    .option(
+      '--undo',
+      'draft a change back to the previous application; use this if the members refuse an earlier --repair ' +
+        'because it would alter a signed state',
+    );
 
 type Options = OptionsOf<typeof define>;
 

@@ -66,17 +66,33 @@ import {
 
 const define = () =>
   offlineCommand('audit')
-    .description('name the members that broke the protocol, from exported chains and evidence files, offline')
-    .argument('<files...>', 'chain files (`export`) and evidence files (`evidence --out`) of several replicas')
-    .option('--epochs <file>', 'epoch proofs: they show where an epoch ended, and verify the files of data/evidence')
-    .option('--out <file>', 'write the proofs to a new evidence file, for `verify`')
-    .option('--json', 'for programs')
+    .summary('find a fork, and name the members that caused it')
+    .description(
+      'Compare the exported chains and the evidence of several replicas offline, to find a fork and name the ' +
+        'members that signed conflicting messages. This works only for pbft networks.',
+    )
+    .argument('<files...>', 'files from `synod export` and from `synod evidence --out`, taken from several replicas')
+    .option(
+      '--epochs <file>',
+      "a file with the proofs of all reconfigurations (a node's data/epochs); the audit compares the chains with " +
+        "these proofs too, and needs them for files that were copied directly from a node's data/evidence",
+    )
+    .option(
+      '--out <file>',
+      'save the proofs against the guilty members to this new file, which anybody can check with `synod verify`',
+    )
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
-Take the genesis document from a source that you trust. The current folder is no default here.
-Exit codes: 0 nothing is proved against anybody, 5 members are proved guilty (of a fork: at least f+1), 6 the chains fork
-and too few can be named from these files, 3 a file is invalid. Members are named as they were in the epoch of their offence.
+Take the genesis file from a source that you trust. This command never uses the current folder by default.
+A member is named as it was called at the time of its offence.
+
+Exit codes:
+  0  Nothing is proved against any member.
+  3  A file is invalid.
+  5  Members are proved guilty. After a fork, these are at least f+1: more than the network tolerates.
+  6  The chains fork, but these files are not enough to name f+1 members.
 
 Examples:
   $ synod audit north.chain south.chain --network genesis.json

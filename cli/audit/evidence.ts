@@ -31,16 +31,29 @@ import { fetchEvidenceFiles, fetchStatus } from '../shared/replica-http.ts';
 
 const define = () =>
   networkCommand('evidence')
-    .description('list the proven offences of members')
-    .option('--offline', 'read the files of one node, whether or not it runs')
-    .option('--out <file>', 'write all of it, and the new-views that the replicas keep, to a new evidence file')
-    .option('--json', 'for programs')
-    .addOption(timeoutOption('for each answer of a replica', '10s'))
+    .summary('list proofs that members have signed conflicting messages')
+    .description(
+      'List the evidence that the replicas have stored: proofs that a member has signed conflicting messages ' +
+        '(equivocation, double-signing). Each proof is verified before it is shown.',
+    )
+    .option(
+      '--offline',
+      'read the evidence from the disk of one node, which --network names, instead of asking the replicas; the ' +
+        'node may be running',
+    )
+    .option(
+      '--out <file>',
+      'also save the evidence to this new file, for `synod verify` or `synod audit`; the file includes the signed ' +
+        'messages of past leader changes, which an audit may need',
+    )
+    .option('--json', 'print JSON')
+    .addOption(timeoutOption('how long to wait for each answer of a replica', '10s'))
     .addHelpText(
       'after',
       `
-Asks each replica's HTTP API if its address is known. If the API is reachable only locally, use --offline on that host.
-Each piece is checked against the genesis document before it is shown. Exit code 4 if no replica answers.
+The command asks each replica whose HTTP API is known. If a replica's HTTP API is reachable only on its own host,
+run the command there with --offline.
+The exit code is 4 if no replica answers.
 
 Examples:
   $ synod evidence --network net

@@ -33,17 +33,31 @@ const readBytesMax = 4 << 20;
 
 const define = () =>
   readerCommand('export')
-    .description('write decided blocks with their proofs to a chain file')
-    .requiredOption('--out <file>', 'the chain file; it appears when it is complete')
-    .option('--offline', 'export from the log of one node, which must be stopped')
-    .option('--from <height>', 'first block (default: the oldest that is kept)', wholeNumber(1))
-    .option('--to <height>', 'last block (default: the last one decided now)', wholeNumber(1))
+    .summary('save blocks to a file that can be verified offline')
+    .description(
+      'Save decided blocks, with the signatures that prove them, to a file (a chain file). Anybody who has the ' +
+        'genesis file can check that file with `synod verify`.',
+    )
+    .requiredOption('--out <file>', 'the file to write; it appears only when the export is complete')
+    .option(
+      '--offline',
+      'read the blocks from the disk of one stopped node, which --network names, instead of asking the running ' +
+        'network',
+    )
+    .option(
+      '--from <height>',
+      'the height of the first block (default: the oldest block that is still stored)',
+      wholeNumber(1),
+    )
+    .option('--to <height>', 'the height of the last block (default: the newest decided block)', wholeNumber(1))
     .addHelpText(
       'after',
       `
-If a block between the first and the last is missing, no file is written.
-The file may hold a few blocks above --to: up to the first one whose own certificate covers it. If it begins in a later epoch,
-it includes the epoch proofs, so that the genesis document is enough to verify it.
+If a block in the range is missing, no file is written.
+Not every block has its own certificate (the signatures of a quorum), so the file may end a few blocks above --to,
+at the next block that has one.
+If the network was reconfigured before the first block, the file includes the proofs of those changes. So the
+genesis file is always enough to verify the export.
 
 Examples:
   $ synod export --network net --out net.chain

@@ -53,24 +53,36 @@ import { verifyAnswer } from './verify-answer.ts';
 
 const define = () =>
   readerCommand('verify')
-    .description('check a receipt, an outcome, a value, a chain file or evidence offline; exit code 3 if it is invalid')
+    .summary('verify a receipt or another proof offline')
+    .description(
+      'Verify a proof offline, against the genesis file that --network names. The exit code is 3 if the proof is ' +
+        'invalid.',
+    )
     .argument(
       '<file>',
-      'a file of `submit --receipt`, `export` or `evidence`, or a proof from the SDK, the HTTP API or the explorer',
+      'the proof: a receipt from `synod submit --receipt`, blocks from `synod export`, a file from `synod ' +
+        "evidence --out`, or a proof of an application's result or state from the SDK, the HTTP API or the block " +
+        'explorer',
     )
-    .option('--complete', 'if the epoch of a receipt has ended, first fetch the missing proof from the network')
+    .option(
+      '--complete',
+      'update a receipt from before a reconfiguration: fetch the proof that its block is part of the current ' +
+        'history from the running network, and rewrite the file',
+    )
     .option(
       '--recovery <hash>',
-      'a recovery that you accept, by the hash that its operators gave you; may be repeated',
+      "trust the disaster recovery (`synod recover`) with this hash, which the network's operators publish; " +
+        'proofs of later blocks are refused without it; repeat for several',
       collected,
     )
-    .option('--json', 'for programs')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
-Take the genesis document from a source that you trust. The current folder is no default here.
-With --epochs (GET /v1/epochs of a replica) old keys prove nothing: a block of an epoch that has ended must be shown to
-belong to it.
+Take the genesis file from a source that you trust. This command never uses the current folder by default, because
+the sender of a proof could have put a false genesis file there.
+Keys that were replaced in a reconfiguration may have leaked. If you give --epochs, old signatures alone are not
+enough: the proof must also show that its block is part of the history that led to the current members.
 
 Examples:
   $ synod verify hello.receipt --network net/genesis.json

@@ -8,27 +8,47 @@ import { duration, type OptionsOf, protocolOption, replicasOf, wholeNumber } fro
 
 const define = () =>
   new Command('demo')
-    .description('a demonstration on this machine: real replicas, a real block, a crash, a proof')
+    .summary('run a short demonstration with real replicas, a crash and a proof')
+    .description(
+      'Run a demonstration on this machine. It starts real replicas, submits the transactions of a Bitcoin block ' +
+        'as sample data, kills and restarts the leader, and verifies the result.',
+    )
     .addOption(protocolOption())
-    .option('--replicas <n>', 'up to 31, at least 4 for pbft, else 3 (default: that minimum)', wholeNumber(3, 31))
-    .option('--input <file>', 'a raw Bitcoin block before segwit (default: block 413567, which is included)')
-    .option('--dir <dir>', 'a new directory for it (default: a new one in ./data)')
-    .option('--once', 'end after the checks instead of leaving the network running')
-    .option('--keep', 'do not remove the directory at the end')
-    .option('--bundle <n>', 'transactions in one bundle', wholeNumber(1, 1024), 12)
+    .option(
+      '--replicas <n>',
+      'the number of replicas: at most 31, and at least 4 for pbft or 3 for the other protocols (default: that ' +
+        'minimum)',
+      wholeNumber(3, 31),
+    )
+    .option(
+      '--input <file>',
+      'take the sample transactions from this raw Bitcoin block, which must have no segwit data (default: block ' +
+        '413567, which is included)',
+    )
+    .option('--dir <dir>', "put the network's files into this new directory (default: a new directory in ./data)")
+    .option('--once', 'exit after the checks, instead of leaving the network running until Ctrl-C')
+    .option('--keep', "keep the network's directory, with the replicas' logs, when the demo ends")
+    .option(
+      '--bundle <n>',
+      'the number of transactions that the client sends in one batch (bundle)',
+      wholeNumber(1, 1024),
+      12,
+    )
     .addOption(
-      new Option('--pace <time>', 'the time between bundles; 0ms: as fast as possible')
+      new Option('--pace <time>', 'the time between two batches; 0ms sends them as fast as possible')
         .argParser(duration)
         .default(40, '40ms'),
     )
-    .option('--json', 'the result as one JSON object on standard output, progress on standard error')
+    .option('--json', 'print the result as JSON, and the progress on standard error')
     .addHelpText(
       'after',
       `
-Starts n replicas as separate processes, submits the transactions of a Bitcoin block in order, kills the primary half-way
-(any replica in basic-paxos, which has no leader) and restarts it. Then checks that a follower's transactions hash to the Merkle root in that block's header, that all replicas
-hold the same chain, and that a receipt convinces a process that knows nothing but the genesis document.
-Exit code 1 if a check fails.
+The demo starts each replica as a separate process, and submits the transactions in order. Half-way it kills the
+leader (any replica in basic-paxos, which has no leader), and later restarts it. At the end it checks that:
+  1. The transactions that a reader received hash to the Merkle root in the Bitcoin block's header.
+  2. All replicas hold the same chain.
+  3. A process that knows only the genesis file can verify a receipt.
+The exit code is 1 if a check fails.
 
 Examples:
   $ synod demo

@@ -40,19 +40,42 @@ import { replayOnEdits } from './dev-watch.ts';
 
 const define = () =>
   new Command('dev')
-    .description('run a network on this machine, all logs in this terminal')
-    .argument('[options...]', "the application's local options, after `--`; {replica} becomes 0, 1, 2 and so on")
+    .summary('run a whole network on this machine, for development')
+    .description(
+      'Run a whole network on this machine for development, with the logs of all replicas in this terminal. The ' +
+        'network is created first if it does not exist.',
+    )
+    .argument(
+      '[options...]',
+      "arguments for the application, written after `--`; {replica} in an argument is replaced by each replica's " +
+        'number, from 0',
+    )
     .addOption(protocolOption())
-    .option('--replicas <n>', replicasHelp('for a new network'), wholeNumber(3, 128))
-    .option('--network <path>', 'the directory of `init`, created if needed (default: a temporary one)')
-    .option('--base-port <port>', 'for a new network (default: free ports)', wholeNumber(1, 65_000))
-    .option('--app <module>', 'run `evm`, `abci` or this module on every replica')
+    .option('--replicas <n>', replicasHelp('of a new network'), wholeNumber(3, 128))
+    .option(
+      '--network <path>',
+      'run the network in this directory, as `synod init` writes it, or create one there (default: a temporary ' +
+        'directory that is removed at the end)',
+    )
+    .option(
+      '--base-port <port>',
+      'a new network uses consecutive ports from this one on, two for each replica (default: any free ports)',
+      wholeNumber(1, 65_000),
+    )
+    .option(
+      '--app <module>',
+      'run this application on every replica: the path of a JavaScript module, `evm` for geth, or `abci` for an ' +
+        'ABCI program',
+    )
     .addOption(appSettingsOption())
-    .option('--watch', 'when the module is edited, drop the states and replay the chain under the new code')
+    .option(
+      '--watch',
+      "whenever the application's code is edited, delete its state and execute all blocks again with the new code",
+    )
     .addHelpText(
       'after',
       `
-A replica that ends is not started again. Ctrl-C stops all of them.
+A replica that ends is not restarted. Ctrl-C stops all replicas.
 
 Examples:
   $ synod dev

@@ -16,9 +16,13 @@ import { portOption, servePage } from '../shared/page-server.ts';
 
 export function playgroundCommand() {
   return new Command('playground')
-    .description('learn Paxos, Raft and PBFT by playing them in your browser')
+    .summary('learn Paxos, Raft and PBFT in a simulator in your browser')
+    .description(
+      'Serve an interactive page on which you learn Paxos, Raft and PBFT. The page simulates a network in your ' +
+        'browser, and needs no running replica.',
+    )
     .addOption(portOption().conflicts('out'))
-    .option('--out <dir>', 'write the files for any web server, and exit')
+    .option('--out <dir>', 'instead of serving the page, write it as a static site to this new or empty directory')
     .addHelpText('after', '\nExamples:\n  $ synod playground\n  $ synod playground --out site')
     .action(playground);
 }

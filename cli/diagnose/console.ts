@@ -32,9 +32,17 @@ const RELAY_MS = 5_000;
 
 export function consoleCommand() {
   return readerCommand('console')
-    .description('watch a network in your browser, trusting no single replica')
+    .summary('serve a live dashboard of the network for your browser')
+    .description(
+      'Serve a live dashboard and block explorer on this machine. The dashboard is built from the signed reports ' +
+        'of all members, so you need not trust any single replica.',
+    )
     .addOption(portOption())
-    .option('--change <file>', 'show who has signed this change; the file may be updated meanwhile')
+    .option(
+      '--change <file>',
+      'also show which operators have signed the reconfiguration in this file (see `synod control`); the file is ' +
+        'read again as signatures are added',
+    )
     .addHelpText(
       'after',
       '\nExamples:\n  $ synod console --network net\n  $ synod console --network net --change add.control',

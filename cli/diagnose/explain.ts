@@ -15,16 +15,27 @@ import { fetchAnswer, problemWords } from '../shared/replica-http.ts';
 
 const define = () =>
   askingCommand('explain')
-    .description('show the progress of a block, bundle or transaction, and what it waits for')
-    .argument('<subject>', 'a height, or the SHA-256 of a bundle or a transaction in hex', parseSubject)
-    .addOption(timeoutOption('for each replica', '3s'))
-    .option('--json', 'for programs')
+    .summary('show how far a block or transaction has come, and what it waits for')
+    .description(
+      'Show how far one block, batch or transaction has come on its way to being decided, and what it is waiting ' +
+        'for.',
+    )
+    .argument(
+      '<subject>',
+      "what to look up: a block height, or the SHA-256 in hex of a transaction or of a client's batch (bundle)",
+      parseSubject,
+    )
+    .addOption(timeoutOption("how long to wait for each replica's answer", '3s'))
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
-A height is unknown, proposed, prepared, committed, decided or pruned; a bundle or transaction unknown, refused, expired, pooled,
-proposed, prepared, committed or decided. Refusals are remembered by the replica that refused, for a while. A decided transaction
-is looked for in the newest blocks only; a decided bundle in all that are kept. Exit code 4 if no replica answers.
+A block is unknown, proposed, prepared, committed, decided or pruned.
+A transaction or bundle is unknown, refused, expired, pooled (in the mempool), proposed, prepared, committed or
+decided.
+Only the replica that refused a transaction remembers the refusal, and only for a while.
+A decided transaction is found only in the newest blocks. A decided bundle is found in all stored blocks.
+The exit code is 4 if no replica answers.
 
 Examples:
   $ synod explain 42 --network net

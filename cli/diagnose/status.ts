@@ -19,14 +19,19 @@ import { healthStatusLines } from './why.ts';
 
 const define = () =>
   readerCommand('status')
-    .description('show the position of every member, and whether users are served')
-    .option('--json', 'for programs')
-    .addOption(timeoutOption('for each member', '3s'))
+    .summary("show each member's height, view and version in a table")
+    .description(
+      "Print a table with each member's height, view (leader term), mempool size, peers and version, and say " +
+        'whether the network is healthy.',
+    )
+    .option('--json', 'print JSON')
+    .addOption(timeoutOption("how long to wait for each member's answer", '3s'))
     .addHelpText(
       'after',
       `
-Asks all members for signed reports, as \`synod why\` does. Also shows the observers whose HTTP APIs are known.
-Exit code 4 if no node answers.
+The command asks all members for signed reports, as \`synod why\` does. It also shows the observers (non-voting nodes)
+whose HTTP APIs are known.
+The exit code is 4 if no node answers.
 
 Examples:
   $ synod status

@@ -34,16 +34,25 @@ import { askMembers } from './details.ts';
 
 const define = () =>
   readerCommand('why')
-    .description('say whether users are served, and if not, why')
-    .addOption(timeoutOption('for each member', '3s'))
-    .option('--since <time>', 'also list the troubles of this past time, such as 8h or 3d', duration)
-    .option('--json', 'for programs')
+    .summary('say whether the network is healthy, and if not, why')
+    .description(
+      'Say whether the network is healthy and commits transactions. If not, name the cause and what to do about ' +
+        'it. The exit code is 0 only if the network is healthy.',
+    )
+    .addOption(timeoutOption("how long to wait for each member's answer", '3s'))
+    .option(
+      '--since <time>',
+      'also list the incidents of the recent past, going back this far, such as 8h or 3d',
+      duration,
+    )
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
-Asks all members for signed reports. If reading is closed to this key, or only HTTP addresses are given, one node asks them instead.
-Codes in brackets are stable, and so is the JSON output: docs/reference/causes.md.
-Exit code 0: healthy. 1: not healthy, or unknown.
+The command asks all members for signed reports, and compares them. If your key may not read, or if you give only
+HTTP addresses, a node does that for you, and the command prints that node's answer.
+The codes in brackets and the JSON output are stable; docs/reference/causes.md describes them.
+The exit code is 1 if the network is not healthy, or if its health is unknown.
 
 Examples:
   $ synod why

@@ -21,8 +21,17 @@ import { usageError } from '../shared/errors.ts';
 import { readJsonFile } from '../shared/input-files.ts';
 
 export const appOption = () =>
-  new Option('--app <module>', 'name `evm`, `abci` or a module in the genesis document; runs a module once, as you');
-export const appSettingsOption = () => new Option('--app-settings <file>', "JSON with the application's settings");
+  new Option(
+    '--app <module>',
+    'record this application in the genesis file: the path of a JavaScript module, `evm` for geth, or `abci` ' +
+      'for an ABCI program; a module is executed once, with your rights, to read its name and version',
+  );
+export const appSettingsOption = () =>
+  new Option(
+    '--app-settings <file>',
+    "a JSON file with the application's settings, which are recorded in the genesis file and are the same for " +
+      'all members',
+  );
 
 /** Returns the file's JSON as one line of ASCII. */
 export function readSettings(file: string): string {

@@ -59,11 +59,16 @@ import { isAddress, ownPartyIn, readParty, signStateIn } from './party-files.ts'
 
 export function genesisCommand() {
   const genesis = new Command('genesis')
-    .description('found a network whose parties each make their own keys')
+    .summary('create a network among organisations that do not trust each other')
+    .description(
+      'Create a network among organisations (parties) that do not trust each other, so that no secret key leaves ' +
+        'its owner. Each party runs `synod keys generate --party`. One of them runs `genesis assemble`, and then ' +
+        'each runs `genesis show` and `genesis accept`.',
+    )
     .addHelpText(
       'after',
       `
-Each party begins with \`synod keys generate --party\`. docs/how-to/found-a-network.md has all steps.
+docs/how-to/found-a-network.md has all steps.
 
 Examples:
   $ synod genesis assemble north.json south.json east.json west.json --name harbour --out genesis.json
@@ -73,9 +78,17 @@ Examples:
   genesis.addCommand(defineAssemble().action(assemble));
   genesis
     .command('show')
-    .description('show members, parameters, tolerated faults, and the chain id in words')
-    .argument('<file>')
-    .option('--party <dir>', 'your directory: exit code 3 unless the document holds your party unchanged')
+    .summary('review a genesis file before you accept it')
+    .description(
+      'Print the members, parameters and fault tolerance of a genesis file. Its hash, the chain id, is also ' +
+        'printed as 32 English words, which you compare with every other party, for example by telephone.',
+    )
+    .argument('<file>', 'the genesis file to review')
+    .option(
+      '--party <dir>',
+      'the directory that `synod keys generate --party` made for you; the exit code is 3 unless the genesis file ' +
+        'has your name, keys and address unchanged',
+    )
     .action(show);
   genesis.addCommand(defineAccept().action(accept));
   return genesis;
@@ -89,20 +102,37 @@ function hostAndPort(text: string): Address {
 
 const defineAssemble = () =>
   new Command('assemble')
-    .description('write a genesis document from the files of all parties; needs no secret')
-    .argument('<parties...>', 'the party.json of each member, in the order of the members')
-    .requiredOption('--name <name>', 'name of the network')
-    .requiredOption('--out <file>', 'a new file')
+    .summary('build a genesis file from the public files of all parties')
+    .description(
+      'Build a genesis file from the public files of all parties. This needs no secret key, so anybody can do it.',
+    )
+    .argument(
+      '<parties...>',
+      'one party.json from each member, as `synod keys generate --party` wrote it; the members are numbered in ' +
+        'this order',
+    )
+    .requiredOption('--name <name>', 'the name of the network')
+    .requiredOption('--out <file>', 'the genesis file to create')
     .addOption(protocolOption())
-    .option('--param <name=value>', 'a protocol parameter, such as viewTimeoutMs=1000; may be repeated', collected)
+    .option(
+      '--param <name=value>',
+      'set a consensus parameter, such as viewTimeoutMs=1000 (docs/reference/wire.md lists them); repeat for ' +
+        'several',
+      collected,
+    )
     .option(
       '--issuer <key>',
-      'a public key or key file that may admit clients; may be repeated (default: anybody may write)',
+      'make the network permissioned: only clients that this issuer puts on the allowlist may write; give its key ' +
+        'file or public key in hex, and repeat for several (default: anybody may write)',
       collected,
     )
     .addOption(appOption())
     .addOption(appSettingsOption())
-    .option('--policy <n>', 'how many operators must sign a change (default: a quorum)', wholeNumber(1, 128));
+    .option(
+      '--policy <n>',
+      "how many members' operators must sign a later reconfiguration (default: as many as a quorum has members)",
+      wholeNumber(1, 128),
+    );
 
 async function assemble(files: readonly string[], options: OptionsOf<typeof defineAssemble>): Promise<void> {
   const { name, out, protocol, param = [], issuer, policy } = options;
@@ -151,17 +181,34 @@ async function show(file: string, { party }: { readonly party?: string }): Promi
 
 const defineAccept = () =>
   new Command('accept')
-    .description('write the genesis document and a config into your directory')
-    .argument('<file>')
-    .requiredOption('--party <dir>', 'your directory')
-    .requiredOption('--chain <id>', 'the chain id whose words you have compared')
+    .summary('install a reviewed genesis file, and write your config')
+    .description(
+      "Copy a reviewed genesis file into your party's directory, and write your replica's config there. The " +
+        'replica can then be started.',
+    )
+    .argument('<file>', 'the genesis file that you have reviewed with `synod genesis show`')
+    .requiredOption('--party <dir>', 'the directory that `synod keys generate --party` made for you')
+    .requiredOption(
+      '--chain <id>',
+      'the chain id in hex, as `synod genesis show` printed it when you compared it with the other parties; a ' +
+        'file with another id is refused',
+    )
     .option(
       '--listen <host:port>',
-      "for peers and clients (default: every interface, at your address's port)",
+      'listen here for other replicas and for clients (default: all interfaces, on the port of your address in ' +
+        'party.json)',
       hostAndPort,
     )
-    .option('--http <host:port>', `the HTTP API (default: loopback, ${HTTP_PORT_OFFSET} above that port)`, hostAndPort)
-    .option('--passphrase-file <file>', 'the replica reads its passphrase from this file (default: SYNOD_PASSPHRASE)');
+    .option(
+      '--http <host:port>',
+      `serve the HTTP API here (default: 127.0.0.1, on the port of --listen plus ${HTTP_PORT_OFFSET})`,
+      hostAndPort,
+    )
+    .option(
+      '--passphrase-file <file>',
+      "write this path into the config, so that the replica reads its key's passphrase from there at each start " +
+        '(default: the replica uses SYNOD_PASSPHRASE)',
+    );
 
 type AcceptOptions = OptionsOf<typeof defineAccept>;
 

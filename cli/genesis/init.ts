@@ -28,22 +28,47 @@ import { appOption, appSettingsOption, demandIssuer, foundedApp, parametersFor }
 
 const define = () =>
   new Command('init')
-    .description('write the files of a new network: genesis document, configs, keys')
-    .argument('<dir>', 'a new or empty directory')
+    .summary('create the keys, configs and genesis file of a new network')
+    .description(
+      'Create all files of a new network: the genesis file, and a directory with config and key for each replica. ' +
+        'All keys are made on this machine. If the members do not trust each other, use `synod genesis` instead.',
+    )
+    .argument('<dir>', 'write the files into this new or empty directory')
     .addOption(protocolOption())
-    .option('--replicas <n>', replicasHelp('replicas on this machine'), wholeNumber(3, 128))
-    .option('--name <name>', 'name of the network', 'local')
-    .option('--host <host>', 'where replicas on this machine listen', '127.0.0.1')
-    .option('--base-port <port>', 'first of 2n ports (default: free ones)', wholeNumber(1, 65_000))
+    .option('--replicas <n>', replicasHelp('to run on this machine'), wholeNumber(3, 128))
+    .option('--name <name>', 'the name of the network', 'local')
+    .option('--host <host>', 'the address on which the replicas listen, if all run on this machine', '127.0.0.1')
+    .option(
+      '--base-port <port>',
+      'the replicas use consecutive ports from this one on, two for each replica (default: any free ports)',
+      wholeNumber(1, 65_000),
+    )
     .addOption(
-      new Option('--hosts <list>', 'a network of several hosts: host:port or name=host:port, separated by commas')
+      new Option(
+        '--hosts <list>',
+        'run the replicas on separate hosts: one host:port or name=host:port for each replica, separated by commas',
+      )
         .argParser(hostList)
         .conflicts(['replicas', 'host', 'basePort']),
     )
-    .option('--passphrase-file <file>', 'encrypt the keys under the passphrase in this file (or: SYNOD_PASSPHRASE)')
-    .addOption(new Option('--unencrypted', 'keep the keys without a passphrase').conflicts('passphraseFile'))
-    .option('--param <name=value>', 'a protocol parameter, such as viewTimeoutMs=1000; may be repeated', collected)
-    .option('--issuer <key>', 'close the chain: this key (file or hex) grants clients; may be repeated', collected)
+    .option(
+      '--passphrase-file <file>',
+      'encrypt the keys with the passphrase in the first line of this file (default: SYNOD_PASSPHRASE, or else ' +
+        'ask on the terminal)',
+    )
+    .addOption(new Option('--unencrypted', 'store the keys without a passphrase').conflicts('passphraseFile'))
+    .option(
+      '--param <name=value>',
+      'set a consensus parameter, such as viewTimeoutMs=1000 (docs/reference/wire.md lists them); repeat for ' +
+        'several',
+      collected,
+    )
+    .option(
+      '--issuer <key>',
+      'make the network permissioned: only clients that this issuer puts on the allowlist may write; give its key ' +
+        'file or public key in hex, and repeat for several (default: anybody may write)',
+      collected,
+    )
     .addOption(appOption())
     .addOption(appSettingsOption())
     .addHelpText(

@@ -13,62 +13,82 @@ import { inspectKeyFile, openKeyFile, rewriteKeyFile, writeKeyFile } from '../sh
 import { announceDefault, findGenesis, offlineCommand } from '../shared/network.ts';
 import { createSignState, DATA_DIRECTORY, REPLICA_KEY_FILE } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
+import { passphraseFileOption } from '../shared/options.ts';
 import { writeLine } from '../shared/output.ts';
 import { becomeOwnerOf } from '../shared/owner.ts';
 import { needPassphrase } from '../shared/passphrase.ts';
 import { createParty } from './party-files.ts';
 
-const fromFile = [
-  '--passphrase-file <file>',
-  'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)',
-] as const;
-
 export function keysCommand() {
-  const keys = new Command('keys').description('make, show, encrypt and decrypt key files').addHelpText(
-    'after',
-    `
+  const keys = new Command('keys')
+    .summary('create, show, encrypt and decrypt key files')
+    .description(
+      'Create, show, encrypt and decrypt key files. Replicas, operators, issuers and clients all use the same ' +
+        'kind of Ed25519 key file.',
+    )
+    .addHelpText(
+      'after',
+      `
 Examples:
   $ synod keys generate operator.key
   $ synod keys generate north --party north --address ws://10.0.0.1:7000 --operator operator.key
   $ synod keys show net/node-0/replica.key
   $ synod keys encrypt net/client.key --passphrase-file passphrase.txt`,
-  );
+    );
   keys.addCommand(defineGenerate().action(generate));
   keys.addCommand(defineShow().action(show));
   keys
     .command('encrypt')
-    .description('put a passphrase on a key file that has none')
-    .argument('<file>')
-    .option(...fromFile)
+    .summary('encrypt a key file with a passphrase')
+    .description('Encrypt a key file that has no passphrase yet. The file is replaced, and the key stays the same.')
+    .argument('<file>', 'the key file')
+    .addOption(passphraseFileOption())
     .action(encryptFile);
   keys
     .command('decrypt')
-    .description('remove the passphrase')
-    .argument('<file>')
-    .option(...fromFile)
+    .summary('remove the passphrase from a key file')
+    .description('Remove the passphrase from a key file. The file is replaced by an unencrypted one with the same key.')
+    .argument('<file>', 'the key file')
+    .addOption(passphraseFileOption())
     .action(decryptFile);
   return keys;
 }
 
 const defineGenerate = () =>
   offlineCommand('generate')
-    .description('write a new key to a new file, and print the public key')
-    .argument('<file>')
-    .option(...fromFile)
-    .addOption(new Option('--unencrypted', 'keep it without a passphrase').conflicts('passphraseFile'))
+    .summary('create a new key, and print its public key')
+    .description(
+      "Create a new key file, and print the public key. With --party, prepare one organisation's files for `synod " +
+        'genesis` instead.',
+    )
+    .argument('<file>', 'the key file to create; with --party, the directory to create')
+    .addOption(passphraseFileOption())
+    .addOption(new Option('--unencrypted', 'store the key without a passphrase').conflicts('passphraseFile'))
     .option(
       '--sign-state [network]',
-      'for a replica of this network, or that of --network: also create an empty sign-state file beside the key',
+      'the key is for a replica: also create its empty double-sign protection file, FILE.sign-state; the value ' +
+        "names the replica's network, like --network (default: the value of --network)",
     )
     .addOption(
       new Option(
         '--party <name>',
-        'for a founder: <file> is a new directory for keys, sign-state and party.json',
+        'prepare to found a network as the member with this name: create a directory with a replica key, a client ' +
+          'key, and the public file party.json for `synod genesis assemble`; needs --address and --operator',
       ).conflicts('signState'),
     )
-    .option('--address <url>', 'with --party: where the others reach this replica, such as ws://10.0.0.1:7000')
-    .option('--operator <file>', "with --party: the operator's key, which signs party.json and is not copied")
-    .option('--operator-passphrase-file <file>', "for an encrypted operator's key (default: ask on the terminal)");
+    .option(
+      '--address <url>',
+      'with --party: the address at which the other members reach your replica, such as ws://10.0.0.1:7000',
+    )
+    .option(
+      '--operator <file>',
+      'with --party: the existing key file with which you will approve reconfigurations (your operator key); it ' +
+        'signs party.json, and is not copied',
+    )
+    .option(
+      '--operator-passphrase-file <file>',
+      "with --party: read the operator key's passphrase from this file (default: ask on the terminal)",
+    );
 
 type GenerateOptions = OptionsOf<typeof defineGenerate>;
 
@@ -114,11 +134,15 @@ async function generate(file: string, options: GenerateOptions): Promise<void> {
 
 const defineShow = () =>
   new Command('show')
-    .description('print the public key, and whether the file is encrypted')
-    .argument('<file>')
-    .option('--check', 'open the file too, to prove that it can be opened and that the public and secret keys match')
-    .option('--json', 'for programs')
-    .option(...fromFile);
+    .summary('print the public key of a key file')
+    .description('Print the public key of a key file, and whether the file is encrypted.')
+    .argument('<file>', 'the key file')
+    .option(
+      '--check',
+      'also load the secret key, to check the passphrase and that the secret key matches the public key',
+    )
+    .option('--json', 'print JSON')
+    .addOption(passphraseFileOption());
 
 async function show(file: string, { json, check, passphraseFile }: OptionsOf<typeof defineShow>): Promise<void> {
   const { publicKey, encrypted } = inspectKeyFile(file);

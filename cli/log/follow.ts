@@ -39,16 +39,29 @@ const previewCharsMax = 96;
 
 const define = () =>
   readerCommand('follow')
-    .description('print decided blocks as they come, each once')
-    .option('--from <position>', 'oldest, newest or a height (default: newest)', parseFrom)
-    .option('--to <height>', 'the last height (default: never stop)', wholeNumber(1))
-    .option('--headers-only', 'without transactions')
-    .option('--json', 'one JSON object a line, transactions in base64')
-    .option('--state <file>', 'save the position in this file, and resume from it next time')
+    .summary('print each new block as it is decided')
+    .description(
+      'Print the decided blocks in order, and keep waiting for new ones, like `tail -f`. Each block is verified ' +
+        'before it is printed.',
+    )
+    .option(
+      '--from <position>',
+      'where to begin: a block height, `oldest` for the oldest block that is still stored, or `newest` (default: ' +
+        'newest)',
+      parseFrom,
+    )
+    .option('--to <height>', 'exit after the block at this height (default: never exit)', wholeNumber(1))
+    .option('--headers-only', "print only the blocks' headers, without their transactions")
+    .option('--json', 'print JSON, one line for each block, with the transactions in base64')
+    .option(
+      '--state <file>',
+      'remember the last printed block in this file; if the file exists, continue after that block and ignore ' +
+        '--from',
+    )
     .addHelpText(
       'after',
       `
-Every block is proved by a quorum's certificate before it is printed, whichever replica it comes from.
+A block is printed only after the signatures on it are verified, so it does not matter which replica sent it.
 
 Examples:
   $ synod follow --network net

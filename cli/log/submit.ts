@@ -34,7 +34,7 @@ import { urlOf, withClient, within } from '../shared/clients.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefault, findNetwork, type Network, networkCommand } from '../shared/network.ts';
-import { collected, type OptionsOf, timeoutOption } from '../shared/options.ts';
+import { collected, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { note, outcomeWords, writeLine } from '../shared/output.ts';
 
 /** The limit of unanswered transactions, which bounds memory on endless input. */
@@ -43,30 +43,46 @@ const RETRY_MS = 500;
 
 const define = () =>
   networkCommand('submit')
-    .description('submit transactions to the log')
-    .argument('[transaction...]', 'each argument is one transaction (UTF-8, or --hex)')
-    .option('--file <file>', 'this whole file as one transaction; may be repeated', collected)
-    .option('--lines', 'each line of the files or of standard input is a transaction')
-    .option('--hex', 'the input is hex')
-    .option('--key <file>', "the client's key (default: client.key of --network)")
-    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
-    .option('--receipt <file>', 'write the receipt of the one transaction to this file; with --wait outcome, its proof')
-    .option('--lean', 'leave the epoch proofs out of that file; `synod verify` then needs --epochs')
+    .summary('submit transactions, and wait until they are committed')
+    .description(
+      'Submit transactions, and wait until they are committed. The command prints the block height, the index in ' +
+        'the block and the SHA-256 of each transaction. Without arguments or --file, it reads standard input.',
+    )
+    .argument('[transaction...]', 'each argument is submitted as one transaction, as UTF-8 text unless you give --hex')
+    .option('--file <file>', 'submit the whole content of this file as one transaction; repeat for several', collected)
+    .option('--lines', 'submit each line of the files, or of standard input, as a separate transaction')
+    .option('--hex', 'decode each transaction from hex before submitting it')
+    .option(
+      '--key <file>',
+      'the key file of the client that signs the submission (default: client.key in the directory of --network)',
+    )
+    .addOption(passphraseFileOption())
+    .option(
+      '--receipt <file>',
+      'save the proof that the transaction is in the chain (its receipt) to this file, for `synod verify`; with ' +
+        '--wait outcome, save the proof of its result instead; only for a single transaction',
+    )
+    .option(
+      '--lean',
+      'make the file of --receipt smaller by leaving out the proofs of past reconfigurations; `synod verify` then ' +
+        'needs --epochs',
+    )
     .addOption(
       new Option(
         '--wait <what>',
-        "until one replica accepts the transaction, it has a receipt, or the ledger's outcome is proved",
+        'what to wait for: `accepted` means that one replica has the transaction in its mempool, `committed` that ' +
+          "it is in a decided block, and `outcome` that the application's result is proved too",
       )
         .choices(['accepted', 'committed', 'outcome'])
         .default('committed'),
     )
-    .addOption(timeoutOption('for each transaction', '30s'))
-    .option('--json', 'one JSON object a line')
+    .addOption(timeoutOption('how long to wait for each transaction', '30s'))
+    .option('--json', 'print JSON, one line for each transaction')
     .addHelpText(
       'after',
       `
-Prints height, place in the block and SHA-256 of each transaction, in the order given, which is their order in the chain.
-Without arguments and files it reads standard input. With --wait outcome, the exit code is 1 if the ledger refuses one.
+The transactions enter the chain in the order in which you give them, and are printed in that order.
+With --wait outcome, the exit code is 1 if the application refuses a transaction.
 
 Examples:
   $ synod submit --network net "pay 5 to bob"

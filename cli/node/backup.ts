@@ -84,25 +84,46 @@ const NEXT_KEY_FILE = 'next.key';
 
 const define = () =>
   new Command('backup')
-    .description('back up a replica, so that it can be restored without voting twice')
+    .summary('back up a node, in a form that cannot double-sign')
+    .description(
+      "Back up a node's config, keys and evidence, and with --with-log also its blocks and its application's " +
+        'state. The node may be running. Unlike a plain copy, the backup cannot double-sign: a restored replica ' +
+        'does not vote until its forgotten votes no longer matter.',
+    )
     .addArgument(nodeArgument())
-    .option('--out <dir>', 'a new or empty directory')
-    .option('--with-log', "the log and the application's state too")
+    .option(
+      '--out <dir>',
+      'write the backup into this new or empty directory; with --keep, the directory that holds the numbered ' +
+        'backups',
+    )
+    .option(
+      '--with-log',
+      "also back up the blocks (the log) and the application's state; without them, a restored node must fetch " +
+        'both from other nodes',
+    )
     .option(
       '--keep <n>',
-      'write a numbered backup with its log into --out, and keep the newest n',
+      'rotate backups: write a new numbered backup below --out, and delete all but the newest n; implies --with-log',
       wholeNumber(1, 10_000),
     )
-    .option('--check [backup]', 'prove that this backup would restore; with --out, the new one, which then has its log')
-    .option('--app-socket <path>', 'with --check BACKUP: use this supervisor, which may run new code')
+    .option(
+      '--check [backup]',
+      'test that a backup would restore: give the path of an existing backup and no --out, or give no value to ' +
+        'test the new backup, which implies --with-log',
+    )
+    .option(
+      '--app-socket <path>',
+      'with --check BACKUP: test the restore with the application that `synod app serve` runs at this socket, for ' +
+        'example a new version',
+    )
     .addHelpText(
       'after',
       `
-The copy is a replica's directory: config, genesis document, epoch proofs, its keys (encrypted if they are encrypted), the evidence
-it has kept, and for each key a sign-state in quarantine, never the replica's own. \`synod restore\` restores it. The replica may run
-meanwhile, and no passphrase is needed. Without --with-log, the log and the state come back only from other nodes.
-
-Keep it as safe as the key that is in it.
+A backup has the layout of a node's directory: config, genesis file, the proofs of past reconfigurations, the keys,
+and the stored evidence. Encrypted keys stay encrypted, so no passphrase is needed.
+A backup never has the replica's real sign-state (its double-sign protection file), which would be outdated at once.
+It has a sign-state in quarantine instead, with which the replica does not vote at first.
+The backup contains the replica's key, so protect it like the key. \`synod restore\` restores it.
 
 Examples:
   $ synod backup net/node-3 --out backup/node-3

@@ -19,18 +19,26 @@ const PROGRESS_MS = 2_000;
 
 export function convertLogCommand() {
   return new Command('convert-log')
-    .description('move the log of a stopped node to the other storage engine')
+    .summary("convert a stopped node's block store between RocksDB and LevelDB")
+    .description(
+      'Convert the block store (the log) of a stopped node between RocksDB and LevelDB. Run the command under ' +
+        'Node.js 20, the only version that can load RocksDB.',
+    )
     .addArgument(nodeArgument())
     .addOption(
-      new Option('--to <engine>', 'classic-level (LevelDB) runs under every Node, rocksdb only under Node 20')
+      new Option(
+        '--to <engine>',
+        'the storage engine to convert to: classic-level (LevelDB) works under every version of Node.js, and ' +
+          'rocksdb only under Node.js 20',
+      )
         .choices(['classic-level', 'rocksdb'])
         .default('classic-level'),
     )
     .addHelpText(
       'after',
       `
-Run it under Node 20, as the user that runs the node. The disk needs room for a second copy of the log.
-The copy is verified before it replaces the log. The sign-state does not change.
+Run this command as the user that runs the node. The disk needs room for a second copy of the log.
+The copy is verified before it replaces the log. The sign-state (the double-sign protection file) does not change.
 If the command is interrupted, the log stays usable. Run the command again to finish and to free the space.
 
 Examples:

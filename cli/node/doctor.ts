@@ -29,16 +29,24 @@ import { askMembers, checkClock, checkPeers, checkService, checkVersions } from 
 
 const define = () =>
   new Command('doctor')
-    .description('check the service, clock, disk, limits, ports, peers, file modes, versions and backup')
+    .summary("check a node's host and its connections for common problems")
+    .description(
+      "Check a node's host for common problems, before a start or while the node runs. The checks cover the " +
+        "network's health, the clock, the disk, the limit of open files, ports, peers, file permissions, versions " +
+        'and the last backup.',
+    )
     .addArgument(nodeArgument())
-    .addOption(timeoutOption('for the answers of the members', '5s'))
-    .option('--key <file>', 'a client key that may read, if the members have closed reading')
-    .option('--json', 'for programs')
+    .addOption(timeoutOption("how long to wait for the other members' answers", '5s'))
+    .option(
+      '--key <file>',
+      'the key file of a client that is allowed to read; needed only if the network restricts reading',
+    )
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
-Run it on the replica's host, as the replica's user. It does not decrypt the replica's key, and the replica may be running.
-Exit code 1: a check failed. Warnings alone give 0.
+Run this command on the replica's host, as the replica's user. It does not need the passphrase of the replica's key.
+The exit code is 1 if a check fails, and 0 if there are only warnings.
 
 Examples:
   $ synod doctor

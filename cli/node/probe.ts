@@ -12,9 +12,13 @@ const timeoutMs = 10_000;
 
 export function probeCommand() {
   return new Command('probe')
-    .description('exit with 0 if the replica on this host is alive, and with 1 if not')
+    .summary('check that the node on this host is alive, for containers')
+    .description(
+      'Check that the node on this host is alive, as a liveness probe for containers. The exit code is 0 if the ' +
+        'node is alive, and 1 if not.',
+    )
     .addArgument(nodeArgument())
-    .option('--ready', 'also require that it has caught up and reaches a quorum')
+    .option('--ready', 'check readiness instead: the node must also have caught up, and be connected to a quorum')
     .addHelpText('after', '\nExamples:\n  $ synod probe\n  $ synod probe /etc/synod --ready')
     .action(probe);
 }

@@ -57,49 +57,62 @@ import { epochsOf, votesProblem } from '../shared/votes.ts';
 
 const define = () =>
   new Command('repair')
-    .description('check the files of a stopped replica, and repair it if some are lost')
+    .summary("check a stopped node's files, and repair them after a loss")
+    .description(
+      'Check the files of a stopped replica, and repair them after a loss or a move. The two that matter are the ' +
+        "log, which stores the blocks, and the sign-state, which records the replica's votes to prevent " +
+        'double-signing. Without an option, the command only reports what is wrong and which option to use.',
+    )
     .addArgument(nodeArgument())
     .option(
       '--log',
-      'move the log aside; the replica fetches everything from its peers, with proofs, and keeps its marks',
+      'use this if the log is damaged or outdated: rename it, so that the replica fetches the blocks from its ' +
+        'peers again; the sign-state keeps its record of votes; pbft only',
     )
     .option(
       '--readmit',
-      'the sign-state is lost, or may be an old one: make one in quarantine; the replica does not vote until its forgotten votes are obsolete',
+      'use this if the sign-state is lost or may be outdated: replace it with one in quarantine, so that the ' +
+        'replica does not vote until its forgotten votes no longer matter; pbft only',
     )
     .addOption(
       new Option(
         '--moved',
-        'the directory was moved here, and the sign-state in it is the only and newest one: accept this location from now on',
+        "use this if you have moved the node's directory to another disk or host: accept the sign-state at its new " +
+          'location; safe only if the original has not run since the copy, and never will',
       ).conflicts('readmit'),
     )
     .addOption(
       new Option(
         '--undo',
-        '--readmit was a mistake: put the sign-state back that it has replaced, while the quarantine lasts',
+        'take back a mistaken --readmit, and put the previous sign-state back; possible only while the quarantine ' +
+          'lasts',
       ).conflicts(['readmit', 'moved', 'log']),
     )
-    .option('--force', 'with --readmit: even if too few members would vote, or nobody can be asked')
+    .option(
+      '--force',
+      'with --readmit: go on even if too few other members vote or answer; the network may then stop for good',
+    )
     .addHelpText(
       'after',
       `
-Without an option it reports the state of the files and what to do, and changes nothing. It never deletes: a replaced file gets a new name
-beside its place. --log and --readmit together: log and sign-state are lost.
+The command never deletes a log or a sign-state; it renames the old one. If both are lost, give --log and --readmit
+together.
 
---readmit: first make sure that no other process runs with this key, on any host, ever again: a copy that still votes is a
-second voter. If the config has a nextKey, both keys are put in quarantine. The quarantine ends by itself; \`synod status\` shows what it waits for.
-The other members are asked first: a quorum of them must be able to vote meanwhile. So readmit one member after another.
+--readmit: First make sure that no other process will ever run with this key, on any host, because it could
+double-sign. A quorum of the other members must vote during the quarantine, so the command asks them first. Readmit
+one member at a time. The quarantine ends by itself, and \`synod status\` shows what it waits for. If the config has a
+nextKey, both keys go into quarantine.
 
---undo: for a directory that was found again, or a volume that was not mounted. It works until the quarantine has ended. Put the files back under
-the names that \`--readmit\` gave them, if they are not there.
+--undo: Use this if the lost directory was found again, or if its volume was only not mounted. The old files must
+have the names that --readmit gave them.
 
-In crash-fault mode (every protocol but pbft) neither --log nor --readmit is possible: nothing can replace the lost data. Such a replica gets
-another key (\`synod member rotate\`).
+--moved: The directory must have been copied after the replica had stopped. If the original has run since then, even
+once, the copied sign-state is outdated and the replica could double-sign. In that case use --readmit.
 
---moved: for a directory that was copied to another disk or host after the replica had ended, and whose original has not run since and never
-will. If it has, even once, these marks are old, and the replica would vote twice: then use --readmit.
+With every protocol except pbft, --log and --readmit are refused, because nothing can replace the lost data. Give
+such a replica a new key with \`synod member rotate\`.
 
-Exit code 1 if something is wrong that this call did not repair.
+The exit code is 1 if a problem remains.
 
 Examples:
   $ synod repair net/node-3

@@ -42,21 +42,36 @@ import { type Recording, readRecording, segmentsAt } from './recordings.ts';
 
 const define = () =>
   new Command('replay')
-    .description("replay a replica step by step from its flight recorder's files: the same core on the same inputs")
-    .addArgument(nodeArgument("a node's directory, config or data directory, a segment (.flight), or a folder of them"))
-    .option('--from <step>', 'the first step to print, such as 17.204', stepName)
-    .option('--to <step>', 'the last step to replay', stepName)
-    .option('--quiet', 'only the summary')
-    .option('--state', 'print the state of the replica after the last step')
-    .option('--json', 'one JSON object for each step and one for the summary, for programs')
+    .summary("replay a replica's recorded consensus steps, for debugging")
+    .description(
+      "Replay a replica's recent consensus steps offline, for debugging. Each node records the inputs of its " +
+        'consensus code in numbered files (the segments of its flight recorder). This command runs the same code on ' +
+        'those inputs, and prints each step.',
+    )
+    .addArgument(
+      nodeArgument(
+        "the recording: a node's directory, config file or data directory, one .flight file, or a folder of such " +
+          'files',
+      ),
+    )
+    .option('--from <step>', 'begin printing at this step, written as SEGMENT.STEP, such as 17.204', stepName)
+    .option('--to <step>', 'stop after this step, written as SEGMENT.STEP', stepName)
+    .option('--quiet', 'print only the summary, and not each step')
+    .option('--state', "also print the replica's consensus state after the last step")
+    .option('--json', 'print JSON, one line for each step and one for the summary')
     .addHelpText(
       'after',
       `
-A step is named by its segment and its place there. Each line: the step, the replica's own time, the inputs, and after => what the
-core did and when it wanted to be called next. Nothing is sent, no key is read and nothing is written. The replica may run
-meanwhile. The files hold the transactions of clients: docs/how-to/replay-an-incident.md says how to send them.
+Each line shows the step, the replica's own time and the inputs. After "=>" it shows what the consensus code did,
+and when it wanted to be called next.
+The command sends nothing, reads no key and writes nothing, so the replica may be running.
+A recording contains the transactions of clients. Read docs/how-to/replay-an-incident.md before you send one to
+anybody.
 
-Exit codes: 0 every step matches the recording, 1 a step differs (a bug of synod), 2 not a recording, damaged, or of another version.
+Exit codes:
+  0  Every step gave the recorded result.
+  1  A step gave another result, which is a bug in synod.
+  2  A file is not a recording, is damaged, or was written by another version.
 
 Examples:
   $ synod replay net/node-0 --quiet

@@ -63,35 +63,47 @@ const NEW_KEY_FILE = 'new.key';
 
 const define = () =>
   new Command('restore')
-    .description('restore a backup; refuses any copy that could vote twice')
-    .argument('<backup>', 'a directory that `synod backup` wrote; of numbered backups, the newest is taken')
-    .requiredOption('--to <dir>', 'the destination: a new or empty directory')
-    .option('--passphrase-file <file>', 'the new `passphraseFile` (default: the old one, if that file exists)')
+    .summary('restore a node from a backup')
+    .description(
+      "Restore a node from a backup that `synod backup` wrote. A plain copy of a node's directory is refused, " +
+        'because it could double-sign. The restored replica starts in quarantine: it follows the chain, and votes ' +
+        'again by itself once its forgotten votes no longer matter. Stop the old process for good first, and ' +
+        'restore one member at a time.',
+    )
+    .argument('<backup>', 'the directory that `synod backup` wrote; if it holds numbered backups, the newest is used')
+    .requiredOption('--to <dir>', "create the node's directory here; it must be new or empty")
+    .option(
+      '--passphrase-file <file>',
+      "write this path into the restored config, as the file with the key's passphrase (default: the old path, if " +
+        'that file exists)',
+    )
     .option(
       '--new-key',
-      'give the replica another key, which has signed nothing: for a network that has lost too many sign-states (`synod recover`), or for `synod member rotate`',
+      'give the replica a newly generated key, which needs no quarantine; the network must then accept that key, ' +
+        'through `synod member rotate` or, if it has no quorum left, `synod recover`',
     )
     .option(
       '--history <data>',
-      "take the log and the state from the folder `data` of another member's backup, if that is newer",
+      "take the blocks and the application's state from another member's backup, if that has more blocks; its " +
+        'folder `data` is enough, and holds no secret key',
     )
     .option(
       '--force',
-      'restore even if too few members would vote, nobody can be asked, a file has changed, or the state of --history is not certified',
+      'skip the safety checks: restore even if too few other members vote or answer (the network may then stop ' +
+        'for good), if a file of the backup has changed, or if no quorum has signed the state of --history',
     )
     .addHelpText(
       'after',
       `
-First end the old process for good, on whatever host it runs: a second one with this key is a second voter. Then restore, and start. The
-replica does not vote until any votes since the backup are obsolete; the quarantine ends by itself, and \`synod why\` says
-what it waits for.
-
-The other members are asked first: while the replica has no vote, a quorum of them must have theirs. So restore one member, wait until its
-quarantine has ended, then restore the next one.
-
-Any other copy of a replica is refused, because its sign-state may be older than what the key has signed: leave data/sign-state out of it, put it
-in its place, and run \`synod repair CONFIG --readmit\`. The backup itself stays as it is. In crash-fault mode (every protocol but
-pbft) a backup is only for reading: a replica that has lost its sign-state never votes with that key again.
+First end the old process for good, on whatever host it runs. Two processes with one key can double-sign.
+Then restore, and start the node. The quarantine ends by itself, and \`synod why\` says what it waits for.
+While this replica does not vote, a quorum of the other members must vote, so the command asks them first. Restore
+one member, wait until its quarantine has ended, and only then restore the next one.
+If you have only a plain copy of a node's directory, put the copy in place without the file data/sign-state, and run
+\`synod repair CONFIG --readmit\`.
+With every protocol except pbft, a restored backup is only for reading: a replica that has lost its sign-state (its
+double-sign protection file) never votes with that key again.
+The backup itself is not changed.
 
 Examples:
   $ synod restore backup/node-3 --to net/node-3

@@ -37,13 +37,34 @@ interface Options {
 
 export function startCommand() {
   return new Command('start')
-    .description('run one replica until SIGTERM or SIGINT')
+    .summary('run one node in the foreground')
+    .description('Run one node in the foreground, until SIGTERM or SIGINT stops it.')
     .addArgument(nodeArgument())
-    .option('--observe', 'if the node is not a member, follow the chain until an epoch change adds it')
-    .option('--app <module>', 'run this application as a child, which can read the key (default: `app` in the config)')
-    .option('--app-option <word>', 'one word of its local options; may be repeated (default: `appOptions`)', collected)
-    .option('--app-socket <path>', 'use the application of `synod app serve` (default: `appSocket` in the config)')
-    .option('--passphrase-file <file>', 'its first line opens the keys (default: `passphraseFile` in the config)')
+    .option(
+      '--observe',
+      'allow the node to run without being a member: it follows the chain without voting (as a learner or full ' +
+        'node), and begins to vote when a reconfiguration adds it',
+    )
+    .option(
+      '--app <module>',
+      'run this application as a child process: a JavaScript module, `evm` or `abci`; a child can read the ' +
+        "replica's key, so prefer --app-socket in production (default: `app` in the config)",
+    )
+    .option(
+      '--app-option <argument>',
+      'an argument for the application; repeat for several (default: `appOptions` in the config)',
+      collected,
+    )
+    .option(
+      '--app-socket <path>',
+      'connect to the application that `synod app serve` runs at this Unix socket (default: `appSocket` in the ' +
+        'config)',
+    )
+    .option(
+      '--passphrase-file <file>',
+      "read the passphrase of the replica's key from the first line of this file (default: `passphraseFile` in " +
+        'the config, or else SYNOD_PASSPHRASE)',
+    )
     .addOption(
       // For `dev` and `demo`: a replica must never outlive its parent process.
       new Option('--with-parent', 'stop when standard input ends').hideHelp(),
@@ -52,8 +73,10 @@ export function startCommand() {
     .addHelpText(
       'after',
       `
-Logs go to standard output. The first SIGTERM or SIGINT finishes what is in flight and ends with exit code 0, a second one ends
-at once. SIGHUP applies the config's log.level; other settings need a restart. Exit code 1: something fatal happened, or a file is missing, and a later start may work.
+The node logs to standard output.
+On the first SIGTERM or SIGINT, the node finishes its current work and exits with code 0. A second signal ends it at
+once. SIGHUP reloads log.level from the config; all other settings need a restart.
+Exit code 1 means that a fatal error occurred or a file is missing, and that a later start may work.
 
 Examples:
   $ synod start net/node-0

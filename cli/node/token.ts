@@ -16,30 +16,52 @@ type Options = { readonly json?: true };
 
 export function tokenCommand() {
   const command = new Command('token')
-    .description("manage the tokens of a node's HTTP API, without a restart")
+    .summary("manage the access tokens of a node's HTTP API")
+    .description(
+      "Create, list and revoke the bearer tokens of one node's HTTP API. A running node applies each change at " +
+        'once.',
+    )
     .addHelpText(
       'after',
       `
-Run this as the node's user, or with sudo. Other commands read their tokens from the file "tokens" in the directory of
-the node or network, or from the file that SYNOD_TOKEN_FILE names. Each line has a URL and a token, as "create" prints them.
+Run these commands as the node's user, or with sudo.
+Other synod commands read their tokens from the file that SYNOD_TOKEN_FILE names, or else from the file "tokens" in
+the directory of the node or network. Each line of that file has a URL and a token, as \`token create\` prints them.
 
 Examples:
   $ (umask 077; synod token create ops --role read >> tokens) && synod why
   $ synod token revoke ops net/node-0`,
     );
-  const add = (name: string, description: string, example: string) =>
-    command.command(name).description(description).addHelpText('after', `\nExamples:\n  $ synod token ${example}`);
-  add('create', 'create a token, and print it once', 'create shop --role submit,read')
-    .argument('<name>')
+  const add = (name: string, example: string) =>
+    command.command(name).addHelpText('after', `\nExamples:\n  $ synod token ${example}`);
+  add('create', 'create shop --role submit,read')
+    .summary('create a token, and print it')
+    .description('Create a token, and print it. The token cannot be shown again.')
+    .argument('<name>', 'a name of your choice, by which you can later revoke the token')
     .addArgument(nodeArgument())
-    .requiredOption('--role <roles>', `of ${roles.join(', ')}; separated by commas`, parseRoles)
-    .option('--json', 'for programs')
+    .requiredOption(
+      '--role <roles>',
+      'the groups of routes that the token may use, separated by commas: probe (health checks), metrics, read ' +
+        '(status and blocks), submit (transactions)',
+      parseRoles,
+    )
+    .option('--json', 'print JSON')
     .action(create);
-  add('list', 'show the names, roles and client keys', 'list')
+  add('list', 'list')
+    .summary('list the tokens')
+    .description(
+      "List the name and the roles of each token, and the public key under which the node submits that token's " +
+        'transactions.',
+    )
     .addArgument(nodeArgument())
-    .option('--json', 'for programs')
+    .option('--json', 'print JSON')
     .action(list);
-  add('revoke', 'end a token at once', 'revoke shop').argument('<name>').addArgument(nodeArgument()).action(revoke);
+  add('revoke', 'revoke shop')
+    .summary('revoke a token')
+    .description('Revoke a token. The node refuses the token from then on.')
+    .argument('<name>', 'the name of the token')
+    .addArgument(nodeArgument())
+    .action(revoke);
   return command;
 }
 

@@ -18,14 +18,19 @@ const POLL_MS = 50;
 
 const define = () =>
   new Command('transfer-leadership')
-    .description('make the replica on this host give the lead to the next member')
+    .summary('make the replica on this host transfer leadership')
+    .description(
+      'Make the replica on this host transfer leadership to the next member, for example before maintenance. The ' +
+        'replica keeps running and voting.',
+    )
     .addArgument(nodeArgument())
-    .addOption(timeoutOption('for the answer of the replica', '15s'))
+    .addOption(timeoutOption("how long to wait for the replica's answer", '15s'))
     .addHelpText(
       'after',
       `
-The replica goes on voting. Under PBFT it also asks the others not to move the lead to it for ten minutes, even if it does not lead now.
-Exit code 0: another member leads.
+Under PBFT, the replica also asks the other members not to make it the leader for ten minutes, even if it is not the
+leader now.
+The exit code is 0 if another member is the leader afterwards.
 
 Examples:
   $ synod transfer-leadership net/node-0`,

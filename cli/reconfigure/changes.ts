@@ -20,12 +20,14 @@ import type { EpochOptions } from './control.ts';
 
 export function changesCommand() {
   return networkCommand('changes')
-    .description('list the changes of the network: what, when, and who signed')
-    .option('--json', 'for programs')
+    .summary('list the past reconfigurations of the network')
+    .description('List the past reconfigurations of the network: what changed, when, and which operators signed.')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
-Every change is verified from the genesis document. A replica can withhold the newest changes, so ask several.
+Every change is verified, starting from the genesis file. A replica cannot invent a change, but it can withhold the
+newest ones, so ask several replicas.
 
 Examples:
   $ synod changes --network net

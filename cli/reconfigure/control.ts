@@ -65,7 +65,7 @@ import {
   networkCommand,
   readNetwork,
 } from '../shared/network.ts';
-import { type OptionsOf, timeoutOption, wholeNumber } from '../shared/options.ts';
+import { type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import {
   accessWords,
@@ -95,7 +95,8 @@ const askMs = 2_000;
 export const epochCommand = (name: string) =>
   networkCommand(name).option(
     '--height <height>',
-    'the height at which to check the change (default: above the reported heights, or 1)',
+    'check the change as if it were ordered in the block at this height (default: the next block according to ' +
+      'the replicas, or 1 if none is asked)',
     wholeNumber(1),
   );
 
@@ -135,31 +136,44 @@ export const heightOf = ({ standings }: EpochAtHand, { height }: Pick<EpochOptio
   height === undefined ? nextHeight(standings) : asHeight(height);
 
 export function controlCommand() {
-  const control = new Command('control').description('show, sign, combine or submit an epoch change').addHelpText(
-    'after',
-    `
-\`synod member\` and \`synod param\` write such a file. It travels from operator to operator; each reviews it, signs it and passes it on, or
-sends back a copy, and copies are combined. Operator keys stay where they are.
+  const control = new Command('control')
+    .summary('review, sign and submit a reconfiguration')
+    .description(
+      'Review, sign and submit a reconfiguration (an epoch change). An epoch is a range of blocks with fixed ' +
+        'members and parameters, and each reconfiguration begins a new one. `synod member`, `synod param` and ' +
+        '`synod app switch` draft the change as a file. Enough operators, by default a quorum, then sign the file ' +
+        'with their operator keys, and anybody submits it.',
+    )
+    .addHelpText(
+      'after',
+      `
+The file travels from operator to operator, and the operators' keys stay where they are. Each operator reviews the
+file, signs it and passes it on. Operators may also sign separate copies, which \`control combine\` merges.
 
 Examples:
   $ synod control show add-east.json --network net/genesis.json
   $ synod control sign add-east.json --key operators/north.key --network net/genesis.json
   $ synod control combine add-east.json copy-of-south.json --out add-east-signed.json`,
-  );
+    );
   control.addCommand(
     epochCommand('show')
-      .description('show the change, who has signed, and whether it would be refused; exit code 3 if it would')
-      .argument('<file>')
-      .option('--json', 'for programs')
+      .summary('show the effects of a change, and who has signed it')
+      .description(
+        'Show the effects of a change, and which operators have signed it. The exit code is 3 if the replicas would ' +
+          'refuse the file as it is, for example because signatures are missing.',
+      )
+      .argument('<file>', 'the file with the change, as `synod member`, `synod param` or `synod app switch` wrote it')
+      .option('--json', 'print JSON')
       .action(show),
   );
   control.addCommand(defineSign().action(sign));
   control.addCommand(defineSubmit().action(submit));
   control
     .command('combine')
-    .description('merge the signatures from several copies of one change into one file')
-    .argument('<files...>')
-    .requiredOption('--out <file>', 'a new file')
+    .summary('merge the signatures of several copies of one change')
+    .description('Merge the signatures from separately signed copies of the same change into one file.')
+    .argument('<files...>', 'the signed copies')
+    .requiredOption('--out <file>', 'write the change with all signatures to this new file')
     .action(combine);
   return control;
 }
@@ -180,11 +194,16 @@ export async function showPlan(control: Control, atHand: EpochAtHand, options: E
 
 const defineSign = () =>
   epochCommand('sign')
-    .description("add an operator's signature, after showing the change")
-    .argument('<file>', 'changed in place, unless --out is given')
-    .requiredOption('--key <file>', "the operator's key")
-    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
-    .option('--out <file>', 'a new file');
+    .summary('sign a change with your operator key')
+    .description(
+      'Print the effects of a change, and add your signature as an operator. The command does not ask for ' +
+        'confirmation, so review the file with `synod control show` first. With a genesis file as --network, it ' +
+        'works offline.',
+    )
+    .argument('<file>', 'the file with the change; the signature is added to this file, unless you give --out')
+    .requiredOption('--key <file>', "your operator key file, which is not the replica's key")
+    .addOption(passphraseFileOption())
+    .option('--out <file>', 'write the signed change to this new file, and leave the original unchanged');
 
 async function sign(file: string, options: OptionsOf<typeof defineSign>): Promise<void> {
   const control = readControlFile(file);
@@ -247,9 +266,13 @@ async function combine(files: readonly string[], { out }: { readonly out: string
 
 const defineSubmit = () =>
   networkCommand('submit')
-    .description('send the change to the replicas, and wait for the end of the epoch')
-    .argument('<file>')
-    .addOption(timeoutOption('how long to wait', '30s'));
+    .summary('submit a signed change, and wait until it takes effect')
+    .description(
+      'Send a fully signed change to the replicas, and wait until it takes effect. This needs no key, so anybody ' +
+        'can do it.',
+    )
+    .argument('<file>', 'the file with the signed change')
+    .addOption(timeoutOption('how long to wait for the change to take effect', '30s'));
 
 /** Needs no client key: a replica signs the bundle, and the change carries the operators' signatures. */
 async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Promise<void> {

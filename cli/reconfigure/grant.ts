@@ -20,44 +20,82 @@ import { Complaint, usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefault, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
-import { type OptionsOf, timeoutOption, wholeNumber } from '../shared/options.ts';
+import { type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
 import { table, writeLine } from '../shared/output.ts';
 import { fetchAnswer, fetchJson } from '../shared/replica-http.ts';
 import { epochAtHand } from './control.ts';
 import { keyOf } from './member.ts';
 
-const define = (name: string) => networkCommand(name).addOption(timeoutOption('how long to wait', '30s'));
+const define = (name: string) =>
+  networkCommand(name).addOption(timeoutOption('how long to wait for the replicas', '30s'));
 
 const defineSigning = (name: string) =>
   define(name)
-    .argument('<client>', 'key file, or public key in hex')
-    .requiredOption('--key <file>', "the issuer's key")
-    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)')
-    .option('--serial <number>', "above the issuer's last one (default: the time in milliseconds)", wholeNumber(1))
-    .option('--out <file>', 'submit nothing: write a new file for `synod grant submit`');
+    .argument('<client>', "the client's key file, or its public key in hex")
+    .requiredOption('--key <file>', "the issuer's key file, which signs this entry")
+    .addOption(passphraseFileOption())
+    .option(
+      '--serial <number>',
+      'a sequence number that prevents replays; it must be higher than the last one that this issuer used ' +
+        '(default: the current time in milliseconds)',
+      wholeNumber(1),
+    )
+    .option(
+      '--out <file>',
+      'do not submit: write the signed transaction to this new file, for `synod grant submit`; this works offline',
+    );
 
 const defineAdd = () =>
   defineSigning('add')
-    .description('grant a client, or replace its share and end')
-    .option('--share <weight>', "the client's weight at a busy replica", wholeNumber(1, SHARE_MAX), 10)
-    .option('--until <date>', 'the end, such as 2040-01-31 or 2040-01-31T12:00Z (default: none)', futureTime);
+    .summary('put a client on the allowlist')
+    .description(
+      'Put a client on the allowlist, so that it may submit transactions. If the issuer has already listed the ' +
+        'client, its weight and expiry are replaced. The change is submitted at once, unless you give --out.',
+    )
+    .option(
+      '--share <weight>',
+      `the client's weight, from 1 to ${SHARE_MAX}: a busy replica divides its capacity among clients in ` +
+        'proportion to their weights',
+      wholeNumber(1, SHARE_MAX),
+      10,
+    )
+    .option(
+      '--until <date>',
+      'the entry expires at this time, such as 2040-01-31 or 2040-01-31T12:00Z (default: never)',
+      futureTime,
+    );
 
 type SubmitOptions = OptionsOf<typeof define>;
 type SignOptions = OptionsOf<typeof defineSigning> & Partial<OptionsOf<typeof defineAdd>>;
 
 export function grantCommand() {
-  const grant = new Command('grant').description('allow clients to write to a closed chain').addHelpText(
-    'after',
-    `
+  const grant = new Command('grant')
+    .summary('manage the allowlist of clients of a permissioned network')
+    .description(
+      'Manage the allowlist of clients of a permissioned network (a closed chain). An entry of the list is a ' +
+        'grant. An issuer signs each grant; issuers are the keys that `--issuer` named in the genesis file, or ' +
+        '`synod param issuers` later.',
+    )
+    .addHelpText(
+      'after',
+      `
 Examples:
   $ synod grant add net/client.key --key issuer.key --network net
   $ synod grant revoke net/client.key --key issuer.key --network net/genesis.json --out revoke.json
   $ synod grant submit revoke.json --network net
   $ synod grant list --network net`,
-  );
-  const revoke = defineSigning('revoke').description("revoke this issuer's grant of a client");
-  const send = define('submit').description('submit a signed file').argument('<file>');
-  const show = define('list').description('show the issuers and their grants').option('--json', 'for programs');
+    );
+  const revoke = defineSigning('revoke')
+    .summary('remove a client from the allowlist')
+    .description('Remove the entry that this issuer has made for a client. An entry from another issuer stays valid.');
+  const send = define('submit')
+    .summary('submit an allowlist change that was signed offline')
+    .description('Submit an allowlist change that an issuer has signed offline. This needs no key.')
+    .argument('<file>', 'the file that `synod grant add` or `synod grant revoke` wrote with --out');
+  const show = define('list')
+    .summary('list the issuers and the clients on the allowlist')
+    .description('List the issuers, and the clients that each has put on the allowlist.')
+    .option('--json', 'print JSON');
   return grant
     .addCommand(defineAdd().action(sign))
     .addCommand(revoke.action(sign))

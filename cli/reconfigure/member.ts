@@ -24,7 +24,7 @@ import { usageError } from '../shared/errors.ts';
 import { bytesOf, readJsonFile, refuseExisting } from '../shared/input-files.ts';
 import { inspectKeyFile, openKeyFile } from '../shared/key-files.ts';
 import { readNetwork, type Where } from '../shared/network.ts';
-import { type OptionsOf, wholeNumber } from '../shared/options.ts';
+import { type OptionsOf, passphraseFileOption, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import { fetchStatus } from '../shared/replica-http.ts';
 import { appWarnings } from './app-plan.ts';
@@ -39,24 +39,36 @@ export function changing(parent: CommandUnknownOpts, name: string) {
   const command = epochCommand(name);
   parent.addCommand(command);
   return command
-    .option('--valid-until <height>', 'the last height at which the change is valid', wholeNumber(1))
-    .option('--out <file>', 'a new file')
-    .option('--plan', 'write nothing: show what it would do, and whether it would be refused')
-    .option('--json', 'for programs');
+    .option(
+      '--valid-until <height>',
+      'the change expires if it is not ordered by this block height (default: ten billion blocks from now)',
+      wholeNumber(1),
+    )
+    .option('--out <file>', 'write the unsigned change to this new file; either --out or --plan is required')
+    .option(
+      '--plan',
+      'dry run: write no file, but show the effects of the change and whether the replicas would refuse it',
+    )
+    .option('--json', 'print JSON');
 }
 
 type ChangeOptions = OptionsOf<typeof changing>;
 
-const keyArgument = 'key file, or public key in hex';
+const keyArgument = 'a key file or a public key in hex';
 
 export function memberCommand() {
   const member = new Command('member')
-    .description('change the members of a network, their keys and addresses')
+    .summary('draft a change of the members, their keys or their addresses')
+    .description(
+      'Draft a reconfiguration of the members (the validator set). These commands change nothing in the network: ' +
+        'they write a file, which operators then sign and submit with `synod control`. Each member has a replica ' +
+        'key, with which its node votes, and usually an operator key, with which a person approves changes.',
+    )
     .addHelpText(
       'after',
       `
-Each command writes a file that operators sign (\`synod control\`). A new replica, or a new key, signs last, when its replica has nearly caught up
-(\`synod member promote\`).
+A change that brings in a new replica key also needs a signature of that key. Add it last, with \`synod member
+promote\`, when the new replica has nearly caught up.
 
 Examples:
   $ synod member add east --key east/replica.key --operator east-operator.key --address ws://10.0.0.5:7000 \\
@@ -68,11 +80,21 @@ Examples:
   $ synod member promote add-east.json --key east/replica.key --at 12345`,
     );
   changing(member, 'add')
-    .description('add a member')
-    .argument('<name>')
-    .requiredOption('--key <key>', `its replica: ${keyArgument}`)
-    .option('--operator <key>', `its operator: ${keyArgument}; without one, the member cannot sign changes`)
-    .option('--address <url>', 'the address that its peers connect to, such as ws://10.0.0.5:7000')
+    .summary('draft a change that adds a member')
+    .description(
+      'Draft a change that adds a voting member. Start its node with `synod start --observe`, and run `synod ' +
+        'member promote` when it has caught up.',
+    )
+    .argument('<name>', 'the name of the new member: 1 to 32 of a-z, 0-9 and -')
+    .requiredOption('--key <key>', `the new member's replica key, as ${keyArgument}`)
+    .option(
+      '--operator <key>',
+      `the new member's operator key, as ${keyArgument}; without one, the member cannot sign later changes`,
+    )
+    .option(
+      '--address <url>',
+      'the address at which the other members reach the new replica, such as ws://10.0.0.5:7000',
+    )
     .action((name, options) =>
       write(options, [
         {
@@ -85,28 +107,42 @@ Examples:
       ]),
     );
   changing(member, 'remove')
-    .description('remove a member')
-    .argument('<name>')
+    .summary('draft a change that removes a member')
+    .description('Draft a change that removes a member.')
+    .argument('<name>', 'the name of the member')
     .action((name, options) => write(options, [{ change: 'remove-member', name: nameOf(name) }]));
   changing(member, 'rotate')
-    .description("replace a replica's key")
-    .argument('<name>')
-    .requiredOption('--key <key>', `the new one: ${keyArgument}`)
+    .summary("draft a change that replaces a member's replica key")
+    .description(
+      "Draft a change that replaces the key with which a member's replica votes. The new key must also sign the " +
+        'change, with `synod member promote`.',
+    )
+    .argument('<name>', 'the name of the member')
+    .requiredOption('--key <key>', `the new replica key, as ${keyArgument}`)
     .action((name, options) =>
       write(options, [{ change: 'replace-replica-key', name: nameOf(name), publicKey: keyOf(options.key) }]),
     );
   changing(member, 'operator')
-    .description("replace an operator's key")
-    .argument('<name>')
-    .requiredOption('--key <key>', `the new one: ${keyArgument}; "none": nobody`)
+    .summary("draft a change that replaces a member's operator key")
+    .description("Draft a change that replaces the key with which a member's operator signs reconfigurations.")
+    .argument('<name>', 'the name of the member')
+    .requiredOption(
+      '--key <key>',
+      `the new operator key, as ${keyArgument}; "none" leaves the member without an operator key`,
+    )
     .action((name, options) => {
       const operatorKey = options.key === 'none' ? null : keyOf(options.key);
       return write(options, [{ change: 'replace-operator-key', name: nameOf(name), operatorKey }]);
     });
   changing(member, 'address')
-    .description('change the address of a member')
-    .argument('<name>')
-    .argument('<url>', 'or "none"')
+    .summary("draft a change of a member's address")
+    .description('Draft a change of the address at which the other members and clients reach a member.')
+    .argument('<name>', 'the name of the member')
+    .argument(
+      '<url>',
+      'the new address, such as ws://10.0.0.5:7000; "none" removes the address from the chain, so that only the ' +
+        'configs name it',
+    )
     .action((name, url, options) =>
       write(options, [
         { change: 'change-address', name: nameOf(name), address: url === 'none' ? null : addressOf(url) },
@@ -118,7 +154,12 @@ Examples:
 
 export function paramCommand() {
   const param = new Command('param')
-    .description('change the limits and times of a network, or who may change it')
+    .summary('draft a change of the consensus parameters or of permissions')
+    .description(
+      'Draft a reconfiguration of the consensus parameters, the protocol or the permissions. These commands ' +
+        'change nothing in the network: they write a file, which operators then sign and submit with `synod ' +
+        'control`.',
+    )
     .addHelpText(
       'after',
       `
@@ -128,22 +169,53 @@ Examples:
   $ synod param protocol raft --network net --plan`,
     );
   changing(param, 'rules')
-    .description('switch later rules on, once the members have signed that they know them')
-    .argument('<number>', 'docs/how-to/upgrade.md lists them', wholeNumber(1))
-    .option('--status <files...>', 'saved answers to GET /v1/status, of members that cannot be asked')
-    .option('--leave-behind <names...>', 'go on without the statements of these members')
+    .summary('draft a change that activates a newer protocol version')
+    .description(
+      'Draft a change that activates a newer protocol version (the rules for valid blocks), once every member ' +
+        "supports it. The command collects a signed statement of support from each member's HTTP API. The " +
+        'activation cannot be undone.',
+    )
+    .argument(
+      '<number>',
+      'the version of the rules to activate; `synod --version` prints the newest one that this release supports',
+      wholeNumber(1),
+    )
+    .option(
+      '--status <files...>',
+      'for members whose HTTP API you cannot reach: files with their saved answers to GET /v1/status, which ' +
+        'contain their statements of support',
+    )
+    .option(
+      '--leave-behind <names...>',
+      'go on although these members have not stated their support; they stop taking part until they are upgraded',
+    )
     .action(async (rules, options) => {
       const leaveBehind = (options.leaveBehind ?? []).map(nameOf);
       const { epoch } = await epochAtHand(options);
       return write(options, [await rulesChange(epoch, rules, { ...options, leaveBehind })]);
     });
   changing(param, 'set')
-    .description('protocol parameters')
-    .argument('<name=value...>')
+    .summary('draft a change of consensus parameters')
+    .description(
+      'Draft a change of consensus parameters, such as the maximum size of a block or the timeout for replacing a ' +
+        'leader.',
+    )
+    .argument(
+      '<name=value...>',
+      'a parameter and its new value, such as viewTimeoutMs=1000; docs/reference/wire.md lists the parameters',
+    )
     .action((given, options) => write(options, given.map(parameterOf)));
   changing(param, 'issuers')
-    .description('replace the keys that may grant clients')
-    .argument('<keys...>', `each a ${keyArgument}; or "none", to let anybody write and read`)
+    .summary('draft a change of who manages the allowlist of clients')
+    .description(
+      'Draft a change that replaces the list of issuers: the keys that may put clients on the allowlist with ' +
+        '`synod grant`. A network with issuers is permissioned.',
+    )
+    .argument(
+      '<keys...>',
+      `the complete new list of issuers, each as ${keyArgument}; "none" opens the network, so that anybody may ` +
+        'write and read',
+    )
     .action((keys, options) => {
       if (keys.length > ISSUERS_MAX) throw usageError(`a chain has at most ${ISSUERS_MAX} issuers`);
       if (keys.join() === 'none')
@@ -153,8 +225,9 @@ Examples:
       return write(options, [{ change: 'set-issuers', issuers: keys.join() === 'none' ? [] : keys.map(keyOf) }]);
     });
   changing(param, 'policy')
-    .description('set how many operators must sign a change')
-    .argument('<number>', 'or "quorum"')
+    .summary('draft a change of how many operators must sign')
+    .description('Draft a change of the number of operators who must sign each later reconfiguration.')
+    .argument('<number>', 'the number of signatures, or "quorum" for as many as a quorum has members')
     .action((number, options) => {
       if (number !== 'quorum' && !/^[1-9]\d{0,2}$/.test(number))
         throw usageError('policy: a number from 1, or "quorum"');
@@ -163,8 +236,14 @@ Examples:
       ]);
     });
   changing(param, 'protocol')
-    .description('change the protocol, and with it the faults that the network tolerates')
-    .addArgument(new Argument('<protocol>', 'docs/how-to/choose-a-protocol.md compares them').choices(protocols))
+    .summary('draft a switch to another consensus protocol')
+    .description(
+      'Draft a change that switches the running network to another consensus protocol. Only pbft tolerates ' +
+        'members that lie; the other protocols tolerate only crashes.',
+    )
+    .addArgument(
+      new Argument('<protocol>', 'the new protocol; docs/how-to/choose-a-protocol.md compares them').choices(protocols),
+    )
     .action((protocol, options) => write(options, [{ change: 'set-protocol', protocol }]));
   return param;
 }
@@ -202,11 +281,21 @@ export async function write(options: ChangeOptions, changes: readonly Change[]):
 
 const definePromote = () =>
   new Command('promote')
-    .description('sign a change with its new key, to confirm the height that the new replica has reached')
-    .argument('<file>', 'the change; written in place')
-    .requiredOption('--key <file>', "the new replica's key file")
-    .requiredOption('--at <height>', 'the height that its replica has reached', wholeNumber(0))
-    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)');
+    .summary('sign a change with the new replica key that it brings in')
+    .description(
+      'Sign a drafted change with the new replica key that it brings in, to confirm that the new replica exists ' +
+        'and has nearly caught up. A change from `member add`, `member rotate` or `recover draft` needs this ' +
+        'signature as well as those of the operators. The replica votes only after the change is submitted.',
+    )
+    .argument('<file>', 'the file with the change; the signature is added to this file')
+    .requiredOption('--key <file>', 'the file of the new replica key')
+    .requiredOption(
+      '--at <height>',
+      'the block height that the new replica has reached, as `synod status` shows it; the change is refused if ' +
+        'this is too far behind; give 0 for a recovery',
+      wholeNumber(0),
+    )
+    .addOption(passphraseFileOption());
 
 async function promote(file: string, { key, at, passphraseFile }: OptionsOf<typeof definePromote>): Promise<void> {
   const control = readControlFile(file);

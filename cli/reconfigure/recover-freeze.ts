@@ -33,10 +33,20 @@ import { startOf } from './recovery-plan.ts';
 
 export const defineFreeze = () =>
   new Command('freeze')
-    .description('end the epoch for this member, which is stopped, and write down what it knows')
+    .summary('stop this member from voting, and save what it knows')
+    .description(
+      'Stop this member from voting until it accepts a recovery, and save the proofs of its latest blocks to a ' +
+        'file for `recover draft`. The node must be stopped. Freezing cannot be undone, so try --plan first.',
+    )
     .addArgument(nodeArgument())
-    .option('--plan', 'freeze nothing: check that a recovery is possible, and show who must sign it')
-    .option('--out <file>', 'a new file');
+    .option(
+      '--plan',
+      'dry run: freeze nothing, but check that a recovery is possible, and show which operators must sign it',
+    )
+    .option(
+      '--out <file>',
+      'freeze the member, and write what it knows to this new file; either --out or --plan is required',
+    );
 
 const quiet = { debug() {}, info() {}, warn() {}, error() {} };
 

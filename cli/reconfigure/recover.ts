@@ -73,19 +73,31 @@ import { type FileCertificates, holds, planLatest, type RecoveryBase, type Recov
 
 export function recoverCommand() {
   const recover = new Command('recover')
-    .description('let the operators restart a network in which too many members have lost their sign-state')
+    .summary('restart a network that has lost its quorum for good')
+    .description(
+      'Disaster recovery for a pbft network that has lost its quorum for good, because too many members have lost ' +
+        'their sign-state (double-sign protection file). Run `recover freeze` on every node, then `recover draft` ' +
+        'once. A quorum of the operators signs the draft with `synod control sign`, and each new key with `synod ' +
+        'member promote`. Finally, run `recover accept` on every node and client.',
+    )
     .addHelpText(
       'after',
       `
-Use it only if the network cannot go on otherwise: \`synod repair --readmit\` brings back one member at a time without it. The steps:
+Use a recovery only if the network cannot continue otherwise. While a quorum still votes, \`synod repair --readmit\`
+brings back one member at a time.
 
-  0. Make sure that a quorum of the operators still has its keys: \`recover freeze --plan\` names them, and changes nothing.
-  1. Each member that has lost its sign-state gets a new key: \`synod restore BACKUP --to DIR --new-key\`. Without a backup: a config as before, and a key by
-     \`synod keys generate FILE --sign-state GENESIS\`.
-  2. At each member and each observer, restored ones too: stop it, and \`recover freeze\`. It never votes in this epoch again.
-  3. With all files from step 2 in one place: \`recover draft --plan\` shows what would be lost, \`--out\` writes the recovery.
-  4. A quorum of the operators signs it (\`synod control sign\`), and each new key (\`synod member promote --at 0\`).
-  5. At each member: \`recover accept\`, then \`synod start\`.
+The steps:
+  0. Make sure that a quorum of the operators still have their keys. \`recover freeze --plan\` names them, and changes
+     nothing.
+  1. Give a new key to each member that has lost its sign-state: \`synod restore BACKUP --to DIR --new-key\`. Without
+     a backup, write the config as before, and run \`synod keys generate FILE --sign-state GENESIS\`.
+  2. Stop each member and each observer, including the restored ones, and run \`recover freeze\` there. A frozen
+     member never votes again until it has accepted a recovery.
+  3. Collect all files from step 2. \`recover draft --plan\` shows what would be lost, and \`--out\` writes the
+     recovery.
+  4. A quorum of the operators signs the recovery with \`synod control sign\`. Each new key signs it with \`synod
+     member promote --at 0\`.
+  5. On each member, run \`recover accept\`, and then \`synod start\`.
 
 Examples:
   $ synod recover freeze net/node-0 --out node-0.memory
@@ -96,8 +108,13 @@ Examples:
   recover.addCommand(defineDraft().action(draft));
   recover.addCommand(
     offlineCommand('accept')
-      .description('trust a recovery: in a stopped node, or else in the genesis file that clients and verifiers use')
-      .argument('<file>', 'the recovery, signed; for clients and verifiers its hash is enough')
+      .summary('make a node or a client trust a signed recovery')
+      .description(
+        'Make a node or a client trust a signed recovery, so that it continues with the recovered chain. On a ' +
+          'member, stop the node and give its directory as --network. For a client or verifier, give its genesis ' +
+          "file; the recovery's hash is then stored in a file beside it.",
+      )
+      .argument('<file>', "the signed recovery file; for a client or verifier, the recovery's hash in hex is enough")
       .action(accept),
   );
   return recover;
@@ -105,22 +122,26 @@ Examples:
 
 const defineDraft = () =>
   offlineCommand('draft')
+    .summary('draft the recovery from the files of the frozen members')
     .description(
-      'choose the last block of the epoch and the next members; exit code 3 if a certified block would be lost',
+      'Draft the recovery: find the last block that may have been decided, from which the chain will continue, ' +
+        'and give members new keys. The exit code is 3 if a decided block could be lost.',
     )
     .argument(
       '<files...>',
-      'from `recover freeze`; also receipts and chain files, which may prove more than the logs hold',
+      'the files that `synod recover freeze` wrote on the nodes; you may add receipts and files from `synod ' +
+        'export`, which can reveal decided blocks that no surviving node has',
     )
     .option(
       '--key <name=key>',
-      'a new replica key for a member: key file, or public key in hex; may be repeated',
+      'give the member NAME a new replica key, as a key file or a public key in hex; repeat for each member that ' +
+        'has lost its sign-state',
       collected,
     )
-    .option('--address <name=url>', 'a new address for a member; may be repeated', collected)
-    .option('--plan', 'write nothing: show what would be lost, and what comes next')
-    .option('--out <file>', 'a new file')
-    .option('--force', 'write it even if something would be lost');
+    .option('--address <name=url>', 'give the member NAME a new address; repeat for several', collected)
+    .option('--plan', 'dry run: write no file, but show which blocks would be lost, and the members afterwards')
+    .option('--out <file>', 'write the unsigned recovery to this new file; either --out or --plan is required')
+    .option('--force', 'write the recovery even if decided blocks may be lost');
 
 /** [REC-21] */
 async function draft(files: readonly string[], options: OptionsOf<typeof defineDraft>): Promise<void> {

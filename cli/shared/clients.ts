@@ -16,6 +16,7 @@ import { openKeyFile } from './key-files.ts';
 import type { Network } from './network.ts';
 import { networkCommand } from './network.ts';
 import type { OptionsOf } from './options.ts';
+import { passphraseFileOption } from './options.ts';
 import { askEpochs, longestOf } from './replica-http.ts';
 
 type Reachable = Pick<Network, 'genesis' | 'epochs' | 'replicas'> & Partial<Pick<Network, 'endpoints'>>;
@@ -97,8 +98,11 @@ export async function within<T>(ms: number, promise: Promise<T>, late: () => Com
 
 export const readerCommand = (name: string) =>
   networkCommand(name)
-    .option('--key <file>', 'a key that may read, if reading is closed')
-    .option('--passphrase-file <file>', 'the passphrase is the first line of this file (or: SYNOD_PASSPHRASE)');
+    .option(
+      '--key <file>',
+      'the key file of a client that is allowed to read; needed only if the network restricts reading',
+    )
+    .addOption(passphraseFileOption());
 
 export type ReaderOptions = OptionsOf<typeof readerCommand>;
 

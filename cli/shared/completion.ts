@@ -3,13 +3,16 @@
 // The printed script contains no list of commands. At each Tab it runs `synod complete -- ARGUMENTS`, which program.ts
 // passes to `complete` below. So the completions always match the installed version.
 
-import { Argument, Command } from 'commander';
+import { Argument, Command, type CommandUnknownOpts } from 'commander';
 import { writeLine } from './output.ts';
 
 export const completionCommand = () =>
   new Command('completion')
-    .description('print the script that lets a shell complete commands, options and paths')
-    .addArgument(new Argument('<shell>', 'bash needs the package bash-completion').choices(['bash', 'zsh']))
+    .summary('print a script for tab completion in bash or zsh')
+    .description("Print a script that lets your shell complete synod's commands, options and paths with the Tab key.")
+    .addArgument(
+      new Argument('<shell>', 'your shell; bash also needs the package bash-completion').choices(['bash', 'zsh']),
+    )
     .addHelpText(
       'after',
       `
@@ -27,6 +30,12 @@ Examples:
 /** Prints the candidates for the last word. If there are none, the shell offers file names. */
 export async function complete(program: Command, words: readonly string[]): Promise<void> {
   const { default: tab } = await import('@bomb.sh/tab/commander');
+  // The library shows descriptions beside the candidates, but only a summary fits there.
+  const shorten = (command: CommandUnknownOpts): void => {
+    command.description(command.summary() || command.description());
+    command.commands.forEach(shorten);
+  };
+  shorten(program);
   const root = tab(program);
   root.commands.delete('complete');
   // The library always forbids file names, and has no setting for that. The directive 0 allows them.

@@ -49,7 +49,7 @@ export interface AddressFlag {
   readonly url: string;
 }
 
-const DEFAULT = '(default: SYNOD_NETWORK, or the current folder)';
+const DEFAULT = '(default: SYNOD_NETWORK, or else the current folder)';
 const CURRENT_FOLDER = 'the current folder';
 const ADDRESSES_MAX = 256;
 
@@ -61,7 +61,11 @@ const whereOption = <Flags extends string>(flags: Flags, help: string) => new Op
 /** Returns a new command that needs only the files of a network. */
 export const offlineCommand = (name: string) =>
   new Command(name).addOption(
-    whereOption('--network <path>', `a node's directory, that of \`init\`, or a genesis file ${DEFAULT}`),
+    whereOption(
+      '--network <path>',
+      "the network to use, given as one node's directory, the directory that `synod init` wrote, or a genesis " +
+        `file ${DEFAULT}`,
+    ),
   );
 
 /** Returns a new command that asks replicas. */
@@ -69,14 +73,19 @@ export const askingCommand = (name: string) =>
   offlineCommand(name).addOption(
     whereOption(
       '--replica <url>',
-      'one more address, as NAME=ws://HOST:PORT or [NAME=]http://HOST:PORT; may be repeated',
+      'also ask the replica at this address: NAME=ws://HOST:PORT for its peer and client port, or ' +
+        '[NAME=]http://HOST:PORT for its HTTP API; repeat for several',
     ).argParser(addresses),
   );
 
 /** Returns a new command that asks replicas, and must know the current members. */
 export const networkCommand = (name: string) =>
   askingCommand(name).addOption(
-    whereOption('--epochs <file>', 'a file of epoch proofs: data/epochs of a node, or its GET /v1/epochs'),
+    whereOption(
+      '--epochs <file>',
+      'a file with the proofs of all reconfigurations since genesis (epoch proofs), which tell the current ' +
+        "members; use a node's file data/epochs, or save its answer to GET /v1/epochs",
+    ),
   );
 
 function addresses(text: string, before: readonly AddressFlag[] = []): readonly AddressFlag[] {

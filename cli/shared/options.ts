@@ -32,7 +32,14 @@ export function duration(text: string): number {
 export const timeoutOption = (help: string, otherwise: string) =>
   new Option('--timeout <time>', help).argParser(duration).default(duration(otherwise), otherwise);
 
-/** For repeatable options. */
+export const passphraseFileOption = () =>
+  new Option(
+    '--passphrase-file <file>',
+    "read the key's passphrase from the first line of this file (default: SYNOD_PASSPHRASE, or else ask on the " +
+      'terminal)',
+  );
+
+/** The parser of an option that may be repeated: collects all its values. */
 export const collected = (text: string, before: readonly string[] = []): readonly string[] => [...before, text];
 
 export interface HostAndPort {
@@ -61,12 +68,17 @@ export const urlHost = (host: string): string => (host.includes(':') ? `[${host}
 
 /** Selects the protocol in the genesis document of a new network. */
 export const protocolOption = () =>
-  new Option('--protocol <name>', 'how replicas agree; all but pbft trust their members not to lie')
+  new Option(
+    '--protocol <name>',
+    'the consensus protocol; only pbft tolerates members that lie (Byzantine faults), and the others tolerate ' +
+      'only crashes',
+  )
     .choices(protocols)
     .default('pbft');
 
 export const replicasHelp = (what: string): string =>
-  `${what}, up to 128, at least 4 for pbft, else 3 (default: that minimum)`;
+  `the number of replicas ${what}: at most 128, and at least 4 for pbft or 3 for the other protocols ` +
+  '(default: that minimum)';
 
 /** Returns the requested number of replicas, or the protocol's minimum. */
 export function replicasOf({ protocol, replicas }: { protocol: Protocol; replicas?: number }): number {

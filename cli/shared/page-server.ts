@@ -20,7 +20,9 @@ const HOST = '127.0.0.1';
 const CONNECTIONS_MAX = 128;
 
 export const portOption = () =>
-  new Option('--port <number>', `port on ${HOST}`).argParser(wholeNumber(0, 65_535)).default(0, 'any free one');
+  new Option('--port <number>', `serve the page on this port of ${HOST}`)
+    .argParser(wholeNumber(0, 65_535))
+    .default(0, 'any free port');
 
 /** Serves the page and these routes until the process ends. Returns the URL. */
 export async function servePage(port: number, more: readonly Route[] = []): Promise<string> {

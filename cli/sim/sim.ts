@@ -27,60 +27,92 @@ const RUN_OPTIONS = 'seeds protocol n f ms realSignatures changes faults record 
 
 const define = () =>
   new Command('sim')
+    .summary('test the consensus code in a deterministic simulation with faults')
     .description(
-      'run whole clusters in virtual time, from seeds, with faults of all kinds, and check them at every step',
+      'Test the consensus code in a deterministic simulation of whole clusters, with crashes, partitions, disk ' +
+        'faults and lying replicas. Each run is determined by a number, its seed, so a failure can be repeated ' +
+        'exactly.',
     )
-    .option('--seed <n>', 'one seed', wholeNumber(0, SEED_MAX))
-    .option('--seeds <a..b>', 'a range of seeds, both ends included (default: 1..100)', seedRange)
-    .addOption(new Option('--protocol <name>', 'which core').choices(protocols).default('pbft'))
+    .option('--seed <n>', 'run only this seed; with --search, the seed of the search', wholeNumber(0, SEED_MAX))
+    .option('--seeds <a..b>', 'run this range of seeds, including both ends (default: 1..100)', seedRange)
+    .addOption(new Option('--protocol <name>', 'the consensus protocol to simulate').choices(protocols).default('pbft'))
     .option(
       '--n <n>',
-      'replicas, up to 31, at least 4 for pbft, else 3 (default: drawn from the seed, up to 7)',
+      'the number of replicas: at most 31, and at least 4 for pbft or 3 for the other protocols (default: each ' +
+        'seed chooses up to 7)',
       wholeNumber(3, 31),
     )
     .option(
       '--f <n>',
-      'replicas that may be broken for ever, lie or forget at one time (default: as many as n tolerates)',
+      'the number of replicas that may be faulty at the same time: down for good, lying, or without their disk ' +
+        '(default: as many as the cluster tolerates)',
       wholeNumber(0, 15),
     )
-    .option('--ms <ms>', 'simulated milliseconds in which faults come and go', wholeNumber(1_000, 3_600_000), 60_000)
-    .option('--real-signatures', 'Ed25519, and encode and decode every message (default: one seed in 16)')
-    .option('--changes', 'the operators change the epoch in every run (default: in one of three)')
-    .option('--no-changes', 'the operators never change the epoch')
-    .option('--faults <list>', 'only these faults of the seed, by number, such as 2,5,9; or none', faultList)
-    .option('--no-shrink', 'do not search for the fewest faults that cause a failure')
-    .option('--jobs <n>', 'processes (default: one for each core)', wholeNumber(1, 256))
-    .option('--trace', 'print everything that happens in one seed')
-    .option('--record <dir>', 'a flight recording of every replica of one seed, for `synod replay DIR/node-0`')
-    .option('--svg', 'with --script, a moving picture of that run up to its moment')
+    .option(
+      '--ms <ms>',
+      'the simulated milliseconds during which faults are injected; afterwards the cluster must recover',
+      wholeNumber(1_000, 3_600_000),
+      60_000,
+    )
+    .option(
+      '--real-signatures',
+      'use real Ed25519 signatures and the real wire encoding in every run, which is slower (default: in one run ' +
+        'of 16)',
+    )
+    .option('--changes', 'include reconfigurations in every run (default: in one run of three)')
+    .option('--no-changes', 'include no reconfigurations')
+    .option(
+      '--faults <list>',
+      "with --seed: inject only these of the seed's faults, by the numbers that a failure report prints, such as " +
+        '2,5,9; `none` injects no fault',
+      faultList,
+    )
+    .option('--no-shrink', 'after a failure, do not search for the smallest set of faults that still causes it')
+    .option(
+      '--jobs <n>',
+      'the number of processes that simulate in parallel (default: one for each processor core)',
+      wholeNumber(1, 256),
+    )
+    .option('--trace', 'with --seed or --script: print every event of the run')
+    .option(
+      '--record <dir>',
+      "with --seed: record each replica's steps in this directory, for `synod replay DIR/node-0`",
+    )
+    .option('--svg', 'with --script: print the run as an animated SVG picture, up to the moment that the link names')
     .addOption(
-      new Option('--script <url|file>', 'run a link from the playground, or a file that holds one').conflicts(
-        'seed seeds protocol n f ms realSignatures changes faults record'.split(' '),
-      ),
+      new Option(
+        '--script <url|file>',
+        'instead of seeds, run a scenario from `synod playground`: give its link, or a file that contains the link',
+      ).conflicts('seed seeds protocol n f ms realSignatures changes faults record'.split(' ')),
     )
     .addOption(
-      new Option('--search <seconds>', 'search this long for lies of f members that break a bound of progress')
+      new Option(
+        '--search <seconds>',
+        'instead of seeds, search for this many seconds for an attack in which Byzantine members slow pbft down ' +
+          'more than SECURITY.md allows',
+      )
         .argParser(wholeNumber(1, 604_800))
         .conflicts([...RUN_OPTIONS, 'script', 'attack']),
     )
     .addOption(
-      new Option('--attack <json|file>', 'replay an attack that --search has printed').conflicts([
-        ...RUN_OPTIONS,
-        'script',
-        'seed',
-      ]),
+      new Option(
+        '--attack <json|file>',
+        'repeat one attack that --search has printed: give its JSON, or a file that contains the JSON',
+      ).conflicts([...RUN_OPTIONS, 'script', 'seed']),
     )
-    .option('--json', 'the result as one JSON object on standard output')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
-A seed determines one run of a cluster: its size, clients, faults and the delay of every message come from it. Faults of many kinds come and
-go; then a quorum is healed, up to f replicas stay broken for ever, and the quorum must order everything that was submitted. A seed
-that fails is printed with the check that failed, the command that replays it, and the few faults that cause the failure. The same seed
-always goes the same way. docs/explain/simulator.md says what is checked, and what is not modelled.
---search combines lies instead, keeps those that hurt honest users most, and varies them. It prints the worst wait, rate and number of
-depositions, each with the command that replays it. --seed then seeds the search.
-Exit code 1 if a seed fails, or an attack breaks a bound. Progress goes to standard error.
+A seed determines the cluster's size, its clients, its faults and the delay of every message. First, faults of many
+kinds come and go. Then a quorum is healed, while up to f replicas stay broken, and that quorum must order
+everything that was submitted.
+For a seed that fails, the command prints the failed check, the command that repeats the run, and the few faults
+that cause the failure. docs/explain/simulator.md says what is checked, and what is not modelled.
+--search combines Byzantine behaviours, keeps the combinations that hurt honest users most, and varies them. It
+prints the attacks with the longest wait, the lowest rate and the most leader changes, each with the command that
+repeats it.
+The exit code is 1 if a seed fails, or if an attack breaks a bound. Progress goes to standard error.
 
 Examples:
   $ synod sim

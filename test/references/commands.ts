@@ -18,6 +18,10 @@ const optionsOf = ({ options }: CommandUnknownOpts) => options.filter(({ hidden 
 /** Escapes what Markdown would take for a tag. */
 const text = (help: string): string => help.replace(/<(\w+)>/g, '`<$1>`');
 
+/** Returns a command's description with one sentence a line. */
+const aboutOf = (command: CommandUnknownOpts): string =>
+  text(command.description()).replace(/(?<=\.) (?=[A-Z`])/g, '\n');
+
 export async function commandsPage(): Promise<string> {
   const all = await program();
   const help = all.createHelp();
@@ -32,7 +36,10 @@ export async function commandsPage(): Promise<string> {
     return argument.required ? `<${name}>` : `[${name}]`;
   };
   const sectionOf = (command: CommandUnknownOpts): string[] => {
-    const [options, args] = [optionsOf(command), command.registeredArguments];
+    const heading = `### ${nameOf(command, command.name()).replace('synod ', '')}`;
+    if (command.commands.length > 0) return [heading, aboutOf(command), ...command.commands.flatMap(sectionOf)];
+    const options = optionsOf(command);
+    const args = command.registeredArguments;
     const line = [
       nameOf(command, command.name()),
       ...args.map(usageOf),
@@ -45,32 +52,33 @@ export async function commandsPage(): Promise<string> {
         .map((argument) => [code(usageOf(argument)), text(help.argumentDescription(argument))]),
       ...options.filter((option) => !isShared(option)).map(rowOf),
     ];
-    const about = command.description().replace(/^./, (first) => first.toUpperCase());
     return [
-      `### ${nameOf(command, command.name()).replace('synod ', '')}`,
-      `${about}: ${code(line.join(' '))}.`,
+      heading,
+      code(line.join(' ')),
+      aboutOf(command),
       ...(rows.length === 0 ? [] : [rows.map(([name, meaning]) => `- ${name}: ${meaning}`).join('\n')]),
     ];
   };
   const headings = [...new Set(all.commands.map((command) => command.helpGroup()))];
   return page('Commands', 'the commands in `cli/`', [
     '`synod COMMAND --help` adds explanations and examples.\n[Errors](errors.md) lists the exit codes.',
+    `A *node* is one synod process.
+A *member* is a participant that votes, like a validator, and its node is a *replica*.
+An *operator* is the person who runs a member, and who approves reconfigurations with a separate key.
+The [glossary](glossary.md) has all terms.`,
     '## Where',
-    `A command about one node takes \`[node]\`: the node's directory or config file.
+    `A command about one node takes the argument \`[node]\`: the node's directory or config file.
 A command about a network takes \`--network\`.
-The default of both is \`SYNOD_NETWORK\`, or else the current folder.
-\`verify\` and \`audit\` never take the current folder.
-Before a step that cannot be undone, a command names the default that it took, on standard error.
-Tokens come from the file that \`SYNOD_TOKEN_FILE\` names, or else from the file \`tokens\` in that directory.`,
+If you give neither, the command uses the path in the environment variable \`SYNOD_NETWORK\`, or else the current folder.
+\`verify\` and \`audit\` never use the current folder by default, because the sender of a proof could have put a false genesis file there.
+Before a step that cannot be undone, a command that uses a default prints which node or network that is, on standard error.
+If a node's HTTP API needs an access token, commands read it from the file that \`SYNOD_TOKEN_FILE\` names, or else from the file \`tokens\` in the directory of the node or network.`,
     '## Shared options',
-    'A command names those that it takes in brackets.',
+    'Several commands take these options.\nThe usage line of each command lists the ones that it takes, in brackets.',
     table(['option', 'meaning'], [...shared.values()]),
     ...headings.flatMap((heading) => [
       `## ${heading.replace(':', '')}`,
-      ...all.commands
-        .filter((command) => command.helpGroup() === heading)
-        .flatMap(leavesOf)
-        .flatMap(sectionOf),
+      ...all.commands.filter((command) => command.helpGroup() === heading).flatMap(sectionOf),
     ]),
   ]);
 }
