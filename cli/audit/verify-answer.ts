@@ -37,11 +37,15 @@ export async function verifyAnswer({ path, data }: CertifiedAnswer, genesis: Gen
   throw new ClientError('value-unproven', { because: "only the application's own verifier can read this answer" });
 }
 
+function subjectOf({ transaction, timer }: ProvenOutcome): string {
+  if (transaction) return `the transaction with SHA-256 ${transaction}`;
+  return timer ? `the timer ${safeJson(timer)}` : 'the hook';
+}
+
 function outcomeFacts({ text, document, known }: Answer): AnswerFacts {
   const outcomes = verifyOutcomesProof(text, document, known);
   if (outcomes[0] === undefined) throw new ClientError('outcome-unproven', { because: 'it holds no outcome' });
-  const subjectOf = ({ transaction, timer }: ProvenOutcome) =>
-    transaction ? `the transaction with SHA-256 ${transaction}` : timer ? `the timer ${safeJson(timer)}` : 'the hook';
+
   const lines = outcomes.map((each) => `${subjectOf(each)} in block ${each.height}: ${outcomeWords(each)},`);
   return { lines, fields: { kind: 'outcomes', epoch: outcomes[0].epoch, trust: outcomes[0].trust, outcomes } };
 }
@@ -70,8 +74,18 @@ async function accountFacts({ text, document, known }: Answer): Promise<AnswerFa
       `in EVM block ${blockNumber} ${blockHash} of ${new Date(1_000 * timestamp).toISOString()},`,
     ],
     fields: {
-      ...{ kind: 'account', height, epoch, trust, blockNumber, blockHash, timestamp },
-      ...{ address, balance: String(balance), nonce: String(nonce), codeHash, storage: Object.fromEntries(slots) },
+      kind: 'account',
+      height,
+      epoch,
+      trust,
+      blockNumber,
+      blockHash,
+      timestamp,
+      address,
+      balance: String(balance),
+      nonce: String(nonce),
+      codeHash,
+      storage: Object.fromEntries(slots),
     },
   };
 }

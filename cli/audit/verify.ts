@@ -102,11 +102,10 @@ async function verify(file: string, options: Options): Promise<void> {
   if (options.complete === true && (isChainFile(start) || isEvidenceFile(start)))
     throw usageError('--complete is for receipts', 'A chain file is written again by `synod export`.');
   const epochs = options.complete === true ? await complete(file, options) : loadEpochs(genesis, options.epochs);
-  const facts = isChainFile(start)
-    ? await verifyChain(file, genesis, epochs)
-    : isEvidenceFile(start)
-      ? verifyEvidenceFile(file, genesis, epochs)
-      : ((await verifyAnswerFile(file, options, epochs)) ?? verifyReceiptFile(file, genesis, epochs));
+  let facts: Facts;
+  if (isChainFile(start)) facts = await verifyChain(file, genesis, epochs);
+  else if (isEvidenceFile(start)) facts = verifyEvidenceFile(file, genesis, epochs);
+  else facts = (await verifyAnswerFile(file, options, epochs)) ?? verifyReceiptFile(file, genesis, epochs);
   await writeLine(options.json === true ? JSON.stringify({ valid: true, ...facts.fields }) : facts.text);
 }
 
@@ -223,17 +222,19 @@ async function verifyChain(file: string, genesis: Genesis, epochs: EpochChain): 
   const signers = [...everySigner].sort();
   const trust: Trust = epochs.trustUpTo(last);
   const recoveries = epochs.recoveriesUpTo(last);
-  const anchor =
+  const quorum =
+    last === 0
+      ? `${quorumsOf(genesis.initial).quorum} of ${genesis.initial.members.length}`
+      : `its epoch's members, the last of epoch ${last}`;
+  const beginning =
     first === 1 ? 'from the genesis block on' : 'anchored by its own certificates, earlier blocks are not included';
   return {
     text: [
       `proved: blocks ${first} to ${height} of chain "${genesis.name}" ${toHex(genesis.chainId)},`,
-      `  ${anchor}; ${transactions} transactions, last block ${hash},`,
+      `  ${beginning}; ${transactions} transactions, last block ${hash},`,
       trust === 'crash-fault'
         ? `  decided by a majority, say ${signers.join(', ')}: ${TRUSTED}`
-        : last === 0
-          ? `  ${certificates} certificates, each by a quorum of ${quorumsOf(genesis.initial).quorum} of ${genesis.initial.members.length}: ${signers.join(', ')}`
-          : `  ${certificates} certificates, each by a quorum of its epoch's members, the last of epoch ${last}: ${signers.join(', ')}`,
+        : `  ${certificates} certificates, each by a quorum of ${quorum}: ${signers.join(', ')}`,
       ...recoveriesInWords(epochs, recoveries),
     ].join('\n'),
     fields: {

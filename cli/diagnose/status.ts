@@ -97,13 +97,17 @@ function statusLines({ snapshot, answers }: HealthCheck): string[] {
     const peers = `${hears?.length}/${members.length - 1}`;
     return [name, view, own.primary, own.phase, height, own.stable, own.pool, peers, share, url, runs].map(String);
   };
+  const colourOf = ({ own }: MemberStatus) => {
+    if (own === null) return red;
+    return own.ready ? green : yellow;
+  };
   const [head = '', ...rows] = table([
     ['replica', 'view', 'primary', 'phase', 'height', 'stable', 'pool', 'peers', 'votes', 'address', 'version'],
     ...members.map(rowOf),
   ]);
   return [
     dim(head),
-    ...members.map(({ own }, index) => (own === null ? red : own.ready ? green : yellow)(rows[index]!)),
+    ...members.map((member, index) => colourOf(member)(rows[index]!)),
     ...codeLines(members).map(dim),
     ...healthStatusLines(snapshot),
     ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),

@@ -248,10 +248,14 @@ function catchUpsOf(
     const second = later === null ? null : distanceOf(epoch, name, later.standings);
     const gain = later === null || second === null ? null : (first - second) / later.seconds;
     const distance = Math.max(0, second ?? first);
-    const far = Math.max(0, distance - behindMax);
-    const seconds = far === 0 ? 0 : gain !== null && gain > 0 ? far / gain : null;
-    return { name, distance, gain, seconds, asked: 'answers' };
+    return { name, distance, gain, seconds: secondsToGain(distance - behindMax, gain), asked: 'answers' };
   });
+}
+
+/** Returns the time that a replica needs to gain this many blocks. Null if it does not gain, or if that is unknown. */
+function secondsToGain(blocks: number, gain: number | null): number | null {
+  if (blocks <= 0) return 0;
+  return gain !== null && gain > 0 ? blocks / gain : null;
 }
 
 /** Returns how far the replica is behind the highest other member. Null if either height is unknown. */
@@ -340,64 +344,61 @@ function catchUpInWords({ name, distance, gain, seconds, asked }: CatchUpProgres
     return `${name} was not asked how far it has come, so its catch-up time is unknown: its HTTP address is unknown (--replica)`;
   if (asked === 'silent') return `${name} does not say how far it has come, so its catch-up time is unknown: no answer`;
   if (distance === null) return `how far ${name} has to come is not known: no other member answers`;
-  const pace =
-    gain === null
-      ? 'it did not answer twice, so its speed is unknown'
-      : gain > 0
-        ? `it gains ${rate(gain)} a second`
-        : gain < 0
-          ? `it falls back by ${rate(-gain)} a second`
-          : 'it does not gain';
-  const end =
-    gain === null
-      ? 'its catch-up time is unknown'
-      : seconds === null
-        ? 'so it will not catch up'
-        : `close in ${Math.ceil(seconds)} s`;
-  return `${name} is ${distance} blocks behind, ${behindMax} may be${seconds === 0 ? ': it is close' : `; ${pace}; ${end}`}`;
+  const behind = `${name} is ${distance} blocks behind, ${behindMax} may be`;
+  if (seconds === 0) return `${behind}: it is close`;
+  if (gain === null) return `${behind}; it did not answer twice, so its speed is unknown; its catch-up time is unknown`;
+  const end = seconds === null ? 'so it will not catch up' : `close in ${Math.ceil(seconds)} s`;
+  return `${behind}; ${describeGain(gain)}; ${end}`;
 }
 
+function describeGain(gain: number): string {
+  if (gain > 0) return `it gains ${rate(gain)} a second`;
+  return gain < 0 ? `it falls back by ${rate(-gain)} a second` : 'it does not gain';
+}
+
+function describeJoin({ name, behind, behindMax }: EpochPlan['joins'][number], isRecovery: boolean): string {
+  if (behind === null) return `${name} has not signed yet that it is there (\`synod member promote\`)`;
+  if (isRecovery) return `${name} has signed that it is there`;
+  return `${name} was ${behind} blocks behind when it signed; ${behindMax} may be`;
+}
+
+function describeLive({ answer, silent, unknown }: NonNullable<EpochPlan['live']>): string {
+  const parts = [`of the next members ${list(answer)} answer`];
+  if (silent.length > 0) parts.push(`${list(silent)} do not`);
+  if (unknown.length > 0) parts.push(`${list(unknown)} could not be asked`);
+  return parts.join('; ');
+}
+
+/** Returns the lines that an operator reads before signing. The last lines say whether the change would be refused. */
 export function planInWords(plan: EpochPlan): string[] {
   const { before, after, signatures, policy, joins, catchUp, refusals, live, warnings, parameters, isRecovery } = plan;
-  return [
-    `ends epoch ${plan.epoch}:`,
-    ...plan.changes.map((change) => `  ${change}`),
-    `now    ${sizes(before)}`,
-    ...(after === null ? [] : [`then   ${sizes(after)}`]),
-    ...(isRecovery
-      ? []
-      : [
-          `while it is decided ${before.f} may fail${after === null ? '' : `; from its block on ${after.f}, of the new members`}`,
-        ]),
-    ...parameters.map(({ name, before: old, after: now }) => `${name}: ${old} now, ${now} then`),
-    ...(policy === null
-      ? []
-      : [`a change needs ${authority(policy.before)} signatures now, ${authority(policy.after)} then`]),
-    `signed by ${list(signatures.have)}; ${signatures.need} operators are needed`,
-    ...joins.map(({ name, behind, behindMax }) =>
-      behind === null
-        ? `${name} has not signed yet that it is there (\`synod member promote\`)`
-        : isRecovery
-          ? `${name} has signed that it is there`
-          : `${name} was ${behind} blocks behind when it signed; ${behindMax} may be`,
-    ),
-    ...catchUp.map((each) => catchUpInWords(each, joins.find(({ name }) => name === each.name)?.behindMax ?? 0)),
-    ...(live === null
-      ? []
-      : [
-          `of the next members ${list(live.answer)} answer${live.silent.length === 0 ? '' : `; ${list(live.silent)} do not`}${
-            live.unknown.length === 0 ? '' : `; ${list(live.unknown)} could not be asked`
-          }`,
-        ]),
-    ...warnings.map((warning) => `beware: ${warning}`),
-    ...(refusals.length === 0
-      ? [
-          isRecovery
-            ? 'it may be accepted as it is (`synod recover accept`)'
-            : 'it can be ordered in the next block as it is',
-        ]
-      : refusals.map(({ code, field, problem }) => `refused as it is: ${field}: ${problem} [${code}]`)),
-  ];
+  const lines = [`ends epoch ${plan.epoch}:`, ...plan.changes.map((change) => `  ${change}`)];
+
+  lines.push(`now    ${sizes(before)}`);
+  if (after !== null) lines.push(`then   ${sizes(after)}`);
+  if (!isRecovery) {
+    const afterwards = after === null ? '' : `; from its block on ${after.f}, of the new members`;
+    lines.push(`while it is decided ${before.f} may fail${afterwards}`);
+  }
+  for (const each of parameters) lines.push(`${each.name}: ${each.before} now, ${each.after} then`);
+  if (policy !== null)
+    lines.push(`a change needs ${authority(policy.before)} signatures now, ${authority(policy.after)} then`);
+
+  lines.push(`signed by ${list(signatures.have)}; ${signatures.need} operators are needed`);
+  for (const join of joins) lines.push(describeJoin(join, isRecovery));
+  for (const each of catchUp)
+    lines.push(catchUpInWords(each, joins.find(({ name }) => name === each.name)?.behindMax ?? 0));
+  if (live !== null) lines.push(describeLive(live));
+
+  for (const warning of warnings) lines.push(`beware: ${warning}`);
+  for (const { code, field, problem } of refusals) lines.push(`refused as it is: ${field}: ${problem} [${code}]`);
+  if (refusals.length === 0)
+    lines.push(
+      isRecovery
+        ? 'it may be accepted as it is (`synod recover accept`)'
+        : 'it can be ordered in the next block as it is',
+    );
+  return lines;
 }
 
 export const nextHeight = (standings: readonly ReportedHeight[] | null): Height =>

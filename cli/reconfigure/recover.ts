@@ -253,6 +253,12 @@ function inWords(
   const behind = evidence.flatMap(({ frozen: at }) =>
     at && at.epoch < epoch && forgotten.includes(at.member) ? at : [],
   );
+  const losses: string[] = [];
+  if (frozen.length < frozenMin)
+    losses.push(
+      `beware: with fewer than ${frozenMin} members frozen, any blocks above ${height} are lost, and the members that know them might go on without you`,
+    );
+  else if (lost.length === 0) losses.push('no decided block is lost, if the frozen members have told the truth');
   return [
     ...refused.map(({ file, code }) => `ignored: a certificate in ${file} is invalid [${code}]`),
     `frozen in epoch ${epoch}: ${frozen.join(', ') || 'nobody'}; not frozen: ${forgotten.join(', ') || 'nobody'}`,
@@ -260,13 +266,7 @@ function inWords(
       (at) => `${at.member} knew only epoch ${at.epoch}: copy data/epochs of ${ahead} there, and freeze it again`,
     ),
     `the history goes on from block ${height} of ${time}, ${toHex(hash)}`,
-    ...(frozen.length < frozenMin
-      ? [
-          `beware: with fewer than ${frozenMin} members frozen, any blocks above ${height} are lost, and the members that know them might go on without you`,
-        ]
-      : lost.length === 0
-        ? ['no decided block is lost, if the frozen members have told the truth']
-        : []),
+    ...losses,
     'whatever was not decided is gone: clients submit it again',
   ];
 }

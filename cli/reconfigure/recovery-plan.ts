@@ -69,14 +69,14 @@ export function planRecovery(
   );
   valid.sort((a, b) => later(b.certificate, a.certificate));
   const base = valid.find(({ header }) => header !== null);
-  const isStartHeld = evidence.some((file) => holds(file, epoch.start.hash));
+  const fallback = evidence.some((file) => holds(file, epoch.start.hash)) ? start : null;
   const { n, quorum } = quorumsOf(epoch);
   const isLost = ({ certificate }: { readonly certificate: Certificate }) =>
     base === undefined ||
     (later(certificate, base.certificate) > 0 && !equalBytes(certificate.hash, base.certificate.hash)) ||
     (certificate.phase === 'commit' && certificate.height > base.certificate.height);
   return {
-    base: base?.header ? { certificate: base.certificate, header: base.header } : isStartHeld ? start : null,
+    base: base?.header ? { certificate: base.certificate, header: base.header } : fallback,
     refused,
     frozen: [...new Set(evidence.flatMap(({ frozen }) => (frozen?.epoch === epoch.epoch ? frozen.member : [])))],
     frozenMin: n - quorum + 1,

@@ -31,7 +31,10 @@ import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
 import { decodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 
-const PREFIX_BYTES = 16 + 32;
+const CHAIN_ID_BYTES = 32;
+const PREFIX_BYTES = CHAIN_TAG.length + CHAIN_ID_BYTES;
+/** One byte for the type of a record, and three for its length. */
+const RECORD_HEAD_BYTES = 4;
 const RECORD_BYTES_MAX = { block: FRAME_BYTES_MAX, proof: EPOCH_PROOF_BYTES_MAX } as const;
 
 /** Does a file with these first bytes claim to be a chain? */
@@ -116,7 +119,7 @@ export async function* readChainFile(
     if ('problem' in record) return yield malformed(`${record.problem} after block ${height}`);
     if (record.first) {
       if (!isChainFile(record.bytes)) return yield malformed('not a chain file');
-      if (equalBytes(record.bytes.subarray(16), genesis.chainId)) continue;
+      if (equalBytes(record.bytes.subarray(CHAIN_TAG.length), genesis.chainId)) continue;
       return yield {
         refused: 'chain-file-other-chain',
         problem: 'the file and the genesis document belong to different chains',
@@ -171,8 +174,10 @@ type Record =
   | { readonly first: boolean; readonly sort: keyof typeof SORTS; readonly bytes: Bytes }
   | { readonly problem: string };
 
-const sortOf = (number: number): keyof typeof SORTS | undefined =>
-  number === SORTS.block ? 'block' : number === SORTS.proof ? 'proof' : undefined;
+function sortOf(byte: number): keyof typeof SORTS | undefined {
+  if (byte === SORTS.block) return 'block';
+  return byte === SORTS.proof ? 'proof' : undefined;
+}
 
 async function* records(path: string): AsyncGenerator<Record> {
   let held: Buffer = Buffer.alloc(0);
@@ -182,8 +187,8 @@ async function* records(path: string): AsyncGenerator<Record> {
     held = Buffer.concat([held, chunk as Buffer]);
     for (;;) {
       if (first && held.length < PREFIX_BYTES) break;
-      if (!first && held.length < 4) break;
-      const start = first ? 0 : 4;
+      if (!first && held.length < RECORD_HEAD_BYTES) break;
+      const start = first ? 0 : RECORD_HEAD_BYTES;
       const sort = first ? 'block' : sortOf(held[0]!); // four bytes are here
       const length = first ? PREFIX_BYTES : held.readUIntBE(1, 3);
       if (sort === undefined) return yield { problem: 'a record of an unknown type' };

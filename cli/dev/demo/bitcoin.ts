@@ -114,7 +114,8 @@ class Reader {
   compactSize(): number {
     const first = this.take(1)[0] ?? 0;
     if (first < 0xfd) return first;
-    const width = first === 0xfd ? 2 : first === 0xfe ? 4 : 8;
+    // The markers 0xfd, 0xfe and 0xff announce 2, 4 and 8 bytes.
+    const width = 2 << (first - 0xfd);
     const at = this.at;
     if (this.take(width).length === 0) return 0;
     if (width === 2) return this.#minimal(this.#view.getUint16(at, true), 0xfd);

@@ -191,7 +191,9 @@ function runVerify(file: string, directory: string) {
     const args = [program, 'verify', file, '--network', directory, '--json'];
     const options = { cwd: directory, timeout: verifyMsMax };
     execFile(process.execPath, [NO_DEBUGGER, ...args], options, (error, stdout, stderr) => {
-      const code = error === null ? 0 : typeof error.code === 'number' ? error.code : 1;
+      // A process that was killed, or could not start, has no exit code.
+      const failure = typeof error?.code === 'number' ? error.code : 1;
+      const code = error === null ? 0 : failure;
       resolve({ code, json: code === 0 ? JSON.parse(stdout) : null, stderr });
     });
   });

@@ -202,7 +202,10 @@ function panelOf({ network, watch, cluster }: Stage, { palette }: Display, progr
         `pid ${pid ?? '-'}`,
       ];
     }),
-  ).map((row) => (row.includes('killed') ? palette.red(row) : row.includes('primary') ? palette.bold(row) : row));
+  ).map((row) => {
+    if (row.includes('killed')) return palette.red(row);
+    return row.includes('primary') ? palette.bold(row) : row;
+  });
   const where = `height ${watch.height()}, view ${lead?.view ?? '-'} under ${lead?.primary ?? 'nobody'}`;
   return {
     rows,
