@@ -22,6 +22,9 @@ export function seeded(seed: string): DrawBelow {
   return (below) => Buffer.from(native.sha256(Buffer.from(`${seed}/${count++}`))).readUIntBE(0, 6) % below;
 }
 
+/** The most transactions in one generated block. */
+const TRANSACTIONS_MAX = 11;
+/** This many earlier transactions are kept, to be repeated or mutated. */
 const SEEN_MAX = 256;
 const ODD_VALUES = ['null', '{}', '[]', '""', '-1', '0.5', '1e999', 'true', '"__proto__"', '"\\ud800"', '"\\u0000"'];
 
@@ -63,9 +66,11 @@ export async function* blocksOf(source: {
   for (let i = 0; i < count; i++) {
     const transactions: Bytes[] = [];
     const positions: number[] = [];
-    for (let left = random(12); left > 0; left--)
+    for (let left = random(TRANSACTIONS_MAX + 1); left > 0; left--)
       transactions.push(await next(() => positions.push(transactions.length)));
+    // Up to eleven days, with each order of magnitude equally likely.
     time += random(10 ** random(10));
+    // Three clients, so that a repeated transaction has the same submitter.
     const submitters = transactions.map(([first = 0]) => new Uint8Array(32).fill(first % 3));
     yield {
       height: ++height,

@@ -10,13 +10,16 @@ import { printable } from '../../protocol/base/printable.ts';
 
 /** The body of a signed transaction begins here. */
 const SIGNATURE_END = 96;
-const shortened = (text: string): string => printable(text.length > 160 ? `${text.slice(0, 160)}...` : text);
+const OPENING_BRACE = 0x7b;
+const SHOWN_CHARS_MAX = 160;
+const shortened = (text: string): string =>
+  printable(text.length > SHOWN_CHARS_MAX ? `${text.slice(0, SHOWN_CHARS_MAX)}...` : text);
 
 /** Returns the index and the text of a transaction, or the name of a hook or a timer. */
 export function stepWords(name: TracedStep['name'], { transactions, indexes }: OrderedBlock): string {
   if (typeof name === 'string') return printable(name);
   const bytes = Buffer.from(transactions[name] ?? []);
-  const text = bytes.subarray(bytes[SIGNATURE_END] === 0x7b ? SIGNATURE_END : 0);
+  const text = bytes.subarray(bytes[SIGNATURE_END] === OPENING_BRACE ? SIGNATURE_END : 0);
   const readable = isUtf8(text) ? text.toString() : `${bytes.length} bytes`;
   return `transaction ${indexes?.[name] ?? name} (${shortened(readable)})`;
 }

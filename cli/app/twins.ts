@@ -58,6 +58,9 @@ const copies = {
   },
 };
 
+/** The twin answers `admit` and `query` for this many transactions of each block. */
+const READS_PER_BLOCK_MAX = 12;
+
 export interface TwinPlan {
   /** An absolute path. */
   readonly module: string;
@@ -131,7 +134,7 @@ export class Twins {
     this.counts.blocks += 1;
     this.counts.transactions += block.transactions.length;
     if (!equalBytes(before.hash, expected.hash)) this.counts.changes += 1;
-    for (const transaction of block.transactions.slice(0, 12)) {
+    for (const transaction of block.transactions.slice(0, READS_PER_BLOCK_MAX)) {
       if (twin.has.admit) this.#expectNoThrow('admit', await twin.admit([transaction]));
       if (twin.has.query)
         this.#expectNoThrow('query', await twin.query(this.#random(2) ? 'state' : 'unknown/path', transaction));

@@ -310,6 +310,9 @@ class Run {
   }
 }
 
+/** `Date` throws beyond this distance from 1970. */
+const DATE_MS_MAX = 8.64e15;
+
 /** The limit for one line of text. The JSON output is complete. */
 const SHOWN_MAX = 12;
 
@@ -319,8 +322,8 @@ function wordsOf(told: readonly Told[]): string {
   return [...shown, ...(more > 0 ? [`and ${more} more`] : [])].join('; ');
 }
 
-/** The number is untrusted. */
-const isoOf = (ms: number): string => (Math.abs(ms) <= 8.64e15 ? new Date(ms).toISOString() : String(ms));
+/** Returns the time in ISO form. A recording is untrusted, so a number that no Date can hold is shown as it is. */
+const isoOf = (ms: number): string => (Math.abs(ms) <= DATE_MS_MAX ? new Date(ms).toISOString() : String(ms));
 
 /** Local time of day, with milliseconds. */
 function clockOf(ms: number): string {

@@ -90,6 +90,8 @@ export interface EpochAtHand {
 }
 
 const askMs = 2_000;
+/** The pause before `submit` asks and posts again. */
+const RETRY_MS = 200;
 
 /** Returns a new command that checks a change against the current epoch. */
 export const epochCommand = (name: string) =>
@@ -304,7 +306,7 @@ async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Pr
       if (epoch >= control.body.epoch && after?.last.epoch === epoch) throw notTaken(last);
     }
     if (performance.now() > deadline) throw notTaken(last);
-    await new Promise((resolve) => setTimeout(resolve, 200));
+    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
   }
 }
 

@@ -31,6 +31,10 @@ import { type DoctorFinding, fail, ok, warn } from './finding.ts';
 
 const SYNCS_MAX = 21;
 const SYNCS_MS_MAX = 2_000;
+/** The mode bits that Kubernetes sets on the volume of a pod with an `fsGroup`. */
+const SETGID_AND_GROUP_RWX = 0o2070;
+/** The mode of a mounted Kubernetes secret. */
+const MOUNTED_SECRET_MODE = 0o440;
 
 /** The data directory may not exist before the first start. */
 const existing = (path: string): string => (existsSync(path) ? path : existing(dirname(path)));
@@ -135,7 +139,9 @@ export function checkModes({
 }: NodeConfig): DoctorFinding {
   // [OPS-15] On the volume of a pod with an `fsGroup`, the group is the replica's own.
   const volume = statSync(existing(dataDir));
-  const isPods = (volume.mode & 0o2070) === 0o2070 && process.getgroups?.().includes(volume.gid) === true;
+  const isPods =
+    (volume.mode & SETGID_AND_GROUP_RWX) === SETGID_AND_GROUP_RWX &&
+    process.getgroups?.().includes(volume.gid) === true;
   const modeOf = (path: string) => {
     const { mode, gid } = statSync(path);
     return isPods && gid === volume.gid ? mode & ~0o070 : mode;
@@ -144,7 +150,7 @@ export function checkModes({
   const passphrase = passphraseFile !== null && existsSync(passphraseFile) ? passphraseFile : null;
   for (const path of [key, nextKey, passphrase].filter((each) => each !== null)) {
     const { mode, uid } = statSync(path);
-    const isMounted = (mode & 0o777) === 0o440;
+    const isMounted = (mode & 0o777) === MOUNTED_SECRET_MODE;
     if ((modeOf(path) & 0o077) !== 0 && !isMounted)
       return fail(`other users have access to ${path}`, `chmod 600 ${path}`);
     if (uid !== (process.geteuid?.() ?? uid) && !(isMounted && uid === 0))
