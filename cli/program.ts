@@ -93,7 +93,7 @@ export async function run(args: readonly string[]): Promise<number> {
     // `synod complete -- WORDS`: the last word may be half a command's name.
     if (args[0] === 'complete') await complete(await program(args.length > 3 ? args[2] : undefined), args.slice(2));
     else await (await program(args[0])).parseAsync(args, { from: 'user' });
-    // Commands that end with a verdict of their own (verify, demo) have set it.
+    // Commands that choose their own exit code (audit, demo) have set it.
     return typeof process.exitCode === 'number' ? process.exitCode : EXIT.ok;
   } catch (error) {
     // `synod follow | head`: the reader has finished.

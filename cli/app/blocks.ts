@@ -14,7 +14,7 @@ import { UNNAMED } from '../../protocol/chain/app.ts';
 
 export type DrawBelow = (below: number) => number;
 
-/** `samples` has the places of the samples in a generated block. A recorded block lacks it. */
+/** `samples` has the indexes of the samples in a generated block. A recorded block lacks it. */
 export type CheckedBlock = OrderedBlock & { readonly samples?: readonly number[] };
 
 export function seeded(seed: string): DrawBelow {

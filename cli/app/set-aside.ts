@@ -62,7 +62,7 @@ type Options = OptionsOf<typeof define>;
 
 export const setAsideCommand = () => define().action(setAside);
 
-/** [APP-27] */
+/** [APP-27] Moves the state aside, after `sourceOf` has found a source for a new one. */
 async function setAside(node: string | undefined, options: Options): Promise<void> {
   const files = await ownFilesOf(node);
   const config = withLastApp(files.config);
@@ -77,7 +77,10 @@ async function setAside(node: string | undefined, options: Options): Promise<voi
   await withOwnLog(files, null, async ({ log }) => move(await sourceOf(files, log, options)));
 }
 
-/** `own` is null if the node has no log yet. */
+/**
+ * Returns the words for the source of the new state, and throws if there is none. With `--from`, first copies the
+ * backup's snapshot to the node. `own` is null if the node has no log yet.
+ */
 async function sourceOf(files: OwnFiles, own: LogStore | null, options: Options): Promise<string> {
   const { dataDir } = files.config;
   const log = own ?? { lowest: 1, gaps: [], head: 0 };

@@ -58,7 +58,10 @@ export function addSwitchCommand(parent: CommandUnknownOpts): void {
   });
 }
 
-/** [APP-35] */
+/**
+ * [APP-35] Returns the change to this version. Throws unless all members, except those left behind, report the same
+ * code with that version.
+ */
 function switching(version: number, { epoch, standings }: EpochAtHand, options: Options): Change {
   const behind = (options.leaveBehind ?? []).map(nameOf);
   const members = epoch.members.map(({ name }) => ({

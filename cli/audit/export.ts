@@ -167,7 +167,7 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
         noted = performance.now();
         note(`block ${last} of ${to}`);
       }
-      // A log without the end of the epoch cannot prove a block's place in it.
+      // A log without the end of the epoch cannot prove that a block is included in that epoch.
       if (last >= to && (endsWell(block, header, epochs()) || (block.certificate !== null && last > to + LINKS_MAX)))
         break;
     }
@@ -181,7 +181,10 @@ async function writeChain(out: string, { genesis, epochs, to, blocks }: Exported
   }
 }
 
-/** [WIRE-41] Whether a file may end with this block: it has a certificate, and its place if its epoch has ended. */
+/**
+ * [WIRE-41] True if a file may end with this block. The block needs a certificate, and also an inclusion proof if its
+ * epoch has ended.
+ */
 function endsWell(
   { certificate, inclusion }: StreamedBlock,
   { epoch, height }: BlockHeader,

@@ -27,7 +27,10 @@ interface AnswerFacts {
   readonly fields: { readonly kind: string; readonly epoch: number; readonly trust: Trust } & Record<string, unknown>;
 }
 
-/** The file's question only says how to read it. @throws ClientError */
+/**
+ * Verifies the answer, and returns what it proves. The question in the file only selects the verifier. @throws
+ * ClientError
+ */
 export async function verifyAnswer({ path, data }: CertifiedAnswer, genesis: Genesis, answer: Answer) {
   // A file that shows outcomes must prove them.
   if ('outcomes' in JSON.parse(answer.text)) return outcomeFacts(answer);
@@ -59,7 +62,7 @@ function valueFacts(key: string, { text, document, known }: Answer): AnswerFacts
   };
 }
 
-/** [DRV-8] */
+/** [DRV-8] Verifies the proof of an EVM account and its storage slots, and describes them. */
 async function accountFacts({ text, document, known }: Answer): Promise<AnswerFacts> {
   const { verifyAccountProof } = await import('../../client/ledger/evm.ts');
   const proven = await verifyAccountProof(text, document, null, known);

@@ -74,7 +74,7 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
 const unanswered = (sentence: string) =>
   new Complaint({ code: 'no-replica-answers', sentence, remedy: 'Are they running, and is this the right network?' });
 
-/** [APP-30] */
+/** [APP-30] Returns one line for each distinct code of the application, with the members that have loaded it. */
 function codeLines(members: readonly MemberStatus[]): string[] {
   const groups = new Map<string, string[]>();
   for (const { name, own } of members) {

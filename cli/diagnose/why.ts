@@ -62,7 +62,7 @@ Examples:
 
 export const whyCommand = () => define().action(why);
 
-/** [WHY-10] */
+/** [WHY-10] Prints the health status. Sets exit code 1 unless the network is healthy. */
 async function why(options: OptionsOf<typeof define>): Promise<void> {
   const checked = await checkHealth(options);
   if (typeof checked === 'string' || checked.snapshot.level !== 'well') process.exitCode = EXIT.failure;
@@ -143,7 +143,7 @@ function memberLines({ snapshot: { level, members }, answers, localNode }: Healt
   ];
 }
 
-/** docs/reference/causes.md */
+/** Returns the output of `--json`. Scripts depend on this form, which docs/reference/causes.md describes. */
 function whyForm({ snapshot, answers }: HealthCheck) {
   const { level, service, state, phase, headline, causes, members, mayFail, source } = snapshot;
   const names = members.map(({ name }) => name);

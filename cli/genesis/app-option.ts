@@ -95,7 +95,10 @@ export async function foundedApp(
 /** Returns the protocol parameters that a driver prefers. */
 export const parametersFor = ({ app }: AppChoice) => setupOf(app && appModule(app))?.parameters;
 
-/** [DRV-11] A driver bounds the work for each submitter, which helps only if keys cost something. */
+/**
+ * [DRV-11] Throws if a driver is chosen for a chain without issuers. A driver limits the work for each client key,
+ * which is useless if anybody can make keys.
+ */
 export function demandIssuer({ app }: AppChoice, issuers: readonly string[] | undefined): void {
   if (app === undefined || driverOf(appModule(app)) === undefined || issuers !== undefined) return;
   throw usageError(

@@ -212,7 +212,10 @@ const defineAccept = () =>
 
 type AcceptOptions = OptionsOf<typeof defineAccept>;
 
-/** [FND-2] */
+/**
+ * [FND-2] Writes the genesis document and a config into the party's directory, if the document has the compared chain
+ * id and the party's own entry unchanged.
+ */
 async function accept(file: string, options: AcceptOptions): Promise<void> {
   const { genesis, document } = loadUntrusted(file);
   const { chainId } = genesis;

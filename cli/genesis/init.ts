@@ -147,7 +147,7 @@ async function passphraseOf({ unencrypted, passphraseFile }: Options): Promise<s
   );
 }
 
-/** Names and ranges are judged by the genesis schema, which every replica applies. */
+/** Parses the values of `--param`. The genesis schema checks their names and ranges later. */
 export function parametersOf(params: readonly string[]): Record<string, number> {
   return Object.fromEntries(
     params.map((param) => {

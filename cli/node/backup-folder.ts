@@ -64,7 +64,10 @@ async function digestOf(root: string): Promise<string> {
   return (await add(createHash('sha256'), root)).digest('hex');
 }
 
-/** [REC-26] @throws Complaint backup-damaged */
+/**
+ * [REC-26] Checks the files of a backup against the hashes in its manifest. `isWanted` selects the files to check.
+ * @throws Complaint backup-damaged
+ */
 export async function verifyFiles(data: string, isWanted = (_path: string) => true): Promise<void> {
   const manifest = readManifest(data);
   if (manifest === null) throw damaged(join(data, MANIFEST_FILE));
@@ -85,7 +88,10 @@ export const numberedIn = (folder: string): string[] =>
 export const newestIn = (folder: string): string =>
   numberedIn(folder).findLast((each) => existsSync(join(each, CONFIG_FILE))) ?? resolve(folder);
 
-/** [REC-7] Accepts only a self-contained directory with a quarantined sign-state for each key. */
+/**
+ * [REC-7] Returns the files of a backup. Throws unless the directory is self-contained, and each key's sign-state is
+ * in quarantine.
+ */
 export async function openBackup(from: string, find = findNode): Promise<OwnFiles> {
   const files = await ownFilesOf(join(from, CONFIG_FILE), find);
   const { config, keys } = files;
@@ -114,7 +120,10 @@ export async function openHistory(path: string, genesis: Genesis): Promise<strin
   return data;
 }
 
-/** [REC-26] A link could lead to any file of this host. A subfolder is copied as a whole, so its hidden entries count too. */
+/**
+ * [REC-26] Throws if the directory has a link, which could lead to any file of this host. A subfolder is copied as a
+ * whole, so its hidden entries count too.
+ */
 function refuseLinksIn(directory: string, names = contentOf(directory)): void {
   for (const name of names) {
     const path = join(directory, name);

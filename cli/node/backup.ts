@@ -135,7 +135,10 @@ type Options = OptionsOf<typeof define>;
 
 export const backupCommand = () => define().action(backup);
 
-/** [REC-7] [REC-11] */
+/**
+ * [REC-7] Writes a backup whose sign-states are in quarantine, or only checks an existing backup. [REC-11] Warns if
+ * restoring the backup now would leave the network without a quorum.
+ */
 async function backup(node: string | undefined, options: Options): Promise<void> {
   const { out, keep, check, appSocket } = options;
   const withLog = (options.withLog ?? keep ?? check) !== undefined;
@@ -218,7 +221,10 @@ async function copyNode(files: OwnFiles, draft: string, withLog: boolean): Promi
   return history && `with its log (${blocksInWords(history.log)})${history.state}`;
 }
 
-/** Without the epoch proofs, a member of a later epoch would not know that it is a member. */
+/**
+ * Copies the epoch proofs and the record of certified states. Without the proofs, a member of a later epoch would not
+ * know that it is a member.
+ */
 function copyRecords({ dataDir }: NodeConfig, to: string, names = ['epochs', CERTIFIED_FILE]): void {
   for (const name of names) if (existsSync(join(dataDir, name))) copyFileSync(join(dataDir, name), join(to, name));
 }
@@ -270,7 +276,10 @@ const lacks = {
   unavailable: ['it does not answer', 'Do what `synod why` says.'],
 } as const;
 
-/** @param first the first block of the copied log */
+/**
+ * Returns the words for the state in the backup. Throws if the backup could not rebuild the application. `first` is
+ * the first block of the copied log.
+ */
 function stateInWords(offer: OwnOffer | 'unavailable', first: number, files: OwnFiles): string {
   if (typeof offer !== 'string') {
     if (offer.height + 1 < first)
@@ -292,7 +301,9 @@ const withoutState = (problem: string, remedy: string): Complaint =>
     remedy,
   });
 
-/** A backup on the node's own volume must not make that volume low. */
+/**
+ * Throws if the backup is on the node's own volume, and `bytes` more would leave less than twice the node's reserve.
+ */
 async function demandRoom(config: NodeConfig, folder: string, bytes: number): Promise<void> {
   const { free, reserve } = await spaceOf(config);
   if (statSync(folder).dev === statSync(config.dataDir).dev && free - bytes < 2 * reserve)
@@ -303,7 +314,10 @@ async function demandRoom(config: NodeConfig, folder: string, bytes: number): Pr
     });
 }
 
-/** Nobody knows the size of a snapshot beforehand, so each chunk must leave room for the log. */
+/**
+ * Yields the chunks of a snapshot, and checks before each that room is left for the log. The size of a snapshot is not
+ * known beforehand.
+ */
 export async function* withRoom(config: NodeConfig, folder: string, logBytes: number, chunks: AsyncIterable<Bytes>) {
   for await (const chunk of chunks) {
     await demandRoom(config, folder, logBytes + chunk.length);

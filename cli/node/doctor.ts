@@ -57,7 +57,7 @@ type Options = OptionsOf<typeof define>;
 
 export const doctorCommand = () => define().action(doctor);
 
-/** [OPS-6] */
+/** [OPS-6] Runs all checks and prints their results. Sets exit code 1 if a check fails. */
 async function doctor(node: string | undefined, { timeout, key, json }: Options) {
   const config = findNode(node);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));

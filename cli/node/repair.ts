@@ -132,7 +132,7 @@ async function repair(node: string | undefined, options: Options): Promise<void>
   const isLost = new GuardError('guard-memory-lost', { member: files.config.member });
   // If the log is in another epoch than the latest known one, `synod start` reports any problem.
   const isTrusted = !isByzantine(epochsOf(files).last.protocol);
-  // [CFT-R-1]
+  // [CFT-R-1] Paxos and Raft have no quarantine, so a replica that has lost data must never vote with this key again.
   if (isTrusted && (options.readmit === true || options.log === true)) throw isLost;
   if (options.readmit === true) await readmit(files, options.force === true);
   if (options.undo === true) await undo(files);
@@ -267,7 +267,7 @@ async function readmit(files: OwnFiles, isForced: boolean): Promise<void> {
   // Change no file if a process holds any of them.
   const found = new Map<OwnKeyFiles, SignStateSummary | null>();
   for (const key of keys) found.set(key, await soundMemoryAt(key));
-  // [REC-11]
+  // [REC-11] If a key enters quarantine now, a quorum of the other members must still vote.
   const isLosing = [...found.values()].some((each) => each?.quarantined !== true);
   const problem = isLosing && !isForced ? await votesProblem(files) : null;
   if (problem !== null) throw problem;

@@ -230,7 +230,7 @@ class Run {
     await writeLine(plain(`${stepText(name)} ${clockOf(now)} view ${view} height ${height}: ${came}${effect}${next}`));
   }
 
-  /** @throws Complaint if a step differs, or a file is damaged */
+  /** Prints the summary. @throws Complaint if a step differs, or a file is damaged */
   async conclude(): Promise<void> {
     const { from, json } = this.#options;
     const [first, last, now] = [this.#first, this.#last, this.#explanation];

@@ -114,7 +114,9 @@ type Options = OptionsOf<typeof define>;
 
 export const restoreCommand = () => define().action(restore);
 
-/** [REC-7] [REC-11] */
+/**
+ * [REC-7] [REC-11] Validates the backup, checks that the other members keep a quorum, and writes the node's directory.
+ */
 async function restore(backup: string, { to, passphraseFile: given, newKey, history, force }: Options): Promise<void> {
   const from = newestIn(backup);
   const own = await openBackup(from, readNode);
@@ -217,7 +219,7 @@ function copyBackup(from: string, { dataDir }: NodeConfig, data: string, draft: 
     copy(join(data, name), name === STATE_FOLDER ? pendingFolder(target) : join(target, name));
 }
 
-/** [REC-30] */
+/** [REC-30] Returns the lines that tell the operator what was restored, and which blocks may be lost. */
 function lossInWords(data: string, config: NodeConfig): string[] {
   const blocks = readManifest(data)?.log;
   if (!blocks)
@@ -244,7 +246,10 @@ function configOf(from: string, { file, genesis, key, nextKey, dataDir, passphra
   return `${JSON.stringify({ ...(document as object), ...own, ...passphrase }, null, 2)}\n`;
 }
 
-/** A key that others may read is refused at the start, and a medium or an archive may have changed the modes. */
+/**
+ * Makes all files private to their owner. A medium or an archive may have changed the modes, and a node refuses a key
+ * that others can read.
+ */
 function makePrivate(directory: string): void {
   for (const name of ['.', ...readdirSync(directory, { recursive: true, encoding: 'utf8' })]) {
     const path = join(directory, name);
@@ -260,7 +265,7 @@ function isMember(files: OwnFiles): boolean {
   return self !== undefined && keys.some(({ owner }) => equalBytes(owner.publicKey, self.publicKey));
 }
 
-/** False: an IP address that no interface of this host has. */
+/** Returns false if `host` is an IP address that no interface of this machine has. Names are not looked up. */
 function isHere(host: string): boolean {
   if (isIP(host) === 0 || ['0.0.0.0', '::'].includes(host) || host.startsWith('127.')) return true;
   return Object.values(networkInterfaces()).some((each) => each?.some(({ address }) => address === host));

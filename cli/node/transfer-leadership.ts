@@ -38,7 +38,7 @@ Examples:
 
 export const transferLeadershipCommand = () => define().action(transferLeadership);
 
-/** [PLACE-6] */
+/** [PLACE-6] Asks the running node through its data directory, and fails unless another member leads afterwards. */
 async function transferLeadership(node: string | undefined, { timeout }: OptionsOf<typeof define>): Promise<void> {
   const config = findNode(node);
   becomeUserOf(config);

@@ -238,7 +238,10 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   );
 }
 
-/** [APP-32] An operator who is offline cannot ask the members, so `submit` checks again. */
+/**
+ * [APP-32] Throws if the members' reports show that they would not follow a repair in this change. An operator who is
+ * offline has no reports, so `submit` checks again.
+ */
 export function checkRepair({ epoch, standings }: EpochAtHand, control: Control): void {
   const isOpen = standings !== null && outOfPlace(epoch, control, null) === null;
   const sentence = isOpen ? repairProblem(epoch, control.body.changes, standings) : null;
@@ -276,7 +279,10 @@ const defineSubmit = () =>
     .argument('<file>', 'the file with the signed change')
     .addOption(timeoutOption('how long to wait for the change to take effect', '30s'));
 
-/** Needs no client key: a replica signs the bundle, and the change carries the operators' signatures. */
+/**
+ * Posts the change until an epoch proof shows its result. Needs no client key: a replica signs the bundle, and the
+ * change carries the operators' signatures.
+ */
 async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Promise<void> {
   const control = readControlFile(file);
   announceDefault(options);

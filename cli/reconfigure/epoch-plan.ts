@@ -100,7 +100,10 @@ export interface EpochPlan {
   readonly warnings: readonly string[];
 }
 
-/** @param height of the block that might contain the change */
+/**
+ * Returns what the change would do, and why it would be refused. `height` is that of the block that might contain the
+ * change.
+ */
 export function planOf(
   epoch: EpochDocument,
   control: Control,
@@ -109,7 +112,7 @@ export function planOf(
   later: Later | null = null,
 ): EpochPlan {
   const { f, quorum } = quorumsOf(epoch);
-  // [REC-21]
+  // [REC-21] A recovery is never ordered, and needs a quorum of operators whatever the policy says.
   const isRecovery = recoveryIn(control.body) !== null;
   const asIs = judge(epoch, control, height);
   // Assume all signatures, to find the effects and problems of the change itself.
@@ -180,6 +183,7 @@ function complete(epoch: EpochDocument, control: Control, height: Height): Contr
   };
 }
 
+/** True unless a later change of the list removes the member that gets this key, or replaces the key again. */
 function isKept(changes: readonly Change[], key: Uint8Array): boolean {
   const at = changes.findIndex((change) => 'publicKey' in change && toHex(change.publicKey) === toHex(key));
   const name = at < 0 ? undefined : (changes[at] as Extract<Change, { publicKey: Uint8Array }>).name; // it has a key

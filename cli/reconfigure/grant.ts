@@ -151,7 +151,10 @@ function submitFile(file: string, options: SubmitOptions): Promise<void> {
   return submit(transaction, change, options);
 }
 
-/** [NET-6] Under the issuer's own key, the connection waits behind no stranger. */
+/**
+ * Submits the transaction, and waits for its receipt. [NET-6] If `key` is the issuer's, the connection need not wait
+ * behind unauthenticated clients.
+ */
 async function submit(
   transaction: Bytes,
   change: Omit<Grant, 'issuer'>,
@@ -183,7 +186,10 @@ async function chainTime({ endpoints }: Network): Promise<number> {
   return times.length === 0 ? 0 : Math.min(...times);
 }
 
-/** [OPS-18] After fast clocks, the chain's time stays ahead until the clocks have caught up. */
+/**
+ * [OPS-18] Throws if the grant has already expired by the chain's time. After fast clocks, that time stays ahead until
+ * the real time has caught up.
+ */
 function refuseEnded({ share, end }: Omit<Grant, 'issuer'>, time: number, outcome: string): void {
   if (share === 0 || end > time) return;
   const reached = new Date(time).toISOString();

@@ -143,7 +143,10 @@ const defineDraft = () =>
     .option('--out <file>', 'write the unsigned recovery to this new file; either --out or --plan is required')
     .option('--force', 'write the recovery even if decided blocks may be lost');
 
-/** [REC-21] */
+/**
+ * [REC-21] Chooses the base from the given files, prints the plan, and writes the unsigned recovery. Without
+ * `--force`, writes nothing if a decided block may be lost.
+ */
 async function draft(files: readonly string[], options: OptionsOf<typeof defineDraft>): Promise<void> {
   const { out, plan: isPlan, force } = options;
   if ((out === undefined) === (isPlan === undefined)) throw usageError('--out FILE or --plan is required');
@@ -271,7 +274,10 @@ function inWords(
   ];
 }
 
-/** Adds the epochs that the file proves. */
+/**
+ * Returns the certificates in a chain file, a receipt or a member's memory file. Adds the epochs that the file proves
+ * to `epochs`.
+ */
 async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): Promise<FileCertificates> {
   const start = firstBytes(file);
   if (isChainFile(start)) {

@@ -37,7 +37,7 @@ const PREFIX_BYTES = CHAIN_TAG.length + CHAIN_ID_BYTES;
 const RECORD_HEAD_BYTES = 4;
 const RECORD_BYTES_MAX = { block: FRAME_BYTES_MAX, proof: EPOCH_PROOF_BYTES_MAX } as const;
 
-/** Does a file with these first bytes claim to be a chain? */
+/** True if a file with these first bytes claims to be a chain file. */
 export const isChainFile = (start: Bytes): boolean => equalBytes(start.subarray(0, CHAIN_TAG.length), CHAIN_TAG);
 
 /** Writes a temporary file and renames it, so a chain file is complete or absent. */
@@ -161,7 +161,10 @@ export async function* readChainFile(
 const isRecovered = (epochs: EpochChain, { count }: LeadingProofs): boolean =>
   epochs.endOf(asEpoch(count - 1))?.recovery !== undefined;
 
-/** From height 1 on the genesis block is the anchor; a file that begins later is anchored by its first certificate, of an epoch that is known. */
+/**
+ * Returns the verifier for a file that begins with this header. From height 1 on, the chain must extend the genesis
+ * block. A file that begins later is trusted by its first certificate, whose epoch must be known.
+ */
 function verifierFrom(epochs: EpochChain, header: BlockHeader): ChainVerifier {
   const initial = epochs.at(asEpoch(0))!; // always known
   const { parameters } = epochs.at(header.epoch) ?? initial;

@@ -41,7 +41,10 @@ export const watchOf = ({ genesis, epochs, replicas, localNode }: Network, key: 
     urlOf: (member) => urlOf(member, replicas, epochs) ?? member.address,
   });
 
-/** [CON-7] If only addresses are given and no node there gives a verdict, returns the reasons. */
+/**
+ * [CON-7] Returns the health of the network. If only HTTP addresses are given and no node there answers, returns the
+ * reasons as a string.
+ */
 export async function checkHealth(
   options: ReaderOptions & { readonly timeout: number },
 ): Promise<HealthCheck | string> {

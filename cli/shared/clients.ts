@@ -58,6 +58,7 @@ export function urlOf(
 
 const askMs = 1_000;
 
+/** Returns the longest verified chain of epochs, from the local files and from the replicas' HTTP APIs. */
 export async function latestEpochs({
   genesis,
   epochs,
@@ -67,7 +68,7 @@ export async function latestEpochs({
   return longestOf(epochs, await askEpochs(endpoints, genesis, askMs));
 }
 
-/** Runs `work` with a client; ends it with exit code 130 on Ctrl-C, after `onInterrupt`. */
+/** Runs `work` with a connected client, and closes the client afterwards. SIGINT and SIGTERM give exit code 130. */
 export async function withClient<T>(use: ClientUse, work: (client: Client) => Promise<T>): Promise<T> {
   const client = await openClient(use);
   const { promise: interrupted, reject: interrupt } = deferred<never>();

@@ -23,7 +23,7 @@ export interface ClusterMember {
   readonly config: string;
   /** The arguments before the config file. Default: `synod start`. */
   readonly program?: readonly string[];
-  /** A command that runs Node in its own place, such as `ip netns exec a`. */
+  /** A command that sets something up and then executes Node, such as `ip netns exec a`. */
   readonly launcher?: readonly string[];
   /** If not null, the replica's log is also appended to this file. */
   readonly logFile: string | null;
@@ -46,7 +46,7 @@ export interface LogEntry {
 export interface ReplicaExit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
-  /** We ended it: by stop or by kill. */
+  /** True if this process ended the replica, with `stopAll` or `kill`. */
   readonly asked: boolean;
   /** The end of standard error, which explains a failed start. */
   readonly stderr: string;
@@ -144,7 +144,7 @@ export class LocalCluster {
     await running.ended;
   }
 
-  /** SIGTERM to all; resolves when all are gone, killed if need be. */
+  /** Sends SIGTERM to all replicas, and resolves when all have exited. Kills those that take too long. */
   async stopAll(): Promise<readonly ReplicaExit[]> {
     const all = [...this.#running.values()];
     for (const running of all) {
@@ -181,7 +181,7 @@ export function readableEntry(entry: LogEntry): string {
   return [clock, String(level ?? '').padEnd(5), String(msg ?? ''), ...rest].join(' ').trimEnd();
 }
 
-/** An application's output and its last words are of no use if they are cut. */
+/** True for a field that must not be shortened: an application's output, or its error. */
 const isProse = (name: string, value: unknown) => typeof value === 'string' && (name === 'text' || name === 'error');
 
 function short(value: unknown): string {

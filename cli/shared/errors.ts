@@ -24,7 +24,7 @@ import {
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { StorageError, type StorageErrorCode, storageSentences } from '../../storage/errors.ts';
 
-/** docs/reference/errors.md says what each one means. */
+/** The exit codes of all commands. docs/reference/errors.md says what each one means. */
 export const EXIT = {
   ok: 0,
   failure: 1,
@@ -121,7 +121,7 @@ export const complaints = {
 
 type ComplaintCode = keyof typeof complaints;
 
-/** Something the user can act on; thrown by commands, printed once, at the edge. */
+/** An error that the user can act on. Commands throw it, and program.ts prints it with its code and its remedy. */
 export class Complaint extends Error {
   override readonly name = 'Complaint';
   readonly code: string;
@@ -146,7 +146,7 @@ export class Complaint extends Error {
 export const usageError = (sentence: string, remedy = '`synod --help` lists the commands.'): Complaint =>
   new Complaint({ code: 'usage', sentence, remedy });
 
-/** [OPS-19] */
+/** [OPS-19] Returns the error for a missing module. Its exit code is 1, so that a service manager tries again. */
 export const appMissing = (module: string): Complaint =>
   new Complaint({
     code: 'app-missing',

@@ -36,7 +36,10 @@ export function inspectKeyFile(path: string): { readonly publicKey: string; read
   }
 }
 
-/** The key in this file; the passphrase comes from the file, the environment or the keyboard, and only if it is encrypted. */
+/**
+ * Returns the secret key in this file. If the file is encrypted, the passphrase comes from `passphraseFile`, the
+ * environment or the keyboard.
+ */
 export async function openKeyFile(path: string, passphraseFile: string | undefined): Promise<SecretKey> {
   const { secret } = await loadKey({ path, passphrase: await sourceFor(path, passphraseFile) });
   return secret;

@@ -98,13 +98,13 @@ function addresses(text: string, before: readonly AddressFlag[] = []): readonly 
 
 const isHttp = (url: string): boolean => /^http/i.test(url);
 
-// ---- the place that it names ------------------------------------------------------------------------------------
+// ---- the path that it names -------------------------------------------------------------------------------------
 
 interface Location {
   readonly genesisFile: string;
   /** Null for a genesis file. */
   readonly directory: string | null;
-  /** Null unless the place is one node. */
+  /** Null unless the path names one node. */
   readonly config: NodeConfig | null;
 }
 
@@ -119,7 +119,7 @@ const isDirectory = (path: string): boolean => existsSync(path) && statSync(path
 export const namesNoTarget = (path: string): boolean =>
   isDirectory(path) && ![CONFIG_FILE, GENESIS_FILE].some((name) => existsSync(join(path, name)));
 
-/** [OPS-8] Throws if the place is a directory without a network. A file of unclear content counts as `wanted`. */
+/** [OPS-8] Throws if the path is a directory without a network. A file of unclear content counts as `wanted`. */
 export function locate(where: Where, wanted: 'network' | 'node' = 'network'): Location {
   const { path, source } = pathOf(where);
   if (namesNoTarget(path))
@@ -159,7 +159,7 @@ function isConfigFile(path: string, otherwise: boolean): boolean {
 
 /**
  * [OPS-8] Names the node or network if the command line does not. Call it before a step that cannot be undone.
- * Throws if SYNOD_NETWORK names one place, and the current folder is another node.
+ * Throws if SYNOD_NETWORK names one path, and the current folder is another node.
  */
 export function announceDefault(where: Where): void {
   const { path, source } = pathOf(where);
@@ -196,7 +196,10 @@ export function readNode(node: Where | string | undefined): NodeConfig {
 
 export const findGenesis = (where: Where): LoadedGenesis => orComplain(loadGenesis(native, locate(where).genesisFile));
 
-/** [OPS-8] Returns the genesis that a verdict rests on. The sender of a file may have put a false one beside it. */
+/**
+ * [OPS-8] Returns the genesis document against which a proof is verified. Refuses the current folder as a default,
+ * because the sender of the proof may have put a false document there.
+ */
 export function findTrustedGenesis(where: Where): Genesis {
   if (pathOf(where).source !== CURRENT_FOLDER) return findGenesis(where).genesis;
   throw usageError(
@@ -231,7 +234,7 @@ export interface Network extends LoadedGenesis {
   readonly replicas: readonly KnownReplica[];
   /** Empty for a genesis file alone, because an operator's machine may be offline. */
   readonly endpoints: readonly Endpoint[];
-  /** The name of the node, if the place is one node. */
+  /** The name of the node, if the path names one node. */
   readonly localNode: string | undefined;
   /** The directory's client key, if any. */
   readonly clientKey: string | null;
@@ -286,7 +289,7 @@ export function isByAddress(where: Where): boolean {
   return givenEndpoints(where).length > 0 && source !== null && namesNoTarget(path);
 }
 
-/** [FND-6] One node's directory names no HTTP API of the others. */
+/** [FND-6] Returns the known HTTP APIs. One node's directory names only that node's own API. */
 function endpointsOf(where: Where, { config, directory }: Location, genesis: Genesis): Endpoint[] {
   const given = givenEndpoints(where);
   const all = config === null && directory !== null ? replicasOf(directory, genesis) : [];

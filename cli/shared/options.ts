@@ -22,7 +22,7 @@ export function wholeNumber(low: number, high: number = Number.MAX_SAFE_INTEGER)
   };
 }
 
-/** 30, 30s, 500ms, 2m, 8h or 3d, in milliseconds. */
+/** Parses a duration such as 500ms, 30s, 2m, 8h or 3d, and returns milliseconds. A bare number means seconds. */
 export function duration(text: string): number {
   const [, digits, unit = 's'] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)?$/.exec(text) ?? [];
   if (digits === undefined) throw new InvalidArgumentError('a time such as 500ms, 30s or 2m.');
@@ -63,7 +63,7 @@ export function hostList(text: string): readonly HostAndPort[] {
   });
 }
 
-/** For URLs: IPv6 addresses in brackets. */
+/** Returns the host as a URL needs it: an IPv6 address gets brackets. */
 export const urlHost = (host: string): string => (host.includes(':') ? `[${host}]` : host);
 
 /** Selects the protocol in the genesis document of a new network. */

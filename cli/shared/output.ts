@@ -18,7 +18,10 @@ export class ReaderGone extends Error {
 
 let ended: Error | undefined;
 
-/** Call once, first: without it a closed pipe ends the process with a stack trace. */
+/**
+ * Installs the error handlers of both streams. Call it once before any output, or a closed pipe ends the process with
+ * a stack trace.
+ */
 export function installPipeHandling(): void {
   if (fstatSync(1).isFile()) process.stdout._write = (chunk, _, done) => done(appendWhole(chunk));
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
@@ -60,21 +63,24 @@ export async function write(text: string | Uint8Array): Promise<void> {
 
 export const writeLine = (line: string): Promise<void> => write(`${line}\n`);
 
-/** Progress and remarks: never mixed into what a pipe reads. */
+/** Writes progress or a remark to standard error, so that a pipe never reads it. */
 export function note(line: string): void {
   process.stderr.write(`${line}\n`);
 }
 
 export type Palette = ReturnType<typeof paletteFor>;
 
-/** https://no-color.org: any non-empty NO_COLOR means none. */
+/**
+ * Returns functions that colour text, or leave it unchanged if the stream is no terminal or NO_COLOR is set
+ * (https://no-color.org).
+ */
 export function paletteFor(stream: { readonly isTTY?: boolean }) {
   const on = stream.isTTY === true && !process.env.NO_COLOR && process.env.TERM !== 'dumb';
   const paint = (code: number) => (text: string) => (on ? `\u001b[${code}m${text}\u001b[0m` : text);
   return { bold: paint(1), dim: paint(2), red: paint(31), green: paint(32), yellow: paint(33), cyan: paint(36) };
 }
 
-/** Columns padded to their widest cell, numbers as they come; the first row is the heading. */
+/** Returns one line for each row, with each column padded to its widest cell. */
 export function table(rows: readonly (readonly string[])[]): string[] {
   const widths: number[] = [];
   for (const row of rows)

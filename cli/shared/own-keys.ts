@@ -39,7 +39,10 @@ export interface OwnFiles {
   readonly keys: readonly OwnKeyFiles[];
 }
 
-/** @throws Complaint, KeyError */
+/**
+ * Returns a node's config, its genesis document, and the paths of its keys and sign-states. Opens no secret. @throws
+ * Complaint, KeyError
+ */
 export async function ownFilesOf(node: string | undefined, find = findNode): Promise<OwnFiles> {
   const config = find(node);
   const { genesis } = orComplain(loadGenesis(native, config.genesis));

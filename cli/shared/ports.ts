@@ -13,7 +13,10 @@ import { Complaint } from './errors.ts';
 export const PORTS = [20_000, 31_900] as const;
 const attemptsMax = 50;
 
-/** The first of `count` consecutive ports that nobody listens on at this moment; within SYNOD_PORTS (`20000-25000`), if that is set. */
+/**
+ * Returns the first of `count` consecutive ports that are free at this moment. If SYNOD_PORTS is set, such as
+ * `20000-25000`, searches only that range.
+ */
 export async function freePortRange(host: string, count: number, reserved: readonly number[] = []): Promise<number> {
   // A port is also free while its replica restarts. Networks that are made side by side need ranges of their own.
   const given = /^(\d{4,5})-(\d{4,5})$/.exec(process.env.SYNOD_PORTS ?? '');

@@ -85,7 +85,7 @@ function skipTransaction(reader: Reader): void {
   reader.take(4); // lock time
 }
 
-/** Stops at the first problem and stays there. */
+/** Reads bytes in order. After the first problem it keeps that problem, and returns only empty values. */
 class Reader {
   at = 0;
   problem: string | null = null;

@@ -96,7 +96,7 @@ export function checkCatchUp({ replica, behind, caughtUpAt, restartedAt }: Crash
   };
 }
 
-/** Header bytes from every replica's HTTP API, hashed here, compared block by block. */
+/** Checks that all replicas hold the same chain. Fetches the headers from each HTTP API, and hashes them here. */
 export async function checkChains({ keepers }: Stage): Promise<Check> {
   const seen = await Promise.all(keepers.map(({ http }) => hashesOf(http)));
   // One may be a block ahead at the moment when it is asked, in basic-paxos most of all.
@@ -148,7 +148,10 @@ const verdictSchema = z.object({
   signers: z.array(z.string()),
 });
 
-/** A process that knows nothing but the genesis document and the receipt, in a directory with nothing else. */
+/**
+ * Checks that `synod verify`, in a directory with only the genesis document, accepts a receipt and refuses a forged
+ * one.
+ */
 export async function checkReceiptOffline(proof: Receipt, stage: Stage): Promise<readonly Check[]> {
   const { transaction } = proof;
   const receipt = proof.toJSON();

@@ -59,7 +59,10 @@ export function measureSync(dataDir: string): number[] {
   return times.sort((a, b) => a - b);
 }
 
-/** A block needs several synced writes in a row within one view timeout. */
+/**
+ * Compares the times of synced writes with the view timeout. A block needs several such writes in a row within one
+ * timeout.
+ */
 export function checkSync(times: readonly number[], viewTimeoutMs: number): DoctorFinding {
   const [median, worst] = [times[times.length >> 1]!, times.at(-1)!];
   const found = `a synced write takes ${median.toFixed(1)} ms, at worst ${worst.toFixed(1)} ms`;

@@ -47,13 +47,16 @@ export async function askMembers(config: NodeConfig, key: SecretKey, timeoutMs: 
   return { isRunning, peers, snapshot };
 }
 
-/** An outage is only a warning before a start, because this node may end it. */
+/** Reports the network's health. Before a start an outage is only a warning, because this node may end it. */
 export function checkService({ level, headline, action }: NetworkSnapshot, isRunning: boolean): DoctorFinding {
   if (level === 'well') return ok(headline);
   return (level === 'stopped' && isRunning ? fail : warn)(headline, action ?? 'run `synod why`');
 }
 
-/** The median keeps one wrong clock among several from counting against this host. */
+/**
+ * Compares this host's clock with the median of the peers, so that one wrong clock among several does not count
+ * against this host.
+ */
 export function checkClock(peers: readonly PeerAnswer[], driftMsMax: number): DoctorFinding {
   const offsets = peers.flatMap(({ aheadMs }) => aheadMs ?? []);
   const off = median(offsets, (ms) => -Math.abs(ms));
@@ -65,7 +68,10 @@ export function checkClock(peers: readonly PeerAnswer[], driftMsMax: number): Do
   return (Math.abs(off) > driftMsMax ? fail : warn)(found, 'set the clock, and run NTP');
 }
 
-/** A missing quorum is only a warning before a start, because one member must be the first. */
+/**
+ * Reports the peers that do not answer. Before a start a missing quorum is only a warning, because one member must be
+ * the first.
+ */
 export function checkPeers(peers: readonly PeerAnswer[], document: EpochDocument, isRunning: boolean): DoctorFinding {
   const away = peers.filter(({ problem }) => problem !== null);
   const found = `${peers.length - away.length} of ${peers.length} answer`;
