@@ -16,7 +16,7 @@ const shortened = (text: string): string =>
   printable(text.length > SHOWN_CHARS_MAX ? `${text.slice(0, SHOWN_CHARS_MAX)}...` : text);
 
 /** Returns the index and the text of a transaction, or the name of a hook or a timer. */
-export function stepWords(name: TracedStep['name'], { transactions, indexes }: OrderedBlock): string {
+export function describeStep(name: TracedStep['name'], { transactions, indexes }: OrderedBlock): string {
   if (typeof name === 'string') return printable(name);
   const bytes = Buffer.from(transactions[name] ?? []);
   const text = bytes.subarray(bytes[SIGNATURE_END] === OPENING_BRACE ? SIGNATURE_END : 0);
@@ -33,7 +33,7 @@ export function describeDivergence(block: OrderedBlock, expected: readonly Trace
     const key = [...ours.keys(), ...theirs.keys()].find((each) => ours.get(each) !== theirs.get(each));
     const both = (show: (step: TracedStep, writes: typeof ours) => string) =>
       `${shortened(show(step, ours))} in one copy, and ${shortened(show(other, theirs))} in the other`;
-    const name = stepWords(step.name, block);
+    const name = describeStep(step.name, block);
     if (key !== undefined) {
       const values = both((_, writes) => (writes.has(key) ? (writes.get(key) ?? 'deleted') : 'untouched'));
       return `${name} leaves the key ${shortened(JSON.stringify(key))} ${values}`;

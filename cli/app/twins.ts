@@ -33,7 +33,7 @@ import type { Executed, OrderedBlock, Position } from '../../ledger/application.
 import { printable } from '../../protocol/base/printable.ts';
 import { Complaint } from '../shared/errors.ts';
 import { type CheckedBlock, type DrawBelow, seeded } from './blocks.ts';
-import { describeDivergence, stepWords } from './divergence.ts';
+import { describeDivergence, describeStep } from './divergence.ts';
 import { traceIn } from './watched.ts';
 
 const remedies = {
@@ -180,7 +180,10 @@ export class Twins {
     }
     const step = traceIn(this.#referenceChain.directory).find(({ error }) => error !== undefined);
     if (step !== undefined)
-      throw this.#finding('app-check-fails', `${stepWords(step.name, block)} has thrown: ${words.parse(step.error)}`);
+      throw this.#finding(
+        'app-check-fails',
+        `${describeStep(step.name, block)} has thrown: ${words.parse(step.error)}`,
+      );
   }
 
   /** Like `#expect`, after both copies have executed the block. */
@@ -195,7 +198,7 @@ export class Twins {
     const found = await twin.execute(block);
     this.#expectSame(found, expected, 'app-check-differs', 'the two copies differ');
     const index = block.transactions.findIndex((_, i) => !isDeepStrictEqual(found.results?.[i], expected.results?.[i]));
-    if (index >= 0) throw this.#finding('app-check-differs', `the results of ${stepWords(index, block)} differ`);
+    if (index >= 0) throw this.#finding('app-check-differs', `the results of ${describeStep(index, block)} differ`);
     return twin;
   }
 

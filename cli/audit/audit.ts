@@ -142,7 +142,7 @@ async function audit(files: readonly string[], options: Options): Promise<void> 
   const report = auditing.report(fork);
   const found = { ...read, fork, gaps: fork === null ? gapsBelowEnds(sources, read.epochs) : [] };
   if (options.out !== undefined) writeProofs(options.out, genesis, report);
-  await writeLine(options.json === true ? JSON.stringify(jsonOf(found, report)) : inWords(found, report));
+  await writeLine(options.json === true ? JSON.stringify(jsonOf(found, report)) : describeAudit(found, report));
   process.exitCode = { clean: EXIT.ok, guilty: EXIT.guilty, 'too-few': EXIT.tooFew }[report.verdict];
 }
 
@@ -229,7 +229,7 @@ function signersOf({ certificates, epochs }: Branch): string[] {
 
 type Found = Pick<ReadChains, 'files' | 'fork'> & { readonly gaps: readonly MissingBlocks[] };
 
-function inWords({ files, fork, gaps }: Found, { epoch, n, culprits, verdict, f, needs }: AuditReport): string {
+function describeAudit({ files, fork, gaps }: Found, { epoch, n, culprits, verdict, f, needs }: AuditReport): string {
   const lines: string[] = files.map(({ file, from, to }) => `${file}: blocks ${from} to ${to} hold`);
   if (fork !== null) {
     lines.push(`the chains fork at height ${fork.height}${epoch === 0 ? '' : `, in epoch ${epoch}`}:`);
@@ -260,7 +260,7 @@ function inWords({ files, fork, gaps }: Found, { epoch, n, culprits, verdict, f,
         : `${count} can be named; a fork takes at least ${f + 1}. To name them:`,
     );
   }
-  for (const need of needs) lines.push(`  ${needInWords(need)}`);
+  for (const need of needs) lines.push(`  ${describeNeed(need)}`);
   for (const { file, epoch: ended, from, to } of gaps)
     lines.push(
       `${file} may be of another history than the one that ended epoch ${ended}: to compare them, give a chain file that holds the blocks ${from} to ${to}`,
@@ -268,7 +268,7 @@ function inWords({ files, fork, gaps }: Found, { epoch, n, culprits, verdict, f,
   return lines.join('\n');
 }
 
-function needInWords(need: Need): string {
+function describeNeed(need: Need): string {
   const { from, to } = need;
   if (need.what === 'blocks')
     return `only certificates show where the histories diverge: give chain files that hold the blocks ${from} to ${to}, of both`;

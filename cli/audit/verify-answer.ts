@@ -14,7 +14,7 @@ import type { CertifiedAnswer } from '../../client/ledger/state-statement.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Trust } from '../../protocol/base/modes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { outcomeWords, safeJson } from '../shared/output.ts';
+import { describeOutcome, safeJson } from '../shared/output.ts';
 
 interface Answer {
   readonly text: string;
@@ -49,7 +49,7 @@ function outcomeFacts({ text, document, known }: Answer): AnswerFacts {
   const outcomes = verifyOutcomesProof(text, document, known);
   if (outcomes[0] === undefined) throw new ClientError('outcome-unproven', { because: 'it holds no outcome' });
 
-  const lines = outcomes.map((each) => `${subjectOf(each)} in block ${each.height}: ${outcomeWords(each)},`);
+  const lines = outcomes.map((each) => `${subjectOf(each)} in block ${each.height}: ${describeOutcome(each)},`);
   return { lines, fields: { kind: 'outcomes', epoch: outcomes[0].epoch, trust: outcomes[0].trust, outcomes } };
 }
 

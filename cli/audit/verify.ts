@@ -155,7 +155,7 @@ function verifyReceiptFile(file: string, genesis: Genesis, epochs: EpochChain): 
       proven.trust === 'byzantine'
         ? `  decided in ${epochText(document)}view ${view} by ${quorumText(document, signers)}`
         : `  decided by a majority${epoch === 0 ? '' : ` of epoch ${epoch}`}, says ${signers.join(', ')}: ${TRUSTED}`,
-      ...recoveriesInWords(epochs, proven.recoveries),
+      ...describeRecoveries(epochs, proven.recoveries),
     ].join('\n'),
     fields: {
       kind: 'receipt',
@@ -192,7 +192,7 @@ async function verifyAnswerFile(file: string, options: Options, epochs: EpochCha
   return {
     text: [
       `proved: ${[...lines, signed, ...(fields.trust === 'byzantine' ? [] : [TRUSTED])].join('\n  ')}`,
-      ...recoveriesInWords(epochs, recoveries),
+      ...describeRecoveries(epochs, recoveries),
     ].join('\n'),
     fields: { ...fields, chainId, recoveries: recoveries.map(toHex) },
   };
@@ -235,7 +235,7 @@ async function verifyChain(file: string, genesis: Genesis, epochs: EpochChain): 
       trust === 'crash-fault'
         ? `  decided by a majority, say ${signers.join(', ')}: ${TRUSTED}`
         : `  ${certificates} certificates, each by a quorum of ${quorum}: ${signers.join(', ')}`,
-      ...recoveriesInWords(epochs, recoveries),
+      ...describeRecoveries(epochs, recoveries),
     ].join('\n'),
     fields: {
       kind: 'chain',
@@ -311,7 +311,7 @@ function notProved(file: string, code: string, detail: string): Complaint {
 }
 
 /** [REC-23] Returns the warnings for a proof that depends on a recovery. */
-function recoveriesInWords(epochs: EpochChain, recoveries: readonly Hash[]): string[] {
+function describeRecoveries(epochs: EpochChain, recoveries: readonly Hash[]): string[] {
   return epochs.documents.flatMap(({ epoch }) => {
     const end = epochs.endOf(epoch);
     const isMeant = end?.recovery !== undefined && recoveries.includes(end.recovery);

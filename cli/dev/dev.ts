@@ -144,7 +144,7 @@ async function runReplicas(
   const paint = prefixes(names);
   const { promise: ended, resolve: end } = deferred<Complaint | null>();
   const print = (text: string) => {
-    writeLine(text).catch((error) => end(error instanceof ReaderGone ? null : lastWords(error)));
+    writeLine(text).catch((error) => end(error instanceof ReaderGone ? null : outputFailure(error)));
   };
   const show = (name: string, text: string) => print(`${paint(name)} ${text}`);
   const cluster = new LocalCluster(members, {
@@ -161,7 +161,7 @@ async function runReplicas(
   const stopping = new AbortController();
   const opens = () => codeOf(module!, settings, wordsAt(0, words));
   const watching =
-    isWatched && replayOnEdits(module!, cluster, opens, stopping.signal).catch((error) => end(lastWords(error)));
+    isWatched && replayOnEdits(module!, cluster, opens, stopping.signal).catch((error) => end(outputFailure(error)));
   const complaint = await ended;
   stopping.abort();
   await watching;
@@ -176,7 +176,7 @@ const allEnded = new Complaint({
   remedy: 'Their last lines above say why.',
 });
 
-const lastWords = (error: unknown): Complaint =>
+const outputFailure = (error: unknown): Complaint =>
   new Complaint({ code: 'output', sentence: error instanceof Error ? error.message : 'standard output failed' });
 
 function announce(directory: string, replicas: readonly KnownReplica[]): void {

@@ -16,7 +16,7 @@ import { settingWarnings } from '../shared/setting-warnings.ts';
 const WORDS_PER_LINE = 4;
 
 /** [FND-3] Returns lines that show every field of the document. */
-export function genesisInWords(genesis: Genesis, now: number): string[] {
+export function describeGenesis(genesis: Genesis, now: number): string[] {
   const { name, createdAt, chainId, initial, recoveries: _, ...restOfGenesis } = genesis;
   const { protocol, members, parameters, policy, issuers = [], app, ...rest } = initial;
   const { n, f, quorum } = quorumsOf(initial);

@@ -53,7 +53,7 @@ import { collected, hostList, type OptionsOf, protocolOption, wholeNumber } from
 import { writeLine } from '../shared/output.ts';
 import { becomeOwnerOf } from '../shared/owner.ts';
 import { appOption, appSettingsOption, demandIssuer, foundedApp, parametersFor } from './app-option.ts';
-import { genesisInWords } from './genesis-words.ts';
+import { describeGenesis } from './genesis-words.ts';
 import { parametersOf } from './init.ts';
 import { isAddress, ownPartyIn, readParty, signStateIn } from './party-files.ts';
 
@@ -172,7 +172,7 @@ async function show(file: string, { party }: { readonly party?: string }): Promi
   const { genesis } = loadUntrusted(file);
   // Check first: a party that was changed must have no words to read out.
   const own = party === undefined ? null : ownPartyIn(genesis, party);
-  for (const line of genesisInWords(genesis, Date.now())) await writeLine(line);
+  for (const line of describeGenesis(genesis, Date.now())) await writeLine(line);
   if (own === null) return writeLine('no party was checked: if you are a founder, add --party DIR');
   await writeLine(`${own.name} is in the document unchanged`);
   await writeLine(`first: compare all the words with each of the ${genesis.initial.members.length - 1} other members`);

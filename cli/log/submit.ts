@@ -35,7 +35,7 @@ import { Complaint, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefault, findNetwork, type Network, networkCommand } from '../shared/network.ts';
 import { collected, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
-import { note, outcomeWords, writeLine } from '../shared/output.ts';
+import { describeOutcome, note, writeLine } from '../shared/output.ts';
 
 /** The limit of unanswered transactions, which bounds memory on endless input. */
 const unansweredMax = 8192;
@@ -211,7 +211,7 @@ async function report({ transaction, outcome: answer }: Sent, options: Options, 
   await writeLine(
     options.json === true
       ? JSON.stringify({ height, index, time, blockHash, sha256, outcome })
-      : `height ${height}  index ${index}  ${sha256}${outcome ? `  in block ${outcome.height} ${outcomeWords(outcome)}` : ''}`,
+      : `height ${height}  index ${index}  ${sha256}${outcome ? `  in block ${outcome.height} ${describeOutcome(outcome)}` : ''}`,
   );
   return outcome;
 }

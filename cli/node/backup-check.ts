@@ -33,7 +33,7 @@ import { loadEpochs } from '../shared/epochs-file.ts';
 import { Complaint } from '../shared/errors.ts';
 import { inspectKeyFile } from '../shared/key-files.ts';
 import { withOwnLog } from '../shared/own-keys.ts';
-import { blocksInWords, openBackup, readManifest, STATE_FOLDER, verifyFiles } from './backup-folder.ts';
+import { describeBlocks, openBackup, readManifest, STATE_FOLDER, verifyFiles } from './backup-folder.ts';
 import { logFilesIn } from './backup-log.ts';
 
 /** The engines never change these files, so a link serves as a copy. */
@@ -73,7 +73,7 @@ export async function checkHistory(history: History): Promise<string> {
       if (epochs.last.epoch < epoch) throw unproven(`it lacks the proof of epoch ${epoch}`);
       if (log.head !== blocks.to) throw unproven(`its log ends at block ${log.head}, not at ${blocks.to}`);
       const state = await checkState({ ...history, epochs, log }, scratch);
-      return `${blocksInWords(blocks)}${state}`;
+      return `${describeBlocks(blocks)}${state}`;
     });
   } finally {
     rmSync(scratch, { recursive: true, force: true });

@@ -140,7 +140,7 @@ export function isInside(directory: string, path: string): boolean {
   return !isAbsolute(way) && way.split(sep)[0] !== '..';
 }
 
-export const blocksInWords = ({ from, to, time }: NonNullable<Manifest['log']>): string =>
+export const describeBlocks = ({ from, to, time }: NonNullable<Manifest['log']>): string =>
   from > to
     ? 'no block'
     : `blocks ${from} to ${to}${time === null ? '' : `, the last of ${new Date(time).toISOString()}`}`;

@@ -74,7 +74,7 @@ import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
 import { becomeUserOf } from '../shared/owner.ts';
 import { epochsOf, votesProblem } from '../shared/votes.ts';
 import { checkBackupFolder } from './backup-check.ts';
-import { blocksInWords, newestIn, numberedIn, readManifest, STATE_FOLDER, writeManifest } from './backup-folder.ts';
+import { describeBlocks, newestIn, numberedIn, readManifest, STATE_FOLDER, writeManifest } from './backup-folder.ts';
 import { pinLog } from './backup-log.ts';
 import { type UseState, withState } from './backup-state.ts';
 import { noteBackup } from './doctor/backup.ts';
@@ -218,7 +218,7 @@ async function copyNode(files: OwnFiles, draft: string, withLog: boolean): Promi
   const fixed = [GENESIS_FILE, REPLICA_KEY_FILE, NEXT_KEY_FILE].map((name) => `../${name}`);
   const manifest = { chainId: toHex(genesis.chainId), member: config.member, log: history?.log ?? null };
   await writeManifest(folder, manifest, [...fixed, 'log', STATE_FOLDER, CERTIFIED_FILE]);
-  return history && `with its log (${blocksInWords(history.log)})${history.state}`;
+  return history && `with its log (${describeBlocks(history.log)})${history.state}`;
 }
 
 /**
@@ -263,7 +263,7 @@ async function copyHistory(files: OwnFiles, folder: string) {
   });
   if (host === null && contentOf(join(config.dataDir, 'app')).length > 0)
     note(`the application's state is left out: ${config.file} names no application, and the last start had none`);
-  return { log, state: host === null ? '' : stateInWords(offer, log.from, files) };
+  return { log, state: host === null ? '' : describeState(offer, log.from, files) };
 }
 
 const lacks = {
@@ -280,7 +280,7 @@ const lacks = {
  * Returns the words for the state in the backup. Throws if the backup could not rebuild the application. `first` is
  * the first block of the copied log.
  */
-function stateInWords(offer: OwnOffer | 'unavailable', first: number, files: OwnFiles): string {
+function describeState(offer: OwnOffer | 'unavailable', first: number, files: OwnFiles): string {
   if (typeof offer !== 'string') {
     if (offer.height + 1 < first)
       throw withoutState('the log has dropped the blocks above it', 'Run the command again.');

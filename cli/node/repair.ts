@@ -174,9 +174,9 @@ async function diagnose(files: OwnFiles): Promise<Diagnosis> {
       if (found.floor.sequence > floor.sequence) floor = found.floor;
       if (existsSync(homeFileOf(signState))) await assertAtHome(signState);
       await assertNotPutBack(files.config, key);
-      await writeLine(`${name}: ${signStateInWords(found)}`);
+      await writeLine(`${name}: ${describeSignState(found)}`);
     } catch (error) {
-      const words = error instanceof GuardError ? lossInWords[error.code] : undefined;
+      const words = error instanceof GuardError ? lossDescriptions[error.code] : undefined;
       if (!(error instanceof GuardError) || words === undefined) throw error;
       await writeLine(`${name}: ${words} [${error.code}]`);
       advice.add('--readmit');
@@ -203,7 +203,7 @@ async function diagnose(files: OwnFiles): Promise<Diagnosis> {
   return { advice: [...advice], questions: [...questions], start };
 }
 
-const lossInWords: Partial<Record<GuardErrorCode, string>> = {
+const lossDescriptions: Partial<Record<GuardErrorCode, string>> = {
   'guard-missing': 'missing',
   'guard-damaged': 'damaged',
   'guard-copied': 'a copy, or put back from a backup',
@@ -216,7 +216,7 @@ const questionsFor: Partial<Record<GuardErrorCode, (directory: string) => string
     `was ${directory} moved here, and has the replica not run at the old place since? Then use --moved instead`,
 };
 
-function signStateInWords({ quarantined, frozen, hasSigned, view, epoch }: SignStateSummary): string {
+function describeSignState({ quarantined, frozen, hasSigned, view, epoch }: SignStateSummary): string {
   if (frozen) return 'frozen: votes no more in its epoch, until a recovery is accepted (`synod recover accept`)';
   if (quarantined) return 'in quarantine: does not vote until it is readmitted';
   if (!hasSigned) return 'sound, has signed nothing yet';

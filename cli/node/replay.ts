@@ -223,8 +223,8 @@ class Run {
       const what = { step: stepText(name), at: isoOf(now), view, height, inputs, causes, wakeInMs };
       return writeLine(jsonOf(threw === '' ? what : { ...what, threw }));
     }
-    const came = inputs.length === 0 ? 'time passed' : wordsOf(inputs);
-    const made = threw === '' ? wordsOf(causes) : `THROWS ${printable(threw)}`;
+    const came = inputs.length === 0 ? 'time passed' : describeAll(inputs);
+    const made = threw === '' ? describeAll(causes) : `THROWS ${printable(threw)}`;
     const effect = made === '' ? '' : ` => ${made}`;
     const next = wakeInMs === null ? '' : ` (next in ${wakeInMs} ms)`;
     await writeLine(plain(`${stepText(name)} ${clockOf(now)} view ${view} height ${height}: ${came}${effect}${next}`));
@@ -242,7 +242,7 @@ class Run {
         );
     }
     if (json === true) await writeLine(jsonOf({ summary: this.#summary() }));
-    else await writeLine(this.#inWords());
+    else await writeLine(this.#describe());
     if (this.#damage !== null) throw complaintOf(this.#damage);
     if (this.#difference !== null) throw this.#differs(this.#difference);
   }
@@ -287,7 +287,7 @@ class Run {
     return [this.#first.standing[what], this.#explanation[what]];
   }
 
-  #inWords(): string {
+  #describe(): string {
     const [first, last] = [this.#first, this.#last];
     const lines: string[] = [];
     if (this.#options.state === true && this.#explanation !== null)
@@ -316,7 +316,7 @@ const DATE_MS_MAX = 8.64e15;
 /** The limit for one line of text. The JSON output is complete. */
 const SHOWN_MAX = 12;
 
-function wordsOf(told: readonly Told[]): string {
+function describeAll(told: readonly Told[]): string {
   const shown = told.slice(0, SHOWN_MAX).map(({ words }) => words);
   const more = told.length - shown.length;
   return [...shown, ...(more > 0 ? [`and ${more} more`] : [])].join('; ');

@@ -44,7 +44,7 @@ import { needPassphrase } from '../shared/passphrase.ts';
 import { epochsOf, votesProblem } from '../shared/votes.ts';
 import { checkHistory } from './backup-check.ts';
 import {
-  blocksInWords,
+  describeBlocks,
   isInside,
   MANIFEST_FILE,
   newestIn,
@@ -156,7 +156,7 @@ async function restore(backup: string, { to, passphraseFile: given, newKey, hist
     }
   });
   const file = join(to, CONFIG_FILE);
-  for (const line of lossInWords(data, config)) await writeLine(line);
+  for (const line of describeLoss(data, config)) await writeLine(line);
   if (config.app !== undefined && !existsSync(config.app))
     await writeLine(`first: install the application as ${config.app}, or change \`app\` in ${file}`);
   if (config.appSocket !== undefined && !existsSync(config.appSocket))
@@ -220,7 +220,7 @@ function copyBackup(from: string, { dataDir }: NodeConfig, data: string, draft: 
 }
 
 /** [REC-30] Returns the lines that tell the operator what was restored, and which blocks may be lost. */
-function lossInWords(data: string, config: NodeConfig): string[] {
+function describeLoss(data: string, config: NodeConfig): string[] {
   const blocks = readManifest(data)?.log;
   if (!blocks)
     return existsSync(dataPaths(data).logDir)
@@ -229,7 +229,7 @@ function lossInWords(data: string, config: NodeConfig): string[] {
   const saved = readSaved(join(data, STATE_FOLDER));
   const lacksState = hasApp(config) && saved === null && blocks.from > 1;
   return [
-    `restored: ${blocksInWords(blocks)}${saved === null ? '' : `, and the application's state at height ${saved.height}`}`,
+    `restored: ${describeBlocks(blocks)}${saved === null ? '' : `, and the application's state at height ${saved.height}`}`,
     `every block after ${blocks.to} is lost, unless another node or a newer backup (--history) has it`,
     ...(lacksState ? ["the application's state is not in the backup"] : []),
   ];

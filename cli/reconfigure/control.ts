@@ -76,7 +76,7 @@ import {
   postTransaction,
 } from '../shared/replica-http.ts';
 import { repairProblem } from './app-plan.ts';
-import { type Later, nextHeight, planInWords, planOf, type ReportedHeight } from './epoch-plan.ts';
+import { describePlan, type Later, nextHeight, planOf, type ReportedHeight } from './epoch-plan.ts';
 
 export interface EpochAtHand {
   readonly genesis: Genesis;
@@ -190,7 +190,7 @@ async function show(file: string, options: EpochOptions): Promise<void> {
 export async function showPlan(control: Control, atHand: EpochAtHand, options: EpochOptions): Promise<void> {
   const plan = planOf(atHand.epoch, control, heightOf(atHand, options), atHand.standings, atHand.later);
   if (options.json === true) await writeLine(JSON.stringify(plan));
-  else for (const line of planInWords(plan)) await writeLine(line);
+  else for (const line of describePlan(plan)) await writeLine(line);
   if (plan.refusals.length > 0) process.exitCode = EXIT.notProved;
 }
 
@@ -213,7 +213,7 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   const atHand = await epochFor(file, control, options);
   const { epoch } = atHand;
   const plan = planOf(epoch, control, heightOf(atHand, options), atHand.standings, atHand.later);
-  for (const line of planInWords(plan)) note(line);
+  for (const line of describePlan(plan)) note(line);
   // The change would be refused even with all signatures.
   if (plan.after === null) throw refused(plan.refusals[0]);
   checkRepair(atHand, control);
@@ -298,7 +298,7 @@ async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Pr
     for (const endpoint of endpoints) {
       const epochs = await fetchEpochs(endpoint, genesis, askMs);
       const began = epochs === null ? undefined : outcomeOf(epochs, control);
-      if (began !== undefined) return writeLine(beganInWords(began));
+      if (began !== undefined) return writeLine(describeNewEpoch(began));
       const answer = await postTransaction(endpoint, encodeControl(control), askMs);
       if (answer === null) continue;
       const refusal = accessWords.get(answer.code ?? '');
@@ -333,7 +333,7 @@ function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefi
   return undefined;
 }
 
-const beganInWords = ({ epoch, start, members }: EpochDocument): string =>
+const describeNewEpoch = ({ epoch, start, members }: EpochDocument): string =>
   `epoch ${epoch} began at height ${start.height}: ${members.map(({ name }) => name).join(', ')}`;
 
 const notTaken = (last: string): Complaint =>

@@ -343,7 +343,7 @@ const sizes = ({ protocol, n, f, quorum, members }: Sizes) =>
 
 const rate = (blocks: number) => (blocks < 10 ? blocks.toFixed(1) : blocks.toFixed(0));
 
-function catchUpInWords({ name, distance, gain, seconds, asked }: CatchUpProgress, behindMax: number): string {
+function describeCatchUp({ name, distance, gain, seconds, asked }: CatchUpProgress, behindMax: number): string {
   if (asked === 'no-door')
     return `${name} was not asked how far it has come, so its catch-up time is unknown: its HTTP address is unknown (--replica)`;
   if (asked === 'silent') return `${name} does not say how far it has come, so its catch-up time is unknown: no answer`;
@@ -374,7 +374,7 @@ function describeLive({ answer, silent, unknown }: NonNullable<EpochPlan['live']
 }
 
 /** Returns the lines that an operator reads before signing. The last lines say whether the change would be refused. */
-export function planInWords(plan: EpochPlan): string[] {
+export function describePlan(plan: EpochPlan): string[] {
   const { before, after, signatures, policy, joins, catchUp, refusals, live, warnings, parameters, isRecovery } = plan;
   const lines = [`ends epoch ${plan.epoch}:`, ...plan.changes.map((change) => `  ${change}`)];
 
@@ -391,7 +391,7 @@ export function planInWords(plan: EpochPlan): string[] {
   lines.push(`signed by ${list(signatures.have)}; ${signatures.need} operators are needed`);
   for (const join of joins) lines.push(describeJoin(join, isRecovery));
   for (const each of catchUp)
-    lines.push(catchUpInWords(each, joins.find(({ name }) => name === each.name)?.behindMax ?? 0));
+    lines.push(describeCatchUp(each, joins.find(({ name }) => name === each.name)?.behindMax ?? 0));
   if (live !== null) lines.push(describeLive(live));
 
   for (const warning of warnings) lines.push(`beware: ${warning}`);

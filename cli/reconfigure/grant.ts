@@ -109,13 +109,13 @@ function futureTime(text: string): number {
   throw new InvalidArgumentError('Give a future date, such as 2040-01-31.');
 }
 
-const endInWords = (end: number, now = Date.now()): string =>
+const describeEnd = (end: number, now = Date.now()): string =>
   end === NO_END ? 'no end' : `${end > now ? 'until' : 'ended'} ${new Date(end).toISOString()}`;
 
-const inWords = ({ client, share, end }: Omit<Grant, 'issuer'>): string =>
+const describeGrant = ({ client, share, end }: Omit<Grant, 'issuer'>): string =>
   share === 0
     ? `revoke this issuer's grant of ${toHex(client)}`
-    : `grant ${toHex(client)}, share ${share}, ${endInWords(end)}`;
+    : `grant ${toHex(client)}, share ${share}, ${describeEnd(end)}`;
 
 async function sign(client: string, options: SignOptions): Promise<void> {
   const { share = 0, until: end = NO_END, serial = Date.now(), out } = options;
@@ -137,7 +137,7 @@ async function sign(client: string, options: SignOptions): Promise<void> {
   if (out === undefined) return submit(transaction, change, options, secret);
   writeFileSync(out, `${JSON.stringify({ grant: toHex(transaction) })}\n`, { flag: 'wx' });
   await writeLine(
-    `${out}: ${inWords(change)}; submit it before the operators change the network, and before any later file of this issuer`,
+    `${out}: ${describeGrant(change)}; submit it before the operators change the network, and before any later file of this issuer`,
   );
 }
 
@@ -173,7 +173,7 @@ async function submit(
     within(options.timeout, client.submit(transaction), late),
   );
   refuseEnded(change, time, `it was decided at height ${height}, and the client cannot write`);
-  await writeLine(`decided at height ${height}: ${inWords(change)}`);
+  await writeLine(`decided at height ${height}: ${describeGrant(change)}`);
 }
 
 const askMs = 2_000;
@@ -219,7 +219,7 @@ async function list(options: SubmitOptions & { readonly json?: true }): Promise<
   if (aheadMs > askMs) await writeLine(`its time is ${age(aheadMs)} ahead of this clock, and grants end by that time`);
   for (const { issuer, serial, grants } of issuers) {
     await writeLine(`issuer ${issuer}, serial ${serial}`);
-    const rows = grants.map(({ client, share, end }) => [client, `share ${share}`, endInWords(end ?? NO_END, time)]);
+    const rows = grants.map(({ client, share, end }) => [client, `share ${share}`, describeEnd(end ?? NO_END, time)]);
     for (const line of rows.length === 0 ? ['no grants'] : table(rows)) await writeLine(`  ${line}`);
   }
 }

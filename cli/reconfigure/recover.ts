@@ -65,7 +65,7 @@ import { writeLine } from '../shared/output.ts';
 import { type OwnFiles, ownFilesOf, withOwnLog } from '../shared/own-keys.ts';
 import { becomeUserOf } from '../shared/owner.ts';
 import { refused } from './control.ts';
-import { planInWords, planOf } from './epoch-plan.ts';
+import { describePlan, planOf } from './epoch-plan.ts';
 import { addressOf, keyOf, nameOf } from './member.ts';
 import { readMemory } from './memory-file.ts';
 import { defineFreeze, freeze } from './recover-freeze.ts';
@@ -167,7 +167,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
     });
   const { epoch, base, frozen, frozenMin, lost } = plan;
   const supply = supplyOf(base, epoch, epochs, evidence);
-  for (const line of [...inWords(plan, epoch, evidence), ...supply.lines]) await writeLine(line);
+  for (const line of [...describeRecovery(plan, epoch, evidence), ...supply.lines]) await writeLine(line);
   const changes: Change[] = [
     { change: 'recover', header: base.header, certificate: encodeCertificate(base.certificate) },
     ...pairsOf('key', options.key).map(
@@ -183,7 +183,7 @@ async function draft(files: readonly string[], options: OptionsOf<typeof defineD
   const annex = { links: epochs.proofs.slice(0, epoch.epoch).map(toHex), state: supply.state && toHex(supply.state) };
   const recovery = inOrder({ payload, signatures: [], joins: [], annex });
   const change = planOf(epoch, recovery, validUntil, null);
-  for (const line of planInWords(change)) await writeLine(line);
+  for (const line of describePlan(change)) await writeLine(line);
   if (change.after === null) throw refused(change.refusals[0]);
   const { quorum } = quorumsOf(epoch);
   const voting = epoch.members.filter(
@@ -244,7 +244,7 @@ function supplyOf(base: RecoveryBase, epoch: EpochDocument, epochs: EpochChain, 
   return { state, lines };
 }
 
-function inWords(
+function describeRecovery(
   { base, refused, frozen, frozenMin, lost }: RecoveryPlan & { readonly base: RecoveryBase },
   { epoch, members }: EpochDocument,
   evidence: readonly FileCertificates[],

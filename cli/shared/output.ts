@@ -100,7 +100,7 @@ export const safeJson = (value: unknown): string =>
     (char) => `\\u${char.codePointAt(0)!.toString(16).padStart(4, '0')}`,
   );
 
-export function outcomeWords({ refused, value, events }: LedgerOutcome): string {
+export function describeOutcome({ refused, value, events }: LedgerOutcome): string {
   if (refused !== undefined) return `refused ${safeJson(refused)}`;
   return ['applied', value === undefined ? [] : `value ${safeJson(value)}`, events ? `events ${safeJson(events)}` : []]
     .flat()

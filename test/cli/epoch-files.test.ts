@@ -7,7 +7,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { planInWords, planOf } from '../../cli/reconfigure/epoch-plan.ts';
+import { describePlan, planOf } from '../../cli/reconfigure/epoch-plan.ts';
 import { ChainFileWriter } from '../../cli/shared/chain-file.ts';
 import { combineControls, inOrder, writeControlFile } from '../../cli/shared/control-file.ts';
 import { concat, toHex } from '../../crypto/bytes.ts';
@@ -152,7 +152,7 @@ t.test('a plan shows the result of a change before anybody signs', async (t) => 
     growing.refusals.map(({ code }) => code),
     ['control-unauthorised'],
   );
-  const words = planInWords(growing).join('\n');
+  const words = describePlan(growing).join('\n');
   t.match(words, /then {3}pbft, 7 members, quorum 5, tolerates 2 faulty/);
   t.match(words, /beware: the 4 that stay are not a quorum of 7: nothing is ordered until 1 of the new ones take part/);
   t.match(words, /beware: 4 of the next members answer, 2 could not be asked, and a quorum is 5/);
@@ -186,7 +186,7 @@ t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses
     t.equal(name, 'e');
     return {
       ...rest,
-      words: planInWords(plan).filter((line) => line.includes('e was not asked') || /far|behind/.test(line)),
+      words: describePlan(plan).filter((line) => line.includes('e was not asked') || /far|behind/.test(line)),
     };
   };
   t.match(catchUp({ a: 5_000, b: 4_990, e: 1_000 }, { a: 5_020, b: 5_000, e: 1_220 }), {
@@ -233,7 +233,7 @@ t.test('a plan shows how many operators must sign, before and after, and when th
       changes.flatMap((change) => (change.change === 'add-member' ? [[change.name, 1]] : [])),
     );
     const made = planOf(epoch, opened(controlFor(epoch, { changes, by, joins })), asHeight(1), null);
-    return { ...made, words: planInWords(made).join('\n') };
+    return { ...made, words: describePlan(made).join('\n') };
   };
   const takeOver =
     /beware: 1 of the operators can change everything, and 1 of the members may be faulty: with fewer than 2 /;

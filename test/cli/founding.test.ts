@@ -5,7 +5,7 @@ import { cpSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } 
 import { join } from 'node:path';
 import t from 'tap';
 import { genesisCommand } from '../../cli/genesis/genesis.ts';
-import { chainWords, genesisInWords } from '../../cli/genesis/genesis-words.ts';
+import { chainWords, describeGenesis } from '../../cli/genesis/genesis-words.ts';
 import { initCommand } from '../../cli/genesis/init.ts';
 import { createParty, readParty } from '../../cli/genesis/party-files.ts';
 import { backupCommand } from '../../cli/node/backup.ts';
@@ -82,7 +82,7 @@ t.test('[FND-2] a party refuses a changed entry, and a document that it has not 
 });
 
 t.test("[FND-3] a party sees the assembler's choices, and every bit of the chain id", async (t) => {
-  const shown = (file: string) => genesisInWords(load(file), Date.now()).join('\n');
+  const shown = (file: string) => describeGenesis(load(file), Date.now()).join('\n');
   for (const part of [issuer, /window +4 +\(default: 8\)/, 'tolerates 1 faulty', '3 of 4 operators'])
     t.match(shown(honest), part);
   t.notMatch(shown(honest), 'warning');
@@ -137,7 +137,7 @@ t.test('[FND-7] no network is founded that its operators could never change', as
 t.test('[FND-7] a party is warned of harmful parameters, and of a shared address', async (t) => {
   const genesis = load(honest);
   const warnings = (fields: object) =>
-    genesisInWords({ ...genesis, initial: { ...genesis.initial, ...fields } }, Date.now()).filter((line) =>
+    describeGenesis({ ...genesis, initial: { ...genesis.initial, ...fields } }, Date.now()).filter((line) =>
       line.startsWith('warning: '),
     );
   const harmful = {
