@@ -90,7 +90,7 @@ const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> 
 export async function run(args: readonly string[]): Promise<number> {
   installPipeHandling();
   try {
-    // `synod complete -- WORDS`: the last word may be half a command's name.
+    // `synod complete -- ARGUMENTS`: the last argument may be half a command's name.
     if (args[0] === 'complete') await complete(await program(args.length > 3 ? args[2] : undefined), args.slice(2));
     else await (await program(args[0])).parseAsync(args, { from: 'user' });
     // Commands that choose their own exit code (audit, demo) have set it.

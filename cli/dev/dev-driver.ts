@@ -17,12 +17,12 @@ const HOST = '127.0.0.1';
 const LOOK_MS = 100;
 
 const urlsOf = (setup: DriverSetup, all: readonly string[][]): string[] =>
-  all.map((words) => readOptions(words, setup.rpcPort)).map(({ host, port }) => `http://${urlHost(host)}:${port}`);
+  all.map((args) => readOptions(args, setup.rpcPort)).map(({ host, port }) => `http://${urlHost(host)}:${port}`);
 
 /** Returns the settings of a new network. They name the file of `--genesis`, if there is one. */
-export const devSettingsOf = (setup: DriverSetup, words: readonly string[]) =>
+export const devSettingsOf = (setup: DriverSetup, args: readonly string[]) =>
   orDriverUnusable(() => {
-    const { genesis } = readOptions(words, setup.rpcPort);
+    const { genesis } = readOptions(args, setup.rpcPort);
     return { ...setup.devSettings, genesisSha256: genesis && sha256(readFileSync(genesis)).toString('hex') };
   });
 
@@ -40,7 +40,7 @@ export async function withPorts(
   });
   const isUsual = process.env.SYNOD_PORTS === undefined && (await areFree(HOST, setup.rpcPort, all.length));
   const first = isUsual ? setup.rpcPort : await freePortRange(HOST, all.length, portsOf(replicas));
-  const local = all.map((words, index) => ['--rpc', `${HOST}:${first + index}`, ...words]);
+  const local = all.map((args, index) => ['--rpc', `${HOST}:${first + index}`, ...args]);
   if (new Set(urlsOf(setup, local)).size === all.length) return local;
   throw usageError(
     '--rpc gives several replicas one address',

@@ -90,12 +90,12 @@ type Options = OptionsOf<typeof define>;
 
 export const devCommand = () => define().action(dev);
 
-async function dev(words: string[], options: Options): Promise<void> {
-  if (options.app === undefined && words.length > 0) throw usageError(`${words[0]} is unknown without --app`);
+async function dev(args: string[], options: Options): Promise<void> {
+  if (options.app === undefined && args.length > 0) throw usageError(`${args[0]} is unknown without --app`);
   const module = options.app && appModule(options.app);
   if (options.watch && (module === undefined || setupOf(module) !== undefined))
     throw usageError('--watch needs --app with a module of your own');
-  await checkDriver(module, wordsAt(0, words));
+  await checkDriver(module, argumentsFor(0, args));
   // [OPS-8] No default: the keys in the current folder may already run on other hosts.
   const given = options.network;
   const directory = given ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
@@ -103,24 +103,24 @@ async function dev(words: string[], options: Options): Promise<void> {
   try {
     if (!existsSync(join(directory, GENESIS_FILE))) {
       const setup = setupOf(module);
-      const local = { settings: setup && (await devSettingsOf(setup, words)), options: wordsAt(0, words) };
+      const local = { settings: setup && (await devSettingsOf(setup, args)), options: argumentsFor(0, args) };
       const parameters = { ...parametersFor(options) };
       const plan = { directory, name: 'dev', protocol, parameters, app: await foundedApp(options, local) };
       await createLocalNetwork(plan, replicasOf(options), basePort);
     }
-    await runReplicas(directory, module, words, options.watch === true);
+    await runReplicas(directory, module, args, options.watch === true);
   } finally {
     if (given === undefined) rmSync(dirname(directory), { recursive: true, force: true });
   }
 }
 
-const wordsAt = (replica: number, words: readonly string[]): string[] =>
-  words.map((word) => word.replaceAll('{replica}', String(replica)));
+const argumentsFor = (replica: number, args: readonly string[]): string[] =>
+  args.map((arg) => arg.replaceAll('{replica}', String(replica)));
 
 async function runReplicas(
   directory: string,
   module: string | undefined,
-  words: readonly string[],
+  args: readonly string[],
   isWatched: boolean,
 ): Promise<void> {
   const { replicas } = findNetwork({ network: directory });
@@ -134,10 +134,10 @@ async function runReplicas(
   // [CHP-1] An auxiliary has no blocks to execute.
   const auxiliaries = genesis.initial.members.filter((each) => !mainMembers(genesis.initial).includes(each));
   const executing = module === undefined ? [] : names.filter((name) => auxiliaries.every((each) => each.name !== name));
-  const given = executing.map((_, index) => wordsAt(index, words));
+  const given = executing.map((_, index) => argumentsFor(index, args));
   const local = setup === undefined ? given : await withPorts(setup, settings, given, replicas);
   const members = names.map((name) => {
-    const own = local[executing.indexOf(name)]?.map((word) => `--app-option=${word}`);
+    const own = local[executing.indexOf(name)]?.map((arg) => `--app-option=${arg}`);
     const program = [modulePath('cli/main.ts'), 'start', '--dev', ...(own ? [`--app=${module}`, ...own] : [])];
     return { name, program, config: configOf(name), logFile: null };
   });
@@ -159,7 +159,7 @@ async function runReplicas(
   cluster.startAll();
   if (setup !== undefined) void welcome(setup, settings, local).then((lines) => print(lines.join('\n')));
   const stopping = new AbortController();
-  const opens = () => codeOf(module!, settings, wordsAt(0, words));
+  const opens = () => codeOf(module!, settings, argumentsFor(0, args));
   const watching =
     isWatched && replayOnEdits(module!, cluster, opens, stopping.signal).catch((error) => end(outputFailure(error)));
   const complaint = await ended;

@@ -95,7 +95,7 @@ type Options = OptionsOf<typeof define>;
 
 export const submitCommand = () => define().action(submit);
 
-async function submit(words: readonly string[], options: Options): Promise<void> {
+async function submit(args: readonly string[], options: Options): Promise<void> {
   announceDefault(options);
   const network = findNetwork(options);
   const keyFile = options.key ?? network.clientKey;
@@ -104,7 +104,7 @@ async function submit(words: readonly string[], options: Options): Promise<void>
     throw usageError('--receipt needs --wait committed: before that there is no proof');
   const key = await openKeyFile(keyFile, options.passphraseFile);
   await withClient({ network, key, options: { connectTimeoutMs: Math.max(1, options.timeout) } }, (client) =>
-    submitAll(client, transactionsFrom(words, options), options, proverOf(client, network, key, options)),
+    submitAll(client, transactionsFrom(args, options), options, proverOf(client, network, key, options)),
   );
 }
 
@@ -216,13 +216,13 @@ async function report({ transaction, outcome: answer }: Sent, options: Options, 
   return outcome;
 }
 
-async function* transactionsFrom(words: readonly string[], options: Options): AsyncGenerator<Bytes> {
-  for (const word of words) yield bytesOf(word, options.hex, 'an argument');
+async function* transactionsFrom(args: readonly string[], options: Options): AsyncGenerator<Bytes> {
+  for (const arg of args) yield bytesOf(arg, options.hex, 'an argument');
   for (const file of options.file ?? []) {
     if (options.lines === true) yield* linesOf(createReadStream(file), options.hex, file);
     else yield wholeOf(readFileSync(file), options.hex, file);
   }
-  if (words.length > 0 || options.file !== undefined) return;
+  if (args.length > 0 || options.file !== undefined) return;
   if (process.stdin.isTTY) note('reading standard input; end with Ctrl-D');
   if (options.lines === true) yield* linesOf(process.stdin, options.hex, 'standard input');
   else yield wholeOf(await buffer(process.stdin), options.hex, 'standard input');

@@ -27,8 +27,8 @@ Examples:
       if (shell === 'bash') await writeLine('complete -o default -F __synod_complete synod');
     });
 
-/** Prints the candidates for the last word. If there are none, the shell offers file names. */
-export async function complete(program: Command, words: readonly string[]): Promise<void> {
+/** Prints the candidates for the last argument. If there are none, the shell offers file names. */
+export async function complete(program: Command, args: readonly string[]): Promise<void> {
   const { default: tab } = await import('@bomb.sh/tab/commander');
   // The library shows descriptions beside the candidates, but only a summary fits there.
   const shorten = (command: CommandUnknownOpts): void => {
@@ -40,5 +40,5 @@ export async function complete(program: Command, words: readonly string[]): Prom
   root.commands.delete('complete');
   // The library always forbids file names, and has no setting for that. The directive 0 allows them.
   Object.defineProperty(root, 'directive', { get: () => 0, set: () => undefined });
-  root.parse([...words]);
+  root.parse([...args]);
 }
