@@ -62,11 +62,11 @@ export function addSwitchCommand(parent: CommandUnknownOpts): void {
  * [APP-35] Returns the change to this version. Throws unless all members, except those left behind, report the same
  * code with that version.
  */
-function switching(version: number, { epoch, standings }: EpochAtHand, options: Options): Change {
+function switching(version: number, { epoch, reported }: EpochAtHand, options: Options): Change {
   const behind = (options.leaveBehind ?? []).map(nameOf);
   const members = epoch.members.map(({ name }) => ({
     name,
-    code: standings?.find((each) => each.name === name)?.app?.code,
+    code: reported?.find((each) => each.name === name)?.app?.code,
   }));
   const needed = members.filter(({ name }) => !behind.includes(name)).map(({ code }) => code);
   const [first] = needed;
@@ -88,7 +88,7 @@ function switching(version: number, { epoch, standings }: EpochAtHand, options: 
   }
   const settings = options.settings === undefined ? (epoch.app ?? UNNAMED).settings : readSettings(options.settings);
   // If there is no such height, `write` says why.
-  const from = options.repair === true ? asHeight(repairHeight(epoch, standings ?? []) ?? 1) : null;
+  const from = options.repair === true ? asHeight(repairHeight(epoch, reported ?? []) ?? 1) : null;
   return { change: 'set-app', app: { name: first.name, version, code: first.hash, settings }, from };
 }
 

@@ -131,7 +131,7 @@ class Run {
   #segments = 0;
   #steps = 0;
   #missed = 0;
-  #first: { readonly at: number; readonly standing: ReplayPosition } | null = null;
+  #first: { readonly at: number; readonly position: ReplayPosition } | null = null;
   #last: { readonly name: StepName; readonly at: number } | null = null;
   #member = '';
   #explanation: Explanation | null = null;
@@ -185,7 +185,7 @@ class Run {
         return false;
       }
       if (to !== undefined && compareSteps(next.name, to) > 0) return false;
-      this.#first ??= { at: next.now, standing: beginning };
+      this.#first ??= { at: next.now, position: beginning };
       this.#last = { name: next.name, at: next.now };
       this.#steps += 1;
       this.#threw = next.threw;
@@ -284,7 +284,7 @@ class Run {
 
   #span(what: keyof ReplayPosition): readonly [number, number] | null {
     if (this.#first === null || this.#explanation === null) return null;
-    return [this.#first.standing[what], this.#explanation[what]];
+    return [this.#first.position[what], this.#explanation[what]];
   }
 
   #describe(): string {

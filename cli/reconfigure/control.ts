@@ -84,7 +84,7 @@ export interface EpochAtHand {
   /** From epoch 0 to `epoch`. */
   readonly documents: readonly EpochDocument[];
   /** Null: nobody was asked. */
-  readonly standings: readonly ReportedHeight[] | null;
+  readonly reported: readonly ReportedHeight[] | null;
   /** A second sample, if a replica must catch up. */
   readonly later: Later | null;
 }
@@ -110,7 +110,7 @@ async function epochFor(file: string, { body, annex }: ControlFile, options: Epo
   const { genesis } = findGenesis(options);
   const epochs = loadEpochs(genesis, undefined);
   learnFrom(file, annex.links.map(bytesOf), epochs);
-  return { genesis, epoch: epochs.last, documents: epochs.documents, standings: null, later: null };
+  return { genesis, epoch: epochs.last, documents: epochs.documents, reported: null, later: null };
 }
 
 /** Returns the current epoch, from the files at hand and from the members. */
@@ -120,22 +120,22 @@ export async function epochAtHand(options: EpochOptions, changes: readonly Chang
   // An operator's machine may be offline.
   const isAsked = endpoints.length > 0 || found.replicas.some(({ isGiven }) => isGiven);
   if (!isAsked)
-    return { genesis, epoch: found.epochs.last, documents: found.epochs.documents, standings: null, later: null };
+    return { genesis, epoch: found.epochs.last, documents: found.epochs.documents, reported: null, later: null };
   const told = await askEpochs(endpoints, genesis);
   const network = { ...found, epochs: longestOf(found.epochs, told) };
-  const { standings, later } = await askTwice(network, changes);
+  const { reported, later } = await askTwice(network, changes);
   const { last: epoch, documents } = network.epochs;
-  if (told.every((each) => each === null) && standings.every(({ height }) => height === null))
+  if (told.every((each) => each === null) && reported.every(({ height }) => height === null))
     note(
       `no replica says which epoch it is: judged for epoch ${epoch.epoch}, ${epochsFile === undefined ? 'that of the genesis document' : `the last in ${epochsFile}`}`,
     );
-  if (options.height === undefined && standings.every((each) => each.height === null))
+  if (options.height === undefined && reported.every((each) => each.height === null))
     note('no replica says how far it is: judged as if for the first block (--height says otherwise)');
-  return { genesis, epoch, documents, standings, later };
+  return { genesis, epoch, documents, reported, later };
 }
 
-export const heightOf = ({ standings }: EpochAtHand, { height }: Pick<EpochOptions, 'height'>) =>
-  height === undefined ? nextHeight(standings) : asHeight(height);
+export const heightOf = ({ reported }: EpochAtHand, { height }: Pick<EpochOptions, 'height'>) =>
+  height === undefined ? nextHeight(reported) : asHeight(height);
 
 export function controlCommand() {
   const control = new Command('control')
@@ -188,7 +188,7 @@ async function show(file: string, options: EpochOptions): Promise<void> {
 
 /** Prints the plan. Sets exit code 3 if the change would be refused as it is. */
 export async function showPlan(control: Control, atHand: EpochAtHand, options: EpochOptions): Promise<void> {
-  const plan = planOf(atHand.epoch, control, heightOf(atHand, options), atHand.standings, atHand.later);
+  const plan = planOf(atHand.epoch, control, heightOf(atHand, options), atHand.reported, atHand.later);
   if (options.json === true) await writeLine(JSON.stringify(plan));
   else for (const line of describePlan(plan)) await writeLine(line);
   if (plan.refusals.length > 0) process.exitCode = EXIT.notProved;
@@ -212,7 +212,7 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
   announceDefault(options);
   const atHand = await epochFor(file, control, options);
   const { epoch } = atHand;
-  const plan = planOf(epoch, control, heightOf(atHand, options), atHand.standings, atHand.later);
+  const plan = planOf(epoch, control, heightOf(atHand, options), atHand.reported, atHand.later);
   for (const line of describePlan(plan)) note(line);
   // The change would be refused even with all signatures.
   if (plan.after === null) throw refused(plan.refusals[0]);
@@ -242,9 +242,9 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
  * [APP-32] Throws if the members' reports show that they would not follow a repair in this change. An operator who is
  * offline has no reports, so `submit` checks again.
  */
-export function checkRepair({ epoch, standings }: EpochAtHand, control: Control): void {
-  const isOpen = standings !== null && outOfPlace(epoch, control, null) === null;
-  const sentence = isOpen ? repairProblem(epoch, control.body.changes, standings) : null;
+export function checkRepair({ epoch, reported }: EpochAtHand, control: Control): void {
+  const isOpen = reported !== null && outOfPlace(epoch, control, null) === null;
+  const sentence = isOpen ? repairProblem(epoch, control.body.changes, reported) : null;
   const remedy =
     'If the applications work, switch without --repair. Otherwise see `synod why`, and write the repair again.';
   if (sentence !== null) throw new Complaint({ code: 'app-repair-refused', sentence, remedy });
@@ -351,7 +351,7 @@ const APART_MS = 1_000;
  * So do all members if no report arrives, because this host may reach only those APIs.
  * Omits those without any address, because they may not be down.
  */
-async function askStandings(network: Network): Promise<readonly ReportedHeight[]> {
+async function askHeights(network: Network): Promise<readonly ReportedHeight[]> {
   const { members, head } = (await checkNetworkHealth(network, SecretKey.generate(), askMs, true)).snapshot;
   // A liar's height would make the change expire at once, or never begin.
   const heightMax = isByzantine(network.epochs.last.protocol) ? head.height : Number.POSITIVE_INFINITY;
@@ -379,12 +379,12 @@ async function askHttp({ name, http }: Endpoint, { chainId }: Genesis): Promise<
 async function askTwice(
   network: Network,
   changes: readonly Change[],
-): Promise<{ readonly standings: readonly ReportedHeight[]; readonly later: Later | null }> {
+): Promise<{ readonly reported: readonly ReportedHeight[]; readonly later: Later | null }> {
   const began = performance.now();
-  const standings = await askStandings(network);
+  const reported = await askHeights(network);
   const comes = (name: string) => changes.some((change) => 'publicKey' in change && change.name === name);
-  if (!standings.some(({ name, height }) => height !== null && comes(name))) return { standings, later: null };
+  if (!reported.some(({ name, height }) => height !== null && comes(name))) return { reported, later: null };
   await new Promise((resolve) => setTimeout(resolve, Math.max(0, began + APART_MS - performance.now())));
   const seconds = (performance.now() - began) / 1000;
-  return { standings, later: { seconds, standings: await askStandings(network) } };
+  return { reported, later: { seconds, reported: await askHeights(network) } };
 }

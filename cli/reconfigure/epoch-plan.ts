@@ -48,7 +48,7 @@ export interface ReportedHeight extends ReportedApp {
 export interface Later {
   /** Since they were asked first. */
   readonly seconds: number;
-  readonly standings: readonly ReportedHeight[];
+  readonly reported: readonly ReportedHeight[];
 }
 
 /** The catch-up progress of a replica with a new key, from two samples. */
@@ -108,7 +108,7 @@ export function planOf(
   epoch: EpochDocument,
   control: Control,
   height: Height,
-  standings: readonly ReportedHeight[] | null,
+  reported: readonly ReportedHeight[] | null,
   later: Later | null = null,
 ): EpochPlan {
   const { f, quorum } = quorumsOf(epoch);
@@ -122,10 +122,10 @@ export function planOf(
     .filter((each) => each !== null)
     .map(({ refused, field, problem }) => ({ code: refused, field, problem }))
     .filter(({ code }, i, all) => all.findIndex((other) => other.code === code) === i);
-  const problem = successor && standings && repairProblem(epoch, control.body.changes, standings);
+  const problem = successor && reported && repairProblem(epoch, control.body.changes, reported);
   const stale = problem === null ? [] : [{ code: 'app-repair-refused', field: 'changes', problem }];
   const after = successor && sizesOf(successor);
-  const live = successor === null || standings === null ? null : liveOf(successor.members, standings);
+  const live = successor === null || reported === null ? null : liveOf(successor.members, reported);
   return {
     epoch: epoch.epoch,
     isRecovery,
@@ -136,7 +136,7 @@ export function planOf(
     signatures: { have: signersOf(epoch, control), need: isRecovery ? quorum : signaturesNeeded(epoch).need },
     policy: successor === null ? null : policyOf(epoch, successor, control.body.changes),
     joins: successor === null ? [] : joinsOf(epoch, successor, control, height),
-    catchUp: successor === null || isRecovery ? [] : catchUpsOf(epoch, successor, standings, later),
+    catchUp: successor === null || isRecovery ? [] : catchUpsOf(epoch, successor, reported, later),
     refusals: [...stale, ...refusals],
     live,
     warnings:
@@ -145,7 +145,7 @@ export function planOf(
         : [
             ...warningsOf(epoch, successor, f, live),
             ...control.body.changes.flatMap((change) => rulesWarnings(change, f)),
-            ...control.body.changes.flatMap((change) => appWarnings(epoch, change, standings)),
+            ...control.body.changes.flatMap((change) => appWarnings(epoch, change, reported)),
           ],
   };
 }
@@ -238,18 +238,18 @@ function joinsOf(epoch: EpochDocument, successor: Successor, { joins }: Control,
 function catchUpsOf(
   epoch: EpochDocument,
   successor: Successor,
-  standings: readonly ReportedHeight[] | null,
+  reported: readonly ReportedHeight[] | null,
   later: Later | null,
 ): CatchUpProgress[] {
   const behindMax = behindMaxOf(epoch);
   return freshMembers(epoch, successor).map(({ name }): CatchUpProgress => {
     const unknown = { name, distance: null, gain: null, seconds: null };
-    const own = (standings ?? []).find((standing) => standing.name === name);
+    const own = (reported ?? []).find((each) => each.name === name);
     if (own === undefined) return { ...unknown, asked: 'no-door' };
     if (own.height === null) return { ...unknown, asked: 'silent' };
-    const first = distanceOf(epoch, name, standings ?? []);
+    const first = distanceOf(epoch, name, reported ?? []);
     if (first === null) return { ...unknown, asked: 'no-member-answers' };
-    const second = later === null ? null : distanceOf(epoch, name, later.standings);
+    const second = later === null ? null : distanceOf(epoch, name, later.reported);
     const gain = later === null || second === null ? null : (first - second) / later.seconds;
     const distance = Math.max(0, second ?? first);
     return { name, distance, gain, seconds: secondsToGain(distance - behindMax, gain), asked: 'answers' };
@@ -263,18 +263,18 @@ function secondsToGain(blocks: number, gain: number | null): number | null {
 }
 
 /** Returns how far the replica is behind the highest other member. Null if either height is unknown. */
-function distanceOf({ members }: EpochDocument, name: string, standings: readonly ReportedHeight[]): number | null {
-  const own = standings.find((standing) => standing.name === name)?.height ?? null;
-  const heights = standings.flatMap((standing) =>
-    standing.height !== null && standing.name !== name && members.some((member) => member.name === standing.name)
-      ? [standing.height]
+function distanceOf({ members }: EpochDocument, name: string, reported: readonly ReportedHeight[]): number | null {
+  const own = reported.find((each) => each.name === name)?.height ?? null;
+  const heights = reported.flatMap((each) =>
+    each.height !== null && each.name !== name && members.some((member) => member.name === each.name)
+      ? [each.height]
       : [],
   );
   return own === null || heights.length === 0 ? null : Math.max(...heights) - own;
 }
 
-function liveOf(members: readonly Member[], standings: readonly ReportedHeight[]): NonNullable<EpochPlan['live']> {
-  const of = (name: string) => standings.find((standing) => standing.name === name);
+function liveOf(members: readonly Member[], reported: readonly ReportedHeight[]): NonNullable<EpochPlan['live']> {
+  const of = (name: string) => reported.find((each) => each.name === name);
   const names = members.map(({ name }) => name);
   return {
     answer: names.filter((name) => typeof of(name)?.height === 'number'),
@@ -405,5 +405,5 @@ export function describePlan(plan: EpochPlan): string[] {
   return lines;
 }
 
-export const nextHeight = (standings: readonly ReportedHeight[] | null): Height =>
-  asHeight(Math.max(0, ...(standings ?? []).map(({ height }) => height ?? 0)) + 1);
+export const nextHeight = (reported: readonly ReportedHeight[] | null): Height =>
+  asHeight(Math.max(0, ...(reported ?? []).map(({ height }) => height ?? 0)) + 1);

@@ -266,11 +266,11 @@ export async function write(options: ChangeOptions, changes: readonly Change[]):
   });
   const draft = inOrder({ payload, signatures: [], joins: [] });
   if (plan === true) return showPlan(draft, atHand, options);
-  const { after, refusals, signatures } = planOf(epoch, draft, height, atHand.standings);
+  const { after, refusals, signatures } = planOf(epoch, draft, height, atHand.reported);
   // The change would be refused even with all signatures.
   if (after === null) throw refused(refusals[0]);
   checkRepair(atHand, draft);
-  for (const warning of changes.flatMap((change) => appWarnings(epoch, change, atHand.standings)))
+  for (const warning of changes.flatMap((change) => appWarnings(epoch, change, atHand.reported)))
     note(`beware: ${warning}`);
   if (out === undefined) return;
   await writeControlFile(out, draft, false);

@@ -130,8 +130,8 @@ t.test('separately signed copies of a change are merged, and different changes a
 
 t.test('a plan shows the result of a change before anybody signs', async (t) => {
   const { epoch } = new EpochWorld();
-  const plan = (draft: Parameters<typeof controlFor>[1], height = 1, standings: Parameters<typeof planOf>[3] = null) =>
-    planOf(epoch, opened(controlFor(epoch, draft)), asHeight(height), standings);
+  const plan = (draft: Parameters<typeof controlFor>[1], height = 1, reported: Parameters<typeof planOf>[3] = null) =>
+    planOf(epoch, opened(controlFor(epoch, draft)), asHeight(height), reported);
   const growing = plan({ changes: ['e', 'f', 'g'].map(adding), by: ['a'], joins: { e: 10 } }, 100, [
     { name: 'a', height: 99 },
     { name: 'b', height: 99 },
@@ -177,10 +177,10 @@ t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses
   const { epoch } = new EpochWorld();
   const adds = opened(controlFor(epoch, { changes: [adding('e')], by: abc }));
   type Heights = Readonly<Record<string, number | null>>;
-  const standingsOf = (heights: Heights) => Object.entries(heights).map(([name, height]) => ({ name, height }));
+  const reportsOf = (heights: Heights) => Object.entries(heights).map(([name, height]) => ({ name, height }));
   const catchUp = (first: Heights | null, second: Heights | null = null, seconds = 2) => {
-    const later = second === null ? null : { seconds, standings: standingsOf(second) };
-    const plan = planOf(epoch, adds, asHeight(5_000), first === null ? null : standingsOf(first), later);
+    const later = second === null ? null : { seconds, reported: reportsOf(second) };
+    const plan = planOf(epoch, adds, asHeight(5_000), first === null ? null : reportsOf(first), later);
     t.equal(plan.catchUp.length, 1);
     const { name, ...rest } = plan.catchUp[0]!;
     t.equal(name, 'e');
@@ -222,7 +222,7 @@ t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses
   const quiet = opened(
     controlFor(epoch, { changes: [{ change: 'set-parameter', parameter: 'window', value: 4 }], by: abc }),
   );
-  t.strictSame(planOf(epoch, quiet, asHeight(1), standingsOf({ a: 1 })).catchUp, [], 'nobody comes');
+  t.strictSame(planOf(epoch, quiet, asHeight(1), reportsOf({ a: 1 })).catchUp, [], 'nobody comes');
 });
 
 t.test('a plan shows how many operators must sign, before and after, and when they are too few', async (t) => {

@@ -191,13 +191,13 @@ function panelOf({ network, watch, cluster }: Stage, { palette }: Display, progr
     network.replicas.map(({ name }) => {
       const status = watch.of(name);
       const pid = cluster.pidOf(name);
-      const standing = pid === undefined ? 'killed' : (status?.phase ?? 'starting');
+      const phase = pid === undefined ? 'killed' : (status?.phase ?? 'starting');
       const role = status !== null && status.primary.name === name && status.phase !== 'view-change' ? 'primary' : '';
       return [
         ` ${name}`,
         `view ${status?.view ?? '-'}`,
         role,
-        standing,
+        phase,
         `height ${status?.height ?? '-'}`,
         `pid ${pid ?? '-'}`,
       ];
