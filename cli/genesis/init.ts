@@ -110,11 +110,11 @@ async function init(directory: string, options: Options): Promise<void> {
     passphraseFile: hosts === undefined && passphrase !== null ? (options.passphraseFile ?? null) : null,
   });
   const { n, f, quorum } = quorumsOf(genesis.initial);
-  const bears = isByzantine(protocol)
+  const tolerated = isByzantine(protocol)
     ? `tolerates ${f} faulty`
     : `tolerates ${f} silent; its members are trusted not to lie`;
   await writeLine(
-    `chain ${toHex(genesis.chainId)} "${genesis.name}": ${protocol}, ${n} replicas, quorum ${quorum}, ${bears}`,
+    `chain ${toHex(genesis.chainId)} "${genesis.name}": ${protocol}, ${n} replicas, quorum ${quorum}, ${tolerated}`,
   );
   for (const [index, config] of configs.entries()) {
     const replica = replicas[index];

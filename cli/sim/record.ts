@@ -40,17 +40,17 @@ interface Recorded {
 }
 
 /** Returns recording replicas for this run. @throws Complaint if the directory is not empty, or a system error */
-export function recordTo(directory: string, life: SimulationOptions): Recorded {
+export function recordTo(directory: string, setup: SimulationOptions): Recorded {
   mkdirSync(directory, { recursive: true });
   if (contentOf(directory).length > 0) throw usageError(`--record: ${directory} is not empty`, 'Give a new folder.');
-  const { n, parameters, realSignatures, operators, issuers, faults } = drawPlan(life);
+  const { n, parameters, realSignatures, operators, issuers, faults } = drawPlan(setup);
   const small = faults.findIndex(({ kind }) => kind === 'small-table');
-  if (small >= 0 && life.only?.includes(small) !== false)
+  if (small >= 0 && setup.only?.includes(small) !== false)
     throw usageError(
       `--record: fault ${small} of this seed is a small table of sessions, which \`synod replay\` cannot repeat`,
       'Name the other faults with --faults, or use --trace.',
     );
-  const { protocol = 'pbft' } = life;
+  const { protocol = 'pbft' } = setup;
   const { genesis, document } = settingOf(n, parameters, { realSignatures, operators, protocol, issuers });
   const about = { chainId: genesis.chainId, genesis: document, software: version(), gap: 'none', missed: 0 } as const;
   const running = new Map<SimReplica, { readonly core: Core; fd: number; bytes: number; steps: number }>();

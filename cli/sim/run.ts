@@ -58,10 +58,10 @@ export async function runSim(options: SimOptions): Promise<number> {
   );
   await simulateAll(runs.values(), {
     jobs: Math.min(options.jobs ?? availableParallelism(), runs.length),
-    done: (outcome) => {
-      tally.add(outcome);
-      digests.set(outcome.seed, outcome.digest);
-      if (outcome.failure !== null && failures.length < FAILURES_SHOWN_MAX) failures.push(outcome);
+    done: (result) => {
+      tally.add(result);
+      digests.set(result.seed, result.digest);
+      if (result.failure !== null && failures.length < FAILURES_SHOWN_MAX) failures.push(result);
       progress.show(tally.totals);
     },
   });
@@ -69,38 +69,38 @@ export async function runSim(options: SimOptions): Promise<number> {
   const wallMs = performance.now() - began;
   failures.sort((a, b) => a.seed - b.seed);
   const found: Finding[] = [];
-  for (const outcome of failures) {
+  for (const result of failures) {
     const mayShrink = options.shrink && found.length < FAILURES_SHRUNK_MAX;
-    found.push(await findingOf({ ...base, seed: outcome.seed }, outcome, mayShrink));
+    found.push(await findingOf({ ...base, seed: result.seed }, result, mayShrink));
   }
   await report(options, { totals: tally.totals, wallMs, found, digest: digestOf(digests) });
   return found.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
-async function runOne(life: SimulationOptions, options: SimOptions): Promise<number> {
-  const drawn = drawPlan(life).faults.length;
-  const missing = life.only?.find((number) => number >= drawn);
+async function runOne(setup: SimulationOptions, options: SimOptions): Promise<number> {
+  const drawn = drawPlan(setup).faults.length;
+  const missing = setup.only?.find((number) => number >= drawn);
   if (missing !== undefined)
     throw usageError(
-      `--faults ${missing}: seed ${life.seed} has ${drawn} faults, numbered from 0`,
+      `--faults ${missing}: seed ${setup.seed} has ${drawn} faults, numbered from 0`,
       'Give the options that the seed failed with.',
     );
   const began = performance.now();
   // Print at once: a trace is long, and the reader wants its beginning.
   const onLine = options.trace === true ? (line: string) => void process.stdout.write(`${line}\n`) : undefined;
-  const record = options.record === undefined ? null : recordTo(options.record, life);
-  const outcome = await simulateWithLog({
-    ...life,
+  const record = options.record === undefined ? null : recordTo(options.record, setup);
+  const result = await simulateWithLog({
+    ...setup,
     ...(onLine === undefined ? {} : { onLine }),
     ...(record === null ? {} : { Replica: record.Replica }),
   });
   record?.end();
   const wallMs = performance.now() - began;
   const tally = new RunTotals();
-  tally.add(outcome);
+  tally.add(result);
   const mayShrink = options.shrink && options.faults === undefined && options.trace !== true;
-  const found = outcome.failure === null ? [] : [await findingOf(life, outcome, mayShrink)];
-  await report(options, { totals: tally.totals, wallMs, found, digest: outcome.digest });
+  const found = result.failure === null ? [] : [await findingOf(setup, result, mayShrink)];
+  await report(options, { totals: tally.totals, wallMs, found, digest: result.digest });
   return found.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
@@ -124,27 +124,27 @@ interface Finding {
   readonly faults: readonly (Fault & { readonly number: number })[];
 }
 
-async function findingOf(life: SimulationOptions, outcome: RunResult, mayShrink: boolean): Promise<Finding> {
-  const failure = outcome.failure!; // asked for failures only
+async function findingOf(setup: SimulationOptions, result: RunResult, mayShrink: boolean): Promise<Finding> {
+  const failure = result.failure!; // asked for failures only
   let shrunk: Shrunk | null = null;
   if (mayShrink) {
-    note(`seed ${life.seed} fails: looking for the faults that cause the failure`);
-    shrunk = await shrink(life, failure, {
+    note(`seed ${setup.seed} fails: looking for the faults that cause the failure`);
+    shrunk = await shrink(setup, failure, {
       runsMax: SHRINK_RUNS_MAX,
       onRun: (runs, faults) => {
         if (runs % 20 === 0) note(`  ${runs} runs, tried ${faults} faults`);
       },
     });
   }
-  const all = drawPlan(life).faults;
-  const left = shrunk?.faults ?? life.only ?? all.keys();
+  const all = drawPlan(setup).faults;
+  const left = shrunk?.faults ?? setup.only ?? all.keys();
   return {
-    seed: life.seed,
-    n: outcome.n,
+    seed: setup.seed,
+    n: result.n,
     failure,
-    replay: replayOf(life),
+    replay: replayOf(setup),
     shrunk,
-    replayShrunk: shrunk === null ? null : replayOf({ ...life, only: shrunk.faults }),
+    replayShrunk: shrunk === null ? null : replayOf({ ...setup, only: shrunk.faults }),
     faults: [...left].flatMap((number) => (all[number] === undefined ? [] : [{ ...all[number], number }])),
   };
 }

@@ -154,9 +154,10 @@ async function sim(options: SimOptions): Promise<void> {
     if (value !== undefined && options.seed === undefined) throw usageError(`${flag} is for one seed: give --seed`);
   if (options.trace === true && options.json === true) throw usageError('--trace and --json exclude each other');
   const { n = membersMin(options.protocol), f: wanted = 0 } = options;
-  const { f: bears } = quorumsAmong(options.protocol, n);
+  const { f: tolerated } = quorumsAmong(options.protocol, n);
   const least = (isByzantine(options.protocol) ? 3 : 2) * wanted + 1;
-  if (wanted > bears) throw usageError(`--f ${wanted}: ${n} replicas tolerate ${bears}; give --n ${least} or more`);
+  if (wanted > tolerated)
+    throw usageError(`--f ${wanted}: ${n} replicas tolerate ${tolerated}; give --n ${least} or more`);
   // Loaded only here: nothing else needs it.
   const { runSim } = await import('./run.ts');
   process.exitCode = await runSim(options);

@@ -20,22 +20,22 @@ const YOUNG_MEGABYTES = 64;
 
 /** Simulates the runs in any order, and calls `done` once for each. Rejects if a process exits before it answers. */
 export async function simulateAll(
-  lives: Iterator<SimulationOptions>,
-  { jobs, done }: { readonly jobs: number; readonly done: (outcome: RunResult, life: SimulationOptions) => void },
+  setups: Iterator<SimulationOptions>,
+  { jobs, done }: { readonly jobs: number; readonly done: (result: RunResult, setup: SimulationOptions) => void },
 ): Promise<void> {
   if (jobs === 1) {
-    for (let next = lives.next(); next.done !== true; next = lives.next()) {
+    for (let next = setups.next(); next.done !== true; next = setups.next()) {
       done(await simulateWithLog(next.value), next.value);
       // Let signals and output be handled between runs.
       await new Promise((resolve) => setImmediate(resolve));
     }
     return;
   }
-  await askAll(moduleUrl('cli/sim/worker.ts'), lives, {
+  await askAll(moduleUrl('cli/sim/worker.ts'), setups, {
     jobs,
     nameOf: ({ seed }) => `seed ${seed}`,
     // The worker answers with an Outcome.
-    done: (answer, life) => done(answer as RunResult, life),
+    done: (answer, setup) => done(answer as RunResult, setup),
   });
 }
 
