@@ -329,8 +329,8 @@ export function addressOf(url: string): string {
 export function keyOf(text: string): Bytes {
   const hex = /^[0-9a-f]{64}$/.test(text) ? text : inspectKeyFile(text).publicKey;
   const key = fromHex(hex) ?? new Uint8Array(0);
-  const verdict = native.admitKey(key);
-  if (verdict !== 'ok') throw usageError(`${text}: no key that a member may have (${verdict})`);
+  const validity = native.admitKey(key);
+  if (validity !== 'ok') throw usageError(`${text}: no key that a member may have (${validity})`);
   return key;
 }
 

@@ -105,7 +105,7 @@ async function askNodes(
     if (snapshot && chainId !== null && snapshot.chain.chainId !== chainId) problem = 'other-chain';
     else if (snapshot && name !== null && snapshot.source.name !== name) problem = 'other-replica';
     else if (snapshot) return snapshot;
-    return `${printable(http!)} gives no verdict: ${problemWords(problem)} [${problem}]`;
+    return `${printable(http!)} gives no health status: ${problemWords(problem)} [${problem}]`;
   });
   const answers = await Promise.all(asked);
   const snapshots = answers.filter((each) => typeof each !== 'string');

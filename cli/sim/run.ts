@@ -194,9 +194,9 @@ async function report(options: SimOptions, { totals, wallMs, found, digest }: Re
     } else await writeLine(`      its ${faults.length} faults:`);
     for (const fault of faults) await writeLine(`      ${String(fault.number).padStart(5)} ${describeFault(fault)}`);
   }
-  const verdict = totals.failed === 0 ? green('PASS') : red('FAIL');
+  const label = totals.failed === 0 ? green('PASS') : red('FAIL');
   const seeds = totals.seeds === 1 ? '1 seed' : `${totals.seeds} seeds`;
-  await writeLine(`${verdict}  ${seeds}, ${totals.failed} failed, ${totals.realSignatures} with real signatures`);
+  await writeLine(`${label}  ${seeds}, ${totals.failed} failed, ${totals.realSignatures} with real signatures`);
   await writeLine(
     `      ${(totals.simulatedMs / 3_600_000).toFixed(2)} simulated hours; ${round(hoursPerMinute)} in each minute, ${Math.round(totals.simulatedMs / wallMs)} times as fast as real`,
   );

@@ -35,7 +35,7 @@ t.test("[OPS-8] [FND-6] the main commands work in a node's folder, without the f
   t.match(await run('why'), { code: 1, stdout: /\[token-missing\]/ });
   writeFileSync(join(cwd, 'tokens'), (await run('token', 'create', 'ops', '--role', 'read')).stdout);
   await until('why');
-  await ok(/^healthy: 4 of 4 vote.*\n {2}node-0 made this verdict/, 'why');
+  await ok(/^healthy: 4 of 4 vote.*\n {2}node-0 computed this health status/, 'why');
   await ok(/^decided at height/, 'grant', 'add', 'client.key', '--key', issuer);
   await ok(/^height \d+ {2}index 0/, 'submit', 'hello', '--receipt', 'hello.receipt');
   await ok(/^proved: this transaction of 5 bytes/, 'verify', 'hello.receipt', '--network', '.');

@@ -937,7 +937,7 @@ t.test(
     const words = 'healthy: 4 of 4 vote; 1 more may fail; idle at height 0 in view 0 under replica-0';
     t.strictSame(await synod(['why', '--timeout', '60s', ...apis]), {
       code: 0,
-      stdout: `${words}\n  replica-0 made this verdict; it was not verified here\n`,
+      stdout: `${words}\n  replica-0 computed this health status; it was not verified here\n`,
       stderr: '',
     });
     const margin = { voting: ['replica-0', 'replica-1', 'replica-2', 'replica-3'], members: 4, mayFail: 1 };

@@ -141,7 +141,7 @@ async function hashesOf(http: KnownReplica['http']): Promise<string[]> {
   }
 }
 
-const verdictSchema = z.object({
+const verifiedSchema = z.object({
   valid: z.literal(true),
   height: z.int(),
   transactionSha256: z.string(),
@@ -161,9 +161,9 @@ export async function checkReceiptOffline(proof: Receipt, stage: Stage): Promise
   const file = join(directory, 'transaction.receipt');
   writeFileSync(file, `${JSON.stringify(receipt, null, 2)}\n`);
   const good = await runVerify(file, directory);
-  const verdict = verdictSchema.safeParse(good.json);
+  const verified = verifiedSchema.safeParse(good.json);
   const sha256 = toHex(native.sha256(transaction));
-  const passed = good.code === 0 && verdict.success && verdict.data.transactionSha256 === sha256;
+  const passed = good.code === 0 && verified.success && verified.data.transactionSha256 === sha256;
   const forged = join(directory, 'forged.receipt');
   writeFileSync(forged, `${JSON.stringify({ ...receipt, transaction: altered(transaction) })}\n`);
   const bad = await runVerify(forged, directory);
@@ -172,7 +172,7 @@ export async function checkReceiptOffline(proof: Receipt, stage: Stage): Promise
       name: 'a receipt convinces a process that knows only the genesis document',
       passed,
       detail: passed
-        ? `transaction ${sha256.slice(0, 16)}... in block ${verdict.data.height}, signed by ${verdict.data.signers.join(', ')}`
+        ? `transaction ${sha256.slice(0, 16)}... in block ${verified.data.height}, signed by ${verified.data.signers.join(', ')}`
         : `synod verify: exit code ${good.code} ${good.stderr.trim()}`,
     },
     {
