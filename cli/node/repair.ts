@@ -219,8 +219,8 @@ const questionsFor: Partial<Record<GuardErrorCode, (directory: string) => string
 function describeSignState({ quarantined, frozen, hasSigned, view, epoch }: SignStateSummary): string {
   if (frozen) return 'frozen: votes no more in its epoch, until a recovery is accepted (`synod recover accept`)';
   if (quarantined) return 'in quarantine: does not vote until it is readmitted';
-  if (!hasSigned) return 'sound, has signed nothing yet';
-  return `sound, has signed up to view ${view}${epoch === 0 ? '' : ` of epoch ${epoch}`}`;
+  if (!hasSigned) return 'valid, has signed nothing yet';
+  return `valid, has signed up to view ${view}${epoch === 0 ? '' : ` of epoch ${epoch}`}`;
 }
 
 /** Opens the log with all startup checks. Returns a description, and the members of its last epoch. @throws StorageError */
@@ -236,7 +236,7 @@ async function lookAtLog(
     const { epoch, members } = epochOf(native.sha256, genesis, recovered);
     const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
     const gaps = log.gaps.length === 0 ? '' : ` (${gapsInWords(log.gaps)})`;
-    return { words: `sound, ${blocks}${gaps}${epoch === 0 ? '' : `, in epoch ${epoch}`}`, members };
+    return { words: `valid, ${blocks}${gaps}${epoch === 0 ? '' : `, in epoch ${epoch}`}`, members };
   });
 }
 
@@ -266,7 +266,7 @@ async function readmit(files: OwnFiles, isForced: boolean): Promise<void> {
   await mkdir(config.dataDir, { recursive: true, mode: 0o700 });
   // Change no file if a process holds any of them.
   const found = new Map<OwnKeyFiles, SignStateSummary | null>();
-  for (const key of keys) found.set(key, await soundMemoryAt(key));
+  for (const key of keys) found.set(key, await validSignStateAt(key));
   // [REC-11] If a key enters quarantine now, a quorum of the other members must still vote.
   const isLosing = [...found.values()].some((each) => each?.quarantined !== true);
   const problem = isLosing && !isForced ? await votesProblem(files) : null;
@@ -306,7 +306,7 @@ async function undo({ keys }: OwnFiles): Promise<void> {
 }
 
 /** Returns null if the file is missing or damaged. Leaves a locked file alone. @throws GuardError guard-locked, guard-lock-unavailable, guard-wrong-owner */
-async function soundMemoryAt({ signState, owner }: OwnKeyFiles): Promise<SignStateSummary | null> {
+async function validSignStateAt({ signState, owner }: OwnKeyFiles): Promise<SignStateSummary | null> {
   try {
     return (await inspectSignState(signState, owner)) ?? null;
   } catch (error) {

@@ -307,7 +307,7 @@ tap.test(
     const config = join(home, 'config.json');
     const signState = join(home, 'data', 'sign-state');
     const looked = await synod(['repair', config]);
-    t.match(looked, { code: 0, stdout: /sign-state: sound, has signed nothing yet\nlog: none yet\nnothing to repair/ });
+    t.match(looked, { code: 0, stdout: /sign-state: valid, has signed nothing yet\nlog: none yet\nnothing to repair/ });
 
     step(t, 'a backup has the evidence, and no marks');
     const out = join(net, 'copy');
@@ -469,7 +469,7 @@ tap.test(
       writeFileSync(config, JSON.stringify({ ...document, genesis: '../genesis.json', member: 'node-9', ...more }));
     write({});
     t.match(await ok('repair', config), {
-      stdout: /^sign-state: sound, has signed nothing yet\nlog: none yet\n.*start \S+ --observe\n$/,
+      stdout: /^sign-state: valid, has signed nothing yet\nlog: none yet\n.*start \S+ --observe\n$/,
     });
     const copy = join(dir, 'copy');
     await ok('backup', config, '--out', copy);
@@ -486,7 +486,7 @@ tap.test(
     await ok('keys', 'generate', join(home, 'new.key'), '--unencrypted', '--sign-state', genesis);
     writeFileSync(own, JSON.stringify({ ...JSON.parse(readFileSync(own, 'utf8')), nextKey: 'new.key' }));
     t.match(await ok('repair', own), {
-      stdout: /^sign-state of replica\.key: sound.*\nsign-state of new\.key: sound.*\nlog: none yet\n/,
+      stdout: /^sign-state of replica\.key: valid.*\nsign-state of new\.key: valid.*\nlog: none yet\n/,
     });
     const both = join(dir, 'both');
     await ok('backup', own, '--out', both);

@@ -176,7 +176,7 @@ tap.test(
       // Opening a log changes its files, and `restore` refuses a changed backup.
       cpSync(whole, `${whole}-opened`, { recursive: true });
       const restored = await synod(['repair', join(`${whole}-opened`, 'config.json')]);
-      t.match(restored, { code: 0, stdout: /in quarantine[\s\S]*log: sound, blocks 1 to/ }, 'the log too, no marks');
+      t.match(restored, { code: 0, stdout: /in quarantine[\s\S]*log: valid, blocks 1 to/ }, 'the log too, no marks');
       const refused = stage.ended(patient);
       rmSync(join(data, 'log'), { recursive: true });
       stage.start(patient);

@@ -25,7 +25,7 @@ t.test(
     await stop('node-3');
     const config = (name: string) => `net/${name}/config.json`;
     await ok('repair', config('node-3'), '--readmit');
-    t.match(await ok('repair', config('node-3'), '--undo'), { stdout: /as it was before[\s\S]*sound, has signed/ });
+    t.match(await ok('repair', config('node-3'), '--undo'), { stdout: /as it was before[\s\S]*valid, has signed/ });
     t.match(await synod('repair', config('node-3'), '--undo'), { code: 1, stderr: /\[nothing-to-undo\]/ });
 
     await ok('backup', config('node-3'), '--out', 'copy');

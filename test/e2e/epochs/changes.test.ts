@@ -136,7 +136,7 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   await order('over a lost log');
   await stop('node-1');
   const looked = await ok('repair', 'net/node-1/config.json');
-  t.match(looked.stdout, /^sign-state: sound, .*\nlog: sound, blocks \d+ to \d+, in epoch 4\n/);
+  t.match(looked.stdout, /^sign-state: valid, .*\nlog: valid, blocks \d+ to \d+, in epoch 4\n/);
   start('node-1');
   await inEpoch(4, four);
 
