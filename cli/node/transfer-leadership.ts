@@ -57,6 +57,6 @@ async function transferLeadership(node: string | undefined, { timeout }: Options
   if (after === null || after === config.member)
     throw failure('no other member has taken the lead', `Run: synod why --network ${config.file}`);
   await writeLine(
-    before === config.member ? `${before} has handed over, and ${after} leads` : `${after} leads already`,
+    before === config.member ? `${before} has transferred leadership, and ${after} leads` : `${after} leads already`,
   );
 }

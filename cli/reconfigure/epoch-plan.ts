@@ -60,7 +60,7 @@ export interface CatchUpProgress {
   readonly gain: number | null;
   /** The time until the replica is close enough. Null if unknown, or if the distance does not shrink. */
   readonly seconds: number | null;
-  readonly asked: 'answers' | 'silent' | 'no-door' | 'no-member-answers';
+  readonly asked: 'answers' | 'silent' | 'no-http-api' | 'no-member-answers';
 }
 
 export interface Sizes {
@@ -245,7 +245,7 @@ function catchUpsOf(
   return freshMembers(epoch, successor).map(({ name }): CatchUpProgress => {
     const unknown = { name, distance: null, gain: null, seconds: null };
     const own = (reported ?? []).find((each) => each.name === name);
-    if (own === undefined) return { ...unknown, asked: 'no-door' };
+    if (own === undefined) return { ...unknown, asked: 'no-http-api' };
     if (own.height === null) return { ...unknown, asked: 'silent' };
     const first = distanceOf(epoch, name, reported ?? []);
     if (first === null) return { ...unknown, asked: 'no-member-answers' };
@@ -344,7 +344,7 @@ const sizes = ({ protocol, n, f, quorum, members }: Sizes) =>
 const rate = (blocks: number) => (blocks < 10 ? blocks.toFixed(1) : blocks.toFixed(0));
 
 function describeCatchUp({ name, distance, gain, seconds, asked }: CatchUpProgress, behindMax: number): string {
-  if (asked === 'no-door')
+  if (asked === 'no-http-api')
     return `${name} was not asked how far it has come, so its catch-up time is unknown: its HTTP address is unknown (--replica)`;
   if (asked === 'silent') return `${name} does not say how far it has come, so its catch-up time is unknown: no answer`;
   if (distance === null) return `how far ${name} has to come is not known: no other member answers`;

@@ -213,7 +213,7 @@ t.test('a plan shows how fast a newcomer catches up, from two rounds of statuses
     });
   const unknown = { distance: null, gain: null, seconds: null };
   for (const nobody of [null, { a: 5_000 }])
-    t.match(catchUp(nobody), { ...unknown, asked: 'no-door', words: [/^e was not asked how far it has come/] });
+    t.match(catchUp(nobody), { ...unknown, asked: 'no-http-api', words: [/^e was not asked how far it has come/] });
   t.match(catchUp({ a: 5_000, e: null }), { ...unknown, asked: 'silent', words: [/^e does not say how far/] });
   t.match(catchUp({ a: null, e: 7, x: 9_000 }), {
     ...{ ...unknown, asked: 'no-member-answers' },
@@ -316,16 +316,16 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
   t.match(near.catchUp, [{ name: 'e', distance: 9_010 - 1_500, asked: 'answers' }]);
   t.ok(near.catchUp[0].gain > 0 && near.catchUp[0].seconds > 0);
   t.match((await plan(...members, ...stays)).catchUp, [{ gain: 0, seconds: null }]);
-  t.match((await plan(...members)).catchUp, [{ asked: 'no-door' }]);
+  t.match((await plan(...members)).catchUp, [{ asked: 'no-http-api' }]);
   t.match(await plan(...members, ...other), {
-    catchUp: [{ asked: 'no-door' }],
+    catchUp: [{ asked: 'no-http-api' }],
     stderr: /a replica of another network answers there\n/,
   });
   t.match(
     (await plan(...members, '--replica', 'http://127.0.0.1:1')).stderr,
     /127.0.0.1:1: no replica answers there\n/,
   );
-  t.match(await plan(), { epoch: 0, live: null, catchUp: [{ asked: 'no-door' }] });
+  t.match(await plan(), { epoch: 0, live: null, catchUp: [{ asked: 'no-http-api' }] });
 
   t.equal((await synod(...add, ...members, '--out', at('add.json'))).code, 0);
   const shown = await synod('control', 'show', at('add.json'), '--network', at('genesis.json'), ...members, ...comes);

@@ -27,7 +27,7 @@ for (const protocol of ['pbft', 'raft'] as const)
       const leader = (await stage.primary()) ?? '';
       t.match(await transferLeadership(leader), {
         code: 0,
-        stdout: new RegExp(`^${leader} has handed over, and node-\\d leads`),
+        stdout: new RegExp(`^${leader} has transferred leadership, and node-\\d leads`),
       });
       t.match(await transferLeadership(leader), { code: 0, stdout: /^node-\d leads already/ });
       t.equal((await synod(['submit', '--network', directory, 'after'])).code, 0);

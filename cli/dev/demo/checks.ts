@@ -50,7 +50,7 @@ export function checkReceipts(receipts: readonly Committed[], bundles: readonly 
   return {
     name: 'every transaction is committed, in the order submitted',
     passed: proved === total && receipts.length === bundles.length && inOrder,
-    detail: `${grouped(proved)} of ${grouped(total)} have a receipt, their places ${inOrder ? 'rise' : 'DO NOT RISE'}`,
+    detail: `${grouped(proved)} of ${grouped(total)} have a receipt, their positions ${inOrder ? 'rise' : 'DO NOT RISE'}`,
   };
 }
 
