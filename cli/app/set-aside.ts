@@ -67,7 +67,8 @@ async function setAside(node: string | undefined, options: Options): Promise<voi
   const files = await ownFilesOf(node);
   const config = withLastApp(files.config);
   const host = appHostOf(config);
-  if (host === null) throw usageError('this node has no application', `Name it in ${config.file}.`);
+  if (host === null)
+    throw usageError('this node has no application', `If it has one, set \`app\` or \`appSocket\` in ${config.file}.`);
   const move = async (source: string) => {
     await writeLine(`the old state is in ${await host.setAside()}; delete it when a state is certified again`);
     await writeLine(`next: start the node; its new state comes from ${source}`);

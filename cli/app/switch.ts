@@ -83,7 +83,8 @@ function switching(version: number, { epoch, reported }: EpochAtHand, options: O
       code: 'app-code-unconfirmed',
       sentence: `the members do not report one code with version ${version}: ${words.join('; ')}`,
       remedy:
-        'Install it and restart the application, or name the late members with --leave-behind. If none reports, see `synod why`.',
+        'Install the new code on each member and restart its application, or name the late members with ' +
+        '--leave-behind. If no member reports any code, see `synod why`.',
     });
   }
   const settings = options.settings === undefined ? (epoch.app ?? UNNAMED).settings : readSettings(options.settings);

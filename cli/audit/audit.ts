@@ -171,7 +171,8 @@ interface OpenedEvidenceFile extends Source {
 
 /** Verifies a file against its own epoch proofs. */
 function openEvidenceFile(file: string, genesis: Genesis): OpenedEvidenceFile {
-  if (statSync(file).size > EVIDENCE_FILE_BYTES_MAX) throw notHeld(file, 'witness-file-malformed', 'larger than any');
+  if (statSync(file).size > EVIDENCE_FILE_BYTES_MAX)
+    throw notHeld(file, 'witness-file-malformed', 'larger than any evidence file');
   const bytes = readFileSync(file);
   const epochs = new EpochChain({ genesis, crypto: native });
   return { file, bytes, epochs, evidence: readEvidenceFile(bytes, genesis, native, epochs) };
@@ -215,7 +216,7 @@ function notHeld(file: string, code: string, detail: string): Complaint {
   return new Complaint({
     refused: code,
     sentence: `not proved: ${file}: ${detail}`,
-    remedy: 'Leave it out, or fetch it again. Is this the genesis document of the right network?',
+    remedy: 'Leave this file out, or fetch it again. Is this the genesis document of the right network?',
   });
 }
 

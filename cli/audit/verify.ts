@@ -255,7 +255,8 @@ async function verifyChain(file: string, genesis: Genesis, epochs: EpochChain): 
 
 /** [EVD-4] Returns the culprits and their offences, or reports that the file holds only harmless statements. */
 function verifyEvidenceFile(file: string, genesis: Genesis, epochs: EpochChain): Facts {
-  if (statSync(file).size > EVIDENCE_FILE_BYTES_MAX) throw notProved(file, 'witness-file-malformed', 'larger than any');
+  if (statSync(file).size > EVIDENCE_FILE_BYTES_MAX)
+    throw notProved(file, 'witness-file-malformed', 'larger than any evidence file');
   const evidence = readEvidenceFile(readFileSync(file), genesis, native, epochs);
   if ('refused' in evidence) throw notProved(file, evidence.refused, evidence.problem);
   const { pieces, statements } = evidence;

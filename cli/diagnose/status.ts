@@ -72,7 +72,11 @@ async function status(options: OptionsOf<typeof define>): Promise<void> {
 }
 
 const unanswered = (sentence: string) =>
-  new Complaint({ code: 'no-replica-answers', sentence, remedy: 'Are they running, and is this the right network?' });
+  new Complaint({
+    code: 'no-replica-answers',
+    sentence,
+    remedy: 'Check that the replicas run, and that this is the right network.',
+  });
 
 /** [APP-30] Returns one line for each distinct code of the application, with the members that have loaded it. */
 function codeLines(members: readonly MemberStatus[]): string[] {

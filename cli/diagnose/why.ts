@@ -116,7 +116,9 @@ export function healthStatusLines({ level, headline, causes, action, source }: N
     paint(first === undefined ? headline : `${headline} [${first.code}]`),
     ...causes.filter((each) => each !== first).map(({ words, code }) => paint(`  also: ${words} [${code}]`)),
     ...(action === null ? [] : [`  do: ${action}`]),
-    ...(source.kind === 'replica' ? [dim(`  ${source.name} computed this health status; it was not verified here`)] : []),
+    ...(source.kind === 'replica'
+      ? [dim(`  ${source.name} computed this health status; it was not verified here`)]
+      : []),
   ];
 }
 

@@ -133,7 +133,7 @@ async function init(directory: string, options: Options): Promise<void> {
   await writeLine(
     hosts === undefined
       ? `next: synod dev --network ${directory}${withApp}, or one \`synod start CONFIG${withApp}\` per replica`
-      : "next: bring each replica its own directory (nobody needs another one's key) and each operator its key, to be kept offline; then `synod start config.json` there",
+      : "next: copy each replica's directory to its own host, and run `synod start config.json` there; give each operator its key, to be kept offline",
   );
 }
 

@@ -150,7 +150,7 @@ async function show(file: string, { json, check, passphraseFile }: OptionsOf<typ
   if (json === true)
     return writeLine(JSON.stringify({ publicKey, encrypted, ...(check === true ? { checked: true } : {}) }));
   await writeLine(
-    `${publicKey}  ${encrypted ? 'encrypted' : 'not encrypted'}${check === true ? ', opens, halves agree' : ''}`,
+    `${publicKey}  ${encrypted ? 'encrypted' : 'not encrypted'}${check === true ? ', opens, and the secret key matches' : ''}`,
   );
 }
 

@@ -123,7 +123,9 @@ function forked(height: number): Complaint {
   return new Complaint({
     code: 'state-other-history',
     sentence: `the network's history differs from the one remembered at height ${height}`,
-    remedy: 'Either the state file is of another network, or more than f replicas are faulty. Keep both, and ask.',
+    remedy:
+      'Either the state file is of another network, or more than f replicas are faulty. Keep the state file and ' +
+      'the output, and ask the operators.',
   });
 }
 
@@ -145,7 +147,7 @@ function readPosition(file: string, genesis: Genesis): StreamPosition | null {
     new Complaint({
       code: 'state-invalid',
       sentence: `${file}: ${problem}`,
-      remedy: 'Give the file of this network.',
+      remedy: 'Give a --state file that `synod follow` wrote for this network.',
     });
   const { chainId, height, hash } = readJsonFile(file, positionSchema, 1024, () =>
     refuse('not a state file of `synod follow`'),

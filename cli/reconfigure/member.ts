@@ -317,7 +317,7 @@ async function promote(file: string, { key, at, passphraseFile }: OptionsOf<type
 
 export function nameOf(name: string): string {
   if (NAME_PATTERN.test(name)) return name;
-  throw usageError(`${JSON.stringify(name)}: a name of 1 to 32 characters out of a-z, 0-9 and -`);
+  throw usageError(`${JSON.stringify(name)}: a name of 1 to 32 characters out of a-z, 0-9 and - is required`);
 }
 
 export function addressOf(url: string): string {

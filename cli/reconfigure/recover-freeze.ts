@@ -71,7 +71,7 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
     if (last.epoch < document.epoch)
       throw usageError(
         `${config.epochsFile} does not lead to epoch ${document.epoch}`,
-        'Copy that file of another member here.',
+        "Replace that file with a copy of another member's data/epochs.",
       );
     if (!isByzantine(last.protocol))
       throw impossible(
@@ -140,7 +140,7 @@ const unneeded = (reason: string, remedy: string) =>
   new Complaint({
     code: 'recovery-unneeded',
     sentence: `${reason}: this network goes on without a freeze`,
-    remedy: `A freeze cannot be broken. ${remedy}`,
+    remedy: `A freeze cannot be undone. ${remedy}`,
   });
 
 const impossible = (reason: string, remedy: string) =>

@@ -21,7 +21,7 @@ import type { Found, Memory } from './memory-file.ts';
 /** The certificates in one file. */
 export interface FileCertificates {
   readonly file: string;
-  /** The member that wrote this file and the epoch that it frozen, if any. */
+  /** The member that wrote this file and the epoch that it froze, if any. */
   readonly frozen: { readonly member: string; readonly epoch: number } | null;
   readonly found: readonly Found[];
   /** Absent for a receipt or a chain file. */

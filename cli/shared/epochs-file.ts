@@ -55,5 +55,5 @@ export const notProved = (file: string, code: string): Complaint =>
     remedy:
       code === 'recovery-unknown'
         ? 'It rests on an earlier recovery. Accept that first: `synod recover accept HASH --network GENESIS.json`.'
-        : 'Is it of this network?',
+        : 'Check that the file and the genesis document belong to the same network.',
   });

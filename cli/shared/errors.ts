@@ -55,56 +55,108 @@ export const complaints = {
   'genesis-differs': [notProved, 'the genesis document has another chain id; do not start'],
   'party-invalid': [usage, 'the party file is damaged or not signed; ask for it again'],
   'party-changed': [notProved, 'the genesis document has changed your entry; do not start'],
-  'directory-not-empty': [usage, 'nothing is overwritten; give a new directory'],
-  'no-free-ports': [failure, 'give `--base-port`'],
-  'no-replica-answers': [unreachable, 'check that replicas run, and that this is the right network'],
+  'directory-not-empty': [
+    usage,
+    'the directory already has files, and nothing is overwritten; give a new or empty directory',
+  ],
+  'no-free-ports': [failure, 'no range of free ports was found; give `--base-port`'],
+  'no-replica-answers': [
+    unreachable,
+    'no replica has answered; check that the replicas run, and that this is the right network',
+  ],
   unreachable: [unreachable, 'no replica gives valid epoch proofs; start one, or give `--epochs`'],
   'not-in-time': [unreachable, 'no receipt came in time; the transaction may still be ordered'],
   'transfer-failed': [failure, 'the node does not run, or no other member has taken the lead; run `synod why`'],
   'probe-failed': [failure, 'the node is not alive or not ready; run `synod why`'],
   'state-invalid': [usage, 'the file of `follow --state` is damaged or of another network'],
-  'state-other-history': [notProved, 'the history differs from that of `follow --state`; keep the file, and ask'],
+  'state-other-history': [
+    notProved,
+    'the chain does not extend the block that `follow --state` has saved; keep that file, and ask the operators',
+  ],
   'chain-empty': [failure, 'there is no block to export'],
-  'blocks-missing': [failure, 'export other heights, or from a node that has kept these blocks'],
+  'blocks-missing': [
+    failure,
+    'some of the requested blocks are not stored; export other heights, or export from a node that has kept them',
+  ],
   'epochs-unknown': [failure, 'a block is of an unknown epoch; give `--epochs`'],
-  'control-file-malformed': [usage, 'give the file of a change, as it was written'],
-  'operator-unknown': [usage, "sign with an operator's key of the current epoch"],
-  'control-overtaken': [failure, 'another change ended the epoch; make this one again'],
-  'control-not-decided': [failure, 'the change may still be decided; see `synod control show`'],
-  'issuer-unknown': [usage, "sign with an issuer's key of the current epoch"],
-  'grant-ended': [usage, "the chain's time has passed the grant's end; give a later `--until`"],
+  'control-file-malformed': [
+    usage,
+    'the file is not a valid reconfiguration; give the file as `synod member`, `param` or `control` wrote it',
+  ],
+  'operator-unknown': [usage, 'the key is not an operator key of the current members; sign with one that is'],
+  'control-overtaken': [failure, 'another reconfiguration took effect first; draft and sign this change again'],
+  'control-not-decided': [
+    failure,
+    'the reconfiguration has not taken effect, but may still do so; see `synod control show`',
+  ],
+  'issuer-unknown': [usage, "the key is not one of the current issuers; sign with an issuer's key"],
+  'grant-ended': [usage, "the allowlist entry has already expired by the chain's time; give a later `--until`"],
   'grant-not-decided': [failure, 'the grant may still be ordered; check `synod grant list`'],
-  'no-log': [failure, 'there is no log; check `dataDir`'],
-  'not-a-backup': [usage, 'restore what `synod backup` wrote'],
+  'no-log': [failure, "the node's data directory has no log; check `dataDir` in its config"],
+  'not-a-backup': [usage, 'the directory was not written by `synod backup`, so restoring it could double-sign'],
   'backup-damaged': [usage, 'a file of the backup is missing or changed; copy it again, or take an older backup'],
   'backup-without-state': [failure, 'the log is pruned, and the application gives no state; see `synod why`'],
   'backup-no-room': [failure, "the copy would fill the node's volume; give another `--out`"],
   'backup-unproven': [notProved, 'the backup would not restore; the message says why'],
   'app-failed': [failure, 'the application or its supervisor must run for this command; see its log'],
   'driver-unusable': [usage, 'the program, options or settings of `evm` or `abci` are wrong; the message says how'],
-  'app-no-source': [failure, 'nothing could rebuild the state; start other members, or give `--from`'],
-  'too-few-votes': [failure, 'no quorum would vote; repair one member at a time (from `recover`: exit 3)'],
-  'votes-unknown': [unreachable, 'too few members answer; start them first'],
-  'nothing-to-undo': [failure, 'the quarantine has ended, or the earlier sign-state is not here'],
-  'memory-file-malformed': [usage, 'give the files of `synod recover freeze`, as they were written'],
-  'recovery-unneeded': [failure, 'a quorum still votes; use `synod repair`'],
-  'recovery-without-base': [notProved, 'no given log holds a certified block; find one'],
-  'recovery-impossible': [failure, 'nothing was encrypted; a recovery needs pbft, enough operators, and a block'],
+  'app-no-source': [
+    failure,
+    "no log, backup or other node could rebuild the application's state; start other members, or give `--from`",
+  ],
+  'too-few-votes': [
+    failure,
+    'fewer members than a quorum would vote afterwards; repair one member at a time (`recover` exits with 3 ' +
+      'instead)',
+  ],
+  'votes-unknown': [
+    unreachable,
+    'too few members answer to tell whether a quorum votes; start the other members first',
+  ],
+  'nothing-to-undo': [
+    failure,
+    '`repair --undo` is impossible: the quarantine has ended, or the previous sign-state file is missing',
+  ],
+  'memory-file-malformed': [
+    usage,
+    'a file for `recover draft` is damaged; give the files as `synod recover freeze` wrote them',
+  ],
+  'recovery-unneeded': [
+    failure,
+    'the network can continue without a recovery; if a quorum still votes, use `synod repair`',
+  ],
+  'recovery-without-base': [
+    notProved,
+    'none of the given files has a block that a quorum has signed; add the file of a node that has a log',
+  ],
+  'recovery-impossible': [
+    failure,
+    'nothing was frozen, because a recovery needs pbft, a quorum of operators, and at least one block',
+  ],
   'recovery-other-key': [failure, 'the config names a key that the recovery does not give to this member'],
   'recovery-loses': [notProved, 'decided blocks may be lost; look for more logs, receipts and exports'],
-  'recording-missing': [usage, 'give `data/recorder`, or one of its `.flight` files'],
-  'recording-malformed': [usage, 'the file is no recording'],
-  'recording-damaged': [usage, 'a checksum is wrong; copy the file again'],
-  'recording-version': [usage, 'replay the file with the version that wrote it'],
+  'recording-missing': [
+    usage,
+    "no flight recording was found; give a node's `data/recorder`, or one of its `.flight` files",
+  ],
+  'recording-malformed': [usage, 'the file is not a valid flight recording'],
+  'recording-damaged': [usage, 'a checksum in the recording is wrong; copy the file again'],
+  'recording-version': [usage, 'another version of synod wrote the recording; replay it with that version'],
   'replay-differs': [failure, 'a step had another result; with the same version this is a bug, so please report it'],
   'app-missing': [failure, "the application's module does not exist; check `app`, and whether its volume is mounted"],
   'app-check-differs': [failure, 'two copies of the application return different hashes or results'],
-  'app-check-forgets': [failure, 'a restart changes the height or the hash'],
-  'app-check-not-atomic': [failure, 'a kill leaves a part of a block'],
+  'app-check-forgets': [failure, 'the application has another height or hash after a restart'],
+  'app-check-not-atomic': [
+    failure,
+    'the application was killed during a block, and has stored only a part of that block',
+  ],
   'app-check-snapshot': [failure, 'a restored snapshot differs from its source'],
-  'app-check-history': [failure, 'the code gives old blocks another state than a quorum has certified'],
-  'app-code-unconfirmed': [failure, 'some members do not report the code or the version of a switch'],
-  'app-repair-refused': [failure, 'a repair would begin below a state that may be certified'],
+  'app-check-history': [failure, 'the code executes old blocks to another state than the one that a quorum has signed'],
+  'app-code-unconfirmed': [
+    failure,
+    'some members do not report the code or the version that `app switch` would activate',
+  ],
+  'app-repair-refused': [failure, '`app switch --repair` would change a state that a quorum may have signed'],
   'app-check-refused': [failure, 'the application has refused every sample, so the check shows too little'],
   'outcome-refused': [failure, 'the ledger has refused a submitted transaction, and that is proved'],
   'app-check-fails': [failure, 'the application throws, hangs or returns a malformed answer'],
@@ -112,10 +164,10 @@ export const complaints = {
   'input-invalid': [usage, 'the demo cannot order this Bitcoin block'],
   'not-ready': [failure, 'a replica of the demo did not start; read its log with `--keep`'],
   'replica-ended': [failure, 'a replica of the demo ended; read its log with `--keep`'],
-  'no-primary': [failure, 'the demo found no primary'],
-  'not-ordered': [failure, 'the demo lacks receipts'],
+  'no-primary': [failure, 'the demo found no replica that leads'],
+  'not-ordered': [failure, 'some transactions of the demo were not committed in time'],
   'all-replicas-ended': [failure, 'every replica of `synod dev` ended; their last lines say why'],
-  output: [failure, 'standard output failed'],
+  output: [failure, 'writing to standard output failed; check the disk and its free space'],
   interrupted: [interrupted, 'a signal ended the command'],
 } as const satisfies Record<string, readonly [ExitCode, string]>;
 
@@ -180,22 +232,27 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'key-file-exists': 'Give another path.',
   'key-file-missing': 'Give the path of a file that `synod init` or `synod keys generate` wrote.',
   'key-file-mode': 'Run chmod 600 on it, and ask who may have read it. A Kubernetes secret needs `defaultMode: 0440`.',
-  'key-file-owner': 'Run as its owner.',
+  'key-file-owner': 'Run the command as the user who owns the key file.',
   'key-not-member':
     "Check `key`, `nextKey` and `member` in the config, and that the genesis document is this network's.",
   'not-a-member':
-    'It was removed, or has not been added yet: `synod start --observe` follows the chain until it is a member.',
+    'This node was removed from the members, or has not been added yet. `synod start --observe` follows the ' +
+    'chain until the node is a member.',
   'key-passphrase':
-    'One passphrase opens both `key` and `nextKey` of a replica: if theirs differ, `synod keys decrypt FILE` and `synod keys encrypt FILE` change one.',
+    'One passphrase opens both `key` and `nextKey` of a replica. To change the passphrase of one, run ' +
+    '`synod keys decrypt FILE` and `synod keys encrypt FILE`.',
   'key-without-sign-state':
-    'Make another one with its sign-state, and name that: `synod keys generate FILE --sign-state GENESIS`.',
+    'Make a new key together with its sign-state, and name that key in the config: `synod keys generate FILE ' +
+    '--sign-state GENESIS`.',
   'key-passphrase-missing':
     'Give --passphrase-file FILE, name a passphraseFile in the config, or set SYNOD_PASSPHRASE.',
   'guard-missing':
     'Is the volume of the data directory mounted, and was the directory not moved? If it is lost, `synod repair CONFIG --readmit` brings the replica back, at first without its vote.',
   'guard-damaged': '`synod repair CONFIG --readmit` brings the replica back, at first without its vote.',
   'guard-copied':
-    'If the replica it was copied from still runs, stop here. If it ended before the copy and has not run since, `synod repair CONFIG --moved`. Else `synod repair CONFIG --readmit` brings it back, at first without its vote.',
+    'If the original replica still runs, do not start this copy. If the original stopped before the copy and ' +
+    'has not run since, use `synod repair CONFIG --moved`. Otherwise `synod repair CONFIG --readmit` brings the ' +
+    'replica back, at first without its vote.',
   'guard-wrong-owner':
     'Each key needs its own sign-state, and genesis.json must be unchanged, byte for byte: new line ends or a byte order mark make another chain.',
   'guard-unbound':
@@ -216,7 +273,7 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-open-failed': 'Check owner, mode and free space of dataDir; `synod repair CONFIG` checks the files.',
   'storage-read-failed': 'Check the disk; `synod repair CONFIG` checks the files.',
   'storage-wrong-chain': 'Is dataDir right, and genesis.json that of this network, byte for byte?',
-  'storage-format-newer': 'Install that version or a later one.',
+  'storage-format-newer': 'Install the version of synod that wrote the log, or a later one.',
   'storage-format-older': 'Run the release that wrote the log. This version converts none (docs/how-to/upgrade.md).',
   'storage-locked': 'Is the replica running already?',
   'storage-backend-unavailable':

@@ -116,7 +116,7 @@ async function perform(stage: Stage, display: Display, block: BitcoinBlock, opti
   const bytes = block.transactions.reduce((sum, { length }) => sum + length, 0);
   const total = block.transactions.length;
   const whatever = lies ? 'whatever one of the replicas does' : 'though one of the replicas falls silent';
-  display.line(bold(`One order for opaque transactions, ${whatever}`));
+  display.line(bold(`A replicated log that stays correct, ${whatever}`));
   display.say(
     `Bitcoin block ${block.hash.replace(/^0+/, '0..0')}: ${grouped(total)} transactions, ${grouped(bytes)} bytes`,
   );
