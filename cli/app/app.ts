@@ -76,18 +76,19 @@ const define = () =>
     )
     .option(
       '--certified <file>',
-      'with --replay: fail unless the replay reaches the state hash that a quorum has signed; give the file ' +
-        `${CERTIFIED_FILE} from the data directory of a node or a backup`,
+      `with --replay: check that the replay reproduces a certified state; give the file ${CERTIFIED_FILE} from ` +
+        'the data directory of a node or a backup, which has the height and the hash of that state',
     )
     .option(
       '--repair',
-      "with --certified: execute the real blocks above the signed state with the module's newest version, to " +
+      "with --certified: use the module's newest version for the replayed blocks after the certified height, to " +
         'rehearse `synod app switch --repair`',
     )
     .option(
       '--backup <data>',
-      'first check that the module can restore this backup from `synod backup --with-log`, and execute its ' +
-        'blocks; use this if old blocks are pruned, so that --replay is impossible',
+      "first check that the module can load the snapshot in this backup, and execute the backup's later blocks; " +
+        'give a directory that `synod backup --with-log` wrote, or only its folder `data`; use this instead of ' +
+        '--replay if old blocks are pruned',
     )
     .option(
       '--settings <file>',
@@ -101,7 +102,9 @@ export function appCommand() {
     .summary('test, run and upgrade the application that executes the blocks')
     .description(
       'Test, run and upgrade an application: the deterministic state machine that executes the decided blocks, ' +
-        'like an ABCI application in CometBFT.',
+        'like an ABCI application in CometBFT. Members sign the hash of the resulting state separately, after the ' +
+        'block; a state that a quorum has signed is called certified. One module contains the logic of all its ' +
+        'versions, and each block says which version applies.',
     )
     .addHelpText('after', examples)
     .addCommand(define().action(check))

@@ -37,9 +37,9 @@ const define = () =>
   new Command('set-aside')
     .summary("make a stopped node rebuild its application's state")
     .description(
-      "Move the application's state of a stopped node out of the way, so that the next start rebuilds it. Use " +
-        "this if the state is damaged or has diverged. The command refuses unless the node's own blocks, a backup " +
-        "or another node's snapshot can supply a new state. The old state is not deleted.",
+      "Make a stopped node rebuild its application's state at the next start. Use this if the state is damaged or " +
+        'has diverged. The old state is moved to another folder, whose path is printed, and is not deleted. The ' +
+        "command refuses unless the node's own blocks, a backup or another node's snapshot can supply a new state.",
     )
     .addArgument(nodeArgument())
     .option(
@@ -52,7 +52,11 @@ const define = () =>
       "read the passphrase of the node's key from this file; the key is needed to ask the other nodes of a " +
         'permissioned network',
     )
-    .option('--force', "go on even if no source of a new state is found, or if no quorum has signed the backup's state")
+    .option(
+      '--force',
+      'continue even if no source of a new state is found (the application then has no state until another node ' +
+        "offers a snapshot), or if no quorum has signed the backup's state",
+    )
     .addHelpText(
       'after',
       '\nExamples:\n  $ synod app set-aside net/node-3\n  $ synod app set-aside --from /var/backups/synod',

@@ -20,13 +20,15 @@ const define = (parent: CommandUnknownOpts) =>
   changing(parent, 'switch')
     .summary('draft an upgrade of the application to a new version')
     .description(
-      'Draft a reconfiguration that activates another version, code or settings of the application. Install the ' +
-        "new code on all members first: the command takes the code's hash from their reports. Operators then sign " +
-        'and submit the file with `synod control`.',
+      'Draft a reconfiguration that activates new code, another version or new settings of the application. First ' +
+        'install the new code on every member, and restart the application there. This command asks the members ' +
+        'which code they have loaded, and records its hash. Operators then sign and submit the file with `synod ' +
+        'control`.',
     )
     .argument(
       '[version]',
-      'the version to activate, which the module must list in its `versions`; required unless you give --undo',
+      'the version that executes the next blocks, one of the `versions` that the module exports (1 for `evm` and ' +
+        '`abci`); to change only code or settings, give the current version; required unless you give --undo',
       wholeNumber(1),
     )
     .option(
@@ -35,17 +37,19 @@ const define = (parent: CommandUnknownOpts) =>
     )
     .option(
       '--repair',
-      'use this if a bug has stopped the applications: the new version also executes the blocks that are already ' +
-        'decided, but whose resulting state no quorum has signed',
+      'use this if a bug has stopped the applications at some block: the new version then applies from that block ' +
+        'on, and not only to future blocks; states that a quorum has signed, and the results proved by them, do not ' +
+        'change',
     )
     .option(
       '--leave-behind <names...>',
-      'go on although these members do not report the new code; their applications wait until it is installed',
+      'continue although these members have not loaded the new code; they still vote on blocks, but execute none ' +
+        'until the code is installed',
     )
     .option(
       '--undo',
-      'draft a change back to the previous application; use this if the members refuse an earlier --repair ' +
-        'because it would alter a signed state',
+      'cancel an earlier --repair that was committed, but that the nodes will not execute because it would change ' +
+        'a signed state; for an ordinary rollback, switch to the old version instead',
     );
 
 type Options = OptionsOf<typeof define>;

@@ -71,11 +71,15 @@ const define = () =>
       'Compare the exported chains and the evidence of several replicas offline, to find a fork and name the ' +
         'members that signed conflicting messages. This works only for pbft networks.',
     )
-    .argument('<files...>', 'files from `synod export` and from `synod evidence --out`, taken from several replicas')
+    .argument(
+      '<files...>',
+      "files of several replicas: from `synod export`, from `synod evidence --out`, or copied from a node's " +
+        'folder data/evidence',
+    )
     .option(
       '--epochs <file>',
-      "a file with the proofs of all reconfigurations (a node's data/epochs); the audit compares the chains with " +
-        "these proofs too, and needs them for files that were copied directly from a node's data/evidence",
+      "a file with the proofs of all reconfigurations (a node's data/epochs); the audit also looks for blocks " +
+        'that contradict these proofs; files copied from data/evidence of a reconfigured network need this option',
     )
     .option(
       '--out <file>',

@@ -66,13 +66,15 @@ const define = () =>
     )
     .option(
       '--complete',
-      'update a receipt from before a reconfiguration: fetch the proof that its block is part of the current ' +
-        'history from the running network, and rewrite the file',
+      "use this if a receipt is refused because the network was reconfigured after it, so that the old members' " +
+        'signatures are no longer enough; the command then goes online, fetches a proof that the chain still ' +
+        "includes the receipt's block, and adds it to the file",
     )
     .option(
       '--recovery <hash>',
-      "trust the disaster recovery (`synod recover`) with this hash, which the network's operators publish; " +
-        'proofs of later blocks are refused without it; repeat for several',
+      "for this call, trust the disaster recovery with this hash, which the network's operators publish; a proof " +
+        'from after a recovery is refused unless you give this option or have run `synod recover accept`; repeat ' +
+        'for several',
       collected,
     )
     .option('--json', 'print JSON')

@@ -17,12 +17,13 @@ const define = () =>
   askingCommand('explain')
     .summary('show how far a block or transaction has come, and what it waits for')
     .description(
-      'Show how far one block, batch or transaction has come on its way to being decided, and what it is waiting ' +
-        'for.',
+      'Show the current stage of one block, batch or transaction, such as in the mempool, proposed or decided, ' +
+        'and what it is waiting for.',
     )
     .argument(
       '<subject>',
-      "what to look up: a block height, or the SHA-256 in hex of a transaction or of a client's batch (bundle)",
+      'what to look up: a block height, the SHA-256 of a transaction as `synod submit` prints it, or the digest ' +
+        "of a client's batch (bundle) as `synod follow --json` prints it",
       parseSubject,
     )
     .addOption(timeoutOption("how long to wait for each replica's answer", '3s'))

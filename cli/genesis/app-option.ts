@@ -23,8 +23,9 @@ import { readJsonFile } from '../shared/input-files.ts';
 export const appOption = () =>
   new Option(
     '--app <module>',
-    'record this application in the genesis file: the path of a JavaScript module, `evm` for geth, or `abci` ' +
-      'for an ABCI program; a module is executed once, with your rights, to read its name and version',
+    'the application that executes the blocks: the path of a JavaScript module, `evm` for geth, or `abci` for ' +
+      'an ABCI program; the genesis file records only its name, version and code hash, and each node is told how ' +
+      'to run it at its start; this command executes a module once, under your user account',
   );
 export const appSettingsOption = () =>
   new Option(

@@ -61,9 +61,9 @@ export function genesisCommand() {
   const genesis = new Command('genesis')
     .summary('create a network among organisations that do not trust each other')
     .description(
-      'Create a network among organisations (parties) that do not trust each other, so that no secret key leaves ' +
-        'its owner. Each party runs `synod keys generate --party`. One of them runs `genesis assemble`, and then ' +
-        'each runs `genesis show` and `genesis accept`.',
+      'Create a network among organisations that do not trust each other, so that no secret key leaves its owner. ' +
+        'Each organisation, called a party, runs one member. Each party first runs `synod keys generate --party`. ' +
+        'One of them runs `genesis assemble`, and then each runs `genesis show` and `genesis accept`.',
     )
     .addHelpText(
       'after',
@@ -122,15 +122,17 @@ const defineAssemble = () =>
     )
     .option(
       '--issuer <key>',
-      'make the network permissioned: only clients that this issuer puts on the allowlist may write; give its key ' +
-        'file or public key in hex, and repeat for several (default: anybody may write)',
+      'make the network permissioned: only clients that this issuer puts on the allowlist may write and, by ' +
+        "default, read; give the issuer's key file or public key in hex, and repeat for several (default: anybody " +
+        'may write and read)',
       collected,
     )
     .addOption(appOption())
     .addOption(appSettingsOption())
     .option(
       '--policy <n>',
-      "how many members' operators must sign a later reconfiguration (default: as many as a quorum has members)",
+      'the number of operators who must sign a later reconfiguration (default: the size of a quorum at that time, ' +
+        'such as 3 of 4)',
       wholeNumber(1, 128),
     );
 

@@ -31,11 +31,12 @@ const define = () =>
     .summary('create the keys, configs and genesis file of a new network')
     .description(
       'Create all files of a new network: the genesis file, and a directory with config and key for each replica. ' +
-        'All keys are made on this machine. If the members do not trust each other, use `synod genesis` instead.',
+        'This command starts nothing and copies nothing to other hosts. All keys are made on this machine. If the ' +
+        'members do not trust each other, use `synod genesis` instead.',
     )
     .argument('<dir>', 'write the files into this new or empty directory')
     .addOption(protocolOption())
-    .option('--replicas <n>', replicasHelp('to run on this machine'), wholeNumber(3, 128))
+    .option('--replicas <n>', replicasHelp('if all are to run on this machine'), wholeNumber(3, 128))
     .option('--name <name>', 'the name of the network', 'local')
     .option('--host <host>', 'the address on which the replicas listen, if all run on this machine', '127.0.0.1')
     .option(
@@ -46,7 +47,9 @@ const define = () =>
     .addOption(
       new Option(
         '--hosts <list>',
-        'run the replicas on separate hosts: one host:port or name=host:port for each replica, separated by commas',
+        'write configs for replicas on separate hosts; give one host:port or name=host:port for each replica, ' +
+          'separated by commas; peers and clients connect to that port, and the HTTP API is on 127.0.0.1, 1000 ports ' +
+          'higher',
       )
         .argParser(hostList)
         .conflicts(['replicas', 'host', 'basePort']),
@@ -65,8 +68,9 @@ const define = () =>
     )
     .option(
       '--issuer <key>',
-      'make the network permissioned: only clients that this issuer puts on the allowlist may write; give its key ' +
-        'file or public key in hex, and repeat for several (default: anybody may write)',
+      'make the network permissioned: only clients that this issuer puts on the allowlist may write and, by ' +
+        "default, read; give the issuer's key file or public key in hex, and repeat for several (default: anybody " +
+        'may write and read)',
       collected,
     )
     .addOption(appOption())

@@ -66,14 +66,16 @@ const defineGenerate = () =>
     .addOption(new Option('--unencrypted', 'store the key without a passphrase').conflicts('passphraseFile'))
     .option(
       '--sign-state [network]',
-      'the key is for a replica: also create its empty double-sign protection file, FILE.sign-state; the value ' +
-        "names the replica's network, like --network (default: the value of --network)",
+      'also create FILE.sign-state, the file that protects a replica from double-signing (its sign-state); every ' +
+        'new replica key for an existing network needs this; the optional path names that network (default: ' +
+        '--network)',
     )
     .addOption(
       new Option(
         '--party <name>',
-        'prepare to found a network as the member with this name: create a directory with a replica key, a client ' +
-          'key, and the public file party.json for `synod genesis assemble`; needs --address and --operator',
+        "prepare your organisation's part of a new network, under this member name: create a directory with a " +
+          'replica key, its sign-state, a client key, and the public file party.json for `synod genesis assemble`; ' +
+          'needs --address and --operator',
       ).conflicts('signState'),
     )
     .option(

@@ -64,14 +64,15 @@ const define = () =>
     )
     .option(
       '--lean',
-      'make the file of --receipt smaller by leaving out the proofs of past reconfigurations; `synod verify` then ' +
-        'needs --epochs',
+      'make the receipt smaller by leaving out the proofs of past reconfigurations; `synod verify` then needs ' +
+        '--epochs',
     )
     .addOption(
       new Option(
         '--wait <what>',
-        'what to wait for: `accepted` means that one replica has the transaction in its mempool, `committed` that ' +
-          "it is in a decided block, and `outcome` that the application's result is proved too",
+        '`accepted` waits until one replica has the transaction in its mempool; `committed` waits until it is in a ' +
+          "decided block; `outcome` also waits until a quorum has signed the application's result, and exits with 1 " +
+          'if the application refused the transaction',
       )
         .choices(['accepted', 'committed', 'outcome'])
         .default('committed'),

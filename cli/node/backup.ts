@@ -86,15 +86,15 @@ const define = () =>
   new Command('backup')
     .summary('back up a node, in a form that cannot double-sign')
     .description(
-      "Back up a node's config, keys and evidence, and with --with-log also its blocks and its application's " +
-        'state. The node may be running. Unlike a plain copy, the backup cannot double-sign: a restored replica ' +
-        'does not vote until its forgotten votes no longer matter.',
+      "Back up a node's config, keys and evidence. The blocks and the application's state are included only if " +
+        'you give --with-log; "log" means the block store here. The node may be running. Unlike a plain copy, the ' +
+        'backup cannot double-sign, because a restored replica begins without a vote (see `synod restore`).',
     )
     .addArgument(nodeArgument())
     .option(
       '--out <dir>',
       'write the backup into this new or empty directory; with --keep, the directory that holds the numbered ' +
-        'backups',
+        'backups; required unless you only check an existing backup',
     )
     .option(
       '--with-log',
@@ -108,8 +108,8 @@ const define = () =>
     )
     .option(
       '--check [backup]',
-      'test that a backup would restore: give the path of an existing backup and no --out, or give no value to ' +
-        'test the new backup, which implies --with-log',
+      'test that a backup would restore; `--check PATH` tests an existing backup and writes none; `--out DIR ' +
+        '--check` writes a new backup with its blocks, and tests that one',
     )
     .option(
       '--app-socket <path>',

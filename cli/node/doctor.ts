@@ -39,7 +39,8 @@ const define = () =>
     .addOption(timeoutOption("how long to wait for the other members' answers", '5s'))
     .option(
       '--key <file>',
-      'the key file of a client that is allowed to read; needed only if the network restricts reading',
+      'the key file of a client on the allowlist; a permissioned network needs this for reading, unless its ' +
+        "nodes' configs open reading to all",
     )
     .option('--json', 'print JSON')
     .addHelpText(

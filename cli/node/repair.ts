@@ -59,38 +59,43 @@ const define = () =>
   new Command('repair')
     .summary("check a stopped node's files, and repair them after a loss")
     .description(
-      'Check the files of a stopped replica, and repair them after a loss or a move. The two that matter are the ' +
-        "log, which stores the blocks, and the sign-state, which records the replica's votes to prevent " +
-        'double-signing. Without an option, the command only reports what is wrong and which option to use.',
+      'Check the files of a stopped replica, and repair them if some were lost or damaged, or were moved to ' +
+        "another disk. The log is the block store. The sign-state is the file that records the replica's votes to " +
+        'prevent double-signing; a replica refuses to start from a copy of that file. Without an option, the ' +
+        'command only reports what is wrong and which option to use. Only pbft allows --log and --readmit; with the ' +
+        'other protocols, give the member a new key with `synod member rotate`.',
     )
     .addArgument(nodeArgument())
     .option(
       '--log',
-      'use this if the log is damaged or outdated: rename it, so that the replica fetches the blocks from its ' +
-        'peers again; the sign-state keeps its record of votes; pbft only',
+      'use this if the log is damaged, or is an old copy that lacks what the replica has already voted for; the ' +
+        'command renames the log, and the replica then fetches the blocks from its peers',
     )
     .option(
       '--readmit',
-      'use this if the sign-state is lost or may be outdated: replace it with one in quarantine, so that the ' +
-        'replica does not vote until its forgotten votes no longer matter; pbft only',
+      'use this if the sign-state is lost or may be an old copy; the command creates a new one in quarantine, and ' +
+        'the replica then follows the chain but does not vote, until the others have decided past every height at ' +
+        'which it could have voted (at most 33 blocks by default) and have changed the leader',
     )
     .addOption(
       new Option(
         '--moved',
-        "use this if you have moved the node's directory to another disk or host: accept the sign-state at its new " +
-          'location; safe only if the original has not run since the copy, and never will',
+        "use this if you have copied the stopped node's directory to another disk or host; the command marks this " +
+          'copy as the valid one, and the replica votes at once; safe only if the original has not run since, and ' +
+          'never will',
       ).conflicts('readmit'),
     )
     .addOption(
       new Option(
         '--undo',
-        'take back a mistaken --readmit, and put the previous sign-state back; possible only while the quarantine ' +
-          'lasts',
+        'use this if you ran --readmit although the sign-state was intact; the command checks that the renamed file ' +
+          'is the one that --readmit replaced, and puts it back; possible only during the quarantine',
       ).conflicts(['readmit', 'moved', 'log']),
     )
     .option(
       '--force',
-      'with --readmit: go on even if too few other members vote or answer; the network may then stop for good',
+      'with --readmit: continue even if the other members do not show a voting quorum; without such a quorum the ' +
+        'quarantine can never end, and the network may stop permanently',
     )
     .addHelpText(
       'after',

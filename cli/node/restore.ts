@@ -66,9 +66,12 @@ const define = () =>
     .summary('restore a node from a backup')
     .description(
       "Restore a node from a backup that `synod backup` wrote. A plain copy of a node's directory is refused, " +
-        'because it could double-sign. The restored replica starts in quarantine: it follows the chain, and votes ' +
-        'again by itself once its forgotten votes no longer matter. Stop the old process for good first, and ' +
-        'restore one member at a time.',
+        'because it could double-sign. Before you restore, make sure that the old process never runs again. The ' +
+        'restored replica has forgotten its votes, so it starts in quarantine. In quarantine it follows the chain ' +
+        'but does not vote, until the others have decided past every height at which it could have voted (at most ' +
+        '33 blocks by default) and have changed the leader. That happens by itself, and `synod why` shows the ' +
+        'progress. Wait for the end of the quarantine before you restore another member. Only pbft has a ' +
+        'quarantine; with the other protocols, use --new-key.',
     )
     .argument('<backup>', 'the directory that `synod backup` wrote; if it holds numbered backups, the newest is used')
     .requiredOption('--to <dir>', "create the node's directory here; it must be new or empty")
@@ -84,18 +87,19 @@ const define = () =>
     )
     .option(
       '--history <data>',
-      "take the blocks and the application's state from another member's backup, if that has more blocks; its " +
-        'folder `data` is enough, and holds no secret key',
+      "take the blocks and the application's state from another member's backup, if that has more blocks; give " +
+        "that backup's directory, or only its folder `data`, which holds no secret key",
     )
     .option(
       '--force',
-      'skip the safety checks: restore even if too few other members vote or answer (the network may then stop ' +
-        'for good), if a file of the backup has changed, or if no quorum has signed the state of --history',
+      'skip the safety checks: restore even if a file of the backup has changed, if no quorum has signed the ' +
+        'state of --history, or if the other members do not show a voting quorum; without such a quorum the ' +
+        'quarantine can never end',
     )
     .addHelpText(
       'after',
       `
-First end the old process for good, on whatever host it runs. Two processes with one key can double-sign.
+First end the old process permanently, on whatever host it runs. Two processes with one key can double-sign.
 Then restore, and start the node. The quarantine ends by itself, and \`synod why\` says what it waits for.
 While this replica does not vote, a quorum of the other members must vote, so the command asks them first. Restore
 one member, wait until its quarantine has ended, and only then restore the next one.

@@ -50,8 +50,8 @@ Examples:
   add('list', 'list')
     .summary('list the tokens')
     .description(
-      "List the name and the roles of each token, and the public key under which the node submits that token's " +
-        'transactions.',
+      "List the name, the roles and the client key of each token. The node signs a token's submissions with that " +
+        "token's own client key, so a permissioned network must have that public key on its allowlist.",
     )
     .addArgument(nodeArgument())
     .option('--json', 'print JSON')

@@ -20,8 +20,9 @@ const define = () =>
   new Command('transfer-leadership')
     .summary('make the replica on this host transfer leadership')
     .description(
-      'Make the replica on this host transfer leadership to the next member, for example before maintenance. The ' +
-        'replica keeps running and voting.',
+      'Make the replica on this host transfer leadership to another member, for example before maintenance. You ' +
+        'cannot choose that member. If another member already leads, the command succeeds. The replica keeps ' +
+        'running and voting.',
     )
     .addArgument(nodeArgument())
     .addOption(timeoutOption("how long to wait for the replica's answer", '15s'))

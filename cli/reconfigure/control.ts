@@ -97,8 +97,8 @@ const RETRY_MS = 200;
 export const epochCommand = (name: string) =>
   networkCommand(name).option(
     '--height <height>',
-    'check the change as if it were ordered in the block at this height (default: the next block according to ' +
-      'the replicas, or 1 if none is asked)',
+    'only for the check of the change: assume that it lands in the block at this height; this does not schedule ' +
+      'the change (default: the next block, or 1 if no replica can be asked)',
     wholeNumber(1),
   );
 
@@ -199,8 +199,8 @@ const defineSign = () =>
     .summary('sign a change with your operator key')
     .description(
       'Print the effects of a change, and add your signature as an operator. The command does not ask for ' +
-        'confirmation, so review the file with `synod control show` first. With a genesis file as --network, it ' +
-        'works offline.',
+        'confirmation, so review the file with `synod control show` first. To sign offline, give the genesis file ' +
+        'as --network, and add --epochs if the network has been reconfigured before.',
     )
     .argument('<file>', 'the file with the change; the signature is added to this file, unless you give --out')
     .requiredOption('--key <file>', "your operator key file, which is not the replica's key")

@@ -32,7 +32,7 @@ const define = (name: string) =>
 const defineSigning = (name: string) =>
   define(name)
     .argument('<client>', "the client's key file, or its public key in hex")
-    .requiredOption('--key <file>', "the issuer's key file, which signs this entry")
+    .requiredOption('--key <file>', "the issuer's key file, which signs this change of the allowlist")
     .addOption(passphraseFileOption())
     .option(
       '--serial <number>',
@@ -49,8 +49,9 @@ const defineAdd = () =>
   defineSigning('add')
     .summary('put a client on the allowlist')
     .description(
-      'Put a client on the allowlist, so that it may submit transactions. If the issuer has already listed the ' +
-        'client, its weight and expiry are replaced. The change is submitted at once, unless you give --out.',
+      'Put a client on the allowlist, so that it may submit transactions and read blocks. If the issuer has ' +
+        "already listed the client, the client's --share and --until are replaced. The change is submitted at once, " +
+        'unless you give --out.',
     )
     .option(
       '--share <weight>',

@@ -82,8 +82,10 @@ Examples:
   changing(member, 'add')
     .summary('draft a change that adds a member')
     .description(
-      'Draft a change that adds a voting member. Start its node with `synod start --observe`, and run `synod ' +
-        'member promote` when it has caught up.',
+      'Draft a change that adds a voting member. Then start the new node with `synod start --observe`, and let ' +
+        'the operators sign the file with `synod control sign`. When the new node has caught up, sign the file with ' +
+        'its key too, using `synod member promote`. The member is added only when you finally run `synod control ' +
+        'submit`.',
     )
     .argument('<name>', 'the name of the new member: 1 to 32 of a-z, 0-9 and -')
     .requiredOption('--key <key>', `the new member's replica key, as ${keyArgument}`)
@@ -114,8 +116,10 @@ Examples:
   changing(member, 'rotate')
     .summary("draft a change that replaces a member's replica key")
     .description(
-      "Draft a change that replaces the key with which a member's replica votes. The new key must also sign the " +
-        'change, with `synod member promote`.',
+      "Draft a change that replaces the key with which a member's replica votes. First create the key with `synod " +
+        "keys generate --sign-state`, name it as `nextKey` in the node's config, and restart the node. Then run " +
+        '`synod control sign` with the operator key, `synod member promote` with the new key, and `synod control ' +
+        'submit`. The node switches keys by itself.',
     )
     .argument('<name>', 'the name of the member')
     .requiredOption('--key <key>', `the new replica key, as ${keyArgument}`)
@@ -140,8 +144,8 @@ Examples:
     .argument('<name>', 'the name of the member')
     .argument(
       '<url>',
-      'the new address, such as ws://10.0.0.5:7000; "none" removes the address from the chain, so that only the ' +
-        'configs name it',
+      'the new address, such as ws://10.0.0.5:7000; with "none" the chain names no address, and the other nodes ' +
+        'use `peers` in their own configs',
     )
     .action((name, url, options) =>
       write(options, [
@@ -171,8 +175,9 @@ Examples:
   changing(param, 'rules')
     .summary('draft a change that activates a newer protocol version')
     .description(
-      'Draft a change that activates a newer protocol version (the rules for valid blocks), once every member ' +
-        "supports it. The command collects a signed statement of support from each member's HTTP API. The " +
+      'Draft a change that activates a newer version of the rules, once every member runs a release that supports ' +
+        'it. The rules define which blocks are valid, like a hard fork; they are independent of the choice between ' +
+        "pbft, raft and Paxos. The command collects a signed statement of support from each member's HTTP API. The " +
         'activation cannot be undone.',
     )
     .argument(
@@ -227,7 +232,11 @@ Examples:
   changing(param, 'policy')
     .summary('draft a change of how many operators must sign')
     .description('Draft a change of the number of operators who must sign each later reconfiguration.')
-    .argument('<number>', 'the number of signatures, or "quorum" for as many as a quorum has members')
+    .argument(
+      '<number>',
+      'the number of signatures, or "quorum" for the size of a quorum (such as 3 of 4), which follows later ' +
+        'changes of the members',
+    )
     .action((number, options) => {
       if (number !== 'quorum' && !/^[1-9]\d{0,2}$/.test(number))
         throw usageError('policy: a number from 1, or "quorum"');
@@ -281,18 +290,20 @@ export async function write(options: ChangeOptions, changes: readonly Change[]):
 
 const definePromote = () =>
   new Command('promote')
-    .summary('sign a change with the new replica key that it brings in')
+    .summary("add a new replica key's signature to a drafted change")
     .description(
-      'Sign a drafted change with the new replica key that it brings in, to confirm that the new replica exists ' +
-        'and has nearly caught up. A change from `member add`, `member rotate` or `recover draft` needs this ' +
-        'signature as well as those of the operators. The replica votes only after the change is submitted.',
+      'Add the signature of a new replica key to a drafted change, to confirm that its node exists and has nearly ' +
+        'caught up. Unlike in etcd, this command only signs the file, and changes nothing in the network. A change ' +
+        'from `member add`, `member rotate` or `recover draft` needs this signature as well as those of the ' +
+        'operators.',
     )
     .argument('<file>', 'the file with the change; the signature is added to this file')
     .requiredOption('--key <file>', 'the file of the new replica key')
     .requiredOption(
       '--at <height>',
-      'the block height that the new replica has reached, as `synod status` shows it; the change is refused if ' +
-        'this is too far behind; give 0 for a recovery',
+      'the current block height of the node that will use the key, from `synod status` on that node; when the ' +
+        'change is submitted, this height must be within 16 checkpoint intervals (1,024 blocks by default) of the ' +
+        'newest block; give 0 for a recovery',
       wholeNumber(0),
     )
     .addOption(passphraseFileOption());

@@ -33,10 +33,11 @@ import { startOf } from './recovery-plan.ts';
 
 export const defineFreeze = () =>
   new Command('freeze')
-    .summary('stop this member from voting, and save what it knows')
+    .summary("block this member's votes, and save the proofs of its latest blocks")
     .description(
-      'Stop this member from voting until it accepts a recovery, and save the proofs of its latest blocks to a ' +
-        'file for `recover draft`. The node must be stopped. Freezing cannot be undone, so try --plan first.',
+      "Block this member's key from voting until the member accepts a recovery, and save the proofs of its latest " +
+        'blocks to a file for `recover draft`. Shut the node down before you run this command. Freezing cannot be ' +
+        'undone, so try --plan first.',
     )
     .addArgument(nodeArgument())
     .option(
@@ -45,7 +46,7 @@ export const defineFreeze = () =>
     )
     .option(
       '--out <file>',
-      'freeze the member, and write what it knows to this new file; either --out or --plan is required',
+      'freeze the member, and write the proofs to this new file; either --out or --plan is required',
     );
 
 const quiet = { debug() {}, info() {}, warn() {}, error() {} };

@@ -73,12 +73,14 @@ import { type FileCertificates, holds, planLatest, type RecoveryBase, type Recov
 
 export function recoverCommand() {
   const recover = new Command('recover')
-    .summary('restart a network that has lost its quorum for good')
+    .summary('restart a network that has permanently lost its quorum')
     .description(
-      'Disaster recovery for a pbft network that has lost its quorum for good, because too many members have lost ' +
-        'their sign-state (double-sign protection file). Run `recover freeze` on every node, then `recover draft` ' +
-        'once. A quorum of the operators signs the draft with `synod control sign`, and each new key with `synod ' +
-        'member promote`. Finally, run `recover accept` on every node and client.',
+      'Disaster recovery for a pbft network that has permanently lost its quorum, because too many members have ' +
+        'lost their sign-state (double-sign protection file). Run `recover freeze` on every surviving or restored ' +
+        'node, including observers. To rule out a loss of blocks, more members than the network tolerates as faulty ' +
+        '(2 of 4) must be frozen with an intact sign-state. Then run `recover draft` once. A quorum of the ' +
+        'operators signs the draft with `synod control sign`. Each new replica key also signs the draft, with ' +
+        '`synod member promote`. Finally, run `recover accept` on every node and client.',
     )
     .addHelpText(
       'after',
@@ -110,9 +112,11 @@ Examples:
     offlineCommand('accept')
       .summary('make a node or a client trust a signed recovery')
       .description(
-        'Make a node or a client trust a signed recovery, so that it continues with the recovered chain. On a ' +
-          'member, stop the node and give its directory as --network. For a client or verifier, give its genesis ' +
-          "file; the recovery's hash is then stored in a file beside it.",
+        'Make a node or a client trust a signed recovery, so that it continues with the recovered chain. For a ' +
+          'node, which must not be running, give its directory as --network; a member votes again after its next ' +
+          'start. A member that has lost its directory first needs a new one, from `synod restore --new-key`. For a ' +
+          "client or verifier, give its genesis file as --network; the recovery's hash is then stored in a file " +
+          'beside it.',
       )
       .argument('<file>', "the signed recovery file; for a client or verifier, the recovery's hash in hex is enough")
       .action(accept),
@@ -124,8 +128,10 @@ const defineDraft = () =>
   offlineCommand('draft')
     .summary('draft the recovery from the files of the frozen members')
     .description(
-      'Draft the recovery: find the last block that may have been decided, from which the chain will continue, ' +
-        'and give members new keys. The exit code is 3 if a decided block could be lost.',
+      'Draft the recovery: choose the latest block that the given files prove and contain, from which the chain ' +
+        'will continue, and give members new keys. A decided block could still be lost if too few members are ' +
+        'frozen, or if a receipt proves a block that no node has. In that case the exit code is 3, and no file is ' +
+        'written unless you give --force.',
     )
     .argument(
       '<files...>',

@@ -101,7 +101,8 @@ export const readerCommand = (name: string) =>
   networkCommand(name)
     .option(
       '--key <file>',
-      'the key file of a client that is allowed to read; needed only if the network restricts reading',
+      'the key file of a client on the allowlist; a permissioned network needs this for reading, unless its ' +
+        "nodes' configs open reading to all",
     )
     .addOption(passphraseFileOption());
 

@@ -63,8 +63,8 @@ export const offlineCommand = (name: string) =>
   new Command(name).addOption(
     whereOption(
       '--network <path>',
-      "the network to use, given as one node's directory, the directory that `synod init` wrote, or a genesis " +
-        `file ${DEFAULT}`,
+      'the network to use: give the directory of any one of its nodes, the directory that `synod init` wrote, or ' +
+        `its genesis file ${DEFAULT}`,
     ),
   );
 
@@ -73,8 +73,9 @@ export const askingCommand = (name: string) =>
   offlineCommand(name).addOption(
     whereOption(
       '--replica <url>',
-      'also ask the replica at this address: NAME=ws://HOST:PORT for its peer and client port, or ' +
-        '[NAME=]http://HOST:PORT for its HTTP API; repeat for several',
+      'the address of a replica to contact, besides those that --network names; write NAME=ws://HOST:PORT with ' +
+        "the member's name for the port that peers and clients share, or http://HOST:PORT for the HTTP API; repeat " +
+        'for several',
     ).argParser(addresses),
   );
 
@@ -83,8 +84,9 @@ export const networkCommand = (name: string) =>
   askingCommand(name).addOption(
     whereOption(
       '--epochs <file>',
-      'a file with the proofs of all reconfigurations since genesis (epoch proofs), which tell the current ' +
-        "members; use a node's file data/epochs, or save its answer to GET /v1/epochs",
+      'a file that proves all reconfigurations since genesis (epoch proofs); you need it if the network has been ' +
+        "reconfigured and you work offline from a genesis file; use a node's file data/epochs, or save the node's " +
+        'answer to GET /v1/epochs',
     ),
   );
 

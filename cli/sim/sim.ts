@@ -38,13 +38,13 @@ const define = () =>
     .addOption(new Option('--protocol <name>', 'the consensus protocol to simulate').choices(protocols).default('pbft'))
     .option(
       '--n <n>',
-      'the number of replicas: at most 31, and at least 4 for pbft or 3 for the other protocols (default: each ' +
-        'seed chooses up to 7)',
+      'the number of replicas: at most 31, and at least 4 for pbft or 3 for the other protocols (default: a ' +
+        'random number up to 7, determined by the seed)',
       wholeNumber(3, 31),
     )
     .option(
       '--f <n>',
-      'the number of replicas that may be faulty at the same time: down for good, lying, or without their disk ' +
+      'the number of replicas that may be faulty at the same time, by staying down, lying or losing their data ' +
         '(default: as many as the cluster tolerates)',
       wholeNumber(0, 15),
     )
@@ -56,10 +56,10 @@ const define = () =>
     )
     .option(
       '--real-signatures',
-      'use real Ed25519 signatures and the real wire encoding in every run, which is slower (default: in one run ' +
-        'of 16)',
+      'use real Ed25519 signatures and the real wire encoding in every run, which is slower (default: in 1 of ' +
+        'every 16 runs)',
     )
-    .option('--changes', 'include reconfigurations in every run (default: in one run of three)')
+    .option('--changes', 'include reconfigurations in every run (default: in 1 of every 3 runs)')
     .option('--no-changes', 'include no reconfigurations')
     .option(
       '--faults <list>',
@@ -78,18 +78,22 @@ const define = () =>
       '--record <dir>',
       "with --seed: record each replica's steps in this directory, for `synod replay DIR/node-0`",
     )
-    .option('--svg', 'with --script: print the run as an animated SVG picture, up to the moment that the link names')
+    .option(
+      '--svg',
+      'with --script: print the scenario as an animated SVG picture, which ends at the time `at=` in the ' +
+        "scenario's URL",
+    )
     .addOption(
       new Option(
         '--script <url|file>',
-        'instead of seeds, run a scenario from `synod playground`: give its link, or a file that contains the link',
+        'instead of seeds, run a scenario from `synod playground`: give its URL, or a file that contains the URL',
       ).conflicts('seed seeds protocol n f ms realSignatures changes faults record'.split(' ')),
     )
     .addOption(
       new Option(
         '--search <seconds>',
-        'instead of seeds, search for this many seconds for an attack in which Byzantine members slow pbft down ' +
-          'more than SECURITY.md allows',
+        "instead of seeds, search for this many seconds for an attack in which Byzantine members break pbft's " +
+          'promised limits on waiting time, throughput or leader changes (SECURITY.md states the limits)',
       )
         .argParser(wholeNumber(1, 604_800))
         .conflicts([...RUN_OPTIONS, 'script', 'attack']),
