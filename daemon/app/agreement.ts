@@ -1,4 +1,22 @@
-// Compares this node's application hash with the statements of the members: how far the state is certified, and who differs.
+// Compares this node's application hash with the signed statements of the members. The result is how far the state is
+// certified, and which members differ. A nondeterministic application would otherwise split a network unnoticed.
+//
+// Once a second, a round asks all other nodes for their statements at this node's height, and verifies each one.
+// A quiet chain that is already certified needs no round. The node is in one of three states:
+//   agrees    `difference` is null.
+//   differs   So many members sign other hashes that this node's hash can get no quorum. No other hash has a quorum
+//             either, so nobody knows which state is right. The node still signs, so that the split can be diagnosed.
+//   wrong     A quorum has signed another hash. The node signs nothing more, and answers no query. A mark in the
+//             state's folder keeps this finding across restarts.
+// The node agrees again when a quorum signs its hash at or above the height of the first difference.
+//
+// Invariants:
+//   - Faulty members alone cannot make a node differ: at least f+1 other members must sign other hashes.
+//   - A statement counts only if it names the block that this node has at that height.
+//   - Each higher certified state is stored as a high-water mark (certified.ts), whether or not it is this node's.
+//
+// Example: of four members, three sign hash A at height 90, and this node has B. The last agreement was at height 80.
+// A binary search over the heights 81 to 90 finds the first difference, say 84. `synod why` then names block 84.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { StateAtHeight, StateStatement } from '../../client/ledger/state-statement.ts';

@@ -1,4 +1,9 @@
-// [APP-1] One run of an application in a child process. Calls may be pipelined. The first failure ends the process and rejects all calls.
+// [APP-1] The node's end of one run of an application, which is a child process here or behind a supervisor's socket.
+//
+// Calls may be pipelined. The process answers in order, so each answer belongs to the oldest open call.
+// The application is not trusted: every message is checked against returns.ts before it is used.
+// The first failure kills the process, and rejects all open and later calls. A failure is an exception, a malformed
+// answer, an exit, or a call that takes longer than `callMsMax`. This class never restarts; executor.ts does that.
 
 import { resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';

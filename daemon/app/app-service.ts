@@ -1,4 +1,29 @@
-// The application as the APIs see it: admission, queries, statements, snapshots, and the comparison with other members.
+// The main file of daemon/app/, which runs an application (a ledger) beside the replica. The replica only orders bytes.
+// The application executes the decided blocks, and returns a hash of its state after each one. A member signs that
+// hash in a statement. A state is certified when a quorum has signed the same hash, and then users can verify it.
+//
+// `AppService` is the application as the APIs see it: admission, queries, statements, proofs and snapshots.
+// It connects these parts:
+//   executor.ts          feeds the decided blocks to the application, and restarts it after a failure
+//   holds.ts             decides when a block may be executed, and when a state may be signed
+//   certified.ts         stores the highest certified state and the highest signed state
+//   agreement.ts         compares this node's hash with the hashes of the members
+//   peers.ts             gets statements and snapshots from other nodes
+//   snapshots.ts         offers and restores snapshots; saved-state.ts keeps a snapshot in a backup
+//   host.ts              owns the state's folder; supervisor.ts does the same under another user
+//   app-process.ts       is the node's end of the application's process, and child.ts is the other end
+//
+// Invariants:
+//   - The replica never waits for the application. If the application fails, the node still votes and serves receipts,
+//     and answers submissions with `busy`. Control transactions always pass, so that operators can repair the network.
+//   - The application runs in another process, and every answer of that process is checked (returns.ts).
+//   - A statement leaves this node only after certified.ts has made the signed state durable. The exception is a node
+//     that already knows that its hash can get no quorum.
+//   - A node whose state contradicts a certified one signs nothing and answers no query.
+//
+// Example: a user asks for a balance with its proof. `prove` queries the application, which answers at height 120 with
+// a Merkle proof. The node collects the statements of a quorum about the hash at 120, and returns all three parts.
+// The user checks the signatures and the Merkle proof, and need not trust this node.
 
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';

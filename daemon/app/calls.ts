@@ -1,4 +1,6 @@
-// The calls from the daemon to the process of an application. The process answers them one at a time, in order.
+// The messages between a node and its application's process: calls, their returns, and the application's submissions.
+// The process answers the calls one at a time and in order, so a return needs no id. frames.ts carries the messages.
+// A block may have thousands of transactions, so they travel packed in one buffer, and so do their submitters' keys.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { AppContext, ChainFacts, OrderedBlock, Snapshot } from '../../ledger/application.ts';

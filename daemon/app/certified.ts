@@ -1,4 +1,12 @@
-// [APP-33] The states from which this node's later states must descend. The file is outside the state's folder, and outlives every state.
+// [APP-33] The high-water marks of a node's application: the states from which all its later states must descend.
+//
+// There are two. `certified` is the highest state for which this node has seen the statements of a quorum.
+// `signed` is the highest state above it that this node has signed, and which a quorum may have signed too.
+// holds.ts uses the marks to prevent a second, different signature for a height, as the vote guard does for votes.
+//
+// The file lies outside the state's folder, so it outlives every rebuild of the state. It is replaced atomically,
+// and callers await the write before a statement leaves the node. A mark only rises, with two exceptions: a recovery
+// may drop the mark's block, and agreement.ts forgets a signed state that can get no quorum.
 
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,9 @@
-// The process of an application: loads the module, answers the daemon's calls, and checks the form of each result.
+// The program that runs in an application's process. It loads the application's module, answers the node's calls one
+// at a time on file descriptor 3, and checks the form of each result. launch.ts starts it.
+//
+// The checks here give the author a clear message. They protect nothing, because the application shares this process;
+// the node checks every answer again (returns.ts). An exception in `admit` or `query` becomes a refusal, because
+// anybody can choose the input of those calls. Any other exception is reported, and no further call is answered.
 
 import { Socket } from 'node:net';
 import { PassThrough } from 'node:stream';

@@ -1,4 +1,7 @@
-// [APP-30] The hash of an application's code. It is the same on every host, and computing it runs none of that code.
+// [APP-30] The hash of an application's code, which operators sign and members compare.
+// The hash is the same on every host: it covers the content of files and the versions of packages, but no path.
+// Imports are found by a pattern in the text, so computing the hash runs none of the application's code.
+// A file that is imported under a computed name is therefore not covered.
 
 import { createHash } from 'node:crypto';
 import { readFileSync, realpathSync, statSync } from 'node:fs';

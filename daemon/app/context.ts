@@ -1,4 +1,6 @@
-// Inside an application's process: its programs, and the transactions that it submits itself.
+// Two services that child.ts gives to an application, inside the application's process.
+// `Programs` starts helper programs such as geth. If one of them ends, the whole process ends and is restarted.
+// `OwnTransactions` queues the transactions that the application submits itself, and sends them to the node in order.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

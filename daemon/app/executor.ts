@@ -1,4 +1,24 @@
-// [APP-2] Feeds the decided blocks to the application, and restarts it after a failure. The replica never waits for this file.
+// [APP-2] Feeds the decided blocks to the application, and restarts the application after a failure.
+// The replica never waits for this file. A slow or broken application only falls behind, and catches up from the log.
+//
+// One run of the application has these steps:
+//   1. Adopt the snapshot of a restored backup, if one is pending. Start the process, which reports its height.
+//   2. Check that the state belongs to this chain and to this log's blocks.
+//   3. Send the blocks above that height in order, up to eight at a time, whenever holds.ts allows it.
+//      Recent blocks come from memory, and older ones from the log.
+//   4. If the log no longer has the next block, restore a snapshot from another node, and begin a new run.
+//      An application without snapshots is `stranded`, and waits for the missing blocks.
+// If the process fails or hangs, a new run begins after a pause that doubles from 0.1 to 10 seconds.
+//
+// Invariants:
+//   - The application says where it stands. The node stores no position of its own, so a crash cannot make the two
+//     disagree. Each block is executed exactly once on the state that survives.
+//   - A retention pin keeps the log's blocks above the application's durable height. If the application has no
+//     snapshots, the pin keeps the whole log, unless the operator has set `pruneWithoutSnapshots`.
+//   - `states` has the hashes of recent heights only, and only those that this node's process has seen.
+//
+// Example: the application has executed block 500, and has reported 480 as durable. The power fails. After the restart
+// `open` returns height 490, and the log still has the blocks from 480 on. The executor continues with block 491.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';

@@ -1,5 +1,9 @@
-// [APP-15] Messages between a node, a supervisor and an application. The other end may be hostile.
-// A frame has two lengths, JSON, and the bytes that the JSON refers to. Parsing is slow, so long texts travel as bytes too.
+// [APP-15] Frames for the messages between a node, a supervisor and an application. The other end may be hostile.
+//
+// A frame is its length, the length of its JSON, the JSON, and then the byte strings that the JSON refers to.
+// For example, `{ hash }` becomes `{"hash":{"$bytes":32}}` and 32 bytes. Long texts travel as bytes too, because
+// parsing JSON is slow. Both lengths are checked before any memory is allocated. A reader that spends more than a
+// quarter of its time on frames pauses the stream, so a flood of messages cannot starve the replica.
 
 import type { Duplex } from 'node:stream';
 

@@ -1,4 +1,9 @@
-// The place where an application runs and keeps its state. Only a host touches the state's folder, which may belong to another user.
+// A host runs an application and keeps its state. Only a host touches the state's folder, which may belong to another
+// user. `ChildHost` starts the application as a child of this process; `SocketHost` (supervisor.ts) asks a supervisor.
+//
+// A host has three slots, each with a folder and at most one process. `state` is the real state. `draft` receives a
+// snapshot, and replaces the state atomically once it is checked. `trial` is for checks, and never becomes the state.
+// A note is a small file that synod keeps in a slot's folder, so that the note is copied or replaced with the state.
 
 import { readFile, rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-// Starts the process of an application, as a child of a node, of a command or of a supervisor.
+// Starts the process of an application (child.ts), as a child of a node, of a command or of a supervisor.
+// The child inherits no variable of synod, and none that is named like a passphrase or like systemd's credentials.
+// A run has ended only after its whole process tree was killed, so the next run can take the same folder and ports.
+// The reason for an end includes the last output on standard error, and the transaction that was running.
 
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';

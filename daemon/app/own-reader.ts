@@ -1,5 +1,7 @@
-// [APP-25] How commands on the node's host reach its application. At each start the node writes a new reading key into its data directory.
-// So a backup needs neither a passphrase nor a token, and knows an application that only the node's command line has named.
+// [APP-25] Lets commands on the node's host, such as a backup, reach the running application.
+// At each start the node writes a new reading key into its data directory, and accepts that key as a client.
+// A command that can read the data directory therefore needs neither a passphrase nor a token.
+// The same file names the application, because the node may have got it from its command line and not from the config.
 
 import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';

@@ -1,4 +1,42 @@
-// Decides whether the application may execute its next block, and whether a state may be signed (ADR 33).
+// When may a node execute the next block, and when may it sign a state? This file answers both questions (ADR 33).
+//
+// The problem: an honest member must never sign two different states for one height, or two quorums could certify
+// different balances. Deterministic code alone does not prevent that. An operator may load other code, a state may be
+// deleted and rebuilt, and the operators may sign a repair. A repair is an epoch change (reconfiguration) that gives
+// another application version, or other settings, to blocks that are already decided.
+//
+// The answers rest on two durable records:
+//   - The high-water marks (certified.ts): the highest state that this node has seen certified, and the highest that
+//     it has signed. They are stored outside the state's folder, so they survive a rebuild of the state.
+//   - The epoch note, inside the state's folder: the latest epoch that was known when the blocks were executed.
+//     With this note the node can tell whether a later repair has changed a block that the state already contains.
+//
+// The application pauses for one of five reasons. The first three concern the state, and the last two the code.
+//   repair        A repair changes a block at or below a high-water mark. The node does not follow that repair.
+//   overtaken     The state contains a block that a repair has changed since. The state must be rebuilt.
+//   contradicts   The state is at the height of a high-water mark, and has another hash.
+//   version       The loaded code lacks the version of the next block.
+//   code          The operators have not signed the loaded code.
+//
+// A block may be executed (`mayExecute`) if all of these are true:
+//   1. The node knows the epoch that follows from the block, because the block may carry a repair of itself.
+//   2. There is no reason to pause.
+//   3. No repair since the epoch note has changed an earlier block. Earlier blocks may still be in the application.
+//   4. If the previous block is at a high-water mark, that block has returned, so that its hash has been compared.
+//      Otherwise the state could pass the mark, and after a crash nobody could make the comparison.
+//   5. The epoch note on disk names the latest known epoch. `mayExecute` first writes the note if necessary.
+//
+// A state may be signed (`maySign`) if all of these are true:
+//   1. The application has reached the state, and the state gives no reason to pause.
+//   2. The state is not below the marks that the node found at its start. An earlier run may have signed any of those
+//      heights, and its hashes are forgotten.
+//   3. No epoch after the statement's epoch has changed a block up to the state's height.
+//   4. The state descends from each mark. If this run remembers its hash at the mark's height, that hash is the mark's.
+//      If this run has no hash for that height, the state is above the mark.
+//
+// Example: a node has signed hash A at height 100. Its operator deletes the state, and installs code with a bug.
+// The node executes from block 1 again, and signs nothing on the way, because these states are below the mark.
+// Block 100 now gives hash B. The application pauses there with `contradicts`, and B is never signed.
 
 import type { StateAtHeight } from '../../client/ledger/state-statement.ts';
 import type { AppCode, PauseReason } from '../../inspect/why/diagnosis.ts';

@@ -1,5 +1,9 @@
-// [APP-17] Ends an application's process together with all that it has started. As a thread of that process, this file watches the parent,
-// and names a transaction that does not end.
+// [APP-17] Ends an application's process tree: the process, and every program that it has started.
+// A leftover program, such as geth, would keep its port and its database, and the next start would fail.
+// The tree is found by its process group, and on Linux also by a variable that all descendants inherit.
+//
+// This file also runs as a thread of the application's process, so it works while the main thread is in a loop.
+// That thread ends the tree if the parent has died, and names a transaction that does not end.
 
 import { write } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';

@@ -1,4 +1,5 @@
-// Values by height, of which only the newest are kept.
+// A map from heights to values with a bounded total size. If the bound is exceeded, the lowest heights are dropped.
+// Each value has the size 1 unless the caller gives another, so the bound can count entries or bytes.
 
 export class Recent<Value> {
   readonly #entries = new Map<number, { readonly value: Value; readonly size: number }>();

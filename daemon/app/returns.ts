@@ -1,4 +1,6 @@
-// [APP-15] What a node accepts from an application. The checks in child.ts only help the author, since the application can bypass them.
+// [APP-15] The schemas of everything that a node accepts from its application's process. app-process.ts applies them.
+// This is the boundary of trust: the checks in child.ts only help the author, since the application can bypass them.
+// Sizes are bounded, unknown fields are dropped, and text is made printable before it reaches a log or a terminal.
 
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';

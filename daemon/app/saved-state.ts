@@ -1,4 +1,7 @@
-// A snapshot on disk, as a backup holds it: a folder with one file for each chunk, and one that describes them.
+// A snapshot on disk, as a backup holds it: a folder with one file for each chunk, and one file that describes them.
+// The description is written last, so an unfinished folder counts as no snapshot.
+// A restored backup leaves its snapshot pending in the data directory. At its next start the node restores the snapshot
+// into a draft, and adopts the draft only if its hash is the described one. A crash before that repeats the restore.
 
 import { existsSync, readFileSync } from 'node:fs';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';

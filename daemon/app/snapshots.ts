@@ -1,4 +1,16 @@
-// Snapshots of the application's state: how a node offers them, and how another node restores and checks one.
+// Snapshots of the application's state (state sync): how a node offers them, and how another node restores one.
+// A node needs a snapshot if its log no longer has the block that its application must execute next.
+//
+// `Offers` keeps the last two snapshots. Anybody may ask for one, so the node rests between snapshots, for a multiple
+// of the time that the last one took.
+//
+// A restore trusts neither the source nor its chunks:
+//   1. Ask a random node for the height of a snapshot. The local log must continue from that height.
+//   2. Ask the members for their statements at that height. So many must agree that no other hash can get a quorum.
+//   3. Download the chunks into an empty draft. A source that is too slow, or sends too much, is given up.
+//   4. The application computes the hash from the content, and that must be the confirmed hash.
+//   5. Start the application on the draft again, to check that it has really stored the state.
+//   6. Replace the state by the draft, atomically. After any failure the old state remains, and the next node is asked.
 
 import { randomInt } from 'node:crypto';
 import { z } from 'zod';

@@ -1,5 +1,15 @@
-// [APP-14] An application under another user (ADR 31): the server of `synod app serve`, and the host that calls it. One connection carries
-// one request, or one run. The application can take the server's place, so the caller believes nothing, and does nothing for it but submit.
+// [APP-14] Runs an application under another user than its node (ADR 31), so that it cannot read the node's keys.
+// `Supervisor` is the server of `synod app serve`, on a Unix socket. `SocketHost` is the node's end of that socket.
+//
+// One connection carries one request about the state's folder, or one whole run of the application:
+//   supervisor: greeting with the protocol number
+//   node:       the request, such as `start`
+//   both:       for a run, the calls and their returns; then the node may send `stop`
+//   supervisor: `ended`, with the result or the reason of a failure
+//
+// The application has the supervisor's user, so it can take the supervisor's place. The node therefore believes nothing
+// that arrives here: it checks every message, and has a deadline for every wait. The only thing that the node does
+// on request is to submit the application's transactions. The supervisor, not the node, chooses the module and folder.
 
 import { createConnection, createServer, type Server, type Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
