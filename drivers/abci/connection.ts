@@ -1,4 +1,6 @@
-// Starts an ABCI program, and speaks the socket protocol of ABCI 2.0 with it: protobuf messages, each after its length as a varint.
+// Starts an ABCI program, and speaks the socket protocol of ABCI 2.0 with it: protobuf messages, each after its length
+// as a varint. The operator's command names the address and the folder as `{socket}` or `{port}`, and `{dir}`.
+// Answers have no ids, and come in the order of the requests. If the program reports an exception, the driver restarts.
 
 import { once } from 'node:events';
 import { mkdir } from 'node:fs/promises';

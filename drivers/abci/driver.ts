@@ -1,4 +1,20 @@
-// `--app abci`: runs a program that speaks ABCI 2.0, in any language (ADR 34). One block of synod is one ABCI block.
+// `--app abci`: runs a program that speaks ABCI 2.0, CometBFT's interface for applications in any language (ADR 34).
+// One block of synod is one ABCI block, and the application hash is the SHA-256 of the program's `app_hash`.
+//
+// The difference from CometBFT: synod decides a block before any program has seen it, so no program can reject a
+// proposal. ProcessProposal runs after the decision instead, on every member alike, and filters the transactions.
+// PrepareProposal is never called, and there are no vote extensions.
+//
+// `execute` takes these steps for each block:
+//   1. ProcessProposal chooses the transactions that the program gets (propose.ts).
+//   2. FinalizeBlock executes them.
+//   3. The results are stored for the RPC (results.ts).
+//   4. Commit makes the state durable, and the pending transactions are checked again (mempool.ts).
+// connection.ts speaks the socket protocol, rpc.ts serves CometBFT's RPC to users, and setup.ts reads the settings.
+//
+// The program's own height, from Info, says where to continue. Results are stored before Commit, so a committed block
+// never lacks them. Example: the host crashes between steps 3 and 4 of block 8. Info then reports height 7, so block 8
+// is executed again, and its results replace the stored ones.
 
 import { ResponseProcessProposal_ProposalStatus as Status } from 'cosmjs-types/tendermint/abci/types';
 import type { AppContext, Application, OrderedBlock, Result } from '../../ledger/index.ts';

@@ -1,4 +1,7 @@
 // The transactions of this node's users, from CheckTx until they are executed. Nothing here affects the state.
+// A transaction that passes CheckTx is submitted to synod, up to three times if it is not ordered or is left out.
+// As in CometBFT, Commit excludes all checks, and the pending transactions are checked again after it, in order.
+// A program may count nonces in CheckTx, and would otherwise refuse a user's next transaction.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { CheckTxType, type ResponseCheckTx } from 'cosmjs-types/tendermint/abci/types';

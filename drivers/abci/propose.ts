@@ -1,4 +1,7 @@
-// Chooses the transactions of an ABCI block. Every member must choose alike, so a change here needs a new version of the driver.
+// Chooses the transactions of an ABCI block from a block that synod has already decided.
+// ProcessProposal can only accept or reject a whole list, so a rejected list is searched by halving, for each submitter
+// apart. The number of calls is bounded, and the result depends only on the block and on the program's answers.
+// Every member must choose alike, so a change here needs a new version of the driver.
 
 import type { OrderedBlock } from '../../ledger/index.ts';
 

@@ -1,4 +1,6 @@
-// Keeps blocks, results and events for the RPC, in the JSON of CometBFT. They are this node's word: no hash covers them.
+// Keeps blocks, results and events in SQLite, in the JSON of CometBFT, for the RPC methods such as `tx` and `tx_search`.
+// No hash covers these tables, so a user who reads them trusts this node.
+// A block is stored before the program commits it. Every read is limited to the committed height, so no user sees it early.
 
 import { join } from 'node:path';
 import type { ExecTxResult, ResponseFinalizeBlock } from 'cosmjs-types/tendermint/abci/types';

@@ -1,5 +1,25 @@
-// `--app evm`: synod orders raw transactions, and every member's geth builds the same block from them (ADR 34).
-// Users talk to geth's own RPC. geth's chain is the only stored state, and the hash of its head is the application hash.
+// `--app evm`: runs a stock geth as the application (ADR 34). synod orders raw transactions, and every member's geth
+// builds the same block from them. Users talk to geth's own RPC, so wallets and tools work unchanged.
+//
+// The path of a transaction:
+//   1. A user sends it to one member's geth, which checks it and keeps it in its pool (mempool).
+//   2. forwarder.ts submits it to synod, which orders it.
+//   3. On every member, `execute` adds it to the backlog.
+//   4. EVM timestamps are whole seconds and must grow, so many blocks of synod may pass. The first one in a later
+//      second seals an EVM block: seal.ts chooses from the backlog, geth builds the block, and it is final at once.
+// geth.ts starts geth, genesis.ts makes its genesis file, encoding.ts reads RLP, and setup.ts serves the commands.
+//
+// Invariants:
+//   - geth's chain is the only stored state, and the hash of its head is the application hash.
+//   - Each attribute of an EVM block comes from the sealing block of synod or from the signed settings.
+//   - An EVM header names the block of synod that sealed it: the height in `extraData`, and the hash in `mixHash`.
+//   - The backlog is empty after each seal. So `open` reports the height of the last seal, and executing the later
+//     blocks again rebuilds the same backlog.
+//   - An error of the local geth must not look like an invalid transaction, or members would build different blocks.
+//     The driver throws for those errors (`FAULT`), and is restarted.
+//
+// Example: the head has the timestamp 10. Blocks 41 and 42 of synod have the times 10.3 and 10.8, and only fill the
+// backlog. Block 43 has the time 11.05, and seals an EVM block with the timestamp 11 from the transactions of all three.
 
 import { randomBytes } from 'node:crypto';
 import { stat } from 'node:fs/promises';

@@ -1,5 +1,8 @@
-// Submits the transactions of geth's pool. One that is left out of a block stays in the pool, and goes again.
-// So errors, pending nonces and replacements are geth's own. Nothing here affects the state.
+// Submits the transactions of the local geth's pool (mempool) to synod. Nothing here affects the state.
+//
+// The forwarder has geth build a trial block from its pool, and submits the transactions of that block. So geth's own
+// rules decide about errors, pending nonces and replacements, and an honest member submits only what can be valid.
+// A transaction that is left out of the next EVM block stays in the pool, and is submitted again after that block.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { AppNode } from '../../ledger/index.ts';

@@ -1,4 +1,6 @@
-// The settings of an EVM network, and the genesis block that follows from them (docs/reference/drivers.md).
+// The settings of an EVM network, and the genesis file for geth that follows from them (docs/reference/drivers.md).
+// Every member derives the file from the signed settings, so all have the same genesis block. All forks up to Osaka
+// are active from the start, and the system contracts that those forks need are installed in the first state.
 
 import { z } from 'zod';
 import { commonSettings, parse, readGenesisFile } from '../shared/setup.ts';

@@ -1,4 +1,7 @@
-// Starts a stock geth, and calls it through its IPC socket, which serves every namespace.
+// Starts a stock geth for the EVM driver, and calls it through its IPC socket, which serves every namespace.
+// Only the driver may move the chain. So geth gets no peers, and the users' RPC gets no namespace that can write a
+// block. Operators may add flags, except those that would change the chain. Another version of geth might build other
+// blocks, so only tested versions start by default.
 
 import { execFile } from 'node:child_process';
 import { open, readdir, writeFile } from 'node:fs/promises';

@@ -1,5 +1,32 @@
-// Chooses the transactions of an EVM block. Every member must choose alike, so a change here needs a new version of the driver.
-// geth refuses a whole list if one transaction is invalid. Queues keep a submitter from spoiling the block for the others.
+// Chooses the transactions of an EVM block from those that synod has ordered since the last one (the backlog).
+//
+// The problem: synod orders bytes without judging them, and geth refuses a whole list if one transaction is invalid.
+// Trying the transactions one by one would cost a build for each, so a faulty submitter could stall the chain with
+// junk. The backlog therefore has one queue for each submitter, and a bad queue costs a bounded number of builds.
+//
+// `chooseBlock` takes these steps:
+//   1. If the whole backlog may fit, ask geth to build it in synod's order. If geth accepts, that is the block.
+//   2. Otherwise begin with an empty draft. Order the queues by a hash that changes with each pair of blocks.
+//   3. Read the next slice of each open queue: 64 transactions, then 256, then 1,024, and so on. Put aside those that
+//      are "unsure": under EIP-7702 their effect on accounts cannot be predicted. The precheck drops each other one
+//      whose nonce, balance or fee cannot work after the draft.
+//   4. Try the slices of all queues in one build. If geth refuses, try each queue's slice alone. If geth refuses that
+//      too, or the draft is half full, try only as much of the slice as fits by its declared gas.
+//   5. Close a queue if it is used up, if geth has refused its last try, or if less than half of what was read from it
+//      is plausible. In the last two cases the log names the submitter.
+//   6. Repeat from step 3 while a queue is open and the draft is less than half full.
+//   7. For each queue that geth has not refused, try its unsure transactions together, and otherwise only the first.
+// Transactions that are left out are dropped. They stay in the pool of the submitter's geth, and are submitted again.
+//
+// Invariants:
+//   - Every member chooses alike. The choice depends only on the backlog, the parent block and geth's answers, and
+//     never on a clock or a local option. A change here therefore needs a new version of the driver.
+//   - The draft is always a block that geth has built. A refused try changes nothing.
+//   - Only transactions that geth has accepted count against another queue.
+//
+// Example: queue A has 100 valid transfers, and queue B has 1,000 transactions with wrong nonces. geth refuses the
+// whole list. In the first round the precheck drops B's 64, and geth accepts A's 64. B is closed as implausible.
+// The second round adds A's other 36. The block has all of A, and has cost four builds, counting the empty one.
 
 import { sha256 } from '../shared/setup.ts';
 import { hasKnownType } from './encoding.ts';

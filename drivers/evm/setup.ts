@@ -1,4 +1,5 @@
-// The EVM driver, as the commands see it.
+// What the commands need to know about the EVM driver: its port, the checks of its settings and of geth, and the
+// settings and greeting of `synod dev --app evm`. That network funds the well-known test accounts of Hardhat and Foundry.
 
 import { callRpc, type DriverSetup } from '../shared/setup.ts';
 import { readSettings } from './genesis.ts';

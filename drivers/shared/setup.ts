@@ -1,4 +1,7 @@
-// The local options and the settings of a driver, and what the commands need to know about it.
+// The configuration that both drivers share. A driver is an application of synod that runs an existing ledger program.
+// There are two kinds of configuration. Settings are signed by the operators, are the same on every member, and may
+// affect the state. Local options, such as the RPC address, belong to one node, and must never affect the state.
+// `DriverSetup` is what commands such as `synod dev` need to know about a driver without running it.
 
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
