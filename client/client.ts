@@ -1,4 +1,27 @@
-// The client: connections to all replicas, one submitting pipeline, any number of streams, and the events of all of them.
+// The main file of the SDK. A `Client` submits transactions and follows the decided blocks, and trusts no single replica.
+//
+// The problem: up to f replicas may lie, stay silent or pretend to be ahead. So the client believes only two things:
+// a proof that it has verified against the genesis document, and a claim that f+1 replicas have signed, because one of
+// those is honest. In crash-fault mode one replica is enough.
+//
+// This class owns the connections to all members, and passes their messages to these parts:
+//   net/chain-view.ts    the highest certified block and the current primary
+//   net/epochs.ts        later epochs (reconfigurations), each proved by the epoch before it
+//   submit/pipeline.ts   signs bundles (batches) of transactions, and tracks each until its result is certain
+//   submit/find.ts       `prepare`, `send` and `find`, for callers that must survive their own crash
+//   follow/follow.ts     streams of verified blocks, each on a connection of its own
+// connect.ts creates a client. The folder ledger/ is independent of this class: it proves an application's state.
+//
+// Invariants:
+//   - A height or a receipt reaches the caller only after its certificate was verified.
+//   - `#connections` has only members of the epoch that the client has entered. The pipeline and the streams share
+//     that array, so an epoch change edits it in place, and then tells them.
+//   - One timer calls `tick` on all parts, which check their deadlines there.
+//   - After `close`, every pending promise is settled, and no connection is dialled again.
+//
+// Example: a member is replaced while a bundle is in flight. A replica sends the epoch proof. The client verifies it,
+// closes the old member's connection, dials the new member, and retransmits the same signed bundle. The caller's
+// `submit` resolves as usual.
 
 import { type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';

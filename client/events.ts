@@ -1,4 +1,5 @@
-// The events that a client emits. None of them needs an answer.
+// The events that a client emits, for logs and metrics. The client handles each case itself, so none needs an answer.
+// The emitter is written here because browsers lack Node's. Listeners run synchronously, inside the client's own code.
 
 import type { Epoch, Height, View } from '../protocol/base/types.ts';
 

@@ -1,4 +1,6 @@
 // Reads a genesis document, and checks a receipt against it offline.
+// The genesis document is the root of trust: it names the first members, and each later epoch is proved from there.
+// A recovery breaks that chain of proofs, so the caller must accept it explicitly, by its hash.
 
 import { type Bytes, equalBytes, fromHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';

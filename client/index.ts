@@ -1,4 +1,4 @@
-// The client SDK: submit transactions, get proofs, follow the order. See docs/reference/sdk.md.
+// The entry point `synod`: the client SDK, for Node and for browsers. See docs/reference/sdk.md.
 
 export { UserKey } from '../keys/user-key.ts';
 export { isGrant } from '../protocol/chain/grant.ts';

@@ -1,5 +1,23 @@
-// The contract between synod and a ledger: order, precheck, execute.
-// synod orders opaque bytes, and the application judges the decided blocks. An invalid transaction has no effect, on every replica alike.
+// The contract between synod and an application (a ledger). It has the role that ABCI has for CometBFT.
+//
+// synod orders opaque bytes first, and the application judges them afterwards. No replica executes a block before it
+// votes, so a decided block may hold invalid transactions. The application must give those no effect, and must not fail.
+//
+// synod runs the application in a process of its own, and calls one method at a time:
+//   open      once at each start; returns the height and the hash of the stored state
+//   execute   for each later block, in order; returns the new hash
+//   admit     between blocks, to refuse junk before it is ordered
+//   query     between blocks, to read the state
+//   close     at a clean stop
+//
+// The application's duties:
+//   1. Be deterministic. The same blocks must give the same hash on every member: no clock, randomness or local option.
+//   2. Store a block's effects and its height atomically. After a crash, synod continues from the height of `open`.
+//   3. Make the hash commit to the whole state. Members sign it, and a user's proof of a value leads to it.
+//
+// Example: the application has stored block 41, and crashes in block 42. synod starts it again, `open` returns height
+// 41, and `execute` gets block 42 a second time. Its effects are stored once. Most authors extend the class `Ledger`,
+// which does the second and third duty for them.
 
 import type { Refusal } from '../client/ledger/refusal.ts';
 

@@ -1,4 +1,7 @@
-// [MAP-5] A snapshot of a state. It is written to a file between the application's calls, from a view that later blocks do not change.
+// [MAP-5] A snapshot of a ledger's state: one line for each entry, in the order of the keys, cut into chunks of 1 MiB.
+// Copying a large state at once would stop the execution of blocks. So the copy is written in short turns between the
+// application's calls. It reads through a second connection in one SQLite read transaction, and so sees the state of
+// one height while later blocks are committed. The caller must flush the map's journal first.
 
 import { closeSync, openSync, readSync, rmSync, writeFileSync } from 'node:fs';
 import { setImmediate as nextTurn } from 'node:timers/promises';

@@ -1,4 +1,24 @@
-// The base class of a ledger: signed transactions with nonces, timers, and outcomes that users can prove. See docs/learn/ledger.md.
+// The main file of this folder: `Ledger`, the base class for an application with signed transactions. An author writes
+// `apply`, and gets nonces, timers, storage, snapshots, and outcomes that users can prove. See docs/learn/ledger.md.
+//
+// A block runs the hook `begin`, then the timers that are due, and then each transaction in these steps:
+//   1. Check the signature and the nonce. If either is wrong, nothing changes, and there is no outcome.
+//   2. Use up the nonce.
+//   3. Call `apply`. If it refuses or throws, undo its writes, but keep the nonce used.
+//   4. Append the outcome, applied or refused, to the log of outcomes, which the application hash covers.
+//
+// Invariants:
+//   - A signed transaction has at most one outcome, because only the copy that uses the nonce gets one.
+//   - An exception that every member gets alike becomes the refusal `app-threw`, so no transaction can halt the chain.
+//   - An error that another host might not have, such as a full disk or stack, stops the application instead.
+//     Treating that error as a refusal would give this member another hash than the others.
+//
+// Example: Alice signs a payment with nonce 4, and it is applied. Somebody submits the same bytes again. Her next nonce
+// is now 5, so the copy is refused as `nonce-used` without an outcome. Nobody can prove that her payment was refused.
+//
+// The other files: state.ts is the author's view of the data, and values.ts limits the values. store.ts makes one
+// database transaction of each block, over stored-map.ts (the Merkle map) and archive.ts (old outcomes).
+// copy.ts writes snapshots, keep-time.ts makes blocks for timers, and test-chain.ts runs a ledger in a unit test.
 
 import { readSigned, type Signed } from '../client/ledger/user-transaction.ts';
 import type { Bytes } from '../crypto/bytes.ts';

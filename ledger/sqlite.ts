@@ -1,4 +1,6 @@
-// Opens a SQLite database: with Node's own module from Node 22.13 on, otherwise with the package libsql.
+// Opens a SQLite database: with Node's own module from Node 22.13 on, and otherwise with the package libsql.
+// Both drivers are synchronous, which a ledger's methods need. The driver is loaded at the first use, so a program that
+// opens no database needs neither of them.
 
 import { createRequire } from 'node:module';
 import { ClientError } from '../client/errors.ts';

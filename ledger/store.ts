@@ -1,4 +1,19 @@
-// The database behind `State` and `Ledger`: one transaction for each block, the undoing of a step, queries and snapshots.
+// The SQLite database behind `State` and `Ledger`: blocks, the undoing of a step, queries and snapshots.
+//
+// There are two levels of atomicity. A step is one transaction, hook or timer. Its writes are listed in memory, so that
+// a refusal can undo them. A block is one database transaction, which stores the changes of the map (stored-map.ts), the
+// outcomes (archive.ts), and the row `head` with the height and the hash.
+//
+// Invariants:
+//   - After any crash the file holds the state after some whole block, and `head` names that block.
+//   - A commit waits for the disk about once a second, or every 64 blocks. Only that height is reported as `durable`,
+//     and the node keeps the later blocks in its log.
+//   - `open` computes the root hash from the stored tree and the journal, and refuses a state whose `head` differs.
+//   - After an exception in a block, the memory no longer agrees with the file, so the store closes itself.
+//   - A restore writes `head` last, and only if the loaded entries have the snapshot's hash.
+//
+// Example: block 100 was synced, blocks 101 to 130 were only committed, and the power fails. SQLite may come back at
+// block 117. `open` returns 117, and synod executes the blocks from 118 on again.
 
 import { join } from 'node:path';
 import { ClientError } from '../client/errors.ts';

@@ -1,5 +1,19 @@
 // A Merkle map in SQLite, of which only recently used entries and pages are in memory.
 // A block adds one row to a journal. The entries and pages follow later, so a key that many blocks change is written once.
+//
+// On disk:
+//   items     the keys and their values, as of the last flush; a scan writes some newer ones early
+//   pages     the pages of the Merkle tree, as of the last flush
+//   journal   one row for each block since the last flush, with the keys that it changed and their new values
+//   loaded    the leaves of a snapshot that is being restored; otherwise empty
+// If the journal or the cache is too large, a flush writes `items` and `pages`, and empties the journal.
+//
+// In a crash: the caller (store.ts) wraps each block and each flush in one SQLite transaction, so each is stored whole
+// or not at all. `reopen` applies the journal to the stored tree, and gets the hash of the last stored block.
+// A journal row has whole values, so applying it over an item that was written early is harmless.
+//
+// An entry that is read from `items` is compared with its leaf in the tree. A damaged value thus stops the application,
+// instead of changing a result.
 
 import { ClientError } from '../client/errors.ts';
 import {

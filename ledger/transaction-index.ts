@@ -1,5 +1,14 @@
-// [OUT-3] Finds a transaction by its hash. Hashes are random, so a plain index would cost a page of the disk for each transaction.
-// New entries therefore wait in memory, and are then written as one run of buckets. A search reads one bucket of every run.
+// [OUT-3] The transaction index: finds a transaction's block, position and outcome by its hash.
+// Hashes are random, so a plain index would write a page of the disk for each transaction. New entries therefore wait in
+// memory, and are then written together as one run of 1,024 buckets. A search reads one bucket of every run.
+//
+// On disk: `new_places` has one row for each block whose entries still wait. `places` has the buckets, and `runs` names
+// the runs. Runs whose blocks the log has dropped are deleted.
+//
+// In a crash: every write here is a part of the block's database transaction (store.ts), so the index and the state are
+// always at the same block. At a start, the waiting entries are read back from `new_places`.
+// No hash covers the index, and it keeps only 64 bits of each hash. A user's proof names the whole hash, so a wrong
+// entry cannot deceive a verifier.
 
 import { type Database, statementsOf } from './sqlite.ts';
 

@@ -1,6 +1,8 @@
-// Accepts the blocks of a stream once a commit certificate covers them. protocol/verify/verify.ts checks parent hashes and bodies; this
-// file adds the start and the end of the stream. A stream from height 1 is anchored by the genesis block, any other by its first
-// certificate.
+// Verifies the blocks of one stream, for follow.ts. A block is released only once a commit certificate covers it: its
+// own, or that of a later block that descends from it. Until then the block waits here.
+// protocol/verify/verify.ts checks certificates, parent hashes and bodies; this file adds the stream's start and end.
+// A stream from height 1 starts at the genesis block. Any other starts at the caller's last block, if one is given,
+// and otherwise at its first certificate.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { asEpoch, asHeight, type Height } from '../../protocol/base/types.ts';

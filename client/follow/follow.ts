@@ -1,5 +1,24 @@
-// A stream of decided blocks, in order, each once. It reads from one replica on a separate connection, and watches the heads of the others.
-// If the replica withholds blocks, lies or disconnects, the stream continues from another one at the next height.
+// A stream of decided blocks, verified, in order, each once. `Client.follow` returns it.
+//
+// The stream reads from one node, its source, on a connection of its own. follow-chain.ts verifies the blocks, so a
+// source cannot forge one. But a source can withhold blocks, and silence looks like a quiet chain. The stream therefore
+// watches the certified heads that the other replicas report to the client.
+//
+// The stream is in one of four states:
+//   choosing    It has no source. It prefers a node that has not lied, then the best history, then a backup.
+//   dialling    The connection to the source is not open yet.
+//   reading     It has asked for blocks, and grants credit as the consumer takes them.
+//   ended       It has reached `to`, the caller has left the loop, or there is an error.
+// If the source withholds, lies or disconnects, the stream chooses another one, and continues at the next height.
+//
+// Invariants:
+//   - Only verified blocks move the position, so a change of source neither skips nor repeats a block.
+//   - The source may send only as many blocks as it has credit for, so a slow consumer does not fill the memory.
+//   - One replica cannot end the stream: `pruned` and `read-refused` need f+1 replicas. A stream that reads only from
+//     non-members has no such quorum, and takes their answers.
+//
+// Example: the stream has delivered block 70, and its source falls silent. Another replica reports a certificate for
+// block 75. After `withholdMs` the stream distrusts the source, and asks another node for the blocks from 71 on.
 
 import { asHash, asHeight, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';

@@ -1,4 +1,6 @@
-// Asks one node for a certified answer, over its HTTP API or its client API. Nothing here checks the answer.
+// Asks one node for a certified answer, over its HTTP API or over a member's WebSocket address.
+// Only the form of the answer and its epoch proofs are checked here; certified-state.ts checks the signatures.
+// Failures are of two kinds: `NodeUnavailable` if a retry may help, and `ClientError` if it cannot.
 
 import * as z from 'zod';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';

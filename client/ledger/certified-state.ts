@@ -1,4 +1,22 @@
-// Certified state: an application's answer, with the statements of a quorum about the application hash. Runs in browsers too.
+// The main file of client/ledger/, with which a user verifies an application's state through one untrusted node, as a
+// light client does. It runs in browsers too.
+//
+// A receipt proves only that a transaction was ordered. The proof of a balance, or of an outcome, has three links:
+//   1. Epoch proofs lead from the genesis document to the current members.
+//   2. A quorum of those members has signed the application hash at one height (state-statement.ts).
+//   3. A Merkle proof leads from the value to that hash.
+// This file checks the first two links. The third depends on the application, so the value stays `unverified` here.
+// Three files add the third link: for a key of a `Ledger`, for a transaction's outcome, and for an EVM account (evm.ts).
+// ledger-client.ts wraps the first two for users, and ask-node.ts does the requests.
+//
+// Invariants:
+//   - Only statements of the latest known epoch count. Members that were removed may have lost or sold their keys.
+//   - An answer is never below the height that the caller demands.
+// A proof does not show that a state is the newest. A node can answer from an old state, or hide a new epoch. Against
+// that, the caller gives a height and its known epochs, or several nodes, which are all asked for later epochs.
+//
+// Example: a user has a receipt for block 120, and asks for her balance with `height: 120`. The node answers at height
+// 123, with the statements of three of four members. Anybody with the genesis document can check that answer offline.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

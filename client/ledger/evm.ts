@@ -1,5 +1,6 @@
-// `synod/evm`: proves an account of an EVM network. A quorum certifies the hash of a block, whose header has the root of the state.
-// Only this file loads the Ethereum libraries.
+// The entry point `synod/evm`: proves an account of an EVM network, and slots of its storage.
+// A quorum certifies the hash of an EVM block. The block's header has the state root, and Ethereum's own Merkle Patricia
+// proofs lead from there to the account and its slots. Only this file of the SDK loads the Ethereum libraries.
 
 import { verifyMerkleProof } from '@ethereumjs/mpt';
 import { RLP } from '@ethereumjs/rlp';

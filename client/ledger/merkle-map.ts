@@ -1,5 +1,18 @@
-// A map with one hash for its whole content, and with proofs of presence and absence. docs/reference/ledger.md defines the format.
-// It is a crit-bit tree over the hashes of the keys. So its shape depends only on the keys, not on the order of changes.
+// A map with one hash for its whole content, and with proofs of presence and absence. That hash is the application hash
+// of a `Ledger`. docs/reference/ledger.md defines the format.
+//
+// The map is a crit-bit tree (a binary Patricia trie). A key's path is the SHA-256 of the key. A leaf holds the path and
+// the hash of the value. A branch holds the first bit in which the paths below it differ, and the hashes of both sides.
+// So the shape depends only on the keys, and not on the order of changes: equal contents have equal hashes.
+//
+// A proof is the leaf that a search for the key finds, and the bit and the sibling of each branch on the way up.
+// The verifier takes each side from the key's own path, so only that one leaf can lead to the root. If the leaf has
+// another path, the key is absent. Leaves and branches are hashed with different first bytes, so neither can pose as
+// the other.
+//
+// Example: three paths begin with 00, 01 and 11. The root branches on bit 0, and its left side on bit 1. A search for a
+// path that begins with 10 goes right and finds the leaf 11. That leaf and one sibling prove the absence.
+//
 // The tree is cut into pages of four bits each, so that it can lie on disk. The cut has no effect on any hash.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';

@@ -1,4 +1,6 @@
-// Proves what a ledger has made of a transaction: a quorum certifies the application hash, which covers the log of outcomes.
+// Fetches and verifies the proof of a transaction's outcome: whether a ledger has applied or refused it.
+// A quorum certifies the application hash (certified-state.ts), which covers the log of outcomes (outcome-log.ts).
+// Only an existing outcome can be proved. If no node proves one, the transaction may still get one later.
 
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

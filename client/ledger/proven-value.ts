@@ -1,4 +1,6 @@
-// Proves one value of a ledger's state: a quorum certifies the application hash, and a Merkle proof leads from the value to that hash.
+// Fetches and verifies the proof of one value in a ledger's state, or of a key's absence.
+// A quorum certifies the application hash (certified-state.ts), and a Merkle proof leads from the value to that hash.
+// The verifier names the key itself, and never takes it from the file. So a proof about another key does not pass.
 
 import { ClientError } from '../errors.ts';
 import {

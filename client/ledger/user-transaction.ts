@@ -1,5 +1,7 @@
-// Reads the transactions that a UserKey signs. Ed25519 libraries disagree about some signatures, and that would split a ledger.
-// So this uses the rule of crypto/rule.ts, which gives the same verdict on every platform.
+// Reads the transactions that a `UserKey` signs: 32 bytes of public key, 64 bytes of signature, and a JSON object.
+// The signature covers the chain id, so a transaction is valid on one chain only.
+// Ed25519 libraries disagree about some signatures, and that would split a ledger. So this file uses the rule of
+// crypto/rule.ts, which gives the same answer on every platform.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

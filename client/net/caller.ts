@@ -1,4 +1,7 @@
-// The client's end of one connection: chooses the key to prove, runs the handshake, and signs the frames (docs/reference/wire.md, "Binding").
+// The client's end of one connection: chooses the key to prove, runs the handshake, and signs each query
+// (docs/reference/wire.md, "Binding"). It has no socket and no timer; its two users add those.
+// A signed query is bound to its connection, so a node cannot replay the query elsewhere. The client's real key is used
+// only if the connection has a TLS binding or an expected node key. Otherwise a temporary key takes its place.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

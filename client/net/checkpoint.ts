@@ -1,5 +1,6 @@
-// Fetches a certified checkpoint and its state from any node. The certificate proves the digest, and each chunk is checked against the
-// digest.
+// Fetches a certified checkpoint and the chain state at that height from any node, for a node that cannot catch up from
+// blocks. The source needs no trust: the certificate proves the state's digest, and each chunk comes with a Merkle
+// proof that leads to the digest. Several chunks are requested at once, to hide the round trips.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';

@@ -1,4 +1,5 @@
-// Replaces http.ts in a browser, which looks up names itself.
+// Replaces http.ts in a browser ("browser" in package.json). A browser looks up names itself, so `fetch` is enough.
+// As under Node, no redirect is followed, because a redirect could take a token to another node.
 
 export const fetchFromNode = (url: string, request: RequestInit): Promise<Response> =>
   fetch(url, { ...request, redirect: 'error' });

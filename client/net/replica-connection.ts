@@ -1,7 +1,21 @@
 // The connection to one replica: opened, authenticated on both sides, kept alive, and opened again with growing pauses.
 //
-// Each message is decoded once. The frame's signature is checked only if the message has no proof of its own. Blocks and receipts carry
-// certificates, and the check would cost more than all their other processing.
+//   closed -> connecting -> handshake -> open
+//   Any failure leads to `waiting`, and after a pause to `connecting` again. Only `close` leads back to `closed`.
+//
+// While the connection is open, it asks for the replica's head at intervals. The answers show that the replica lives,
+// and measure the round trip. A replica that sends what no honest one sends is suspected: its connection ends, and the
+// client uses it last for a while. Suspicion only changes the order of preference, so a wrong one costs no safety.
+//
+// Invariants:
+//   - A message is passed on only if it proves itself, or if the expected key has signed its frame. Blocks and receipts
+//     carry certificates, and a check of their frames would cost more than all their other processing.
+//   - If an epoch gives the member a new key, signed messages are ignored until the other end has proved that key.
+//   - Each socket has a new `serial`. The pipeline records on which serials it has sent a bundle, so after a reconnect
+//     it sees that the replica may lack the bundle.
+//
+// Example: a replica restarts. The socket closes, and the client dials again after at most 50 ms, then 100 ms, and so on,
+// up to 5 seconds. After the handshake the connection has a new serial, and the pipeline retransmits its bundles.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

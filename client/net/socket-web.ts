@@ -1,4 +1,5 @@
-// Replaces socket.ts in a browser ("browser" in package.json).
+// Replaces socket.ts in a browser ("browser" in package.json), with the browser's own WebSocket.
+// A browser gives no access to TLS, so this socket reports no channel binding, sends no key hint, and sees no pings.
 
 import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
 import type { OpenSocket } from './socket.ts';

@@ -1,4 +1,7 @@
-// The client's transport: a message socket, small enough that a browser's WebSocket can replace ws.
+// The client's transport under Node: a WebSocket over TLS, behind an interface so small that a browser's WebSocket
+// (socket-web.ts) or a test can replace it. The socket moves whole messages, and knows nothing of the protocol.
+// At a `ws://` address the node's TLS certificate is not checked. The handshake authenticates the node instead, and is
+// bound to this TLS connection by the exporter that `open` reports.
 
 import WebSocket from 'ws';
 import type { Bytes } from '../../crypto/bytes.ts';

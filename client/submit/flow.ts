@@ -1,4 +1,11 @@
-// Fits a client's load to the members' links: how many bytes are in flight, how large a bundle is, and which member carries it.
+// Flow control for the pipeline: fits a client's load to the members' network links. Nothing here affects safety.
+//
+// `ByteWindow` limits the bytes in flight, and sets the size of a bundle. It allows as many bytes as the network orders
+// in the time of a lone bundle plus one second. More would only wait in queues, and cause retransmissions.
+//
+// `Carriers` matters when the links are full. The member that gets a bundle must send it to all others, so one member's
+// uplink would limit the whole network. The client then spreads its bundles over all members, and gives a smaller share
+// to a member for which it has had to wait. For example, two more seconds of waiting halve a member's share.
 
 /** [LINK-43] How much longer than a lone bundle the bundles in flight may wait, in ms. */
 const QUEUE_MS = 1_000;

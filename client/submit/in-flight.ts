@@ -1,4 +1,6 @@
-// A signed bundle in flight: its bytes, its recipients, and the replicas that claim that it can never be ordered.
+// The pipeline's record of a signed bundle: its bytes, its recipients, and the replicas that claim that it can never be
+// ordered. A bundle is signed once, and each retransmission sends the same frame. So all copies have one digest, and the
+// replicas order at most one of them.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

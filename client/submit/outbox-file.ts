@@ -1,5 +1,9 @@
-// An outbox's storage in an append-only file, for Node. The kernel orders appends, and the first whole record of a key wins.
-// A record is a newline, a checksum, a JSON pair, a tab and a newline. The first newline ends a torn record of any process.
+// The entry point `synod/outbox-file`: an outbox's storage in an append-only file, for Node.
+//
+// Several processes may share the file without a lock. The kernel orders their appends, and the first whole record of a
+// key wins. So a writer appends its record, syncs, and then reads the file to learn which value has won.
+// A record is a newline, a checksum, a JSON pair, a tab and a newline. The first newline ends a torn record of any
+// process. A torn record lacks the tab and is skipped; a record with the tab and a wrong checksum is damage.
 
 import { createHash } from 'node:crypto';
 import { open } from 'node:fs/promises';

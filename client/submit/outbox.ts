@@ -1,4 +1,17 @@
-// Submits each transaction exactly once, across crashes. Records are written once and never change, so processes need no lock.
+// Submits each transaction exactly once, across crashes of the caller, and among several processes (an outbox pattern).
+//
+// The problem: after a crash, a caller does not know whether its last transaction was ordered. Signing it again might
+// order it twice. So the outbox stores each signed bundle before it sends the bundle, under the caller's id:
+//   0:ID, 1:ID, ...   the attempts, each a signed bundle
+//   done:ID           the position at which one attempt was ordered
+//
+// Invariants:
+//   - An attempt is durable before it is sent, and sending the same bundle again is harmless.
+//   - The next attempt is made only after verified blocks have shown that the last one can never be ordered.
+//   - Records are written once and never change. If two processes race, both use the first record, and need no lock.
+//
+// Example: a process stores attempt 0 of "invoice-7", sends it, and crashes. After the restart it submits "invoice-7"
+// again. The outbox finds attempt 0, finds that bundle in block 312, stores `done`, and returns that position.
 
 import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
 import { portable } from '../../crypto/portable.ts';

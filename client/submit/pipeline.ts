@@ -1,7 +1,26 @@
-// The submitting side of a client: signs bundles in order, keeps several in flight, and tracks each until its outcome is certain.
+// The submitting side of a client: signs bundles (batches) in order, keeps several in flight, and tracks each one until
+// its result is certain. The primary may drop a bundle, and any replica may lie about it, so a timeout proves nothing.
 //
-// The outcome is certain with a valid receipt, or when f+1 replicas answer that the bundle can never be ordered (doubts.ts). One of any f+1
-// replicas is honest. In all other cases the client asks again.
+// Each bundle has a session, a sequence number and a last valid height. Replicas order a session's bundles in sequence,
+// and each at most once. So retransmitting is always safe, and the pipeline never signs a transaction a second time.
+//
+// A bundle passes through these states:
+//   queued      Its transactions wait in queue.ts.
+//   in flight   It is signed, and sent to the primary, to a nearer member (nearest.ts), or on full links to a carrier
+//               (flow.ts). Without a receipt it also goes to f+1 backups, which then time the primary; later to all.
+//   doubted     A replica claims that the bundle can never be ordered. The client asks the others (doubts.ts).
+//   committed   A receipt has arrived, and its proof is valid (committed.ts). The callers' promises resolve.
+//   rejected    f+1 replicas confirm the claim, so at least one honest replica does. The promises reject.
+//
+// Invariants:
+//   - Only a valid receipt, f+1 equal answers or `close` ends a bundle. In all other cases the client asks again.
+//   - If a bundle's sequence number stays unused, no later bundle of the session can be ordered. Those bundles and the
+//     queued transactions fail too, and a new session begins. So a transaction never overtakes an earlier one silently.
+//   - Only a replica that the client currently sends to can slow the client down.
+//
+// Example: the primary drops bundle 7. After `escalateMs` the client sends the same bytes to f+1 backups. If the primary
+// still does not order the bundle, the backups change the view. The client retransmits to the new primary, and gets
+// one receipt. Two more files serve callers that may crash themselves: find.ts and outbox.ts.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

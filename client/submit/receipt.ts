@@ -1,5 +1,6 @@
-// The proof of a transaction's position in the chain. It is derived from the bundle's proof on demand, so that receipts stay cheap at high
-// rates.
+// The receipts that `submit` and `submitBundle` return: the proof of a transaction's position in the chain.
+// committed.ts has verified the bundle's proof before a receipt exists. A receipt is only a view of that shared proof.
+// The proof of one transaction is derived on demand, in `toJSON`, so that receipts stay cheap at high rates.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

@@ -1,4 +1,5 @@
-// Waiters pass the outcome of a transaction or a bundle to the caller.
+// A waiter stands for one call of `submit` or `submitBundle`, and travels with its transactions from the queue to the
+// receipt. The pipeline calls the waiter when the result is certain, and the waiter settles the caller's promise.
 
 import type { ClientError } from '../errors.ts';
 import type { CommittedBundle } from './committed.ts';
