@@ -1,4 +1,5 @@
-// The main file of the SDK. A `Client` submits transactions and follows the decided blocks, and trusts no single replica.
+// The main file of the SDK. A `Client` submits transactions and follows the decided blocks, and trusts no single
+// replica.
 //
 // The problem: up to f replicas may lie, stay silent or pretend to be ahead. So the client believes only two things:
 // a proof that it has verified against the genesis document, and a claim that f+1 replicas have signed, because one of

@@ -1,8 +1,8 @@
 // `connect` creates a working `Client` from a genesis document and the addresses of replicas.
 // It checks the options, opens the key, and waits until f+1 replicas have reported their heads.
 //
-// The given members may be out of date. In that case `connect` first learns the later epochs from them. Keys of an ended
-// epoch could sign a second history, so all given nodes are then asked, and two different histories are an error.
+// The given members may be out of date. In that case `connect` first learns the later epochs from them. Keys of an
+// ended epoch could sign a second history, so all given nodes are then asked, and two different histories are an error.
 // If `connect` rejects, it leaves no client open.
 
 import { type Bytes, fromHex } from '../crypto/bytes.ts';

@@ -1,6 +1,6 @@
 // The SDK's errors. There is one class, `ClientError`, and callers tell the cases apart by its stable `code`.
-// Each code has a sentence that says what happened and, if possible, what to do. For a submission, the sentence also says
-// whether the transaction may still be ordered. docs/reference/errors.md is generated from this table.
+// Each code has a sentence that says what happened and, if possible, what to do. For a submission, the sentence also
+// says whether the transaction may still be ordered. docs/reference/errors.md is generated from this table.
 
 export const clientSentences = {
   'option-invalid': 'an option is out of its range',

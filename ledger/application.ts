@@ -1,7 +1,8 @@
 // The contract between synod and an application (a ledger). It has the role that ABCI has for CometBFT.
 //
 // synod orders opaque bytes first, and the application judges them afterwards. No replica executes a block before it
-// votes, so a decided block may hold invalid transactions. The application must give those no effect, and must not fail.
+// votes, so a decided block may hold invalid transactions.
+// The application must give those no effect, and must not fail.
 //
 // synod runs the application in a process of its own, and calls one method at a time:
 //   open      once at each start; returns the height and the hash of the stored state

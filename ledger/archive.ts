@@ -1,6 +1,6 @@
 // The results and outcomes of the blocks that the node's log keeps, so that users can look them up and get proofs.
-// The state holds only the frontier of the log of outcomes. This file keeps the outcomes themselves, in rows of 32, each
-// with the frontier before it. A proof is computed from a few rows, so no tree is stored.
+// The state holds only the frontier of the log of outcomes. This file keeps the outcomes themselves, in rows of 32,
+// each with the frontier before it. A proof is computed from a few rows, so no tree is stored.
 // The tables are written in the block's own database transaction. No hash covers them, and no snapshot holds them:
 // a node that has started from a snapshot can prove only later outcomes.
 

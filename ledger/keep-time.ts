@@ -1,6 +1,7 @@
-// Moves the time of a quiet chain on. An application knows only the time of its blocks, and a quiet chain has no blocks,
-// so nothing would happen at a deadline. `keepTime` submits a tick (a no-op transaction) when the local clock says that
-// something is due. The local clock only causes a block; the state still depends on the block's agreed time alone.
+// Moves the time of a quiet chain on. An application knows only the time of its blocks, and a quiet chain has no
+// blocks, so nothing would happen at a deadline. `keepTime` submits a tick (a no-op transaction) when the local clock
+// says that something is due. The local clock only causes a block; the state still depends on the block's agreed time
+// alone.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { AppNode } from './application.ts';

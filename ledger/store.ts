@@ -1,8 +1,8 @@
 // The SQLite database behind `State` and `Ledger`: blocks, the undoing of a step, queries and snapshots.
 //
 // There are two levels of atomicity. A step is one transaction, hook or timer. Its writes are listed in memory, so that
-// a refusal can undo them. A block is one database transaction, which stores the changes of the map (stored-map.ts), the
-// outcomes (archive.ts), and the row `head` with the height and the hash.
+// a refusal can undo them. A block is one database transaction, which stores the changes of the map (stored-map.ts),
+// the outcomes (archive.ts), and the row `head` with the height and the hash.
 //
 // Invariants:
 //   - After any crash the file holds the state after some whole block, and `head` names that block.

@@ -1,5 +1,6 @@
 // A Merkle map in SQLite, of which only recently used entries and pages are in memory.
-// A block adds one row to a journal. The entries and pages follow later, so a key that many blocks change is written once.
+// A block adds one row to a journal. The entries and pages follow later, so a key that many blocks change is written
+// once.
 //
 // On disk:
 //   items     the keys and their values, as of the last flush; a scan writes some newer ones early

@@ -1,6 +1,6 @@
 // Runs a ledger in a unit test, without a network. The test makes the blocks, and sets their time and version.
-// The ledger uses its real storage, in a temporary folder. One thing differs from a real chain on purpose: if the ledger
-// throws, the test gets the exception, where a node would only record the refusal `app-threw`.
+// The ledger uses its real storage, in a temporary folder. One thing differs from a real chain on purpose: if the
+// ledger throws, the test gets the exception, where a node would only record the refusal `app-threw`.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

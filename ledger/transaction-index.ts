@@ -1,6 +1,6 @@
 // [OUT-3] The transaction index: finds a transaction's block, position and outcome by its hash.
-// Hashes are random, so a plain index would write a page of the disk for each transaction. New entries therefore wait in
-// memory, and are then written together as one run of 1,024 buckets. A search reads one bucket of every run.
+// Hashes are random, so a plain index would write a page of the disk for each transaction. New entries therefore wait
+// in memory, and are then written together as one run of 1,024 buckets. A search reads one bucket of every run.
 //
 // On disk: `new_places` has one row for each block whose entries still wait. `places` has the buckets, and `runs` names
 // the runs. Runs whose blocks the log has dropped are deleted.

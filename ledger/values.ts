@@ -1,7 +1,7 @@
 // [MAP-6] The values that a ledger may store or report: plain JSON of limited size and depth.
-// Every member must accept and refuse the same values. `JSON.stringify` alone would change some values silently, and would
-// overflow the stack at a depth that differs between hosts. So each check here has a fixed limit, far below any stack.
-// `isLocalFault` recognises the errors that still depend on the host, which must never become a refusal.
+// Every member must accept and refuse the same values. `JSON.stringify` alone would change some values silently, and
+// would overflow the stack at a depth that differs between hosts. So each check here has a fixed limit, far below any
+// stack. `isLocalFault` recognises the errors that still depend on the host, which must never become a refusal.
 
 /** Sizes count UTF-16 units, like `length`. A value's size is that of its JSON. */
 export const LEDGER_LIMITS = {

@@ -6,8 +6,8 @@
 //   2. A quorum of those members has signed the application hash at one height (state-statement.ts).
 //   3. A Merkle proof leads from the value to that hash.
 // This file checks the first two links. The third depends on the application, so the value stays `unverified` here.
-// Three files add the third link: for a key of a `Ledger`, for a transaction's outcome, and for an EVM account (evm.ts).
-// ledger-client.ts wraps the first two for users, and ask-node.ts does the requests.
+// Three files add the third link: for a key of a `Ledger`, for a transaction's outcome, and for an EVM account
+// (evm.ts). ledger-client.ts wraps the first two for users, and ask-node.ts does the requests.
 //
 // Invariants:
 //   - Only statements of the latest known epoch count. Members that were removed may have lost or sold their keys.

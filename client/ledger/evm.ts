@@ -1,6 +1,6 @@
 // The entry point `synod/evm`: proves an account of an EVM network, and slots of its storage.
-// A quorum certifies the hash of an EVM block. The block's header has the state root, and Ethereum's own Merkle Patricia
-// proofs lead from there to the account and its slots. Only this file of the SDK loads the Ethereum libraries.
+// A quorum certifies the hash of an EVM block. The block's header has the state root, and Ethereum's own Merkle
+// Patricia proofs lead from there to the account and its slots. Only this file of the SDK loads the Ethereum libraries.
 
 import { verifyMerkleProof } from '@ethereumjs/mpt';
 import { RLP } from '@ethereumjs/rlp';

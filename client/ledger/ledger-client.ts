@@ -1,7 +1,8 @@
 // A user's view of a `Ledger`, through one node that need not be honest. It runs in browsers too.
-// Every outcome and value that it returns is verified (certified-state.ts), and comes with a proof that others can check.
-// The client remembers the highest height that it has verified, and accepts no older answer. So a user who has seen her
-// payment applied never reads a balance from before it. The node can still refuse to answer, or stay at that height.
+// Every outcome and value that it returns is verified (certified-state.ts), and comes with a proof that others can
+// check. The client remembers the highest height that it has verified, and accepts no older answer. So a user who has
+// seen her payment applied never reads a balance from before it.
+// The node can still refuse to answer, or stay at that height.
 
 import * as z from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';

@@ -1,9 +1,9 @@
 // A map with one hash for its whole content, and with proofs of presence and absence. That hash is the application hash
 // of a `Ledger`. docs/reference/ledger.md defines the format.
 //
-// The map is a crit-bit tree (a binary Patricia trie). A key's path is the SHA-256 of the key. A leaf holds the path and
-// the hash of the value. A branch holds the first bit in which the paths below it differ, and the hashes of both sides.
-// So the shape depends only on the keys, and not on the order of changes: equal contents have equal hashes.
+// The map is a crit-bit tree (a binary Patricia trie). A key's path is the SHA-256 of the key. A leaf holds the path
+// and the hash of the value. A branch holds the first bit in which the paths below it differ, and the hashes of both
+// sides. So the shape depends only on the keys, and not on the order of changes: equal contents have equal hashes.
 //
 // A proof is the leaf that a search for the key finds, and the bit and the sibling of each branch on the way up.
 // The verifier takes each side from the key's own path, so only that one leaf can lead to the root. If the leaf has

@@ -1,8 +1,8 @@
 // The log of a ledger's outcomes, and the proof of a range of it (docs/reference/ledger.md, "Formats").
-// An outcome says whether a transaction was applied or refused. Keeping each outcome in the state would make it grow for
-// ever. So outcomes are the leaves of an append-only Merkle tree, and one entry of the state holds the tree's frontier:
-// the few hashes that are needed to append. The application hash thus covers every outcome, and a snapshot carries the
-// log on. A proof leads from the outcomes to the frontier, and from that entry to the application hash.
+// An outcome says whether a transaction was applied or refused. Keeping each outcome in the state would make it grow
+// for ever. So outcomes are the leaves of an append-only Merkle tree, and one entry of the state holds the tree's
+// frontier: the few hashes that are needed to append. The application hash thus covers every outcome, and a snapshot
+// carries the log on. A proof leads from the outcomes to the frontier, and from that entry to the application hash.
 
 import { type Bytes, concat, fromHex, toHex } from '../../crypto/bytes.ts';
 import { Frontier, type FrontierState, verifyRange } from '../../crypto/merkle.ts';

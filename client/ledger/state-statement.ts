@@ -1,7 +1,7 @@
 // A statement is a member's signature on the application hash after one block (docs/reference/wire.md, "Certified
-// state"). This file has the JSON forms of statements and answers, and the check of the signatures, for nodes and clients.
-// A signature covers the chain id, the epoch, the height, the block's hash and the application hash. So it cannot be
-// reused for another chain, epoch or history. `confirming` counts each member once, however often it appears.
+// state"). This file has the JSON forms of statements and answers, and the check of the signatures, for nodes and
+// clients. A signature covers the chain id, the epoch, the height, the block's hash and the application hash. So it
+// cannot be reused for another chain, epoch or history. `confirming` counts each member once, however often it appears.
 
 import * as z from 'zod';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';

@@ -1,7 +1,7 @@
 // A client's knowledge of the chain: the highest certified block, and the current view with its primary.
-// No single replica can move either. The head rises only with a verified certificate. The view rises with a certificate,
-// or when f+1 replicas claim it. A wrong view would cost only time, but a wrong head could make bundles expire.
-// A new epoch resets the view to 0, and replaces the head by the last block of the previous epoch.
+// No single replica can move either. The head rises only with a verified certificate. The view rises with a
+// certificate, or when f+1 replicas claim it. A wrong view would cost only time, but a wrong head could make bundles
+// expire. A new epoch resets the view to 0, and replaces an older head by the last block of the previous epoch.
 
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { proofOf, quorumsOf } from '../../protocol/base/modes.ts';

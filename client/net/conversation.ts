@@ -1,5 +1,5 @@
-// A short-lived connection to the node at one address, for data that carries its own proof, such as epochs or checkpoints.
-// Unlike a `ReplicaConnection` it never dials again, and it does not check the signature of an answer.
+// A short-lived connection to the node at one address, for data that carries its own proof, such as epochs or
+// checkpoints. Unlike a `ReplicaConnection` it never dials again, and it does not check the signature of an answer.
 // The node may be hostile, so each step has a timeout, and each query allows the node only a bounded number of bytes.
 
 import type { Bytes } from '../../crypto/bytes.ts';

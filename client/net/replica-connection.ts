@@ -14,8 +14,8 @@
 //   - Each socket has a new `serial`. The pipeline records on which serials it has sent a bundle, so after a reconnect
 //     it sees that the replica may lack the bundle.
 //
-// Example: a replica restarts. The socket closes, and the client dials again after at most 50 ms, then 100 ms, and so on,
-// up to 5 seconds. After the handshake the connection has a new serial, and the pipeline retransmits its bundles.
+// Example: a replica restarts. The socket closes, and the client dials again after at most 50 ms, then 100 ms, and so
+// on, up to 5 seconds. After the handshake the connection has a new serial, and the pipeline retransmits its bundles.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

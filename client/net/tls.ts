@@ -1,7 +1,7 @@
 // How members, and clients under Node, reach a node by TLS. The address decides between two cases.
-// At a `ws://` address the node itself ends TLS. Its certificate is not checked; synod's handshake proves the node's key,
-// and signs the channel binding, which exposes a man in the middle. At a `wss://` address a proxy ends TLS, and its
-// certificate is checked as a browser would check it.
+// At a `ws://` address the node itself ends TLS. Its certificate is not checked; synod's handshake proves the node's
+// key, and signs the channel binding, which exposes a man in the middle. At a `wss://` address a proxy ends TLS, and
+// its certificate is checked as a browser would check it.
 
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';

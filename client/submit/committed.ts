@@ -1,6 +1,6 @@
-// Verifies the receipts that replicas send for bundles, for the pipeline. A receipt is valid if a certificate proves its
-// block, and a Merkle proof leads from the bundle's transactions to that block's header. The block must be later than
-// the bundle's signing, or a replica could show an older transaction with the same bytes.
+// Verifies the receipts that replicas send for bundles, for the pipeline. A receipt is valid if a certificate proves
+// its block, and a Merkle proof leads from the bundle's transactions to that block's header. The block must be later
+// than the bundle's signing, or a replica could show an older transaction with the same bytes.
 // A block's certificate is checked once, even if the block holds many bundles of this client.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';

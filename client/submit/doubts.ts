@@ -2,10 +2,10 @@
 // proof shows the opposite. A false "never" is dangerous: the caller would submit again, and might pay twice.
 //
 // A replica's refusal is therefore only a doubt. The client then asks that replica for the bundle's receipt, with a
-// fresh random number, so that nobody can replay an older answer or another client's. The signed answer names the blocks
-// that the replica has searched, and counts only for those. If the replica has pruned a block that could hold the
-// bundle, its answer means `outcome-unknown`. The bundle fails when the answers of f+1 replicas mean the same, because
-// one of those replicas is honest. A new epoch has other members, so it discards all answers.
+// fresh random number, so that nobody can replay an older answer or another client's. The signed answer names the
+// blocks that the replica has searched, and counts only for those. If the replica has pruned a block that could hold
+// the bundle, its answer means `outcome-unknown`. The bundle fails when the answers of f+1 replicas mean the same,
+// because one of those replicas is honest. A new epoch has other members, so it discards all answers.
 //
 // Example with f = 1: a bundle was signed at height 100, and is valid until 200. Replica A says "expired", and answers
 // that blocks 1 to 205 do not hold the bundle. Nothing happens yet. Replica B answers the same for blocks 50 to 203.

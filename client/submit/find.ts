@@ -1,8 +1,8 @@
 // Bundles that are signed before they are sent, and the search for their order status. This is behind `Client.send` and
 // `Client.find`, for callers that store a bundle first, so that they can ask about it after their own crash.
 //
-// A bundle can only be in the blocks between its signing and its last valid height. The search reads those blocks from a
-// verified stream. It answers `never` only if it has seen all of them, and `outcome-unknown` if some were pruned.
+// A bundle can only be in the blocks between its signing and its last valid height. The search reads those blocks from
+// a verified stream. It answers `never` only if it has seen all of them, and `outcome-unknown` if some were pruned.
 // Receipts do not count here: a receipt proves the bytes of a transaction but not its bundle, so a lying replica could
 // show the receipt of an equal transaction.
 

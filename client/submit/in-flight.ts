@@ -1,6 +1,6 @@
 // The pipeline's record of a signed bundle: its bytes, its recipients, and the replicas that claim that it can never be
-// ordered. A bundle is signed once, and each retransmission sends the same frame. So all copies have one digest, and the
-// replicas order at most one of them.
+// ordered. A bundle is signed once, and each retransmission sends the same frame. So all copies have one digest, and
+// the replicas order at most one of them.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

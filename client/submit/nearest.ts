@@ -1,12 +1,15 @@
 // Chooses a near member to send to, in place of a far primary (LINK-47, LINK-48).
 //
-// A bundle that goes to the primary needs five delays: there, three rounds, and back. A member beside the client saves the last one,
-// because it sees the decision itself. But that member may be slow or faulty, and no answer of it can be trusted to say so.
+// A bundle that goes to the primary needs five delays: there, three rounds, and back. A member beside the client saves
+// the last one, because it sees the decision itself.
+// But that member may be slow or faulty, and no answer of it can be trusted to say so.
 //
-// So the client first learns how long receipts take through the primary. The near member must keep to that time. Otherwise the client
-// returns to the primary, and uses no near member for a while. That pause covers all members, so faulty ones cannot take turns.
+// So the client first learns how long receipts take through the primary. The near member must keep to that time.
+// Otherwise the client returns to the primary, and uses no near member for a while.
+// That pause covers all members, so faulty ones cannot take turns.
 //
-// Example: receipts through the primary took 300 ms. If a bundle has none after 600 ms, the client sends to the primary for a minute.
+// Example: receipts through the primary took 300 ms.
+// If a bundle has none after 600 ms, the client sends to the primary for a minute.
 
 import type { Settings } from '../options.ts';
 

@@ -18,9 +18,9 @@
 //     queued transactions fail too, and a new session begins. So a transaction never overtakes an earlier one silently.
 //   - Only a replica that the client currently sends to can slow the client down.
 //
-// Example: the primary drops bundle 7. After `escalateMs` the client sends the same bytes to f+1 backups. If the primary
-// still does not order the bundle, the backups change the view. The client retransmits to the new primary, and gets
-// one receipt. Two more files serve callers that may crash themselves: find.ts and outbox.ts.
+// Example: the primary drops bundle 7. After `escalateMs` the client sends the same bytes to f+1 backups. If the
+// primary still does not order the bundle, the backups change the view. The client retransmits to the new primary, and
+// gets one receipt. Two more files serve callers that may crash themselves: find.ts and outbox.ts.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

@@ -1,7 +1,7 @@
 // A bounded queue that gathers transactions into bundles, in order, until they are signed.
 //
-// Like Nagle's algorithm: if nothing is in flight, a transaction leaves at the end of the turn. Otherwise it waits until its bundle is full
-// or a short delay has passed. Only the open bundle has a timer.
+// Like Nagle's algorithm: if nothing is in flight, a transaction leaves at the end of the turn. Otherwise it waits
+// until its bundle is full or a short delay has passed. Only the open bundle has a timer.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';

@@ -1,7 +1,7 @@
 // The rules of sessions for a sender of bundles. The SDK and the HTTP API's submitter both follow them.
 // A session is a numbered series of one key's bundles, by which replicas keep the order and refuse repeats.
-// Replicas enforce the limits (protocol/engine/client-sessions.ts). A sender stays a little inside them, because a replica
-// may be a few blocks behind the sender.
+// Replicas enforce the limits (protocol/engine/client-sessions.ts). A sender stays a little inside them, because a
+// replica may be a few blocks behind the sender.
 
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { validBlocksMax } from '../../protocol/engine/client-sessions.ts';

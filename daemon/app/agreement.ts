@@ -6,7 +6,7 @@
 //   agrees    `difference` is null.
 //   differs   So many members sign other hashes that this node's hash can get no quorum. No other hash has a quorum
 //             either, so nobody knows which state is right. The node still signs, so that the split can be diagnosed.
-//   wrong     A quorum has signed another hash. The node signs nothing more, and answers no query. A mark in the
+//   wrong     A quorum has signed another hash. The node signs nothing more, and answers no query. A note in the
 //             state's folder keeps this finding across restarts.
 // The node agrees again when a quorum signs its hash at or above the height of the first difference.
 //

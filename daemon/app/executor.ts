@@ -11,7 +11,7 @@
 // If the process fails or hangs, a new run begins after a pause that doubles from 0.1 to 10 seconds.
 //
 // Invariants:
-//   - The application says where it stands. The node stores no position of its own, so a crash cannot make the two
+//   - The application says where it stands. The node takes that height only from `open`, so no crash makes the two
 //     disagree. Each block is executed exactly once on the state that survives.
 //   - A retention pin keeps the log's blocks above the application's durable height. If the application has no
 //     snapshots, the pin keeps the whole log, unless the operator has set `pruneWithoutSnapshots`.

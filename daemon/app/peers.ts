@@ -1,14 +1,16 @@
 // Gets statements and snapshots from the applications of other nodes, as a client of theirs. No answer is trusted.
 //
-// A proved outcome needs the statements of a quorum about one state. A question takes two delays, and a new connection eight more.
-// So a node keeps one connection, a line, to each other node (APP-46), and subscribes to statements before it needs them (APP-45).
+// A proved outcome needs the statements of a quorum about one state. A question takes two delays, and a new connection
+// eight more. So a node keeps one connection, a line, to each other node (APP-46), and subscribes to statements before
+// it needs them (APP-45).
 //
-// Example: a user submits at height 100. The node subscribes to the heights 101 to 180, which takes one delay. The decision takes longer.
-// Each member executes block 101, signs the state, stores that it has signed, and pushes the statement. One delay later the node has a quorum.
-// If no user follows, the pushes end at height 180.
+// Example: a user submits at height 100. The node subscribes to the heights 101 to 180, which takes one delay. The
+// decision takes longer. Each member executes block 101, signs the state, stores that it has signed, and pushes the
+// statement. One delay later the node has a quorum. If no user follows, the pushes end at height 180.
 //
 // A push is only a shortcut. If it is missing, late or wrong, the node asks that member.
-// A line holds only the first statement for each height that it has subscribed to. A signature is checked only when a proof needs it.
+// A line holds only the first statement for each height that it has subscribed to.
+// A signature is checked only when a proof needs it.
 
 import { randomBytes } from 'node:crypto';
 import type { z } from 'zod';

@@ -1,6 +1,7 @@
-// Keeps blocks, results and events in SQLite, in the JSON of CometBFT, for the RPC methods such as `tx` and `tx_search`.
-// No hash covers these tables, so a user who reads them trusts this node.
-// A block is stored before the program commits it. Every read is limited to the committed height, so no user sees it early.
+// Keeps blocks, results and events in SQLite, in the JSON of CometBFT, for the RPC methods such as `tx` and
+// `tx_search`. No hash covers these tables, so a user who reads them trusts this node.
+// A block is stored before the program commits it.
+// Every read is limited to the committed height, so no user sees it early.
 
 import { join } from 'node:path';
 import type { ExecTxResult, ResponseFinalizeBlock } from 'cosmjs-types/tendermint/abci/types';

@@ -1,7 +1,7 @@
 // The part of CometBFT's RPC that clients such as cosmjs need to send and to query: JSON-RPC by POST, and the same
 // methods by GET. Submissions go to mempool.ts, queries to the program, and blocks and results come from results.ts.
-// synod has no validators in CometBFT's sense, so their fields are placeholders, and CometBFT's light client cannot work.
-// Anybody may call this port, so requests, batches, pages and connections all have limits.
+// synod has no validators in CometBFT's sense, so their fields are placeholders, and CometBFT's light client cannot
+// work. Anybody may call this port, so requests, batches, pages and connections all have limits.
 
 import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';

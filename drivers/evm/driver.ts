@@ -19,7 +19,8 @@
 //     The driver throws for those errors (`FAULT`), and is restarted.
 //
 // Example: the head has the timestamp 10. Blocks 41 and 42 of synod have the times 10.3 and 10.8, and only fill the
-// backlog. Block 43 has the time 11.05, and seals an EVM block with the timestamp 11 from the transactions of all three.
+// backlog. Block 43 has the time 11.05, and seals an EVM block with the timestamp 11 from the transactions of all
+// three.
 
 import { randomBytes } from 'node:crypto';
 import { stat } from 'node:fs/promises';

@@ -1,6 +1,7 @@
 // Reads untrusted Ethereum transactions and exported blocks, which are encoded in RLP.
-// Every member must judge a transaction alike. A library's decoder recurses, so its answer for deeply nested input would
-// depend on the host's stack. This reader looks only at the top level of a list, and leaves the full check to geth.
+// Every member must judge a transaction alike. A library's decoder recurses, so its answer for deeply nested input
+// would depend on the host's stack. This reader looks only at the top level of a list, and leaves the full check to
+// geth.
 
 import { open } from 'node:fs/promises';
 import { RLP } from '@ethereumjs/rlp';

@@ -1,7 +1,7 @@
-// The precheck for seal.ts: predicts from nonces, balances and fees which transactions can follow each other in a block.
-// Two honest members may submit the same or conflicting transactions, and geth would refuse a list that has both.
-// The precheck removes those without a build. It covers only what depends on the state, because the geth of an honest
-// submitter has checked the rest. It reads only the parent block's state, so every member gets the same result.
+// The precheck for seal.ts: predicts from nonces, balances and fees which transactions can follow each other in a
+// block. Two honest members may submit the same or conflicting transactions, and geth would refuse a list that has
+// both. The precheck removes those without a build. It covers only what depends on the state, because the geth of an
+// honest submitter has checked the rest. It reads only the parent block's state, so every member gets the same result.
 
 import { type RawTransaction, readTransaction, SET_CODE } from './encoding.ts';
 import type { Geth } from './geth.ts';

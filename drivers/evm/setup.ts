@@ -1,5 +1,6 @@
 // What the commands need to know about the EVM driver: its port, the checks of its settings and of geth, and the
-// settings and greeting of `synod dev --app evm`. That network funds the well-known test accounts of Hardhat and Foundry.
+// settings and greeting of `synod dev --app evm`.
+// That network funds the well-known test accounts of Hardhat and Foundry.
 
 import { callRpc, type DriverSetup } from '../shared/setup.ts';
 import { readSettings } from './genesis.ts';

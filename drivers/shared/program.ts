@@ -1,6 +1,7 @@
 // Connects a driver to the program that it has started: geth, or an ABCI program.
-// The program's socket gives full control of the ledger. So it lies in a private temporary folder, which is removed as
-// soon as the driver is connected. A lost connection is never repaired: the driver and its program restart together.
+// The program's socket gives full control of the ledger. So a Unix socket lies in a private temporary folder, which is
+// removed as soon as the driver is connected.
+// A lost connection is never repaired: the driver and its program restart together.
 
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -1,4 +1,6 @@
-// `npm run accounts`: starts the ledger on four replicas, pays Alice, proves her balance, and serves a page until Ctrl-C.
+// `npm run accounts`: starts the ledger on four replicas, pays Alice, proves her balance, and serves a page until
+// Ctrl-C. The part to copy is the use of `LedgerClient` in the middle. The rest starts a temporary network with `synod
+// init` and `synod dev`, and bundles the SDK for page.html, which verifies the same balances in a browser.
 
 import { spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';

@@ -1,4 +1,6 @@
 // Three users for demonstrations and checks. Their seeds are public, so never give them anything of value.
+// `samples` includes invalid transfers on purpose, such as negative amounts and wrong nonces, so that `synod app check`
+// also runs the ledger's refusals.
 
 import { UserKey } from 'synod';
 import type { SampleContext } from 'synod/ledger';

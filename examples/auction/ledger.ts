@@ -1,4 +1,9 @@
-// An auction house with escrow and deadlines. The settings in the genesis document give out the money: { "money": { "PUBLIC KEY": 100 } }.
+// An auction house with escrow and deadlines. It shows a first state from settings, timers, and the undoing of writes.
+// The settings in the genesis document give out the money: { "money": { "PUBLIC KEY": 100 } }.
+//
+// A bid moves its amount from the bidder into the lot, and repays the previous bidder. At the deadline a timer pays the
+// seller. `apply` repays first and checks the funds afterwards; that is safe, because a refusal undoes all its writes.
+// Deadlines are compared with `block.time`, on which the members have agreed, and never with a clock.
 
 import { type Signed, UserKey } from 'synod';
 import { type Effect, Ledger, type OrderedBlock, type SampleContext } from 'synod/ledger';

@@ -1,4 +1,6 @@
 // An append-only record. Each author has documents, and each document has numbered revisions that never change.
+// A key begins with the signer's public key, so nobody can write another author's documents. `apply` never overwrites
+// a key, and leaves no gap in the numbers. The example also shows `admit`, which refuses junk before it is ordered.
 
 import { type Signed, UserKey } from 'synod';
 import { type Effect, Ledger, type OrderedBlock, type SampleContext } from 'synod/ledger';
