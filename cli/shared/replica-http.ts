@@ -8,7 +8,7 @@
 import { accessSync, constants, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { fetchFromNode } from '../../client/net/http.ts';
+import { fetchBounded } from '../../client/net/fetch-bounded.ts';
 import { TOKEN } from '../../daemon/access/tokens.ts';
 import { named, status } from '../../daemon/http/schemas.ts';
 import { unknownRules } from '../../daemon/node/history-error.ts';
@@ -94,16 +94,13 @@ export async function postTransaction(
 ): Promise<{ readonly code: string | null; readonly message: string } | null> {
   const url = `${base}/v1/transactions?wait=accepted`;
   const request = requestTo(url, timeoutMs);
+  const headers = { ...request.headers, 'content-type': 'application/octet-stream' };
   try {
-    const response = await fetchFromNode(url, {
-      ...request,
-      method: 'POST',
-      headers: { ...request.headers, 'content-type': 'application/octet-stream' },
-      body: transaction,
-    });
-    if (response.ok) return { code: null, message: '' };
-    const parsed = problemSchema.safeParse(await boundedJson(response));
-    return parsed.success ? parsed.data.error : { code: 'failed', message: `status ${response.status}` };
+    const post = { ...request, method: 'POST', headers, body: transaction } as const;
+    const { status, body } = await fetchBounded(url, post, answerBytesMax);
+    if (status < 400) return { code: null, message: '' };
+    const parsed = problemSchema.safeParse(body && plainJson(body));
+    return parsed.success ? parsed.data.error : { code: 'failed', message: `status ${status}` };
   } catch {
     return null; // unreachable
   }
@@ -182,10 +179,8 @@ async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | 
 export async function fetchRaw(url: string, timeoutMs: number) {
   const request = requestTo(url, timeoutMs);
   try {
-    const response = await fetchFromNode(url, request);
-    // Read a refusal too, or its connection would stay open.
-    const bytes = await boundedBytes(response, fileBytesMax);
-    return bytes && { status: response.status, body: new Uint8Array(bytes) };
+    const { status, body } = await fetchBounded(url, request, fileBytesMax);
+    return body && { status, body };
   } catch {
     return null; // unreachable
   }
@@ -208,34 +203,21 @@ export type HttpAnswer = { readonly status: number; readonly json: unknown } | {
 export async function fetchAnswer(url: string, timeoutMs: number): Promise<HttpAnswer> {
   const request = requestTo(url, timeoutMs);
   try {
-    const response = await fetchFromNode(url, request);
-    const json = await boundedJson(response);
+    const { status, body } = await fetchBounded(url, request, answerBytesMax);
+    if (body === null) return { problem: 'too-large' };
+    const json = plainJson(body);
     const code = problemSchema.safeParse(json).data?.error.code ?? '';
-    if (accessWords.has(code)) return { problem: code };
-    return json === undefined ? { problem: 'too-large' } : { status: response.status, json };
+    return accessWords.has(code) ? { problem: code } : { status, json };
   } catch (error) {
     return { problem: request.signal.aborted ? 'timeout' : problemOf(error) };
   }
 }
 
-/** Returns undefined if the answer is too large. Control characters become `?`: a hostile member must not write escapes to a terminal. */
-async function boundedJson(response: Response): Promise<unknown> {
-  const bytes = await boundedBytes(response, answerBytesMax);
+/** Parses JSON. Control characters become `?`, because a hostile member must not write escapes to a terminal. */
+function plainJson(bytes: Uint8Array): unknown {
   const plain = (_: string, value: unknown) =>
     typeof value === 'string' ? value.replace(/[\p{Cc}\p{Cf}]/gu, '?') : value;
-  return bytes === null ? undefined : JSON.parse(bytes.toString('utf8'), plain);
-}
-
-async function boundedBytes({ body }: Response, bytesMax: number): Promise<Buffer | null> {
-  const chunks: Uint8Array[] = [];
-  let bytes = 0;
-  // A body of bytes: fetch's own type does not say so.
-  for await (const chunk of (body ?? []) as AsyncIterable<Uint8Array>) {
-    chunks.push(chunk);
-    bytes += chunk.length;
-    if (bytes > bytesMax) return null;
-  }
-  return Buffer.concat(chunks);
+  return JSON.parse(Buffer.from(bytes).toString(), plain);
 }
 
 function problemOf(error: unknown): string {

@@ -12,7 +12,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { Conversation, type ConversationRequest } from '../net/conversation.ts';
 import { learnEpochs, learnProofs } from '../net/epochs.ts';
-import { fetchFromNode } from '../net/http.ts';
+import { fetchBounded } from '../net/fetch-bounded.ts';
 import { openWebSocket } from '../net/socket.ts';
 import type { Refusal } from './refusal.ts';
 import { bytesOf, type CertifiedAnswer, certifiedAnswerSchema, hexSchema, parseAs } from './state-statement.ts';
@@ -38,7 +38,7 @@ export class NodeUnavailable extends Error {
   override readonly name = 'NodeUnavailable';
 }
 
-const ANSWER_CHARS_MAX = 64 << 20;
+const ANSWER_BYTES_MAX = 64 << 20;
 const refusalSchema = z.object({ refused: z.string() });
 const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.string() }) });
 const isSocket = ({ url }: NodeAddress): boolean => /^wss?:/.test(url);
@@ -87,19 +87,13 @@ export async function callHttp({ url, token }: NodeAddress, route: string, signa
     ...(token && { authorization: `Bearer ${token.trim()}` }),
     ...(body && { 'content-type': 'application/octet-stream' }),
   };
-  let [text, status] = ['', 0];
-  try {
-    const request = { headers, signal, ...(body && { method: 'POST' as const, body }) };
-    const response = await fetchFromNode(url.replace(/\/$/, '') + route, request);
-    const [reader, decoder] = [response.body?.getReader(), new TextDecoder()];
-    for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) {
-      text += decoder.decode(part.value, { stream: true });
-      if (text.length > ANSWER_CHARS_MAX) await reader?.cancel();
-    }
-    ({ status } = response);
-  } catch (error) {
+  const request = { headers, signal, ...(body && { method: 'POST' as const, body }) };
+  const answer = await fetchBounded(url.replace(/\/$/, '') + route, request, ANSWER_BYTES_MAX).catch((error) => {
     throw new NodeUnavailable(`${error}; a page of another site also needs its host in the node's http.names`);
-  }
+  });
+  const { status } = answer;
+  // An answer that is too large counts as empty, and so as malformed.
+  const text = new TextDecoder().decode(answer.body ?? undefined);
   if (status < 400) return text;
   const { code, message } = parseAs(problemSchema, text)?.error ?? { code: `status ${status}`, message: text };
   if (status === 429 || status > 501) throw new NodeUnavailable(plain(`${code}: ${message}`));

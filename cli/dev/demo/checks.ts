@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import type { Receipt } from '../../../client/index.ts';
-import { fetchFromNode } from '../../../client/net/http.ts';
+import { fetchBounded } from '../../../client/net/fetch-bounded.ts';
 import { type Bytes, fromHex, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
@@ -125,14 +125,16 @@ async function hashesUpTo(http: KnownReplica['http'], height: number, seen: stri
   return hashes.slice(0, height);
 }
 
+/** Far more than one page of headers. */
+const headersBytesMax = 64 << 20;
 const headersSchema = z.object({ blocks: z.array(z.object({ headerBytes: z.string() })) });
 
 async function hashesOf(http: KnownReplica['http']): Promise<string[]> {
   const hashes: string[] = [];
   for (;;) {
     const url = `${http}/v1/blocks?from=${hashes.length + 1}&limit=${headersPerRequest}`;
-    const response = await fetchFromNode(url, { signal: AbortSignal.timeout(httpMsMax) });
-    const { blocks } = headersSchema.parse(await response.json());
+    const { body } = await fetchBounded(url, { signal: AbortSignal.timeout(httpMsMax) }, headersBytesMax);
+    const { blocks } = headersSchema.parse(JSON.parse(Buffer.from(body ?? []).toString()));
     for (const { headerBytes } of blocks) {
       const bytes = fromHex(headerBytes);
       hashes.push(bytes === undefined ? 'malformed' : toHex(blockHash(native.sha256, bytes)));

@@ -1,0 +1,36 @@
+// The one HTTP client with which the SDK and the commands call a node. The node may be hostile, so every request has
+// two bounds: a signal for its time, and a maximum for the size of the answer. The body of a refusal is read too,
+// or its connection would stay open. http.ts sends the request, or http-web.ts in a browser.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { fetchFromNode, type NodeRequest } from './http.ts';
+
+export interface BoundedAnswer {
+  readonly status: number;
+  /** Null if the body is larger than the maximum. */
+  readonly body: Bytes | null;
+}
+
+/** Returns the node's answer, whatever its status. Rejects if the connection fails, or if the signal aborts. */
+export async function fetchBounded(url: string, request: NodeRequest, bytesMax: number): Promise<BoundedAnswer> {
+  const { status, body } = await fetchFromNode(url, request);
+  const reader = body?.getReader();
+  const chunks: Bytes[] = [];
+  let size = 0;
+  for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) {
+    size += part.value.length;
+    if (size > bytesMax) {
+      await reader?.cancel();
+      return { status, body: null };
+    }
+    chunks.push(part.value);
+  }
+  // A node chooses the number of chunks, so they must not become the arguments of one call.
+  const whole = new Uint8Array(size);
+  let at = 0;
+  for (const chunk of chunks) {
+    whole.set(chunk, at);
+    at += chunk.length;
+  }
+  return { status, body: whole };
+}
