@@ -55,29 +55,27 @@ class Attacker {
   }
 
   /** Resolves to the socket after the handshake, or after its end. */
-  call(signer = this.#key, answered: (count: number) => void = () => {}): Promise<WebSocket> {
+  async call(signer = this.#key, answered: (count: number) => void = () => {}): Promise<WebSocket> {
     const { url } = this;
     const ws = new WebSocket(tlsUrl(url), { ...directTls, localAddress: this.#localAddress }).on('error', () => {});
     const epochs = new EpochChain({ genesis: this.#genesis, crypto: native });
-    return new Promise((resolve) => {
-      const request = { url, epochs, crypto: native, signer, timeoutMs: 600_000 };
-      void new Conversation(
-        {
-          ...request,
-          openSocket: (_, events) => {
-            ws.on('upgrade', ({ socket }) => ws.on('open', () => events.open(bindingOf(socket))))
-              .on('message', events.message)
-              .on('close', () => events.closed(''));
-            return { send: (bytes) => ws.send(bytes), bufferedBytes: 0, close: () => ws.terminate() };
-          },
-        },
-        {
-          ready: () => resolve(ws),
-          ended: () => resolve(ws),
-          message: (message) => answered(message.kind === 'admissions' ? message.admissions.length : 1),
-        },
-      );
+    const request = { url, epochs, crypto: native, signer, timeoutMs: 600_000 };
+    const talk = new Conversation({
+      ...request,
+      openSocket: (_, events) => {
+        ws.on('upgrade', ({ socket }) => ws.on('open', () => events.open(bindingOf(socket))))
+          .on('message', events.message)
+          .on('close', () => events.closed(''));
+        return { send: (bytes) => ws.send(bytes), bufferedBytes: 0, close: () => ws.terminate() };
+      },
     });
+    const countAnswers = async () => {
+      for await (const { message } of talk.messages())
+        answered(message.kind === 'admissions' ? message.admissions.length : 1);
+    };
+    void countAnswers();
+    await talk.ready;
+    return ws;
   }
 
   /** Sends frames as fast as the replica answers them, and reconnects if it is disconnected. */

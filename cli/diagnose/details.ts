@@ -48,21 +48,15 @@ export async function askMembers<Detail>(
 }
 
 /** [CON-13] Returns null unless the expected key has signed an answer to this query. */
-function signedAnswer(request: ConversationRequest & { expected: Bytes }, topic: string): Promise<Bytes | null> {
+async function signedAnswer(request: ConversationRequest & { expected: Bytes }, topic: string): Promise<Bytes | null> {
   const nonce = randomBytes(32);
-  return new Promise((resolve) => {
-    const talk: Conversation = new Conversation(request, {
-      ready: () => talk.ask({ kind: 'query-detail', nonce, topic: Buffer.from(topic) }),
-      message(message, { kind, payload, signature }) {
-        if (message.kind !== 'explain-here') return;
-        const signed = frameSigningBytes(request.epochs.last.chainId, kind, payload);
-        if (equalBytes(message.nonce, nonce) && native.verify(request.expected, signed, signature))
-          resolve(message.report);
-        talk.end(null);
-      },
-      ended: () => resolve(null),
-    });
-  });
+  const talk = new Conversation(request);
+  const answer = await talk.ask({ kind: 'query-detail', nonce, topic: Buffer.from(topic) }, 'explain-here');
+  talk.end();
+  if (answer === null || !equalBytes(answer.message.nonce, nonce)) return null;
+  const { kind, payload, signature } = answer.frame;
+  const signed = frameSigningBytes(request.epochs.last.chainId, kind, payload);
+  return native.verify(request.expected, signed, signature) ? answer.message.report : null;
 }
 
 const named = z.object({ name: z.string().transform(printable) });

@@ -107,22 +107,16 @@ function talkTo({ url, key }: NodeAddress, epochs: EpochChain): ConversationRequ
   return { url, epochs, crypto: native, signer, expected, openSocket: openWebSocket, timeoutMs: 10_000 };
 }
 
-function askMember(node: NodeAddress, { path, data, height }: Question, epochs: EpochChain, signal: AbortSignal) {
-  return new Promise<string>((resolve, reject) => {
-    const abort = () => talk.end('timeout');
-    const talk: Conversation = new Conversation(talkTo(node, epochs), {
-      ready: () =>
-        talk.ask({ kind: 'query-proof', path: new TextEncoder().encode(path), data, height: asHeight(height) }),
-      message: (message) => {
-        if (message.kind !== 'app-here') return;
-        if (message.found !== null) resolve(new TextDecoder().decode(message.found));
-        talk.end('app-unavailable');
-      },
-      ended: (code) => {
-        signal.removeEventListener('abort', abort);
-        reject(code === 'read-refused' ? new ClientError(code) : new NodeUnavailable(plain(String(code))));
-      },
-    });
-    signal.addEventListener('abort', abort);
-  });
+/** Returns the text of a member's answer, over its WebSocket address. */
+async function askMember(node: NodeAddress, { path, data, height }: Question, epochs: EpochChain, signal: AbortSignal) {
+  const query = { kind: 'query-proof', path: new TextEncoder().encode(path), data, height: asHeight(height) } as const;
+  const talk = new Conversation(talkTo(node, epochs));
+  const abort = () => talk.end('timeout');
+  signal.addEventListener('abort', abort);
+  const answer = await talk.ask(query, 'app-here');
+  signal.removeEventListener('abort', abort);
+  talk.end();
+  if (answer?.message.found) return new TextDecoder().decode(answer.message.found);
+  const code = answer === null ? talk.code : 'app-unavailable';
+  throw code === 'read-refused' ? new ClientError(code) : new NodeUnavailable(plain(code));
 }

@@ -1,6 +1,13 @@
-// A short-lived connection to the node at one address, for data that carries its own proof, such as epochs or
-// checkpoints. Unlike a `ReplicaConnection` it never dials again, and it does not check the signature of an answer.
+// A connection to the node at one address, for data that carries its own proof, such as epochs or checkpoints.
+// Unlike a `ReplicaConnection` it never dials again, and it does not check the signature of an answer.
 // The node may be hostile, so each step has a timeout, and each query allows the node only a bounded number of bytes.
+//
+//   const talk = new Conversation(request);
+//   const answer = await talk.ask({ kind: 'query-checkpoint' }); // null after a failure, which `talk.code` names
+//   talk.end();
+//
+// A caller with several open queries uses `send`, and reads `messages`. Only one reader may wait at a time.
+// No method rejects: a failure only ends the conversation.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
@@ -29,12 +36,12 @@ export interface ConversationRequest {
   readonly staysOpen?: boolean;
 }
 
-export interface ConversationEvents {
-  /** The node is ready for queries. */
-  ready(): void;
-  message(message: GatewayMessage, frame: Frame): void;
-  /** Called once, as the last event. `code` is the caller's argument to `end`, or the reason why the node or the connection failed. */
-  ended(code: string | null): void;
+type Kind = GatewayMessage['kind'];
+
+/** A message of the node. The frame has its signature, which nobody has checked. */
+export interface Received<Wanted extends Kind = Kind> {
+  readonly message: Extract<GatewayMessage, { kind: Wanted }>;
+  readonly frame: Frame;
 }
 
 /** [CON-18] The bytes that a node may send after each query: an answer, and news of an epoch or a view. Small frames count as larger. */
@@ -46,40 +53,81 @@ const PING_MS_MIN = 1_000;
 export class Conversation {
   /** The build that the node named in the handshake, even if the builds refused each other. */
   build: Build | null = null;
+  isOpen = true;
+  /** Why the conversation has ended: the argument of `end`, or the failure of the node or of the connection. */
+  code = 'closed';
+  /** Resolves after the handshake, or at the end if that comes first. */
+  readonly ready: Promise<void>;
   readonly #request: ConversationRequest;
-  readonly #events: ConversationEvents;
+  /** The messages that the reader has not taken yet. The allowance bounds them. */
+  readonly #inbox: Received[] = [];
+  #resolveReady = () => {};
+  #wakeReader = () => {};
   readonly #socket: MessageSocket;
   #caller: Caller | null = null;
   #timer: ReturnType<typeof setTimeout> | undefined;
-  #over = false;
   #allowance = ALLOWANCE_BYTES;
   #pingedAt = Number.NEGATIVE_INFINITY;
 
-  constructor(request: ConversationRequest, events: ConversationEvents) {
+  /** Dials the node. */
+  constructor(request: ConversationRequest) {
     this.#request = request;
-    this.#events = events;
+    this.ready = new Promise((resolve) => {
+      this.#resolveReady = resolve;
+    });
     this.#restartTimer();
     this.#socket = request.openSocket(request.url, {
       open: (binding) => this.#greet(binding ?? null),
       message: (bytes) => this.#received(bytes),
       pinged: () => this.#pinged(),
-      closed: (reason) => this.end(reason === '' ? 'closed' : reason),
+      closed: (reason) => this.#close(reason === '' ? 'closed' : reason),
     });
   }
 
-  /** Signs and sends a query, and restarts the timeout. */
-  ask(question: Query): void {
+  /**
+   * Sends a query after the handshake, and returns the node's next message. With `kind`, skips all other messages.
+   * Returns null if the conversation ends first; `code` then says why.
+   */
+  async ask<Wanted extends Kind = Kind>(question: Query, kind?: Wanted): Promise<Received<Wanted> | null> {
+    await this.ready;
+    this.send(question);
+    for await (const received of this.messages())
+      if (kind === undefined || received.message.kind === kind) return received as Received<Wanted>;
+    return null;
+  }
+
+  /** Yields the node's messages in order, until the conversation has ended. A later loop continues where one has left. */
+  async *messages(): AsyncGenerator<Received, void> {
+    while (this.isOpen || this.#inbox.length > 0) {
+      const received = this.#inbox.shift();
+      if (received !== undefined) yield received;
+      else await new Promise<void>((resolve) => (this.#wakeReader = resolve));
+    }
+  }
+
+  /** Signs and sends a query without waiting for its answer, and restarts the timeout. Await `ready` first. */
+  send(question: Query): void {
+    if (!this.isOpen) return;
     this.#restartTimer();
     this.#allowance = ALLOWANCE_BYTES;
     this.#caller?.send(question);
   }
 
-  end(code: string | null): void {
-    if (this.#over) return;
-    this.#over = true;
+  /** Closes the connection, and drops the messages that were not taken. */
+  end(code = 'closed'): void {
+    this.#inbox.length = 0;
+    this.#close(code);
+  }
+
+  /** Closes the connection. The reader still gets the messages that have arrived before. */
+  #close(code: string): void {
+    if (!this.isOpen) return;
+    this.isOpen = false;
+    this.code = code;
     clearTimeout(this.#timer);
     this.#socket.close();
-    this.#events.ended(code);
+    this.#resolveReady();
+    this.#wakeReader();
   }
 
   #greet(binding: Bytes | null): void {
@@ -92,38 +140,40 @@ export class Conversation {
     const now = performance.now();
     if (now - this.#pingedAt < PING_MS_MIN) this.#allowance -= FRAME_BYTES_MIN;
     this.#pingedAt = now;
-    if (this.#allowance < 0) this.end('frames-unasked');
-    if (this.#request.staysOpen && !this.#over) this.#restartTimer();
+    if (this.#allowance < 0) this.#close('frames-unasked');
+    if (this.#request.staysOpen && this.isOpen) this.#restartTimer();
   }
 
   #received(bytes: Bytes): void {
-    if (this.#over) return;
+    if (!this.isOpen) return;
     this.#allowance -= Math.max(bytes.length, FRAME_BYTES_MIN);
-    if (this.#allowance < 0) return this.end('frames-unasked');
+    if (this.#allowance < 0) return this.#close('frames-unasked');
     const frame = decodeFrame(bytes);
-    if (isRefusal(frame)) return this.end(frame.refused);
+    if (isRefusal(frame)) return this.#close(frame.refused);
     if (this.#caller?.keys === null) {
       const step = this.#caller.greet(frame);
       this.build = ('refused' in step ? step.proved : step)?.peer?.build ?? null;
-      if ('refused' in step) return this.end(step.refused);
-      if (step.peer !== null) this.#events.ready();
+      if ('refused' in step) return this.#close(step.refused);
+      if (step.peer !== null) this.#resolveReady();
       return;
     }
     const { kind, payload } = frame;
     // The node that proved its key may continue under any other.
     if (kind === 'rekey') return;
-    if (!isGatewayKind(kind)) return this.end('frame-kind');
+    if (!isGatewayKind(kind)) return this.#close('frame-kind');
     const { crypto, epochs } = this.#request;
     // Most answers carry their own proofs. For the others, the caller checks the frame's signature.
     const message = decodePayload(kind, payload, { sha256: crypto.sha256, parameters: epochs.last.parameters });
-    if (isRefusal(message)) return this.end(message.refused);
+    if (isRefusal(message)) return this.#close(message.refused);
     // Ignore heads: after a view change the node sends one to every client.
+    if (kind === 'head') return;
     // The cast is safe: isGatewayKind was checked above.
-    if (kind !== 'head') this.#events.message(message as GatewayMessage, frame);
+    this.#inbox.push({ message: message as GatewayMessage, frame });
+    this.#wakeReader();
   }
 
   #restartTimer(): void {
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.end('silent'), this.#request.timeoutMs);
+    this.#timer = setTimeout(() => this.#close('silent'), this.#request.timeoutMs);
   }
 }

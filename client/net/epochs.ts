@@ -28,38 +28,33 @@ export interface Learnt {
  * [EPO-18] Asks one node for epoch proofs until it has no more. Never rejects.
  * [EPO-31] The first query is for the last proof already known, to detect a node with a different history.
  */
-export function learnEpochs(request: LearnRequest): Promise<Learnt> {
+export async function learnEpochs(request: LearnRequest): Promise<Learnt> {
   const { epochs } = request;
   const before = epochs.last.epoch;
-  return new Promise((resolve) => {
-    let from = Math.max(1, before);
-    let fork: Epoch | null = null;
-    let isFirst = before > 1;
-    const ask = (next: number) => {
-      from = next;
-      talk.ask({ kind: 'query-epochs', from: asEpoch(from) });
-    };
-    const talk = new Conversation(request, {
-      ready: () => ask(from),
-      message: (message) => {
-        // [WIRE-35] An epoch proof needs no signature of its sender.
-        if (message.kind !== 'epochs') return talk.end('frame-kind');
-        const { epoch } = epochs.last;
-        const refused = learnProofs(epochs, message.proofs);
-        // The histories may have forked earlier. The first epoch proof that differs shows that.
-        const isUnclear = isFirst && (message.proofs.length === 0 || refused?.code === 'certificate-epoch');
-        isFirst = false;
-        if (isUnclear) return ask(1);
-        if (refused?.code === 'epoch-fork') fork = refused.epoch;
-        if (refused !== null) return talk.end(refused.code);
-        const next = from + message.proofs.length;
-        if (epochs.last.epoch > epoch) ask(epochs.last.epoch + 1);
-        else if (next > from && next <= epoch) ask(next);
-        else talk.end(null);
-      },
-      ended: (code) => resolve({ epochs: epochs.last.epoch - before, code, fork }),
-    });
-  });
+  const talk = new Conversation(request);
+  const end = (code: string | null, fork: Epoch | null = null): Learnt => {
+    talk.end();
+    return { epochs: epochs.last.epoch - before, code, fork };
+  };
+  let from = Math.max(1, before);
+  let mayStartOver = before > 1;
+  for (;;) {
+    const answer = await talk.ask({ kind: 'query-epochs', from: asEpoch(from) });
+    if (answer === null) return end(talk.code);
+    // [WIRE-35] An epoch proof needs no signature of its sender.
+    if (answer.message.kind !== 'epochs') return end('frame-kind');
+    const { proofs } = answer.message;
+    const known = epochs.last.epoch;
+    const refused = learnProofs(epochs, proofs);
+    // The histories may have forked earlier. The first epoch proof that differs shows that.
+    const isUnclear = mayStartOver && (proofs.length === 0 || refused?.code === 'certificate-epoch');
+    mayStartOver = false;
+    if (isUnclear) from = 1;
+    else if (refused !== null) return end(refused.code, refused.code === 'epoch-fork' ? refused.epoch : null);
+    else if (epochs.last.epoch > known) from = epochs.last.epoch + 1;
+    else if (proofs.length > 0 && from + proofs.length <= known) from += proofs.length;
+    else return end(null);
+  }
 }
 
 /** [REC-23] True if a node's epoch comes from a recovery that the caller has not accepted. */

@@ -59,37 +59,28 @@ export const decodeAs = <Value>(schema: z.ZodType<Value>, bytes: Bytes | null): 
 /** One connection. The node answers its questions in order, and pushes statements in between. */
 class Line {
   readonly request: ConversationRequest;
-  isOpen = true;
   /** The unanswered questions, oldest first. */
   readonly questions: Deferred<Bytes | null>[] = [];
   /** By height, in rising order. The statements are not verified. */
   readonly pushes = new Map<number, Deferred<StateStatement | null>>();
   readonly #talk: Conversation;
-  readonly #ready = deferred<void>();
   /** The first height above the subscription. */
   #subscribedTo = 0;
 
   /** The line ends if the handshake or an answer takes longer than `request.timeoutMs`. */
   constructor(request: ConversationRequest, signal: AbortSignal) {
     this.request = request;
-    this.#talk = new Conversation(
-      { ...request, timeoutMs: Math.max(request.timeoutMs, SILENCE_MS_MAX), staysOpen: true },
-      {
-        ready: this.#ready.resolve,
-        message: (message, frame) => this.#take(message, frame),
-        ended: () => {
-          this.isOpen = false;
-          signal.removeEventListener('abort', this.end);
-          this.#ready.resolve();
-          for (const { resolve } of [...this.questions.splice(0), ...this.pushes.values()]) resolve(null);
-        },
-      },
-    );
-    signal.addEventListener('abort', this.end);
-    void this.#inTime(this.#ready.promise);
+    const timeoutMs = Math.max(request.timeoutMs, SILENCE_MS_MAX);
+    this.#talk = new Conversation({ ...request, timeoutMs, staysOpen: true });
+    void this.#inTime(this.#talk.ready);
+    void this.#read(signal);
   }
 
-  readonly end = (): void => this.#talk.end(null);
+  get isOpen(): boolean {
+    return this.#talk.isOpen;
+  }
+
+  readonly end = (): void => this.#talk.end();
 
   readonly ask: Ask = async (what, height, part = 0) => {
     if (!this.isOpen) return null;
@@ -111,8 +102,16 @@ class Line {
   }
 
   async #send(query: Query): Promise<void> {
-    await this.#ready.promise;
-    if (this.isOpen) this.#talk.ask(query);
+    await this.#talk.ready;
+    this.#talk.send(query);
+  }
+
+  /** Takes the node's messages until the line ends. Then every open question and awaited statement gets null. */
+  async #read(signal: AbortSignal): Promise<void> {
+    signal.addEventListener('abort', this.end);
+    for await (const { message, frame } of this.#talk.messages()) this.#take(message, frame);
+    signal.removeEventListener('abort', this.end);
+    for (const { resolve } of [...this.questions.splice(0), ...this.pushes.values()]) resolve(null);
   }
 
   #take(message: GatewayMessage, { sender, signature }: Frame): void {

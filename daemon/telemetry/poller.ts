@@ -42,6 +42,7 @@ export class Poller {
   readonly #name: string;
   readonly #request: PollRequest;
   #talk: Conversation | null = null;
+  #isClosed = false;
   #reportBytes = 0;
   #timer: NodeJS.Timeout | undefined;
   #query: { readonly nonce: Uint8Array; readonly at: number } | null = null;
@@ -50,7 +51,7 @@ export class Poller {
   constructor(name: string, request: PollRequest) {
     this.#name = name;
     this.#request = request;
-    this.#dial();
+    void this.#dial();
   }
 
   get report(): SelfReport | null {
@@ -70,7 +71,9 @@ export class Poller {
   }
 
   close(): void {
-    this.#talk?.end(null);
+    this.#isClosed = true;
+    if (this.#talk?.isOpen) this.#forget('closed');
+    this.#talk?.end();
     clearTimeout(this.#timer);
   }
 
@@ -82,39 +85,43 @@ export class Poller {
     return Math.max(this.#request.pauseMs(), this.#reportBytes / REPORT_BYTES_PER_MS);
   }
 
-  #dial(): void {
+  /** Runs one connection until it ends, and then schedules the next one. */
+  async #dial(): Promise<void> {
     const { url, signer, learnsEpochs } = this.#request;
     if (url === undefined) {
       [this.problem, this.isSettled] = ['no-address', true];
       return;
     }
-    this.#talk = new Conversation(
-      { ...this.#request, url, signer: signer(), expected: this.#key },
-      {
-        ready: () => this.#ask(true),
-        message: (message, frame) => {
-          const problem = this.#take(message, frame);
-          if (problem !== null) this.#talk?.end(problem);
-        },
-        ended: (code) => {
-          this.problem = code ?? 'closed';
-          this.isSettled = true;
-          this.#last = null;
-          // The member may have a new key.
-          if (code === 'handshake-unexpected-peer' && learnsEpochs)
-            void learnEpochs({ ...this.#request, url, signer: undefined });
-          clearTimeout(this.#timer);
-          this.#timer = setTimeout(() => this.#dial(), Math.max(REDIAL_MS, this.#pauseMs));
-        },
-      },
-    );
+    const talk = new Conversation({ ...this.#request, url, signer: signer(), expected: this.#key });
+    this.#talk = talk;
+    await talk.ready;
+    this.#ask(true);
+    let problem: string | null = null;
+    for await (const { message, frame } of talk.messages()) {
+      problem = this.#take(message, frame);
+      if (problem !== null) talk.end();
+    }
+    if (this.#isClosed) return;
+    this.#forget(problem ?? talk.code);
+    // The member may have a new key.
+    if (talk.code === 'handshake-unexpected-peer' && learnsEpochs)
+      void learnEpochs({ ...this.#request, url, signer: undefined });
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => void this.#dial(), Math.max(REDIAL_MS, this.#pauseMs));
+  }
+
+  /** Drops the last report, because its connection has ended. */
+  #forget(problem: string): void {
+    this.problem = problem;
+    this.isSettled = true;
+    this.#last = null;
   }
 
   #ask(forEpochs: boolean): void {
     if (forEpochs && this.#request.learnsEpochs)
-      this.#talk?.ask({ kind: 'query-epochs', from: asEpoch(this.#request.epochs.last.epoch + 1) });
+      this.#talk?.send({ kind: 'query-epochs', from: asEpoch(this.#request.epochs.last.epoch + 1) });
     this.#query = { nonce: randomBytes(32), at: performance.now() };
-    this.#talk?.ask({ kind: 'query-explain', nonce: this.#query.nonce });
+    this.#talk?.send({ kind: 'query-explain', nonce: this.#query.nonce });
   }
 
   /** [CON-3] Returns why the message is refused, or null. Anybody on the path can cause a refusal, so it accuses nobody. */

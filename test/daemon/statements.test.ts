@@ -262,7 +262,7 @@ t.test('APP-45: a member owes a bounded range, and a subscriber in debt waits', 
 });
 
 t.test('APP-46 CON-18: pings keep a line open, and a flood of pings ends it', async (t) => {
-  let [now, ended] = [0, ''];
+  let now = 0;
   t.intercept(performance, 'now', { value: () => now });
   const sockets: SocketEvents[] = [];
   const openSocket = (_: string, events: SocketEvents) => {
@@ -270,10 +270,10 @@ t.test('APP-46 CON-18: pings keep a line open, and a flood of pings ends it', as
     return { send: () => {}, close: () => {}, bufferedBytes: 0 };
   };
   const request = { url: '', epochs: {} as never, crypto: native, openSocket, timeoutMs: 600_000, staysOpen: true };
-  new Conversation(request, { ready: () => {}, message: () => {}, ended: (code) => (ended = String(code)) });
+  const talk = new Conversation(request);
   const timers = t.capture(globalThis, 'setTimeout', setTimeout);
   for (let i = 0; i < 300; i++, now += 2_000) sockets[0]!.pinged!();
-  t.same([ended, timers().length], ['', 300]);
+  t.same([talk.isOpen, timers().length], [true, 300]);
   for (let i = 0; i < 130; i++) sockets[0]!.pinged!();
-  t.equal(ended, 'frames-unasked');
+  t.equal(talk.code, 'frames-unasked');
 });

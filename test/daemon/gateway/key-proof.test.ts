@@ -108,11 +108,7 @@ t.test('AUTH-5: a query that waits until after a revocation is not answered', as
   const verdicts = [true, false];
   const { port } = (await world(t, { mayRead: () => verdicts.shift() === true })).transport;
   const request = { epochs, signer, crypto: native, openSocket: openWebSocket, timeoutMs: 30_000 };
-  const outcome = await new Promise((ended) => {
-    const talk = new Conversation(
-      { ...request, url: `ws://127.0.0.1:${port}` },
-      { ready: () => talk.ask({ kind: 'query-checkpoint' }), message: ({ kind }) => talk.end(kind), ended },
-    );
-  });
-  t.equal(outcome, 'read-refused');
+  const talk = new Conversation({ ...request, url: `ws://127.0.0.1:${port}` });
+  t.equal(await talk.ask({ kind: 'query-checkpoint' }), null);
+  t.equal(talk.code, 'read-refused');
 });

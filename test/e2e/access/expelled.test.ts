@@ -55,14 +55,13 @@ const { height } = await writer.submit(Buffer.from('SECRET'));
 const follow = { kind: 'follow', from: asHeight(height), to: asHeight(0), headersOnly: false, credit: 9 } as const;
 
 /** Sends `follow`, and returns the kind of the answer, or the reason for the end. */
-const read = (request: Partial<ConversationRequest>, secret = key) =>
-  new Promise<string | null>((ended) => {
-    const own = { url: first.url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: 60_000 };
-    const talk = new Conversation(
-      { ...own, signer: clientSigner(secret, chainId), ...request },
-      { ready: () => talk.ask(follow), message: ({ kind }) => talk.end(kind), ended },
-    );
-  });
+async function read(request: Partial<ConversationRequest>, secret = key): Promise<string> {
+  const own = { url: first.url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: 60_000 };
+  const talk = new Conversation({ ...own, signer: clientSigner(secret, chainId), ...request });
+  const answer = await talk.ask(follow);
+  talk.end();
+  return answer?.message.kind ?? talk.code;
+}
 for (const { url } of all) await net.eventually(`${url} serves`, async () => (await read({ url })) === 'follow-blocks');
 
 const relay = await Relay.open(t, gone.url);
@@ -75,11 +74,10 @@ t.test('WIRE-52: a query is valid once, and only in its own session', async (t) 
   relay.calls[0]!.far.send(kept);
   t.equal(await relay.calls[0]!.closed, 'frame-signature', 'the same session');
   const request = { ...asBrowser(4), epochs, crypto: native, timeoutMs: 60_000 };
-  const talk = new Conversation(
-    { ...request, signer: clientSigner(key, chainId) },
-    { ready: () => relay.calls[1]!.far.send(kept), message: () => talk.end(null), ended: () => {} },
-  );
-  await net.eventually('the second call', async () => relay.calls.length === 2);
+  const talk = new Conversation({ ...request, signer: clientSigner(key, chainId) });
+  t.teardown(() => talk.end());
+  await talk.ready;
+  relay.calls[1]!.far.send(kept);
   t.equal(await relay.calls[1]!.closed, 'frame-signature', 'another session');
 });
 

@@ -126,25 +126,14 @@ t.test('[AUTH-2] a role has its own port, or is off', async (t) => {
 });
 
 t.test('[AUTH-5] a stranger gets only heads and epoch proofs from the client API', async (t) => {
-  const ask = (key: SecretKey, message: object) =>
-    new Promise((resolve) => {
-      const request = {
-        url: replicas[0]!.url,
-        epochs,
-        crypto: native,
-        openSocket: openWebSocket,
-        timeoutMs: 60_000,
-      };
-      const talk = new Conversation(
-        { ...request, signer: clientSigner(key, chainId) },
-        {
-          ready: () => talk.ask(message as never),
-          message: (answer) =>
-            talk.end(answer.kind === 'receipts' ? `${answer.receipts.length} receipts` : answer.kind),
-          ended: resolve,
-        },
-      );
-    });
+  const ask = async (key: SecretKey, message: object) => {
+    const request = { url: replicas[0]!.url, epochs, crypto: native, openSocket: openWebSocket, timeoutMs: 60_000 };
+    const talk = new Conversation({ ...request, signer: clientSigner(key, chainId) });
+    const answer = (await talk.ask(message as never))?.message;
+    talk.end();
+    if (answer === undefined) return talk.code;
+    return answer.kind === 'receipts' ? `${answer.receipts.length} receipts` : answer.kind;
+  };
   const digest = fromHex((await blockAt(1)).bundles[0].digest);
   // The fields, a reader's answer, and a stranger's answer.
   const kinds: Record<Exclude<ClientMessage['kind'], 'submit' | 'query-head'>, [object, string | null, string]> = {
