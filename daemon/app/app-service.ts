@@ -5,7 +5,7 @@
 // `AppService` is the application as the APIs see it: admission, queries, statements, proofs and snapshots.
 // It connects these parts:
 //   executor.ts          feeds the decided blocks to the application, and restarts it after a failure
-//   holds.ts             decides when a block may be executed, and when a state may be signed
+//   pauses.ts            decides when a block may be executed, and when a state may be signed
 //   certified.ts         stores the highest certified state and the highest signed state
 //   agreement.ts         compares this node's hash with the hashes of the members
 //   peers.ts             gets statements and snapshots from other nodes

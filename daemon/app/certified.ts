@@ -2,7 +2,7 @@
 //
 // There are two. `certified` is the highest state for which this node has seen the statements of a quorum.
 // `signed` is the highest state above it that this node has signed, and which a quorum may have signed too.
-// holds.ts uses the marks to prevent a second, different signature for a height, as the vote guard does for votes.
+// pauses.ts uses the marks to prevent a second, different signature for a height, as the vote guard does for votes.
 //
 // The file lies outside the state's folder, so it outlives every rebuild of the state. It is replaced atomically,
 // and callers await the write before a statement leaves the node. A mark only rises, with two exceptions: a recovery

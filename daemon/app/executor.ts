@@ -4,7 +4,7 @@
 // One run of the application has these steps:
 //   1. Adopt the snapshot of a restored backup, if one is pending. Start the process, which reports its height.
 //   2. Check that the state belongs to this chain and to this log's blocks.
-//   3. Send the blocks above that height in order, up to eight at a time, whenever holds.ts allows it.
+//   3. Send the blocks above that height in order, up to eight at a time, whenever pauses.ts allows it.
 //      Recent blocks come from memory, and older ones from the log.
 //   4. If the log no longer has the next block, restore a snapshot from another node, and begin a new run.
 //      An application without snapshots is `stranded`, and waits for the missing blocks.
