@@ -47,7 +47,8 @@ async function fetchProof(talk: Conversation, { epochs, above }: CheckpointReque
   talk.send({ kind: 'query-checkpoint' });
   const answer = await nextAnswer(talk);
   if ('refused' in answer) return answer;
-  if (answer.kind !== 'checkpoint-here') return { refused: answer.kind === 'state-here' ? 'state-unasked' : 'frame-kind' };
+  if (answer.kind !== 'checkpoint-here')
+    return { refused: answer.kind === 'state-here' ? 'state-unasked' : 'frame-kind' };
   const { proof } = answer;
   if (proof === null) return { refused: 'checkpoint-none' };
   if (proof.checkpoint.height <= above) return { refused: 'checkpoint-below' };

@@ -37,10 +37,11 @@ export interface ConversationRequest {
 }
 
 type Kind = GatewayMessage['kind'];
+type MessageOf<Wanted extends Kind> = Extract<GatewayMessage, { kind: Wanted }>;
 
 /** A message of the node. The frame has its signature, which nobody has checked. */
 export interface Received<Wanted extends Kind = Kind> {
-  readonly message: Extract<GatewayMessage, { kind: Wanted }>;
+  readonly message: MessageOf<Wanted>;
   readonly frame: Frame;
 }
 
@@ -91,8 +92,8 @@ export class Conversation {
   async ask<Wanted extends Kind = Kind>(question: Query, kind?: Wanted): Promise<Received<Wanted> | null> {
     await this.ready;
     this.send(question);
-    for await (const received of this.messages())
-      if (kind === undefined || received.message.kind === kind) return received as Received<Wanted>;
+    for await (const { message, frame } of this.messages())
+      if (kind === undefined || message.kind === kind) return { message: message as MessageOf<Wanted>, frame };
     return null;
   }
 
