@@ -94,7 +94,24 @@ export interface ClientParts {
   readonly sources: readonly SourceAddress[];
 }
 
-/** Made by `connect`. */
+/**
+ * A connection to all members of a network. Create it with {@link connect}, and end it with {@link Client.close}.
+ *
+ * @example Submit two transactions in order, and read their blocks
+ * ```ts
+ * import type { Client } from 'synod-client';
+ *
+ * declare const client: Client; // from `connect`, with a key
+ *
+ * const encoder = new TextEncoder();
+ * const [first, second] = await Promise.all([
+ *   client.submit(encoder.encode('open account')),
+ *   client.submit(encoder.encode('pay bob 5')),
+ * ]);
+ * for await (const { header } of client.follow({ from: first.height, to: second.height }))
+ *   console.log(header.height, header.transactionCount);
+ * ```
+ */
 export class Client {
   /** Identifies the chain. The members and parameters in force are in `epochs.last`. */
   readonly genesis: Genesis;
@@ -127,6 +144,7 @@ export class Client {
   #knownHeight: Height;
   #knownView: View;
 
+  /** @internal Only `connect` creates a client. */
   constructor({ genesis, epochs, settings, crypto, key, replicas, sources }: ClientParts) {
     this.genesis = genesis;
     this.epochs = epochs;
@@ -179,7 +197,10 @@ export class Client {
     this.#ticker = setInterval(() => this.#tick(), tickMs);
   }
 
-  /** Called once, by `connect`. */
+  /**
+   * Dials all nodes, and resolves when enough of them have reported their heads. Only `connect` calls this, once.
+   * @internal
+   */
   ready(): Promise<void> {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => this.#ready?.reject(this.#unreachable()), this.#settings.connectTimeoutMs);
@@ -215,7 +236,7 @@ export class Client {
     return this.#signer.publicKey;
   }
 
-  /** The present session (docs/reference/sdk.md, "Submitting"). */
+  /** The id of the session in which new bundles are signed (docs/reference/sdk.md, "Submitting"). */
   get session(): number {
     return this.#pipeline.session;
   }
@@ -230,16 +251,30 @@ export class Client {
     return { transactions: this.#pipeline.queue.size, bundles: this.#pipeline.inFlight };
   }
 
-  /** Resolves when the queue is at most half full; at once if it is. */
+  /** Resolves when the queue is at most half full; at once if it is. Never rejects. */
   drained(): Promise<void> {
     return this.#pipeline.queue.drained();
   }
 
   /**
-   * Submits a transaction, to be ordered after all earlier ones of this client. Resolves when its position is proved. Rejects with a
-   * ClientError (docs/reference/errors.md, "SDK"). The bytes must not change before the promise settles.
+   * Submits a transaction, to be ordered after all earlier ones of this client. Resolves when its position is proved.
+   * There is no time limit. The bytes must not change before the promise settles.
+   *
+   * @throws {@link ClientError} if nothing was sent: `no-key`, `option-unknown`, `option-invalid`, `transaction-empty`,
+   *   `transaction-too-large`, `client-queue-full` or `control-refused`.
+   * @throws {@link ClientError} if the replicas will not order the bundle: `expired`, `session-ended`, `bundle-invalid`
+   *   or `sequence-passed`.
+   * @throws {@link ClientError} if the replicas refuse the bundle, although it may still be ordered: `app-refused`,
+   *   `not-granted` or `grant-refused`.
+   * @throws {@link ClientError} if the result is not known: `outcome-unknown`, `closed` or `rules-unknown`.
    */
   submit(transaction: Bytes, options?: { readonly wait?: 'committed' }): Promise<Receipt>;
+  /**
+   * Submits a transaction, and resolves as soon as one replica claims to hold it. The proof follows in `committed`.
+   *
+   * @throws {@link ClientError} with the codes of the other form of `submit`. After the acceptance, `committed` rejects
+   *   with them instead.
+   */
   submit(transaction: Bytes, options: { readonly wait: 'accepted' }): Promise<Accepted<Receipt>>;
   submit(
     transaction: Bytes,
@@ -248,8 +283,19 @@ export class Client {
     return this.#submit((waiter) => this.#pipeline.queue.push(transaction, waiter), receiptOf, options);
   }
 
-  /** Submits one bundle of exactly these transactions. They are ordered next to each other in one block, or not at all. */
+  /**
+   * Submits one bundle (batch) of exactly these transactions. They are ordered next to each other in one block, or not
+   * at all.
+   *
+   * @throws {@link ClientError} `bundle-empty`, `bundle-too-large`, or a code of {@link Client.submit}.
+   */
   submitBundle(transactions: readonly Bytes[], options?: { readonly wait?: 'committed' }): Promise<BundleReceipt>;
+  /**
+   * Submits one bundle, and resolves as soon as one replica claims to hold it. The proof follows in `committed`.
+   *
+   * @throws {@link ClientError} with the codes of the other form of `submitBundle`. After the acceptance, `committed`
+   *   rejects with them instead.
+   */
   submitBundle(
     transactions: readonly Bytes[],
     options: { readonly wait: 'accepted' },
@@ -261,18 +307,37 @@ export class Client {
     return this.#submit((waiter) => this.#pipeline.queue.pushBundle(transactions, waiter), bundleReceiptOf, options);
   }
 
-  /** Signs a transaction and sends nothing. Store the result, then `send` it. */
+  /**
+   * Signs a transaction, and sends nothing. Store the result, and then {@link Client.send} it.
+   *
+   * @throws {@link ClientError} `no-key`, `transaction-empty`, `transaction-too-large`, or `control-refused` for any
+   *   control transaction.
+   */
   prepare(transaction: Bytes): Prepared {
     if (!this.#maySubmit) throw new ClientError('no-key');
     return this.#pipeline.prepare(transaction);
   }
 
-  /** Sends the bundle until its outcome is no longer `pending`, or f+1 replicas refuse it. Any process may repeat the call. */
+  /**
+   * Sends a prepared bundle until its status is no longer `pending`, and returns that status. Any process may repeat
+   * the call.
+   *
+   * @throws {@link ClientError} `app-refused`, `bundle-invalid`, `not-granted` or `grant-refused` if f+1 replicas
+   *   refuse the bundle. A faulty primary may still order it.
+   * @throws {@link ClientError} with a code of {@link Client.find}.
+   */
   send(prepared: Prepared): Promise<OrderStatus> {
     return this.#sender.send(this, prepared, this.#connections, this.#settings.retryMs);
   }
 
-  /** Returns a bundle's outcome at the known head. Without `validity`, searches the whole log and cannot answer `never`. */
+  /**
+   * Returns a bundle's order status at the known head. Without `validity`, searches the whole log, and cannot answer
+   * `never`.
+   *
+   * @throws {@link ClientError} `option-invalid` if an argument is malformed, or 32 streams are open.
+   * @throws {@link ClientError} `read-refused`, `history-fork`, `closed` or `rules-unknown` if the blocks cannot be
+   *   read.
+   */
   find(digest: string, validity: Validity = { signedAt: 0, validUntil: Infinity }): Promise<OrderStatus> {
     return search(this, digest, validity, this.#chain.height);
   }
@@ -307,8 +372,12 @@ export class Client {
   }
 
   /**
-   * Decided blocks from a height on, verified, in order, each once. `break` out of the loop, or `return()`, ends the stream.
-   * Throws ClientError option-invalid, closed; its `next` rejects with pruned, closed.
+   * Returns a stream of decided blocks from a height on: verified, in order, each once. A `break` out of the loop, or
+   * `return()`, ends the stream.
+   *
+   * @throws {@link ClientError} at once: `option-unknown`, `closed`, `rules-unknown`, or `option-invalid`, which also
+   *   means that 32 streams are open.
+   * @throws {@link ClientError} from the stream: `pruned`, `read-refused`, `history-fork`, `closed` or `rules-unknown`.
    */
   follow(request: FollowRequest): FollowStream {
     if (this.#closed) throw closedError(this.epochs);
@@ -337,7 +406,13 @@ export class Client {
     return stream;
   }
 
-  /** [WIRE-42] Adds the proof that a receipt lacks if it was made before its epoch ended. Rejects with receipt-invalid, history-fork, pruned, closed. */
+  /**
+   * [WIRE-42] Returns the receipt with the proof that its block leads to the end of its epoch. A receipt lacks that
+   * proof if it was made before the epoch ended. If the epoch has not ended, returns the receipt unchanged.
+   *
+   * @throws {@link ClientError} `receipt-invalid` if the header is malformed, `history-fork` if the block is not in the
+   *   chain, or a code of {@link Client.follow}.
+   */
   async complete(receipt: TransactionReceipt): Promise<TransactionReceipt> {
     // The stream verifies each header against the known end of the epoch, so the serving node needs no trust.
     const headerBytes = fromHex(receipt.header);
@@ -371,16 +446,25 @@ export class Client {
     return { ...head, view, primary: this.epochs.last.members[primary]?.name ?? '' };
   }
 
+  /** Returns the state of the connection to each member and source, with the head that each one claims. */
   status(): readonly ReplicaStatus[] {
     return [...this.#connections, ...this.#sources].map(({ status }) => status);
   }
 
-  /** Returns the function that removes the listener. A listener must not throw: the error would interrupt the client's own code. */
+  /**
+   * Adds a listener, and returns the function that removes it. A listener must not throw, because the error would
+   * interrupt the client's own code.
+   *
+   * @throws RangeError if the event has 64 listeners already.
+   */
   on<Name extends ClientEventName>(name: Name, listener: Listener<Name>): () => void {
     return this.#emitter.on(name, listener);
   }
 
-  /** Closes all connections and streams. Pending submissions reject with 'closed', but may still be ordered. */
+  /**
+   * Closes all connections and streams. Pending submissions reject with `closed`, but may still be ordered. Never
+   * rejects.
+   */
   close(): Promise<void> {
     if (this.#closed) return Promise.resolve();
     this.#closed = true;
@@ -554,6 +638,7 @@ export class Client {
     }
   }
 
+  /** Lets every part check its deadlines. */
   #tick(): void {
     const now = performance.now();
     this.#checkReady();

@@ -68,10 +68,28 @@ export interface ConnectRequest {
 }
 
 /**
- * Connects to all replicas. Resolves when f+1 of them (one in crash-fault mode) have proved their keys and reported their heads: one of
- * those is honest. The client keeps trying the others until it is closed.
- * Rejects with ClientError: option-invalid, genesis-invalid, genesis-older, unknown-replica, too-few-replicas, connect-timeout, epoch-fork,
- * recovery-unknown, rules-unknown, option-unknown, key-invalid.
+ * Connects to all replicas, and returns the client. Resolves when f+1 of them (one in crash-fault mode) have proved
+ * their keys and reported their heads, because one of those is honest. The client keeps trying the others until it is
+ * closed.
+ *
+ * @throws {@link ClientError} for a wrong request: `option-unknown`, `option-invalid`, `key-invalid`,
+ *   `genesis-invalid`, `genesis-older`, `unknown-replica` or `too-few-replicas`.
+ * @throws {@link ClientError} `connect-timeout` if too few replicas answer in time.
+ * @throws {@link ClientError} `epoch-fork`, `recovery-unknown` or `rules-unknown` if the client cannot follow the
+ *   network's epochs.
+ *
+ * @example Connect without a key, only to read
+ * ```ts
+ * import { readFileSync } from 'node:fs';
+ * import { connect } from 'synod-client';
+ *
+ * const client = await connect({
+ *   genesis: readFileSync('net/genesis.json'),
+ *   replicas: [0, 1, 2, 3].map((id) => ({ name: `node-${id}`, url: `ws://10.0.0.${id + 1}:7000` })),
+ * });
+ * console.log(client.head().height);
+ * await client.close();
+ * ```
  */
 export async function connect(request: ConnectRequest): Promise<Client> {
   refuseUnknown(request, {

@@ -70,7 +70,24 @@ export type ClientErrorCode = keyof typeof clientSentences;
 /** Plain values only, so that an error can be logged as JSON. */
 export type ErrorDetails = Readonly<Record<string, string | number | readonly string[]>>;
 
-/** The only error that this SDK throws or rejects with, bugs aside. */
+/**
+ * The error of this SDK. Tell the cases apart by `code`; docs/reference/errors.md explains each one.
+ *
+ * @example
+ * ```ts
+ * import { type Client, ClientError } from 'synod-client';
+ *
+ * declare const client: Client; // from `connect`, with a key
+ *
+ * const transaction = new TextEncoder().encode('pay bob 5');
+ * try {
+ *   await client.submit(transaction);
+ * } catch (error) {
+ *   if (!(error instanceof ClientError) || error.code !== 'expired') throw error;
+ *   await client.submit(transaction); // safe, because the first bundle can never be ordered
+ * }
+ * ```
+ */
 export class ClientError extends Error {
   override readonly name = 'ClientError';
   readonly code: ClientErrorCode;

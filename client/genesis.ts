@@ -20,18 +20,31 @@ export function accepting(genesis: Genesis, recoveries: readonly string[] = []):
   return { ...genesis, recoveries: [...(genesis.recoveries ?? []), ...hashes.map((hash) => asHash(hash!))] }; // checked above
 }
 
+/** Returns the parsed genesis document. @throws ClientError `genesis-invalid` or `genesis-older`. */
 export function readGenesis(crypto: Crypto, document: Bytes): Genesis {
   const genesis = parseGenesis(crypto, document, new TextDecoder().decode(document));
   if ('refused' in genesis) throw new ClientError(genesis.refused, { field: genesis.field, problem: genesis.problem });
   return genesis;
 }
 
-/** Returns the chain id for the bytes of a genesis document. */
+/**
+ * Returns the chain id for the bytes of a genesis document. Users sign their transactions for that id.
+ *
+ * @throws {@link ClientError} `genesis-invalid` or `genesis-older`.
+ */
 export const chainIdOf = (genesisBytes: Bytes): Bytes => readGenesis(native, genesisBytes).chainId;
 
 /**
- * Returns what the receipt proves. Throws ClientError receipt-invalid, genesis-invalid or genesis-older, so that no caller can overlook a refusal.
- * @param options.epochs the epochs that the verifier knows: `client.epochs`, or its `proofs`, which are verified at each call
+ * Verifies a receipt offline, and returns what it proves. It throws for a bad receipt, so that no caller can overlook a
+ * refusal.
+ *
+ * @param text the receipt as JSON, from `JSON.stringify(receipt)` or from the HTTP API
+ * @param options.recoveries hashes, in hex, of the recoveries that the verifier accepts
+ * @param options.epochs the epochs that the verifier knows: `client.epochs`, or its `proofs`, which are verified at
+ *   each call
+ * @throws {@link ClientError} `receipt-invalid`, with the cause in `details.reason`.
+ * @throws {@link ClientError} `genesis-invalid`, `genesis-older`, `option-unknown` or `option-invalid` for the other
+ *   arguments.
  */
 export function verifyReceipt(
   text: string,
@@ -52,7 +65,12 @@ export function verifyReceipt(
   return proven;
 }
 
-/** [WIRE-40] Returns a receipt or another proof without its epoch proofs. Its size is then fixed, and its verifier must know the epochs. */
+/**
+ * [WIRE-40] Returns a receipt or another proof without its epoch proofs. Its size is then fixed, and its verifier must
+ * know the epochs.
+ *
+ * @throws SyntaxError if the text is not JSON.
+ */
 export function dropEpochs(text: string): string {
   const file = JSON.parse(text);
   return JSON.stringify({ ...file, epochs: 'statements' in file ? [] : undefined });

@@ -1,4 +1,30 @@
-// The entry point `synod`: the client SDK, for Node and for browsers. See docs/reference/sdk.md.
+// The main entry point of the packages `synod` and `synod-client`: the client SDK, for Node and for browsers.
+// Only what is exported here is public. Begin reading at client.ts for ordering, and at ledger/certified-state.ts for
+// the state of an application. docs/reference/sdk.md is the guide.
+
+/**
+ * The client SDK: submit transactions, get proofs, and follow the decided blocks. It trusts no single replica.
+ *
+ * Use {@link connect} to have bytes ordered, and {@link LedgerClient} to use a ledger through one node.
+ * Failures are a {@link ClientError} with a stable `code`, unless a function names another error.
+ *
+ * @example Submit a transaction, and verify its receipt offline
+ * ```ts
+ * import { readFileSync } from 'node:fs';
+ * import { connect, verifyReceipt } from 'synod-client';
+ *
+ * const genesis = readFileSync('net/genesis.json'); // from `synod init`
+ * const members: { name: string; address: string }[] = JSON.parse(genesis.toString()).members;
+ * const replicas = members.map(({ name, address }) => ({ name, url: address }));
+ * const client = await connect({ genesis, replicas, key: readFileSync('net/client.key') });
+ *
+ * const receipt = await client.submit(new TextEncoder().encode('pay bob 5'));
+ * console.log(verifyReceipt(JSON.stringify(receipt), genesis).height);
+ * await client.close();
+ * ```
+ *
+ * @module
+ */
 
 export { UserKey } from '../keys/user-key.ts';
 export { isGrant } from '../protocol/chain/grant.ts';

@@ -96,8 +96,10 @@ export interface AppContext extends ChainFacts {
   /** The operator's words for this node, such as a port. They differ between nodes, so no result may depend on them. */
   readonly options: readonly string[];
   /**
-   * Starts a program, whose output goes to the log. Rejects if it cannot be started.
-   * If it ends, the application is restarted. A clean stop sends it SIGTERM after `close`, and waits.
+   * Starts a program, whose output goes to the log. If the program ends, the application is restarted.
+   * A clean stop sends it SIGTERM after `close`, and waits.
+   *
+   * @throws the system's error, such as `ENOENT`, if the program cannot be started.
    */
   start(command: readonly string[]): Promise<void>;
   /** Has the application restarted, with this reason in the log. This is for faults outside a call. */
@@ -109,12 +111,20 @@ export interface AppContext extends ChainFacts {
 /** Submits under a client key that the node keeps for its application. On a closed chain that key needs a grant. */
 export interface AppNode {
   /**
-   * Returns the height of the block that holds the transaction. Transactions are ordered as they were submitted, and skip `admit`.
-   * Rejects with an Error whose `code` is `not-granted`, `busy`, `too-large`, `observer` or another refusal; after `unknown`, it may still be ordered.
+   * Returns the height of the block that holds the transaction. Transactions are ordered as they were submitted, and
+   * skip `admit`.
    * `execute` must not wait for this.
+   *
+   * @throws Error whose `code` is `not-granted`, `busy`, `too-large`, `observer` or another refusal. After `unknown`,
+   *   the transaction may still be ordered.
    */
   submit(transaction: Uint8Array): Promise<number>;
-  /** Like `submit`, with nothing in it. A quiet chain has no blocks, so this is how `block.time` moves on. */
+  /**
+   * Submits a no-op, and returns the height of its block. A quiet chain has no blocks, so this is how `block.time`
+   * moves on.
+   *
+   * @throws Error with a code of {@link AppNode.submit}.
+   */
   tick(): Promise<number>;
   /** Returns the lowest block that this node's log keeps, as of the last `execute`. Records about earlier blocks may be dropped. */
   lowest?(): number;

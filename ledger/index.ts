@@ -1,4 +1,26 @@
-// `synod/ledger`: the parts from which a ledger is built. Only for Node. See docs/learn/ledger.md.
+// The entry point `synod/ledger`: the contract of applications, and the parts from which a ledger is built.
+// This code runs on the server, in the application's process, and only under Node. Begin reading at application.ts for
+// the contract, and at ledger.ts for the base class. docs/learn/ledger.md is the guide.
+
+/**
+ * Write an application (a ledger) that runs on synod. Extend {@link Ledger}, or implement {@link Application} for full control.
+ *
+ * @example A counter for each user; save it as counter.ts, and run `synod dev --app counter.ts`
+ * ```ts
+ * import type { Signed } from 'synod';
+ * import { type Effect, Ledger } from 'synod/ledger';
+ *
+ * export default class Counters extends Ledger<number> {
+ *   apply({ signer }: Signed): Effect {
+ *     const count = (this.state.get(signer) ?? 0) + 1;
+ *     this.state.set(signer, count);
+ *     return { value: count };
+ *   }
+ * }
+ * ```
+ *
+ * @module
+ */
 
 export type * from './application.ts';
 export { IDLE_LAG_MS, keepTime } from './keep-time.ts';

@@ -12,8 +12,11 @@ const LOOK_MS = 50;
 export const IDLE_LAG_MS = 700 * Math.random();
 
 /**
- * [DRV-13] Ticks whenever the time `dueAt`, in ms, has passed. The primary's clock may be behind, so one tick may not be enough.
- * The next tick waits until `height` shows that the last one is executed. Otherwise an application that lags would make more work for all.
+ * [DRV-13] Submits a tick whenever the time `dueAt`, in ms, has passed. The primary's clock may be behind, so one tick
+ * may not be enough.
+ * The next tick waits until `height` shows that the last one is executed. Otherwise an application that lags would make
+ * more work for all members.
+ * Runs for ever. A refused tick is tried again, so the promise rejects only if `now` throws.
  */
 export async function keepTime(node: AppNode, now: () => { height: number; dueAt: number }): Promise<never> {
   for (let ticked = 0; ; ) {

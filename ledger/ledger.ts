@@ -40,7 +40,24 @@ const TIME_DIGITS = 16;
 const NAME_AT = TIMERS.length + TIME_DIGITS + 1;
 const timeIn = (key: string): number => Number(key.slice(TIMERS.length, NAME_AT - 1));
 
-/** Write `apply`, and perhaps `init`, `begin` and `timer`. No method may be async. */
+/**
+ * The base class of a ledger. Write `apply`, and perhaps `init`, `begin` and `timer`. No method may be async.
+ *
+ * @example Names that belong to the first user who claims them
+ * ```ts
+ * import type { Signed } from 'synod';
+ * import { type Effect, Ledger } from 'synod/ledger';
+ *
+ * export default class Names extends Ledger<string> {
+ *   apply({ signer, body: { name } }: Signed): Effect {
+ *     if (typeof name !== 'string' || !/^[a-z]{1,32}$/.test(name)) return { refused: 'bad-name' };
+ *     if (this.state.get(`name/${name}`) !== undefined) return { refused: 'name-taken' };
+ *     this.state.set(`name/${name}`, signer);
+ *     return { events: [{ claimed: name }] };
+ *   }
+ * }
+ * ```
+ */
 export abstract class Ledger<Value = unknown> implements Application {
   readonly #store = new Store();
   readonly state = new State<Value>(this.#store);
@@ -66,7 +83,13 @@ export abstract class Ledger<Value = unknown> implements Application {
     return readSigned(transaction, this.state.chainId);
   }
 
-  /** [OUT-5] Sets a timer for a time in milliseconds since 1970. Timers run by time, then by name. A repeated call changes nothing. */
+  /**
+   * [OUT-5] Sets a timer for a time in milliseconds since 1970. Timers run by time, then by name. A repeated call
+   * changes nothing.
+   *
+   * @throws {@link ClientError} `state-misused` if the name is too long, the time is no whole number from 0 on, the
+   *   class has no method `timer`, or no block and no `init` is running.
+   */
   schedule(name: string, time: number): void {
     const key = `${TIMERS}${String(time).padStart(TIME_DIGITS, '0')}/${name}`;
     if (typeof name !== 'string' || key.length > LEDGER_LIMITS.keyChars || !Number.isSafeInteger(time) || time < 0)
@@ -75,6 +98,11 @@ export abstract class Ledger<Value = unknown> implements Application {
     this.#store.write(key, 'true');
   }
 
+  /**
+   * Opens the stored state, and returns its position. If no block is stored yet, runs `init`. synod calls this.
+   *
+   * @throws {@link ClientError} `sqlite-missing`, `state-format` or `state-damaged`; and whatever `init` throws.
+   */
   open(chain: StateContext) {
     const store = this.#store;
     store.isInHook = true;
@@ -85,6 +113,12 @@ export abstract class Ledger<Value = unknown> implements Application {
     return opened;
   }
 
+  /**
+   * Executes a block, and stores it atomically. synod calls this, and restarts the application after an exception.
+   *
+   * @throws {@link ClientError} `state-damaged`, or `state-misused` if a method of the ledger is async.
+   * @throws whatever `begin` throws, and any error of the disk, the stack or the memory.
+   */
   execute(block: OrderedBlock): Executed {
     const executed = this.#store.execute(block, (outcomes) => {
       this.#begin(block, outcomes);
@@ -99,15 +133,21 @@ export abstract class Ledger<Value = unknown> implements Application {
     return executed;
   }
 
-  /** Answers the queries of the SDK. The path `state` has a key in UTF-8 as its data, and `OWN_PATHS` has the others. */
+  /**
+   * Answers the queries of the SDK. The path `state` has a key in UTF-8 as its data, and `OWN_PATHS` has the others.
+   *
+   * @throws {@link ClientError} `state-damaged`, or `state-misused` before `open`.
+   */
   query(path: string, data: Bytes) {
     return this.#store.query(path, data);
   }
 
+  /** Returns the keys of the earliest timers. */
   #timers(limit: number): string[] {
     return this.timer === undefined ? [] : this.#store.parts.map.keys(TIMERS, undefined, limit);
   }
 
+  /** Notes when the next timer is due, for `keepTime`. */
   #lookAhead(): void {
     this.#dueAt = Math.min(...this.#timers(1).map(timeIn));
   }
@@ -160,7 +200,11 @@ export abstract class Ledger<Value = unknown> implements Application {
     return traced.outcome;
   }
 
-  /** [MAP-7] The message of an error may differ between versions of Node, so every error has the same code. */
+  /**
+   * [MAP-7] Returns the result of `work`, or the refusal `app-threw`. Rethrows an error that another host might not
+   * have.
+   * The message of an error may differ between versions of Node, so every error has the same code.
+   */
   #guarded<Value>(block: OrderedBlock, traced: TracedStep, work: () => Value): Value | Refusal {
     try {
       return work();

@@ -28,6 +28,12 @@ export const statementsOf = <Name extends string>(database: Database, queries: R
     SqlStatement
   >;
 
+/**
+ * Opens or creates a database, for an application that keeps tables of its own.
+ *
+ * @throws {@link ClientError} `sqlite-missing` if this Node has no SQLite and libsql is not installed.
+ * @throws the driver's error if the file cannot be opened.
+ */
 export function openSqlite(path: string): Database {
   return new (driver())(path);
 }

@@ -20,19 +20,42 @@ export interface ScanRange {
   readonly limit?: number;
 }
 
-/** Maps strings to JSON values. */
+/**
+ * The durable state of a ledger, as `this.state`: a map from strings to JSON values.
+ *
+ * @example
+ * ```ts
+ * import type { State } from 'synod/ledger';
+ *
+ * declare const state: State<number>; // `this.state`, inside a method of a Ledger
+ *
+ * state.set('money/alice', (state.get('money/alice') ?? 0) + 5);
+ * for (const [key, balance] of state.scan({ prefix: 'money/', limit: 10 })) console.log(key, balance);
+ * ```
+ */
 export class State<Value = unknown> {
   readonly #store: Store;
 
+  /** @internal Only a `Ledger` creates a state. */
   constructor(store: Store) {
     this.#store = store;
   }
 
+  /**
+   * The id for which users sign their transactions.
+   *
+   * @throws {@link ClientError} `state-misused` before the ledger is open.
+   */
   get chainId(): Bytes {
     return this.#store.parts.chain.chainId;
   }
 
-  /** Returns a copy of the value. Only `set` changes the state. */
+  /**
+   * Returns a copy of the value, or undefined if the key is absent. Only `set` and `delete` change the state.
+   *
+   * @throws {@link ClientError} `state-damaged` if the stored entry does not match its hash, or `state-misused` before
+   *   the ledger is open.
+   */
   get(key: string): Value | undefined {
     try {
       this.#store.trim();
@@ -44,18 +67,34 @@ export class State<Value = unknown> {
     }
   }
 
-  /** @throws ClientError value-invalid: the value is not plain JSON, or is beyond `LEDGER_LIMITS` */
+  /**
+   * Stores a copy of the value.
+   *
+   * @throws {@link ClientError} `value-invalid` if the value is not plain JSON, or the key or the value is beyond
+   *   {@link LEDGER_LIMITS}. Only `init` and `begin` may write keys that begin with `nonce/` or `timer/`.
+   * @throws {@link ClientError} `state-misused` if the key is no string, or no block and no `init` is running; or
+   *   `state-damaged`.
+   */
   set(key: string, value: Value): void {
     this.#checkKey(key);
     this.#store.write(key, checkedText(this.#store, value, LEDGER_LIMITS.valueChars));
   }
 
+  /**
+   * Removes the key, if it is present.
+   *
+   * @throws {@link ClientError} `value-invalid`, `state-misused` or `state-damaged`, as {@link State.set} does.
+   */
   delete(key: string): void {
     this.#checkKey(key);
     this.#store.write(key, undefined);
   }
 
-  /** Returns entries in the order of their keys' code points, with the writes of the current block. */
+  /**
+   * Returns entries in the order of their keys' code points, with the writes of the current block.
+   *
+   * @throws {@link ClientError} `state-misused` if the range is malformed, or `state-damaged`.
+   */
   scan({ prefix = '', after, limit = 100 }: ScanRange = {}): [key: string, value: Value][] {
     const isCounted = Number.isInteger(limit) && limit >= 1 && limit <= LEDGER_LIMITS.scanEntries;
     if (

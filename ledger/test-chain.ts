@@ -14,6 +14,24 @@ import { NONCES } from './state.ts';
 
 let folder: string | undefined;
 
+/**
+ * Runs a ledger in a unit test, without a network.
+ *
+ * @example
+ * ```ts
+ * import { type Signed, UserKey } from 'synod';
+ * import { Ledger, TestChain } from 'synod/ledger';
+ *
+ * class Echo extends Ledger {
+ *   apply({ body }: Signed) {
+ *     return { value: body.text };
+ *   }
+ * }
+ *
+ * const chain = new TestChain(new Echo());
+ * console.log(chain.submit(new UserKey(new Uint8Array(32)), { text: 'hello' })?.value); // hello
+ * ```
+ */
 export class TestChain {
   readonly chainId = new Uint8Array(32).fill(1);
   /** The time and the version of the next block. Set them as you need. */
@@ -24,7 +42,11 @@ export class TestChain {
   #steps: readonly TracedStep[] = [];
   #height = 0;
 
-  /** Opens the ledger on a new state, which is deleted when the process ends. */
+  /**
+   * Opens the ledger on a new state, which is deleted when the process ends.
+   *
+   * @throws {@link ClientError} `sqlite-missing`; and whatever the ledger's `init` throws.
+   */
   constructor(ledger: Ledger<unknown>, settings: object = {}) {
     if (folder === undefined) process.once('exit', () => rmSync(folder!, { recursive: true, force: true }));
     folder ??= mkdtempSync(join(tmpdir(), 'synod-test-'));
@@ -34,13 +56,21 @@ export class TestChain {
     ledger.open({ ...facts, settings: this.#settings, trace: (steps) => (this.#steps = steps) });
   }
 
-  /** Signs the body with the user's next nonce, executes it in a block of its own, and returns its outcome. */
+  /**
+   * Signs the body with the user's next nonce, executes it in a block of its own, and returns its outcome.
+   *
+   * @throws Error if a method of the ledger has thrown.
+   */
   submit(user: UserKey, body: Readonly<Record<string, unknown>>): LedgerOutcome | undefined {
     const nonce = this.#ledger.state.get(NONCES + user.id) ?? 0;
     return this.block([user.sign(this.chainId, { nonce, ...body })]).find(({ transaction }) => transaction);
   }
 
-  /** Executes a block, and returns its outcomes, those of timers too. Throws if the ledger has thrown. */
+  /**
+   * Executes a block, and returns its outcomes, those of timers too.
+   *
+   * @throws Error if a method of the ledger has thrown.
+   */
   block(transactions: readonly Bytes[] = []): LedgerOutcome[] {
     const { chainId, time, version } = this;
     const facts = { height: ++this.#height, hash: chainId, time, version, settings: this.#settings };

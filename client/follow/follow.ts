@@ -65,6 +65,20 @@ const prunedAnswersMax = 8;
 
 type Result = IteratorResult<FollowedBlock, undefined>;
 
+/**
+ * A stream of verified blocks, from `Client.follow`. Read it with `for await`.
+ *
+ * @example Print every transaction, and wait for new ones
+ * ```ts
+ * import type { Client } from 'synod-client';
+ *
+ * declare const client: Client; // from `connect`
+ *
+ * for await (const block of client.follow({ from: 'oldest' }))
+ *   for (const bundle of block.bundles ?? [])
+ *     for (const bytes of bundle.transactions) console.log(block.header.height, new TextDecoder().decode(bytes));
+ * ```
+ */
 export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefined> {
   readonly #world: FollowWorld;
   readonly #oldest: boolean;
@@ -97,6 +111,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #dialledAt = 0;
   #end: ClientError | 'done' | null = null;
 
+  /** @internal Only `Client.follow` creates a stream. */
   constructor(
     world: FollowWorld,
     { after, from = after === undefined ? 0 : after.height + 1, to, headersOnly }: FollowRequest,
@@ -125,7 +140,12 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     return this;
   }
 
-  /** Waits for the next block. Rejects with ClientError: read-refused, pruned, history-fork, closed. */
+  /**
+   * Waits for the next block.
+   *
+   * @throws {@link ClientError} `pruned`, `read-refused`, `history-fork`, `closed` or `rules-unknown`. The stream has
+   *   then ended.
+   */
   next(): Promise<Result> {
     const block = this.#buffer.shift();
     if (block !== undefined) {
@@ -148,12 +168,19 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     return Promise.resolve({ done: true, value: undefined });
   }
 
-  /** Ends the stream with an error, after the buffered blocks. */
+  /**
+   * Ends the stream with an error, after the buffered blocks.
+   * @internal
+   */
   fail(error: ClientError): void {
     this.#finish(error);
   }
 
-  /** Handles a new epoch, in which members and their numbers may differ. The source may continue, since its blocks are verified. */
+  /**
+   * Handles a new epoch, in which members and their numbers may differ. The source may continue, since its blocks are
+   * verified.
+   * @internal
+   */
   enter(): void {
     this.#avoided.clear();
     this.#pruned.clear();
@@ -164,7 +191,11 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (isGone) this.#leave('not-a-member', 'keep');
   }
 
-  /** Called every few milliseconds. */
+  /**
+   * Chooses a source, or leaves one that is unreachable or withholds blocks. The client calls this every few
+   * milliseconds.
+   * @internal
+   */
   tick(now: number): void {
     if (this.#end !== null) return;
     const { chain, settings } = this.#world;
@@ -243,6 +274,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     );
   }
 
+  /**
+   * Closes the connection to the source, and chooses another. `judgement` says how the client treats that node from now
+   * on.
+   */
   #leave(code: string, judgement: 'keep' | 'distrust' | 'suspect'): void {
     const connection = this.#sourceConnection;
     const source = this.#source;
@@ -268,6 +303,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     return header !== undefined && header.epoch > this.#world.epochs.last.epoch;
   }
 
+  /** Returns how many more blocks the source may be allowed to send. */
   #room(): number {
     const { settings, chain } = this.#world;
     // At least twice the window of the current epoch.

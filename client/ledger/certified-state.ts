@@ -67,6 +67,7 @@ export interface CertifiedQuery extends KnownHistory {
   readonly timeoutMs?: number;
 }
 
+/** Returns the epochs that a verifier knows before it has asked any node. */
 export function chainOf(document: Bytes, { epochs = [], recoveries = [] }: KnownHistory): EpochChain {
   const genesis = readGenesis(native, document);
   const chain = new EpochChain({ genesis: { ...genesis, recoveries: recoveries.map(asHash) }, crypto: native });
@@ -74,7 +75,16 @@ export function chainOf(document: Bytes, { epochs = [], recoveries = [] }: Known
   return chain;
 }
 
-/** [APP-6] Verifies the text from `certifiedQuery`, offline. @throws ClientError state-uncertified, genesis-invalid, genesis-older */
+/**
+ * [APP-6] Verifies the text from {@link certifiedQuery} offline, and returns the state that a quorum has signed.
+ * The value in the result is still unverified: check its proof against `hash`.
+ *
+ * @throws {@link ClientError} `state-uncertified` if the text is malformed, or no quorum of the latest known epoch has
+ *   signed it.
+ * @throws {@link ClientError} `genesis-invalid` or `genesis-older` for the genesis document.
+ * @throws {@link ClientError} `epoch-fork`, `recovery-unknown` or `rules-unknown` if the epoch proofs cannot be
+ *   followed.
+ */
 export function verifyState(text: string, genesis: Bytes, known: KnownHistory = {}): CertifiedState {
   const chain = chainOf(genesis, known);
   const answer = parseAs(certifiedAnswerSchema, text);
@@ -120,7 +130,27 @@ export async function askCertified(
 const endsQuery = (error: unknown): boolean =>
   error instanceof ClientError && (error.code === 'epoch-fork' || error.code === 'rules-unknown');
 
-/** Asks one node after another, and returns the first certified answer as JSON. @throws ClientError state-uncertified, epoch-fork */
+/**
+ * Asks one node after another, and returns the first certified answer as JSON text, for {@link verifyState}.
+ *
+ * @throws {@link ClientError} `state-uncertified` if no node gives such an answer; `details.because` has each node's
+ *   reason.
+ * @throws {@link ClientError} `genesis-invalid` or `genesis-older` for the genesis document.
+ * @throws {@link ClientError} `epoch-fork`, `recovery-unknown` or `rules-unknown` if the epoch proofs cannot be
+ *   followed.
+ *
+ * @example
+ * ```ts
+ * import { readFileSync } from 'node:fs';
+ * import { certifiedQuery, verifyState } from 'synod-client';
+ *
+ * const genesis = readFileSync('net/genesis.json');
+ * const urls = ['http://127.0.0.1:8000'];
+ * const text = await certifiedQuery({ genesis, urls, path: 'count', height: 1 }); // a path of your application
+ * const { height, hash } = verifyState(text, genesis);
+ * console.log(height, Buffer.from(hash).toString('hex'));
+ * ```
+ */
 export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
   const { genesis, path, data = new Uint8Array(), height = 0, check, timeoutMs = ANSWER_MS } = request;
   const nodes = request.urls.map((node) => (typeof node === 'string' ? { url: node } : node));

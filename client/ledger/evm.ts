@@ -2,6 +2,25 @@
 // A quorum certifies the hash of an EVM block. The block's header has the state root, and Ethereum's own Merkle
 // Patricia proofs lead from there to the account and its slots. Only this file of the SDK loads the Ethereum libraries.
 
+/**
+ * Proves the balance, nonce and storage of an account on a network that runs `--app evm`.
+ *
+ * @example
+ * ```ts
+ * import { readFileSync } from 'node:fs';
+ * import { fetchAccountProof, verifyAccountProof } from 'synod-client/evm';
+ *
+ * const genesis = readFileSync('net/genesis.json');
+ * const address = '0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266';
+ * const urls = ['http://127.0.0.1:8000']; // synod's HTTP API, not geth's RPC
+ * const proof = await fetchAccountProof({ genesis, urls, address, slots: [0n] });
+ * const { balance, storage, blockNumber } = await verifyAccountProof(proof, genesis, address);
+ * console.log(balance, storage.get(0n), blockNumber);
+ * ```
+ *
+ * @module
+ */
+
 import { verifyMerkleProof } from '@ethereumjs/mpt';
 import { RLP } from '@ethereumjs/rlp';
 import { keccak_256 } from '@noble/hashes/sha3.js';
@@ -43,7 +62,14 @@ const NOTHING = new Uint8Array(0);
 const EMPTY_TRIE = keccak_256(RLP.encode(NOTHING));
 const numberOf = (bytes: Bytes = NOTHING): bigint => BigInt(`0x0${toHex(bytes)}`);
 
-/** Fetches a proof for `verifyAccountProof`, as JSON text. Skips nodes whose answers are not proved. @throws ClientError */
+/**
+ * Fetches the proof of an account, as JSON text for {@link verifyAccountProof}. Skips nodes whose answers are not
+ * proved.
+ *
+ * @throws {@link ClientError} `value-unproven` if the address or a slot is malformed.
+ * @throws {@link ClientError} `state-uncertified` if no node proves the account, or another code of {@link
+ *   certifiedQuery}.
+ */
 export async function fetchAccountProof({ address, slots = [], ...request }: AccountRequest): Promise<string> {
   const words = slots.map((slot) => slot.toString(16).padStart(64, '0'));
   const data = fromHex((address.replace(/^0x/, '') + words.join('')).toLowerCase());
@@ -54,9 +80,12 @@ export async function fetchAccountProof({ address, slots = [], ...request }: Acc
 }
 
 /**
- * [DRV-8] Returns what a proof shows. Needs no network.
- * @param address the account that the proof must be about. With null, any account is returned: then look at its `address`.
- * @throws ClientError value-unproven, state-uncertified
+ * [DRV-8] Verifies a proof offline, and returns the account that it shows.
+ *
+ * @param address the account that the proof must be about. With null, any account is returned: then look at its
+ *   `address`.
+ * @throws {@link ClientError} `value-unproven` if the proof does not show this account, or a code of {@link
+ *   verifyState}.
  */
 export async function verifyAccountProof(
   text: string,
@@ -69,6 +98,7 @@ export async function verifyAccountProof(
   throw new ClientError('value-unproven', { key: address ?? '' });
 }
 
+/** Returns the account that the answer's Merkle proofs show, or false if they do not lead to the certified hash. */
 async function accountIn({ unverified, ...facts }: CertifiedState): Promise<ProvenAccount | false> {
   const keys = unverified.value ?? NOTHING;
   if (keys.length % 32 !== 20) return false;

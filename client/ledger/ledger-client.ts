@@ -30,6 +30,23 @@ const RETRY_MS = 500;
 const encoder = new TextEncoder();
 const committedSchema = z.object({ height: z.int().min(0) });
 
+/**
+ * Uses a `Ledger` through one node, and verifies every answer.
+ *
+ * @example Pay, and read the balance
+ * ```ts
+ * import { readFileSync } from 'node:fs';
+ * import { LedgerClient, UserKey } from 'synod-client';
+ *
+ * const ledger = new LedgerClient({ genesis: readFileSync('net/genesis.json'), url: 'http://127.0.0.1:8000' });
+ * const bank = new UserKey(new Uint8Array(32).fill(1)); // the demo keys of examples/accounts
+ * const alice = new UserKey(new Uint8Array(32).fill(2));
+ *
+ * const body = { to: alice.id, amount: 5, nonce: await ledger.nonce(bank.id) };
+ * const outcome = await ledger.submit(bank.sign(ledger.chainId, body));
+ * console.log(outcome.status, (await ledger.value<number>(alice.id)).value);
+ * ```
+ */
 export class LedgerClient {
   /** Users sign for this chain. */
   readonly chainId: Bytes;
@@ -40,7 +57,13 @@ export class LedgerClient {
   readonly #node: NodeAddress;
   readonly #timeoutMs: number;
 
-  /** Opens no connection. @throws ClientError genesis-invalid, genesis-older, option-unknown, option-invalid */
+  /**
+   * Reads the genesis document and the known epochs. Opens no connection.
+   *
+   * @throws {@link ClientError} `option-unknown`, `option-invalid`, `genesis-invalid` or `genesis-older`.
+   * @throws {@link ClientError} `state-uncertified`, `epoch-fork`, `recovery-unknown` or `rules-unknown` if the given
+   *   `epochs` cannot be followed.
+   */
   constructor(request: LedgerRequest) {
     const known = { epochs: true, recoveries: true } as const;
     refuseUnknown(request, { genesis: true, url: true, token: true, key: true, timeoutMs: true, ...known });
@@ -52,8 +75,13 @@ export class LedgerClient {
   }
 
   /**
-   * Submits a transaction through the HTTP API, and returns its outcome. Repeating the call is safe, and returns the same outcome.
-   * @throws ClientError submit-refused, no-outcome, outcome-unproven, state-uncertified
+   * Submits a transaction through the HTTP API, and returns its outcome. Repeating the call is safe, and returns the
+   * same outcome.
+   * A refusal by the ledger is an outcome with the status `refused`, and no error.
+   *
+   * @throws {@link ClientError} `submit-refused` if the node refuses the transaction, or does not order it in time.
+   * @throws {@link ClientError} `option-invalid` if the client's URL is no HTTP address, or a code of {@link
+   *   LedgerClient.outcome}.
    */
   async submit(transaction: Bytes): Promise<WithProof<ProvenOutcome>> {
     if (!this.#node.url.startsWith('http')) throw new ClientError('option-invalid', { option: 'url', need: 'http' });
@@ -68,7 +96,17 @@ export class LedgerClient {
     return this.outcome(transaction, { height });
   }
 
-  /** Returns the outcome of a transaction: its bytes, or their SHA-256 in hex. Waits for `height`. Throws like `submit`. */
+  /**
+   * Returns the outcome of a transaction, given as its bytes or as their SHA-256 in hex. Waits until the node has
+   * executed `height`.
+   *
+   * @throws {@link ClientError} `no-outcome` if the node knows none, or stays unavailable. The transaction may still
+   *   get one later.
+   * @throws {@link ClientError} `outcome-unproven` or `state-uncertified` if the node's answer proves nothing.
+   * @throws {@link ClientError} `option-invalid` for a malformed hash.
+   * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown` or `rules-unknown` if this client
+   *   cannot read the chain.
+   */
   async outcome(transaction: Bytes | string, { height = 0 } = {}): Promise<WithProof<ProvenOutcome>> {
     const hash = hashOfTransaction(transaction);
     const { state, file } = await this.#patiently('no-outcome', (signal) =>
@@ -79,8 +117,14 @@ export class LedgerClient {
   }
 
   /**
-   * [OUT-4] Yields every outcome from the number `from` on, and waits for new ones. To resume, give the last `number` plus one.
-   * Retries until `signal` aborts. Throws no-outcome if the node no longer has the next one.
+   * [OUT-4] Yields every outcome from the number `from` on, and waits for new ones. To resume, give the last `number`
+   * plus one.
+   * While the node is unavailable, retries until `signal` aborts.
+   *
+   * @throws {@link ClientError} `no-outcome` if the node no longer has the next outcome.
+   * @throws {@link ClientError} `outcome-unproven` or `state-uncertified` if the node's answer proves nothing.
+   * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown` or `rules-unknown` if this client
+   *   cannot read the chain.
    */
   async *outcomes({ from = 0, signal }: { readonly from?: number; readonly signal?: AbortSignal } = {}) {
     for (let [next, height] = [from, 0]; signal?.aborted !== true; ) {
@@ -96,14 +140,25 @@ export class LedgerClient {
     }
   }
 
-  /** Returns the value of a key, or undefined as `value` if the key is proved absent. @throws ClientError value-unproven, state-uncertified */
+  /**
+   * Returns the value of a key, at `height` or later. If the key is proved to be absent, `value` is undefined.
+   *
+   * @throws {@link ClientError} `value-unproven` or `state-uncertified` if the node's answer proves nothing. The second
+   *   code also means that the node stays unavailable.
+   * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown` or `rules-unknown` if this client
+   *   cannot read the chain.
+   */
   async value<Value = unknown>(key: string, { height = 0 } = {}): Promise<WithProof<ProvenValue<Value>>> {
     const ask = (signal: AbortSignal) => this.#ask('state', encoder.encode(key), height, signal);
     const { state, file } = await this.#patiently('state-uncertified', ask);
     return { ...valueIn<Value>(state, key), proof: JSON.stringify(file) };
   }
 
-  /** Returns the nonce of this signer's next transaction. */
+  /**
+   * Returns the nonce of this signer's next transaction.
+   *
+   * @throws {@link ClientError} with a code of {@link LedgerClient.value}.
+   */
   async nonce(signer: string): Promise<number> {
     return (await this.value<number>(`nonce/${signer}`)).value ?? 0;
   }
@@ -117,6 +172,7 @@ export class LedgerClient {
     return found;
   }
 
+  /** Repeats the attempt while the node is unavailable. After the client's timeout, throws an error with this code. */
   async #patiently<Value>(code: ClientError['code'], attempt: (signal: AbortSignal) => Promise<Value>): Promise<Value> {
     const deadline = performance.now() + this.#timeoutMs;
     for (let because: string | undefined; ; ) {
@@ -129,7 +185,10 @@ export class LedgerClient {
   }
 }
 
-/** If a retry may help, returns the error, after a pause. Node 20 may collect a timeout inside `AbortSignal.any` before it fires. */
+/**
+ * Runs one attempt for at most `ms`. If a retry may help, returns the error after a pause, instead of throwing it.
+ * It has a timer of its own, because Node 20 may collect a timeout inside `AbortSignal.any` before that fires.
+ */
 async function tried<Value>(attempt: (signal: AbortSignal) => Promise<Value>, ms: number, signal?: AbortSignal) {
   const ending = new AbortController();
   const end = () => ending.abort();

@@ -50,7 +50,20 @@ const leafInput = new Uint8Array(65);
 const branchInput = new Uint8Array(66).fill(1);
 const textInput = new Uint8Array(3_072);
 
-/** Maps strings to JSON texts, as `JSON.stringify` returns them. Everything is in memory. */
+/**
+ * A Merkle map in memory, for an application that does not extend `Ledger`. It maps strings to JSON texts, as
+ * `JSON.stringify` returns them. No method throws.
+ *
+ * @example
+ * ```ts
+ * import { MerkleMap, verifyMapProof } from 'synod-client';
+ *
+ * const map = new MerkleMap();
+ * map.set('alice', '5');
+ * console.log(verifyMapProof(map.root(), 'alice', new TextEncoder().encode('5'), map.prove('alice'))); // true
+ * console.log(verifyMapProof(map.root(), 'bob', null, map.prove('bob'))); // true: bob is absent
+ * ```
+ */
 export class MerkleMap {
   readonly #texts = new Map<string, string>();
   readonly #changed = new Set<string>();
@@ -106,7 +119,11 @@ function valueHash(text: string): Bytes {
   return hash;
 }
 
-/** Applies results of `leafOf` in order, and returns the hash of this page. @param bit the first that the page branches on */
+/**
+ * Applies changes, which are results of `leafOf`, in order, and returns the hash of the page `id`.
+ * A bucket that grows too large becomes an inner page.
+ * @param bit the first bit that the page branches on
+ */
 export function updateTree(pages: TreePages, changes: readonly Bytes[], id = 1, bit = 0): Bytes {
   let page = pages.get(id) ?? NOTHING;
   let below = changes;
@@ -165,7 +182,8 @@ export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes
 }
 
 /**
- * [MAP-1] True if the map with this root has this value at the key. A null value claims that the key is absent.
+ * [MAP-1] True if the map with this root has this value at the key. A null value claims that the key is absent. Never
+ * throws.
  * The key's own bits choose each side, so a proof can only end at the one leaf that a search for the key finds.
  */
 export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, proof: Bytes): boolean {

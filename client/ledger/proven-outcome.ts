@@ -47,13 +47,22 @@ export function outcomesIn({ hash, epoch, trust, unverified: { value, proof } }:
   return { ...found, proven };
 }
 
+/** Returns the outcome of the transaction with this hash. @throws ClientError `outcome-unproven`. */
 export function outcomeOf(outcomes: readonly ProvenOutcome[], hash: Bytes): ProvenOutcome {
   const found = outcomes.find(({ transaction }) => transaction === toHex(hash));
   if (found === undefined) throw new ClientError('outcome-unproven', { transaction: toHex(hash) });
   return found;
 }
 
-/** Fetches a proof for `verifyOutcomeProof`, as JSON text. Skips nodes whose answers are not proved. @throws ClientError no-outcome */
+/**
+ * Fetches the proof of a transaction's outcome, as JSON text for {@link verifyOutcomeProof}. Skips nodes whose answers
+ * are not proved.
+ *
+ * @throws {@link ClientError} `no-outcome` if no node proves an outcome. The transaction may still get one later.
+ * @throws {@link ClientError} `option-invalid` if `transaction` is a string but no SHA-256 in hex.
+ * @throws {@link ClientError} `genesis-invalid`, `genesis-older`, `epoch-fork`, `recovery-unknown` or `rules-unknown`,
+ *   as {@link certifiedQuery} does.
+ */
 export async function fetchOutcomeProof({ transaction, ...request }: OutcomeRequest): Promise<string> {
   const data = hashOfTransaction(transaction);
   let outcomes: readonly LedgerOutcome[] = [];
@@ -68,7 +77,12 @@ export async function fetchOutcomeProof({ transaction, ...request }: OutcomeRequ
   return JSON.stringify({ outcomes, ...JSON.parse(text) });
 }
 
-/** Returns all outcomes that a file proves. Needs no network. @throws ClientError outcome-unproven, state-uncertified */
+/**
+ * Verifies a proof offline, and returns all outcomes that it covers.
+ *
+ * @throws {@link ClientError} `outcome-unproven` if the outcomes do not lead to the certified hash, or a code of {@link
+ *   verifyState}.
+ */
 export function verifyOutcomesProof(text: string, genesis: Bytes, known: KnownHistory = {}): ProvenOutcome[] {
   const { outcomes, proven } = outcomesIn(verifyState(text, genesis, known));
   // A person reads this field, so a file that shows something else there must not pass.
@@ -77,6 +91,11 @@ export function verifyOutcomesProof(text: string, genesis: Bytes, known: KnownHi
   return proven;
 }
 
-/** Returns the outcome of this transaction: its bytes, or their SHA-256 in hex. Throws like `verifyOutcomesProof`. */
+/**
+ * Verifies a proof offline, and returns the outcome of one transaction, given as its bytes or as their SHA-256 in hex.
+ *
+ * @throws {@link ClientError} `outcome-unproven` if the proof does not cover this transaction, `option-invalid` for a
+ *   malformed hash, or a code of {@link verifyState}.
+ */
 export const verifyOutcomeProof = (text: string, genesis: Bytes, transaction: Bytes | string, known?: KnownHistory) =>
   outcomeOf(verifyOutcomesProof(text, genesis, known), hashOfTransaction(transaction));

@@ -21,7 +21,24 @@ export interface ProvenValue<Value> extends Omit<CertifiedState, 'unverified'> {
   readonly value: Value | undefined;
 }
 
-/** Fetches a proof for `verifyValueProof`, as JSON text. Skips replicas whose answers are not proved. */
+/**
+ * Fetches the proof of a key's value or absence, as JSON text for {@link verifyValueProof}. Skips nodes whose answers
+ * are not proved.
+ *
+ * @throws {@link ClientError} `state-uncertified` if no node proves the value, or another code of {@link
+ *   certifiedQuery}.
+ *
+ * @example
+ * ```ts
+ * import { readFileSync } from 'node:fs';
+ * import { fetchValueProof, verifyValueProof } from 'synod-client';
+ *
+ * const genesis = readFileSync('net/genesis.json');
+ * const proof = await fetchValueProof({ genesis, urls: ['http://127.0.0.1:8000'], key: 'lot/vase' });
+ * const { value, height } = verifyValueProof(proof, genesis, 'lot/vase'); // needs no network
+ * console.log(value, height);
+ * ```
+ */
 export function fetchValueProof({ key, ...request }: ValueRequest): Promise<string> {
   return certifiedQuery({
     ...request,
@@ -31,7 +48,11 @@ export function fetchValueProof({ key, ...request }: ValueRequest): Promise<stri
   });
 }
 
-/** [MAP-1] Returns the key's value and its height, or throws ClientError. Needs no network. */
+/**
+ * [MAP-1] Verifies a proof offline, and returns the key's value with its height.
+ *
+ * @throws {@link ClientError} `value-unproven` if the proof is not about this key, or a code of {@link verifyState}.
+ */
 export function verifyValueProof<Value = unknown>(
   text: string,
   genesisBytes: Uint8Array,
@@ -41,6 +62,7 @@ export function verifyValueProof<Value = unknown>(
   return valueIn(verifyState(text, genesisBytes, known), key);
 }
 
+/** Returns the key's value in a certified answer. @throws ClientError `value-unproven`. */
 export function valueIn<Value>(state: CertifiedState, key: string): ProvenValue<Value> {
   if (!holds(state, key)) throw new ClientError('value-unproven', { key });
   const { unverified, ...facts } = state;

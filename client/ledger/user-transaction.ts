@@ -17,7 +17,10 @@ export interface Signed {
 
 const decoder = new TextDecoder('utf-8', { fatal: true });
 
-/** [MAP-3] Returns the signer and the body, or a refusal. Anybody can submit a transaction again, so the ledger must refuse repeats. */
+/**
+ * [MAP-3] Returns the signer and the body, or the refusal `bad-signature` or `malformed`. Never throws.
+ * Anybody can submit a transaction again, so the ledger must refuse repeats.
+ */
 export function readSigned(transaction: Bytes, chainId: Bytes): Signed | Refusal {
   const [key, signature, bytes] = [transaction.subarray(0, 32), transaction.subarray(32, 96), transaction.subarray(96)];
   if (!native.verify(key, userSigningBytes(chainId, bytes), signature)) return { refused: 'bad-signature' };

@@ -29,14 +29,19 @@ export interface MessageSocket {
   close(): void;
 }
 
-/** Never throws. A bad address is reported through `closed`. */
-/** `keyHint` may be offered as an ALPN protocol, or ignored (NET-3). */
+/**
+ * Opens a socket. Never throws: a bad address is reported through `events.closed`.
+ * The key hint may be offered as an ALPN protocol, or ignored (NET-3).
+ */
 export type OpenSocket = (url: string, events: SocketEvents, keyHint?: string) => MessageSocket;
 
 /** In milliseconds. */
 const handshakeTimeoutMs = 5_000;
 
-/** [AUTH-9] Dials with TLS, also at a `ws://` address, and never falls back to plain text. */
+/**
+ * [AUTH-9] The default transport. Dials with TLS, also at a `ws://` address, and never falls back to plain text.
+ * Never throws: every failure is reported through `events.closed`.
+ */
 export const openWebSocket: OpenSocket = (url, events, keyHint) => {
   let ended = false;
   const end = (reason: string) => {

@@ -5,6 +5,23 @@
 // A record is a newline, a checksum, a JSON pair, a tab and a newline. The first newline ends a torn record of any
 // process. A torn record lacks the tab and is skipped; a record with the tab and a wrong checksum is damage.
 
+/**
+ * Keeps the records of an `Outbox` in a file. Only for Node.
+ *
+ * @example
+ * ```ts
+ * import { type Client, Outbox } from 'synod-client';
+ * import { FileStorage } from 'synod-client/outbox-file';
+ *
+ * declare const client: Client; // from `connect`, with a key
+ *
+ * const outbox = new Outbox(client, new FileStorage('payments.outbox'));
+ * console.log(await outbox.submit('invoice-17', new TextEncoder().encode('pay bob 5')));
+ * ```
+ *
+ * @module
+ */
+
 import { createHash } from 'node:crypto';
 import { open } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
@@ -13,6 +30,19 @@ import type { OutboxStorage } from './outbox.ts';
 
 const checksum = (text: string) => createHash('sha256').update(text).digest('hex');
 
+/**
+ * A write-once map in an append-only file, which is created at the first use. Processes may share the file on a local
+ * disk, but not on NFS.
+ *
+ * @example
+ * ```ts
+ * import { FileStorage } from 'synod-client/outbox-file';
+ *
+ * const storage = new FileStorage('example.outbox');
+ * await storage.putIfAbsent('key', 'first');
+ * console.log(await storage.putIfAbsent('key', 'second')); // first
+ * ```
+ */
 export class FileStorage implements OutboxStorage {
   readonly #path: string;
   readonly #values = new Map<string, string>();
@@ -23,11 +53,22 @@ export class FileStorage implements OutboxStorage {
     this.#path = resolve(path);
   }
 
+  /**
+   * Returns the key's durable value, which another process may have written.
+   *
+   * @throws {@link ClientError} `outbox-storage` if the file cannot be used. Every later call of this object then fails
+   *   too.
+   */
   async get(key: string): Promise<string | undefined> {
     await this.#enqueue('');
     return this.#values.get(key);
   }
 
+  /**
+   * Stores the value unless the key has one, and returns the key's durable value.
+   *
+   * @throws {@link ClientError} `outbox-storage` if the file cannot be used, or the write was incomplete.
+   */
   async putIfAbsent(key: string, value: string): Promise<string> {
     const pair = JSON.stringify([key, value]);
     await this.#enqueue(`\n${checksum(pair)}${pair}\t\n`);

@@ -26,6 +26,21 @@ export interface OutboxStorage {
   putIfAbsent(key: string, value: string): Promise<string>;
 }
 
+/**
+ * Submits each transaction exactly once, even if the caller crashes and repeats the call.
+ *
+ * @example
+ * ```ts
+ * import { type Client, Outbox } from 'synod-client';
+ * import { FileStorage } from 'synod-client/outbox-file';
+ *
+ * declare const client: Client; // from `connect`, with a key
+ *
+ * const outbox = new Outbox(client, new FileStorage('payments.outbox'));
+ * const { height, index } = await outbox.submit('invoice-17', new TextEncoder().encode('pay bob 5'));
+ * console.log(height, index); // the same after any crash and repeat
+ * ```
+ */
 export class Outbox {
   readonly #client: Client;
   readonly #storage: OutboxStorage;
@@ -36,7 +51,17 @@ export class Outbox {
     this.#storage = storage;
   }
 
-  /** Returns the transaction's position, which is the same for every call with this id. Calls run one at a time, in order. */
+  /**
+   * Returns the transaction's position, which is the same for every call with this id. Calls run one at a time, in
+   * order.
+   * After any error it is safe to repeat the call with the same id and bytes.
+   *
+   * @throws {@link ClientError} `option-invalid` for an empty id, or `outbox-id-reused` if the id belongs to other
+   *   bytes or to another chain.
+   * @throws {@link ClientError} `outcome-unknown` if blocks that could hold the transaction are pruned.
+   * @throws {@link ClientError} with a code of {@link Client.prepare} or {@link Client.send}.
+   * @throws any error of the storage, such as `outbox-storage` from `FileStorage`.
+   */
   submit(id: string, transaction: Bytes): Promise<Ordered> {
     const copy = new Uint8Array(transaction);
     const result = this.#last.then(() => this.#submit(id, copy));

@@ -17,10 +17,26 @@ import {
 } from '../../protocol/verify/verify.ts';
 import type { CommittedBundle } from './committed.ts';
 
+/**
+ * The verified position of one transaction, from `Client.submit`. As JSON it is a proof that anybody can check offline.
+ *
+ * @example
+ * ```ts
+ * import { writeFileSync } from 'node:fs';
+ * import type { Client } from 'synod-client';
+ *
+ * declare const client: Client; // from `connect`, with a key
+ *
+ * const receipt = await client.submit(new TextEncoder().encode('pay bob 5'));
+ * console.log(receipt.height, receipt.index);
+ * writeFileSync('receipt.json', JSON.stringify(receipt)); // for `synod verify` or `verifyReceipt`
+ * ```
+ */
 export class Receipt {
   readonly #bundle: CommittedBundle;
   readonly #position: number;
 
+  /** @internal Only a client creates receipts. */
   constructor(bundle: CommittedBundle, position: number) {
     this.#bundle = bundle;
     this.#position = position;
@@ -47,8 +63,11 @@ export class Receipt {
   }
 
   /**
-   * Returns the receipt as a file. Anyone with the genesis document can check it offline (`synod verify`, verifyReceiptFile). Costs a few
-   * hashes for each transaction of the bundle and a check of the certificate, so it is made on demand.
+   * Returns the receipt as a file. Anyone with the genesis document can check it offline (`synod verify`,
+   * `verifyReceipt`).
+   * This costs a few hashes for each transaction of the bundle, and a check of the certificate.
+   *
+   * @throws Error if the caller has changed the transaction's bytes since the submission.
    */
   toJSON(): TransactionReceipt {
     const { receipt, genesis, crypto, epochs, transactions } = this.#bundle;
@@ -72,6 +91,7 @@ export class Receipt {
 export class BundleReceipt {
   readonly #bundle: CommittedBundle;
 
+  /** @internal Only a client creates receipts. */
   constructor(bundle: CommittedBundle) {
     this.#bundle = bundle;
   }
@@ -97,7 +117,11 @@ export class BundleReceipt {
     return this.#bundle.transactions.length;
   }
 
-  /** The receipt of one of its transactions. Throws a RangeError unless 0 <= place < transactionCount. */
+  /**
+   * Returns the receipt of one of the bundle's transactions.
+   *
+   * @throws RangeError unless `position` is a whole number from 0 to `transactionCount - 1`.
+   */
   receipt(position: number): Receipt {
     if (!Number.isInteger(position) || position < 0 || position >= this.transactionCount)
       throw new RangeError('receipt: place');
@@ -105,7 +129,10 @@ export class BundleReceipt {
   }
 }
 
-/** Verifies a receipt file with only the genesis. Returns the proven transaction, or a refusal (docs/reference/wire.md). Never throws. */
+/**
+ * Verifies a receipt file with only a parsed genesis. Returns the proven transaction, or a refusal
+ * (docs/reference/wire.md). Never throws; `verifyReceipt` is the form that does.
+ */
 export function verifyReceiptFile(
   text: string,
   { genesis, crypto }: { readonly genesis: Genesis; readonly crypto: Crypto },
