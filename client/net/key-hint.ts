@@ -8,7 +8,7 @@ import { type Bytes, concat } from '../../crypto/bytes.ts';
 
 export const KEY_HINT_MARK = 'synod-knock.';
 
-export interface Knocker {
+export interface HintSigner {
   readonly key: Bytes;
   readonly nonce: () => Bytes;
   readonly signStatement: (kind: string, payload: Bytes) => Bytes;
@@ -19,7 +19,7 @@ export const keyHintPayload = (called: Bytes, nonce: Bytes): Bytes =>
   concat(new TextEncoder().encode(KEY_HINT_MARK), called, nonce);
 
 /** [NET-3] Returns the text that goes into the first bytes of a connection to the node with this key. */
-export function keyHintFor(called: Bytes, { key, nonce, signStatement }: Knocker): string {
+export function keyHintFor(called: Bytes, { key, nonce, signStatement }: HintSigner): string {
   const fresh = nonce();
   const base64 = toBase64(concat(key, fresh, signStatement('hello', keyHintPayload(called, fresh))));
   return KEY_HINT_MARK + base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');

@@ -238,8 +238,8 @@ export class Peers {
     const epochs = this.#epochs;
     const expected = expectedKey(node, this.#config, epochs.last);
     const signer = clientSigner(this.#key(), epochs.last.chainId);
-    const knocker = { key: signer.publicKey, nonce: () => randomBytes(32), signStatement: signer.signStatement };
-    const keyHint = keyHints && expected !== undefined ? keyHintFor(expected, knocker) : undefined;
+    const hintSigner = { key: signer.publicKey, nonce: () => randomBytes(32), signStatement: signer.signStatement };
+    const keyHint = keyHints && expected !== undefined ? keyHintFor(expected, hintSigner) : undefined;
     const openSocket: OpenSocket = (url, events) => openWebSocket(url, events, keyHint);
     return new Line({ url, expected, timeoutMs, epochs, crypto: native, signer, openSocket }, this.#signal);
   }

@@ -31,7 +31,7 @@
 import { sha256 } from '../shared/setup.ts';
 import { hasKnownType } from './encoding.ts';
 import { hex } from './geth.ts';
-import { plausible, precheck, type Senders, type Sievable } from './precheck.ts';
+import { plausible, precheck, type Senders, type Candidate } from './precheck.ts';
 
 const TRANSACTION_GAS_MIN = 21_000;
 /** From a list geth builds larger blocks than it accepts (EIP-7934). */
@@ -134,8 +134,8 @@ interface Turn {
   readonly key: string;
   readonly raws: readonly string[];
   /** The slices so far, and the sure part of the last one. */
-  read: readonly Sievable[];
-  sure: readonly Sievable[];
+  read: readonly Candidate[];
+  sure: readonly Candidate[];
   isRefused: boolean;
 }
 
@@ -150,7 +150,7 @@ function inTurn({ backlog, number }: Sealing): [string, SubmitterQueue][] {
 class Draft {
   built: BuiltBlock;
   readonly #sealing: Sealing;
-  #taken: readonly Sievable[] = [];
+  #taken: readonly Candidate[] = [];
   /** The last list that geth has refused. */
   #refused = '';
 
@@ -169,12 +169,12 @@ class Draft {
   }
 
   /** The declared gas may be far above the gas used, so it limits only the second try. */
-  async addWhatFits(candidates: readonly Sievable[]): Promise<boolean> {
+  async addWhatFits(candidates: readonly Candidate[]): Promise<boolean> {
     return (this.hasRoom && (await this.add(candidates))) || this.add(candidates, true);
   }
 
   /** Adds the candidates that pass the precheck. Returns false, and changes nothing, if geth refuses them. */
-  async add(candidates: readonly Sievable[], byDeclaredGas = false): Promise<boolean> {
+  async add(candidates: readonly Candidate[], byDeclaredGas = false): Promise<boolean> {
     const { gasUsed, gasLimit } = this.built.executionPayload;
     const before = this.#taken.map(({ raw }) => raw);
     const passed = precheck(this.#taken, candidates, {
