@@ -72,14 +72,14 @@ export interface ChainFacts {
   readonly directory: string;
   /** Call this often during long work, such as a migration in `open`: it starts the time limit anew. `execute`, `admit` and `query` get no more time. */
   progress?(): void;
-  /** Call this with each transaction's place in `block.transactions`, and with null after the last. The log then names the one that fails or hangs. */
+  /** Call this with each transaction's position in `block.transactions`, and with null after the last. The log then names the one that fails or hangs. */
   executing?(position: number | null): void;
   /** Present in a check or a test. Call this with the steps of each block, so that a finding can name a transaction and a key. */
   trace?(steps: readonly TracedStep[]): void;
 }
 
 export interface TracedStep {
-  /** A transaction's place in `block.transactions`, or the name of a hook or a timer. */
+  /** A transaction's position in `block.transactions`, or the name of a hook or a timer. */
   readonly name: number | string;
   /** The written keys, each with its new value as JSON, or with null. */
   readonly writes?: readonly (readonly [key: string, text: string | null])[];
@@ -157,7 +157,7 @@ export interface OrderedBlock {
   readonly transactions: readonly Uint8Array[];
   /** For each transaction: the client key, of 32 bytes, that has signed its bundle. On an open chain keys cost nothing. */
   readonly submitters: readonly Uint8Array[];
-  /** For each transaction: its index in the whole block, as a receipt has it. Absent if that is its place in `transactions`. */
+  /** For each transaction: its index in the whole block, as a receipt has it. Absent if that is its position in `transactions`. */
   readonly indexes?: readonly number[] | undefined;
 }
 

@@ -37,8 +37,8 @@ const queries = {
 
 export const transactionHash = (transaction: Bytes): string => hash('sha256', transaction);
 
-/** An outcome as JSON. If it is that of a transaction, also the place and the hash of that. */
-export interface PlacedOutcome {
+/** An outcome as JSON. If it is that of a transaction, also the position and the hash of that transaction. */
+export interface OutcomeLine {
   readonly line: string;
   readonly position?: number;
   readonly hash?: string;
@@ -61,7 +61,7 @@ export class Archive {
   }
 
   /** Adds a block's outcomes to the log with this head, and returns the new head. */
-  append(head: string | undefined, outcomes: readonly PlacedOutcome[]): string {
+  append(head: string | undefined, outcomes: readonly OutcomeLine[]): string {
     const log = frontierIn(head);
     for (let at = 0; at < outcomes.length; at += ROW_OUTCOMES) {
       const lines = outcomes.slice(at, at + ROW_OUTCOMES).map(({ line }) => line);
@@ -72,10 +72,10 @@ export class Archive {
   }
 
   /**
-   * Stores a block's results, and the places of its transactions. Drops those of blocks below `lowest`.
+   * Stores a block's results, and the positions of its transactions. Drops those of blocks below `lowest`.
    * @param first the number of the block's first outcome
    */
-  note(block: OrderedBlock, results: readonly Result[], outcomes: readonly PlacedOutcome[], first: number, lowest = 0) {
+  note(block: OrderedBlock, results: readonly Result[], outcomes: readonly OutcomeLine[], first: number, lowest = 0) {
     const { height, transactions } = block;
     const entries: string[] = [];
     outcomes.forEach(({ position, hash }, offset) => {

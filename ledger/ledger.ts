@@ -23,7 +23,7 @@
 import { readSigned, type Signed } from '../client/ledger/user-transaction.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Application, Executed, OrderedBlock, Refusal, Result, TracedStep } from './application.ts';
-import { type PlacedOutcome, transactionHash } from './archive.ts';
+import { type OutcomeLine, transactionHash } from './archive.ts';
 import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
 import { checkedText, NONCES, State, TIMERS } from './state.ts';
 import { misused, type StateContext, Store } from './store.ts';
@@ -152,7 +152,7 @@ export abstract class Ledger<Value = unknown> implements Application {
     this.#dueAt = Math.min(...this.#timers(1).map(timeIn));
   }
 
-  #begin(block: OrderedBlock, outcomes: PlacedOutcome[]): void {
+  #begin(block: OrderedBlock, outcomes: OutcomeLine[]): void {
     if (this.begin === undefined) return;
     this.#store.isInHook = true;
     this.#store.step('begin', (traced) => {
@@ -161,7 +161,7 @@ export abstract class Ledger<Value = unknown> implements Application {
     });
   }
 
-  #runTimer(key: string, block: OrderedBlock, outcomes: PlacedOutcome[]): void {
+  #runTimer(key: string, block: OrderedBlock, outcomes: OutcomeLine[]): void {
     const timer = key.slice(NAME_AT);
     this.#store.step(`timer ${timer}`, (traced) => {
       this.#store.write(key, undefined);
@@ -172,7 +172,7 @@ export abstract class Ledger<Value = unknown> implements Application {
   }
 
   /** [OUT-1] Only the occurrence that uses the nonce has an outcome. So no copy can prove that a paid payment was refused. */
-  #transact(position: number, block: OrderedBlock, traced: TracedStep, outcomes: PlacedOutcome[]): Result {
+  #transact(position: number, block: OrderedBlock, traced: TracedStep, outcomes: OutcomeLine[]): Result {
     const store = this.#store;
     const transaction = block.transactions[position]!;
     const signed = this.#guarded(block, traced, () => this.read(transaction));

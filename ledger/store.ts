@@ -33,7 +33,7 @@ import type {
   Snapshots,
   TracedStep,
 } from './application.ts';
-import { Archive, type PlacedOutcome } from './archive.ts';
+import { Archive, type OutcomeLine } from './archive.ts';
 import { StateCopy } from './copy.ts';
 import { type Database, openSqlite, statementsOf } from './sqlite.ts';
 import { parseLine, StoredMap } from './stored-map.ts';
@@ -126,7 +126,7 @@ export class Store {
     }
   }
 
-  /** Runs one transaction, named by its place, or one hook or timer. */
+  /** Runs one transaction, named by its position, or one hook or timer. */
   step<Value>(name: number | string, work: (traced: TracedStep) => Value): Value {
     const { chain, map } = this.parts;
     chain.executing?.(typeof name === 'number' ? name : null);
@@ -146,14 +146,14 @@ export class Store {
   }
 
   /** [MAP-2] Runs the steps of a block, and stores their writes and outcomes with the height. After an exception, open a new store. */
-  execute(block: OrderedBlock, steps: (outcomes: PlacedOutcome[]) => Result[]): Executed {
+  execute(block: OrderedBlock, steps: (outcomes: OutcomeLine[]) => Result[]): Executed {
     const { chain, database, map, archive, sql } = this.parts;
     const { height } = block;
     const at = performance.now();
     const isSynced = at - this.#durable.at >= SYNC.ms || height - this.#durable.height >= SYNC.blocks;
     if (isSynced) database.exec('PRAGMA synchronous = FULL');
     const results = this.#atomically(() => {
-      const outcomes: PlacedOutcome[] = [];
+      const outcomes: OutcomeLine[] = [];
       this.#traced = chain.trace && [];
       const results = steps(outcomes);
       chain.executing?.(null);

@@ -37,7 +37,7 @@ import {
 export interface AccountRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'check'> {
   /** 20 bytes in hex. */
   readonly address: string;
-  /** Up to 32 places in the account's storage. */
+  /** Up to 32 slots in the account's storage. */
   readonly slots?: readonly bigint[];
 }
 
@@ -56,7 +56,7 @@ export interface ProvenAccount extends Omit<CertifiedState, 'unverified'> {
   readonly storage: ReadonlyMap<bigint, bigint>;
 }
 
-/** Places in a header (Yellow Paper, section 4.4). */
+/** The positions of fields in a header (Yellow Paper, section 4.4). */
 const HEADER = { stateRoot: 3, number: 8, timestamp: 11 } as const;
 const NOTHING = new Uint8Array(0);
 const EMPTY_TRIE = keccak_256(RLP.encode(NOTHING));

@@ -17,7 +17,7 @@ import { type LedgerOutcome, OWN_PATHS, verifyOutcomes } from './outcome-log.ts'
 
 export interface ProvenOutcome extends LedgerOutcome {
   readonly status: 'applied' | 'refused';
-  /** The place in the ledger's log of outcomes, from 0. */
+  /** The position in the ledger's log of outcomes, from 0. */
   readonly number: number;
   /** The epoch whose members have signed. */
   readonly epoch: number;

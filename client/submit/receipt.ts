@@ -124,7 +124,7 @@ export class BundleReceipt {
    */
   receipt(position: number): Receipt {
     if (!Number.isInteger(position) || position < 0 || position >= this.transactionCount)
-      throw new RangeError('receipt: place');
+      throw new RangeError('receipt: position');
     return new Receipt(this.#bundle, position);
   }
 }

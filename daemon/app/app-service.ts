@@ -245,7 +245,7 @@ export class AppService implements AppGate {
     return areCodes(codes, count) ? resultsOf(codes) : null;
   }
 
-  /** Returns the height and the place of a transaction, as the application claims them. */
+  /** Returns the height and the position of a transaction, as the application claims them. */
   async positionOf(hash: Bytes, account: Account): Promise<number[] | undefined> {
     const text = await this.#ownText(OWN_PATHS.position, hash, account);
     return /^\[(\d{1,15}),(\d{1,9})]$/.exec(text)?.slice(1).map(Number);

@@ -20,7 +20,7 @@ function itemAt(bytes: Buffer, at: number): { start: number; end: number } {
 
 const LEGACY = 0;
 export const SET_CODE = 4;
-/** By type (EIP-2718): the number of fields, and the places of some. The value comes two after the gas. Blobs are left out. */
+/** By type (EIP-2718): the number of fields, and the positions of some. The value comes two after the gas. Blobs are left out. */
 const layouts = new Map([
   [LEGACY, { count: 9, nonce: 0, feeCap: 1, gas: 2 }],
   [1, { count: 11, nonce: 1, feeCap: 2, gas: 3 }],

@@ -414,7 +414,7 @@ const liars: Readonly<Record<string, (honest: api.WireReceipt, log: Log) => api.
     header[header.length - 1]! ^= 1;
     return { ...honest, headerBytes: header };
   },
-  'another place': (honest) => ({ ...honest, firstTransaction: honest.firstTransaction + 1 }),
+  'another position': (honest) => ({ ...honest, firstTransaction: honest.firstTransaction + 1 }),
   'another proof': (honest) => ({ ...honest, proof: [...honest.proof, filled(1)] }),
   'another count': (honest) => ({ ...honest, transactionCount: honest.transactionCount + 1 }),
   'a receipt of another bundle': (honest, log) => ({

@@ -243,7 +243,7 @@ t.test(
   },
 );
 
-t.test('[OUT-3] a place is found in an earlier run, before later copies, until its run is pruned', async (t) => {
+t.test('[OUT-3] a transaction is found in an earlier run, before later copies, until its run is pruned', async (t) => {
   const database = openSqlite(':memory:');
   const hash = toHex(sha('paid'));
   const flood = (height: number) => Array<string>(1 << 17).fill(entryOf(hash, false, height, 0));

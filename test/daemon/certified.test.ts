@@ -116,7 +116,7 @@ t.test('APP-32: a repair ends a state that has run beyond it, and is refused bel
   t.equal(pauses.pauseReason, 'overtaken', 'the others have followed, so the signed state was never certified');
 });
 
-t.test('APP-30: the hash covers imported files and the versions of packages, but not the place or synod', async (t) => {
+t.test('APP-30: the hash covers imported files and the versions of packages, but not the path or synod', async (t) => {
   const files = {
     'main.js': `import { fee } from './lib/fee.js'; import 'synod/ledger'; // import('./gone.js')`,
     lib: {
