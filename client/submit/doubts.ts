@@ -62,7 +62,7 @@ export class Doubts {
   claim(connection: ReplicaConnection, bundle: InFlight, { code, height }: Pick<Doubt, 'code' | 'height'>): boolean {
     bundle.doubts ??= new Map();
     const before = bundle.doubts.get(connection.id);
-    if (before === undefined) bundle.doubts.set(connection.id, { code, height, askAt: 0, verdict: null });
+    if (before === undefined) bundle.doubts.set(connection.id, { code, height, askAt: 0, conclusion: null });
     else if (isOpen(before)) Object.assign(before, { code, height });
     if (this.#doubted.has(bundle)) return false;
     this.#doubted.add(bundle);
@@ -114,20 +114,20 @@ export class Doubts {
     const { bundle } = open;
     const doubt = bundle.doubts?.get(connection.id);
     if (doubt === undefined || !isOpen(doubt) || !this.#doubted.has(bundle)) return;
-    doubt.verdict = verdictOf(bundle, doubt, answer) ?? doubt.verdict;
+    doubt.conclusion = conclusionOf(bundle, doubt, answer) ?? doubt.conclusion;
     const code = this.#shown(bundle);
     if (code !== null) this.#world.reject(bundle, code);
   }
 
-  /** Returns the verdict that f+1 replicas share, and so at least one honest replica. Null if there is none. */
+  /** Returns the conclusion that f+1 replicas share, and so at least one honest replica. Null if there is none. */
   #shown({ doubts }: InFlight): DoubtCode | null {
-    const verdicts = [...(doubts?.values() ?? [])].map(({ verdict }) => verdict);
+    const conclusions = [...(doubts?.values() ?? [])].map(({ conclusion }) => conclusion);
     const { oneHonest } = this.#world.chain.quorums;
-    const enough = (code: DoubtCode) => verdicts.filter((verdict) => verdict === code).length >= oneHonest;
+    const enough = (code: DoubtCode) => conclusions.filter((conclusion) => conclusion === code).length >= oneHonest;
     return codes.find(enough) ?? null;
   }
 
-  /** Forgets all verdicts when an epoch begins. Members and their numbers may differ, so the client must ask again. */
+  /** Forgets all conclusions when an epoch begins. Members and their numbers may differ, so the client must ask again. */
   enter(): void {
     for (const bundle of this.#doubted) bundle.doubts = null;
     this.#doubted.clear();
@@ -144,8 +144,8 @@ export class Doubts {
  * [WIRE-28] Returns what an honest replica's answer proves, or null if nothing yet. The replica has decided every block up to `height`, and
  * those from `lowest` on do not hold the bundle. Blocks decided before the bundle was signed cannot hold it either.
  */
-function verdictOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryAnswer): DoubtCode | null {
-  // No honest replica calls a bundle of this client invalid, so this verdict needs no blocks.
+function conclusionOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryAnswer): DoubtCode | null {
+  // No honest replica calls a bundle of this client invalid, so this conclusion needs no blocks.
   if (doubt.code === 'bundle-invalid') return 'bundle-invalid';
   if (doubt.code === 'app-refused') return 'app-refused';
   const over = height >= bundle.lastHeight;
@@ -159,7 +159,7 @@ function verdictOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryAnsw
   return over ? 'expired' : doubt.code;
 }
 
-/** True if another query may change the verdict. A session past the sequence may still be forgotten, but expiry is final. */
-function isOpen({ verdict }: Doubt): boolean {
-  return verdict === null || verdict === 'sequence-passed';
+/** True if another query may change the conclusion. A session past the sequence may still be forgotten, but expiry is final. */
+function isOpen({ conclusion }: Doubt): boolean {
+  return conclusion === null || conclusion === 'sequence-passed';
 }

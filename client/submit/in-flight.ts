@@ -35,7 +35,7 @@ export interface Doubt {
   /** The earliest time for the next query, on the client's clock. */
   askAt: number;
   /** The result of the replica's answer to a query. Null if there is none yet. */
-  verdict: DoubtCode | null;
+  conclusion: DoubtCode | null;
 }
 
 export interface InFlight {

@@ -136,8 +136,8 @@ async function execute(call: CallOf<'execute'>) {
 async function admit({ packed }: CallOf<'admit'>) {
   for (const [index, transaction] of unpack(packed).entries()) {
     const pending = app.admit?.(transaction) ?? 'valid';
-    const verdict = pending === 'valid' ? pending : await pending;
-    if (verdict !== 'valid') return { refused: codeOf(verdict), index };
+    const judgement = pending === 'valid' ? pending : await pending;
+    if (judgement !== 'valid') return { refused: codeOf(judgement), index };
   }
   return 'valid';
 }

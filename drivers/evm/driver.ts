@@ -39,7 +39,7 @@ import { evmSetup } from './setup.ts';
 /** geth keeps the states of 128 blocks only in memory, and its database buffers a few more. */
 const UNSAFE_BLOCKS = 160;
 const SYNC_MS = 10_000;
-/** A fault of this geth has the same error code as a verdict on the transactions, and must not count as one. */
+/** A fault of this geth has the same error code as a refusal of the transactions, and must not count as one. */
 const FAULT = /state read failed|missing (parent|trie node)|not available|current head|closed|invalid timestamp/;
 const SLOTS_MAX = 32;
 const BLAME_MS = 60_000;
@@ -193,10 +193,10 @@ export default class EvmDriver implements Application {
         this.#blamed.add(key);
       },
     });
-    type Verdict = { status: string; validationError: string | null };
-    const verdict = await this.#geth<Verdict>('engine_newPayloadV4', payload, [], hex(block.hash), executionRequests);
-    if (verdict.status !== 'VALID')
-      throw new Error(`geth's own block is ${verdict.status}: ${verdict.validationError}`);
+    type PayloadStatus = { status: string; validationError: string | null };
+    const answer = await this.#geth<PayloadStatus>('engine_newPayloadV4', payload, [], hex(block.hash), executionRequests);
+    if (answer.status !== 'VALID')
+      throw new Error(`geth's own block is ${answer.status}: ${answer.validationError}`);
     await this.#choose(payload.blockHash);
   }
 
