@@ -182,8 +182,8 @@ export abstract class Ledger<Value = unknown> implements Application {
     const [nonce, next] = [signed.body.nonce, Number(store.parts.map.get(key) ?? 0)];
     if (nonce !== next) return { refused: typeof nonce === 'number' && nonce < next ? 'nonce-used' : 'nonce-wrong' };
     store.write(key, String(next + 1));
-    const isSound = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY) === null;
-    const judged = isSound
+    const isValid = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY) === null;
+    const judged = isValid
       ? this.#guarded(block, traced, () => this.#judged(this.apply(signed, block)))
       : { refused: 'malformed' };
     const hash = transactionHash(transaction);

@@ -57,14 +57,14 @@ export class TransactionIndex {
     database.exec(schema);
     this.#database = database;
     this.#sql = statementsOf(database, queries);
-    for (const { entries } of this.#sql.waiting.all()) this.#hold(String(entries));
+    for (const { entries } of this.#sql.waiting.all()) this.#remember(String(entries));
   }
 
   /** @param lowest the log has dropped the blocks below this one */
   add(height: number, entries: readonly string[], lowest: number): void {
     if (entries.length === 0) return;
     const text = entries.join('\n');
-    this.#hold(text);
+    this.#remember(text);
     if (this.#waiting < RUN_ENTRIES) return void this.#sql.note.run(height, text);
     for (const [index, bucket] of this.#buckets.entries())
       this.#sql.putBucket.run(height, index, bucket.splice(0).join('\n'));
@@ -91,7 +91,7 @@ export class TransactionIndex {
   }
 
   /** Parts of one flat text take less memory than the entries as they were built. */
-  #hold(text: string): void {
+  #remember(text: string): void {
     for (const entry of text.split('\n')) {
       this.#buckets[bucketOf(entry)]!.push(entry);
       this.#waiting += 1;

@@ -40,7 +40,7 @@ export interface FollowChainOptions {
 export class FollowChain {
   readonly #options: FollowChainOptions;
   readonly #epochs: EpochChain;
-  /** The last proven block, or the block right before the first. If the hash is null, the first certificate is the anchor. */
+  /** The last proven block, or the block right before the first. If the hash is null, the chain starts at the first certificate. */
   #head: Omit<TrustedHead, 'hash'> & { readonly hash: TrustedHead['hash'] | null };
   #began = false;
   /** Null until the first block has come from the present replica. */
@@ -90,7 +90,7 @@ export class FollowChain {
   /** Returns the blocks up to `to` that this block proves, in order; often none. */
   take(block: wire.StreamedBlock): readonly FollowedBlock[] | { readonly refused: FollowRefusal } {
     const { to, headersOnly } = this.#options;
-    const verifier = this.#verifier ?? this.#anchor(block);
+    const verifier = this.#verifier ?? this.#newVerifier(block);
     if ('refused' in verifier) return verifier;
     this.#verifier = verifier;
     const height = this.#head.height + verifier.pending + 1;
@@ -106,13 +106,13 @@ export class FollowChain {
     return last.header.height <= to ? proven : proven.filter(({ header }) => header.height <= to);
   }
 
-  /** True if the first block does not continue the caller's anchor. Only a proof of that block shows a fork. */
+  /** True if the first block does not continue the caller's last block. Only a proof of that block shows a fork. */
   #contradicts(parent: Uint8Array | undefined): boolean {
     const { trusted } = this.#options;
     return !this.#began && trusted !== undefined && parent !== undefined && !equalBytes(parent, trusted.hash);
   }
 
-  #anchor({ headerBytes }: wire.StreamedBlock): ChainVerifier | { readonly refused: FollowRefusal } {
+  #newVerifier({ headerBytes }: wire.StreamedBlock): ChainVerifier | { readonly refused: FollowRefusal } {
     const { hash, ...head } = this.#head;
     // Without a previous block the verifier accepts any first height, so check for the requested one.
     const header = decodeHeader(headerBytes);

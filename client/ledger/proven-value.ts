@@ -44,7 +44,7 @@ export function fetchValueProof({ key, ...request }: ValueRequest): Promise<stri
     ...request,
     path: 'state',
     data: new TextEncoder().encode(key),
-    check: (state) => holds(state, key),
+    check: (state) => isProved(state, key),
   });
 }
 
@@ -64,11 +64,11 @@ export function verifyValueProof<Value = unknown>(
 
 /** Returns the key's value in a certified answer. @throws ClientError `value-unproven`. */
 export function valueIn<Value>(state: CertifiedState, key: string): ProvenValue<Value> {
-  if (!holds(state, key)) throw new ClientError('value-unproven', { key });
+  if (!isProved(state, key)) throw new ClientError('value-unproven', { key });
   const { unverified, ...facts } = state;
   const { value } = unverified;
   return { ...facts, value: value === null ? undefined : JSON.parse(new TextDecoder().decode(value)) };
 }
 
-const holds = ({ hash, unverified }: CertifiedState, key: string): boolean =>
+const isProved = ({ hash, unverified }: CertifiedState, key: string): boolean =>
   verifyMapProof(hash, key, unverified.value, unverified.proof ?? new Uint8Array(0));

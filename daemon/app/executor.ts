@@ -172,8 +172,8 @@ export class Executor {
   /** [APP-21] [APP-22] */
   #keepFrom(durable: number): void {
     this.#durable = durable;
-    const held = Math.min(durable, ...[...this.#backups].map(({ from }) => from));
-    this.#parts.replica.log.retainFrom(this.#needsWholeLog ? 0 : held);
+    const pinned = Math.min(durable, ...[...this.#backups].map(({ from }) => from));
+    this.#parts.replica.log.retainFrom(this.#needsWholeLog ? 0 : pinned);
   }
 
   /** Keeps the blocks above the present state until the returned function is called. */
