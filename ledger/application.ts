@@ -93,7 +93,7 @@ export interface TracedStep {
 export interface AppContext extends ChainFacts {
   /** The settings in the genesis document, as JSON text, or `{}`. They never change, so build the first state from them. */
   readonly settings: string;
-  /** The operator's words for this node, such as a port. They differ between nodes, so no result may depend on them. */
+  /** The operator's arguments for this node, such as a port. They differ between nodes, so no result may depend on them. */
   readonly options: readonly string[];
   /**
    * Starts a program, whose output goes to the log. If the program ends, the application is restarted.

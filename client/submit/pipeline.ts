@@ -286,10 +286,10 @@ export class Pipeline {
   /** Returns the open connections to backups, in the order in which they would lead. Suspected ones come last. */
   #others(): ReplicaConnection[] {
     const { chain, connections } = this.#world;
-    const turn = ({ id }: ReplicaConnection) => (id - chain.primary + chain.quorums.n) % chain.quorums.n;
+    const viewsAhead = ({ id }: ReplicaConnection) => (id - chain.primary + chain.quorums.n) % chain.quorums.n;
     return connections
       .filter((connection) => connection.open && connection.id !== chain.primary)
-      .sort((a, b) => Number(b.trusted) - Number(a.trusted) || turn(a) - turn(b));
+      .sort((a, b) => Number(b.trusted) - Number(a.trusted) || viewsAhead(a) - viewsAhead(b));
   }
 
   #send(connection: ReplicaConnection, bundle: InFlight): void {

@@ -197,7 +197,7 @@ export class AppProcess {
       if (this.#failure !== null || this.#isClosing) return reject(this.#failure ?? new AppError('app-failed', CLOSED));
       const sentAt = performance.now();
       const done = (value: unknown, micros: number) => {
-        // The application's word must not put a client into a debt that it cannot have caused.
+        // The application's claim must not put a client into a debt that it cannot have caused.
         bill?.(Math.min(micros, 1_000 * (performance.now() - sentAt)));
         resolve(value as Value); // checked by `returns`
       };

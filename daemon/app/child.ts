@@ -203,7 +203,7 @@ const send = (result: Return, sent?: (error?: Error | null) => void) => sendFram
 let last = Promise.resolve();
 let hasFailed = false;
 
-function inTurn(method: string, work: () => Promise<void>): void {
+function enqueue(method: string, work: () => Promise<void>): void {
   last = last.then(async () => {
     if (hasFailed) return;
     await work().catch((error) => {
@@ -226,14 +226,14 @@ function progress(): void {
 readFrames(channel, CALL_JSON_MAX, (message) => {
   const call = message as ToApp; // the application trusts its node
   if ('submitted' in call) return own.answered(call.submitted);
-  inTurn(call.method, async () => {
+  enqueue(call.method, async () => {
     const began = performance.now();
     send({ value: await answer(call), micros: 1_000 * (performance.now() - began) });
   });
 });
 // [APP-16] If the write fails, the parent is dead. Then the watching thread ends this process together with its children.
 channel.on('end', () =>
-  inTurn('close', async () => {
+  enqueue('close', async () => {
     if (restoring === undefined) await app?.close?.();
     await programs.stop();
     // Killed from here, they leave no zombies.

@@ -13,14 +13,14 @@ export class Programs {
   readonly #running: ChildProcess[] = [];
   #isStopping = false;
 
-  start = async ([program = '', ...words]: readonly string[]): Promise<void> => {
-    const child = spawn(program, words, { stdio: ['ignore', 'inherit', 'inherit'] });
+  start = async ([program = '', ...args]: readonly string[]): Promise<void> => {
+    const child = spawn(program, args, { stdio: ['ignore', 'inherit', 'inherit'] });
     await once(child, 'spawn');
     this.#running.push(child);
     child.on('exit', (code, signal) => this.fail(`${program} has ended with ${signal ?? code}`));
   };
 
-  /** An exit, unlike a message, lets the node report the last words of the programs too. */
+  /** An exit, unlike a message, lets the node report the last output of the programs too. */
   fail = (reason: string): void => {
     if (!this.#isStopping) process.stderr.write(`${reason}\n`, () => process.exit(1));
   };

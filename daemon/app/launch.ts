@@ -47,7 +47,7 @@ export function launchChild(listener: AppListener, variables: Record<string, str
   // Without free file descriptors there are no pipes, and `once` rejects.
   const channel = child.stdio?.[3] as Duplex | undefined;
   let [tail, isClosing] = ['', false];
-  let slow = { words: '', at: 0 };
+  let slow = { text: '', at: 0 };
   let reason: string | undefined;
   let timer: NodeJS.Timeout | undefined;
   const kill = (why?: string) => {
@@ -58,16 +58,16 @@ export function launchChild(listener: AppListener, variables: Record<string, str
   child.stderr?.on('data', (text) => {
     tail = (tail + text).slice(-TAIL_CHARS);
     const named = /^still in (block \d+, transaction \d+)$/m.exec(text)?.[1];
-    if (named !== undefined) slow = { words: `; last seen in ${named}`, at: performance.now() };
+    if (named !== undefined) slow = { text: `; last seen in ${named}`, at: performance.now() };
   });
   // The exit tells more than the error of a system call.
   channel?.on('error', (error) => 'syscall' in error || kill(error.message));
   if (channel) readFrames(channel, ANSWER_JSON_MAX, listener.message);
   const drained = new Promise((resolve) => child.on('close', resolve));
   const exited = async ([code, signal]: unknown[]) => {
-    const lastSeen = performance.now() - slow.at < 3 * REPORT_MS ? slow.words : '';
+    const lastSeen = performance.now() - slow.at < 3 * REPORT_MS ? slow.text : '';
     await endProcessTree(child.pid!, mark); // it has run
-    // [APP-18] The last words may still be in the pipe. A process that has escaped may keep that open.
+    // [APP-18] The last output may still be in the pipe. A process that has escaped may keep that open.
     clearTimeout(timer);
     timer = setTimeout(() => {
       for (const stream of child.stdio) stream?.destroy();

@@ -22,10 +22,12 @@ export type Abci = <Name extends Method>(
 export async function startProgram(chain: AppContext, command: readonly string[]) {
   const dir = join(chain.directory, 'program');
   await mkdir(dir, { recursive: true });
-  const port = command.some((word) => word.includes('{port}')) ? await freePort() : undefined;
+  const port = command.some((argument) => argument.includes('{port}')) ? await freePort() : undefined;
   return withSocketPath(async (path) => {
     const values: Record<string, unknown> = { socket: `unix://${path}`, port, dir };
-    await chain.start(command.map((word) => word.replace(/\{(socket|port|dir)\}/g, (_, name) => `${values[name]}`)));
+    await chain.start(
+      command.map((argument) => argument.replace(/\{(socket|port|dir)\}/g, (_, name) => `${values[name]}`)),
+    );
     const open = async () => callsOver(await connectTo(port ? { host: '127.0.0.1', port } : { path }, chain), chain);
     return { consensus: await open(), mempool: await open(), query: await open() };
   });

@@ -22,7 +22,7 @@ export class Mempool {
   #height = 0;
   /** Called at the next commit. */
   readonly #waiting: (() => void)[] = [];
-  #turn: Promise<unknown> = Promise.resolve();
+  #last: Promise<unknown> = Promise.resolve();
 
   constructor(abci: Abci) {
     this.#abci = abci;
@@ -30,7 +30,7 @@ export class Mempool {
 
   /** Checks a transaction, and has it ordered if the code is 0. `left` resolves when it has left the pool, with the reason if it was given up. */
   add(tx: Uint8Array, node: AppNode): Promise<{ check: ResponseCheckTx; left?: Promise<string | null> }> {
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       const hash = hashOf(tx);
       if (this.#pending.has(hash)) throw new Error('tx already exists in cache');
       if (this.#pending.size >= PENDING_MAX || this.#bytes > PENDING_BYTES_MAX) throw new Error('mempool is full');
@@ -44,7 +44,7 @@ export class Mempool {
 
   /** Commit resets the state of CheckTx. So no check runs until the pending transactions are checked again, in order. */
   commit(height: number, txs: readonly Uint8Array[], commit: () => Promise<void>): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       await commit();
       if (this.#pending.size > 0) for (const tx of txs) this.#drop(hashOf(tx));
       const checks = [...this.#pending].map(async ([hash, tx]) => {
@@ -74,9 +74,9 @@ export class Mempool {
     return this.#pending.delete(hash);
   }
 
-  #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-    const result = this.#turn.then(work);
-    this.#turn = result.catch(() => undefined);
+  #exclusively<Result>(work: () => Promise<Result>): Promise<Result> {
+    const result = this.#last.then(work);
+    this.#last = result.catch(() => undefined);
     return result;
   }
 }

@@ -165,9 +165,9 @@ function blockJson({ height, hash, time }: AbciBlock, { chainId, store }: RpcPar
 async function callsIn(request: IncomingMessage): Promise<unknown> {
   if (request.method === 'GET') {
     const { pathname, searchParams } = new URL(request.url ?? '', 'http://host');
-    const decoded = (word: string) =>
-      word.startsWith('0x') ? Buffer.from(word.slice(2), 'hex') : Buffer.from(word.replace(/^"(.*)"$/s, '$1'));
-    const params = Object.fromEntries([...searchParams].map(([name, word]) => [name, decoded(word)]));
+    const decoded = (text: string) =>
+      text.startsWith('0x') ? Buffer.from(text.slice(2), 'hex') : Buffer.from(text.replace(/^"(.*)"$/s, '$1'));
+    const params = Object.fromEntries([...searchParams].map(([name, text]) => [name, decoded(text)]));
     return { id: -1, method: pathname.slice(1), params };
   }
   const chunks: Buffer[] = [];

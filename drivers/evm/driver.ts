@@ -194,9 +194,14 @@ export default class EvmDriver implements Application {
       },
     });
     type PayloadStatus = { status: string; validationError: string | null };
-    const answer = await this.#geth<PayloadStatus>('engine_newPayloadV4', payload, [], hex(block.hash), executionRequests);
-    if (answer.status !== 'VALID')
-      throw new Error(`geth's own block is ${answer.status}: ${answer.validationError}`);
+    const answer = await this.#geth<PayloadStatus>(
+      'engine_newPayloadV4',
+      payload,
+      [],
+      hex(block.hash),
+      executionRequests,
+    );
+    if (answer.status !== 'VALID') throw new Error(`geth's own block is ${answer.status}: ${answer.validationError}`);
     await this.#choose(payload.blockHash);
   }
 

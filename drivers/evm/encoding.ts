@@ -46,7 +46,7 @@ export interface RawTransaction {
   readonly signature: string;
 }
 
-/** Returns null for most malformed transactions. geth has the last word. */
+/** Returns null for most malformed transactions. geth makes the full check. */
 export function readTransaction(raw: string): RawTransaction | null {
   const bytes = bytesOf(raw);
   const type = typeOf(bytes);

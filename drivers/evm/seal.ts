@@ -31,7 +31,7 @@
 import { sha256 } from '../shared/setup.ts';
 import { hasKnownType } from './encoding.ts';
 import { hex } from './geth.ts';
-import { plausible, precheck, type Senders, type Candidate } from './precheck.ts';
+import { type Candidate, plausible, precheck, type Senders } from './precheck.ts';
 
 const TRANSACTION_GAS_MIN = 21_000;
 /** From a list geth builds larger blocks than it accepts (EIP-7934). */

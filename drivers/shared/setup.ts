@@ -37,16 +37,16 @@ export interface LocalOptions {
 const USAGE = 'the local options are [--rpc HOST:PORT] [--genesis FILE] [--any-version] [PROGRAM ARGUMENT...]';
 const options = { rpc: { type: 'string' }, genesis: { type: 'string' }, 'any-version': { type: 'boolean' } } as const;
 
-export function readOptions(words: readonly string[], rpcPort: number): LocalOptions {
-  const { tokens } = parseArgs({ args: [...words], options, strict: false, tokens: true });
-  const end = tokens.find(({ kind }) => kind === 'positional')?.index ?? words.length;
+export function readOptions(args: readonly string[], rpcPort: number): LocalOptions {
+  const { tokens } = parseArgs({ args: [...args], options, strict: false, tokens: true });
+  const end = tokens.find(({ kind }) => kind === 'positional')?.index ?? args.length;
   const unknown = tokens.find((token) => token.index < end && token.kind === 'option' && !(token.name in options));
-  if (unknown !== undefined) throw new Error(`${words[unknown.index]} is unknown before the program; ${USAGE}`);
-  const { values } = parseArgs({ args: words.slice(0, end), options });
+  if (unknown !== undefined) throw new Error(`${args[unknown.index]} is unknown before the program; ${USAGE}`);
+  const { values } = parseArgs({ args: args.slice(0, end), options });
   const [, host, port] = /^\[?(.+?)\]?:(\d{1,5})$/.exec(values.rpc ?? `127.0.0.1:${rpcPort}`) ?? [];
   if (host === undefined || Number(port) > 65_535) throw new Error(`--rpc ${values.rpc} is no address; ${USAGE}`);
   const anyVersion = values['any-version'] === true;
-  return { host, port: Number(port), genesis: values.genesis, anyVersion, command: words.slice(end) };
+  return { host, port: Number(port), genesis: values.genesis, anyVersion, command: args.slice(end) };
 }
 
 export const commonSettings = {

@@ -889,7 +889,7 @@ t.test('[APP-4] an outbox fails after f+1 refusals, and never signs the refused 
   t.equal(new Set(liar.submitted.map(({ digest }) => toHex(digest))).size, 2);
 });
 
-t.test('[SES-9] outbox, find and anchors never guess', async (t) => {
+t.test('[SES-9] outbox, find and `after` never guess', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ validBlocks: 3 });
   const [sent, unsent] = [client.prepare(text('a')), client.prepare(text('a'))];

@@ -56,10 +56,10 @@ t.test('wrong settings are named by their field', async (t) => {
 
 t.test('DRV-3: only a tested geth starts, and no flag opens another namespace', async (t) => {
   const geth = join(testdir(t), 'geth');
-  const check = (version: string, ...words: string[]) => {
+  const check = (version: string, ...args: string[]) => {
     writeFileSync(geth, `#!/bin/sh\necho Geth; echo Version: ${version}\n`);
     chmodSync(geth, 0o755);
-    return checkGeth(readOptions(words, 1));
+    return checkGeth(readOptions(args, 1));
   };
   const tested = `${GETH_VERSIONS[0]}-stable`;
   await t.resolves(check(tested, geth, '--cache', '64', '--http.corsdomain=*'));
