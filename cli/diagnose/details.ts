@@ -18,7 +18,6 @@ import { frameSigningBytes } from '../../protocol/wire/codec.ts';
 import { MEMBERS_MAX } from '../../protocol/wire/fields.ts';
 import { urlOf } from '../shared/clients.ts';
 import type { Network } from '../shared/network.ts';
-import { stages } from './explain.ts';
 
 /** For the handshake, and again for the answer. A silent member delays the others' answers by no more. */
 const STEP_MS = 2_000;
@@ -58,6 +57,19 @@ async function signedAnswer(request: ConversationRequest & { expected: Bytes }, 
   const signed = frameSigningBytes(request.epochs.last.chainId, kind, payload);
   return native.verify(request.expected, signed, signature) ? answer.message.report : null;
 }
+
+/** In order of increasing knowledge. */
+export const stages = [
+  'unknown',
+  'refused',
+  'expired',
+  'pooled',
+  'proposed',
+  'prepared',
+  'committed',
+  'pruned',
+  'decided',
+] as const;
 
 const named = z.object({ name: z.string().transform(printable) });
 const voters = z.array(named).max(MEMBERS_MAX);

@@ -6,12 +6,22 @@
 
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
+import { SecretKey } from '../../keys/keypair.ts';
 import { printable } from '../../protocol/base/printable.ts';
+import { latestEpochs } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
-import { askingCommand, type Endpoint, findEndpoints } from '../shared/network.ts';
+import {
+  askingCommand,
+  type Endpoint,
+  findEndpoints,
+  findNetwork,
+  isByAddress,
+  type Network,
+} from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
 import { fetchAnswer, problemWords } from '../shared/replica-http.ts';
+import { askMembers, stages } from './details.ts';
 
 const define = () =>
   askingCommand('explain')
@@ -55,19 +65,6 @@ function parseSubject(text: string): string {
   throw new InvalidArgumentError('a height from 1, or 64 characters of hex.');
 }
 
-/** In order of increasing knowledge. */
-export const stages = [
-  'unknown',
-  'refused',
-  'expired',
-  'pooled',
-  'proposed',
-  'prepared',
-  'committed',
-  'pruned',
-  'decided',
-] as const;
-
 const textCharsMax = 4_096;
 
 /** Untrusted input. Printed fields are bounded and made printable; the rest passes unchanged to the JSON output. */
@@ -85,8 +82,7 @@ interface Told {
 }
 
 async function explain(subject: string, options: Options): Promise<void> {
-  const { endpoints } = findEndpoints(options);
-  const told = await Promise.all(endpoints.map((endpoint) => ask(endpoint, subject, options.timeout)));
+  const told = (await askSigned(subject, options)) ?? (await askHttpApis(subject, options));
   const answered = told.flatMap(({ name, answer }) => (answer === null ? [] : [{ name, answer }]));
   answered.sort((a, b) => stages.indexOf(b.answer.stage) - stages.indexOf(a.answer.stage));
   const best = answered[0];
@@ -102,6 +98,30 @@ async function explain(subject: string, options: Options): Promise<void> {
     });
   if (options.json !== true) await print(best, answered, told);
 }
+
+/** [CON-13] Returns the signed answers of the current members. Null if none answers, as when reading is closed. */
+async function askSigned(subject: string, options: Options): Promise<Told[] | null> {
+  // A diagnosis must work even if the epoch proofs are damaged, or of later rules. The HTTP APIs need none.
+  const network = isByAddress(options) ? null : await currentNetwork(options).catch(() => null);
+  if (network === null) return null;
+  const answers = await askMembers(network, SecretKey.generate(), subject, answerSchema, {
+    timeoutMs: options.timeout,
+  });
+  if (answers.size === 0) return null;
+  return network.epochs.last.members.map(({ name }) => {
+    const http = network.endpoints.find((endpoint) => endpoint.name === name)?.http ?? null;
+    const answer = answers.get(name) ?? null;
+    return { http, name, answer, problem: answer === null ? 'no-signed-answer' : null };
+  });
+}
+
+async function currentNetwork(options: Options): Promise<Network> {
+  const network = findNetwork(options);
+  return { ...network, epochs: await latestEpochs(network) };
+}
+
+const askHttpApis = (subject: string, options: Options): Promise<Told[]> =>
+  Promise.all(findEndpoints(options).endpoints.map((endpoint) => ask(endpoint, subject, options.timeout)));
 
 async function ask({ name: known, http }: Endpoint, subject: string, timeout: number): Promise<Told> {
   const name = printable(known ?? http ?? 'replica');

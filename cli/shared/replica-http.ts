@@ -154,6 +154,7 @@ export const accessWords: ReadonlyMap<string, string> = new Map([
 
 const problems: Readonly<Record<string, string>> = {
   'no-door': 'its config names no HTTP API, or is not here',
+  'no-signed-answer': 'it gives no signed answer',
   timeout: 'no answer in time',
   econnrefused: 'nobody listens there',
   enotfound: 'no such host',
