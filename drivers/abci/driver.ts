@@ -67,7 +67,10 @@ export default class AbciDriver implements Application {
     return { height, hash: sha256(appHash), blockHash: last && Buffer.from(last.orderedHash, 'hex') };
   }
 
-  /** [DRV-9] */
+  /**
+   * [DRV-9] Executes and commits the transactions that the program accepts. The others get the refusal
+   * `not-proposable`.
+   */
   async execute(block: OrderedBlock) {
     const { height, time, transactions } = block;
     const hashes = transactions.map((tx) => sha256(tx));

@@ -73,7 +73,7 @@ export default class EvmDriver implements Application {
     return { ...position, blockHash, durable: this.#durable };
   }
 
-  /** [DRV-4] */
+  /** [DRV-4] Adds the block's transactions to the backlog, and seals an EVM block if one is due at the block's time. */
   async execute(block: OrderedBlock) {
     this.#settings = this.#settingsOf(block.settings);
     for (const [index, transaction] of block.transactions.entries())

@@ -40,6 +40,7 @@ const QUEUE_BYTES_MAX = 2 << 20;
 const QUEUES_MAX = 256;
 /** Each further slice of a queue is four times as long. So a queue of junk costs one small slice. */
 const FIRST_SLICE = 64;
+const SLICE_GROWTH = 4;
 
 /** The transactions of one submitter for one block, in hex. */
 export class SubmitterQueue {
@@ -106,41 +107,63 @@ export async function chooseBlock(sealing: Sealing): Promise<BuiltBlock> {
   const empty = await sealing.build([]);
   if (empty === null) throw new Error('geth refuses to build an empty block');
   const draft = new Draft(sealing, empty);
-  const turns = inTurn(sealing).map(([key, { raws }]): Turn => ({ key, raws, read: [], sure: [], isRefused: false }));
-  for (let open = turns, from = 0, size = FIRST_SLICE; open.length > 0 && draft.hasRoom; from += size, size *= 4) {
-    for (const turn of open) {
-      const slice = await sealing.senders.candidatesOf(turn.raws.slice(from, from + size));
-      turn.read = [...turn.read, ...slice];
-      turn.sure = slice.filter(({ isUnsure }) => !isUnsure);
+  const readers = orderedQueues(sealing).map(
+    ([key, { raws }]): QueueReader => ({ key, raws, read: [], sure: [], isRefused: false }),
+  );
+  await addSlices(sealing, draft, readers);
+  await addUnsure(sealing, draft, readers);
+  return draft.built;
+}
+
+/** How far one submitter's queue has been read. */
+interface QueueReader {
+  readonly key: string;
+  readonly raws: readonly string[];
+  /** The well-formed transactions of all slices so far. */
+  read: readonly Candidate[];
+  /** The transactions of the last slice, without the unsure ones. */
+  sure: readonly Candidate[];
+  /** True if geth has refused this queue's last slice. */
+  isRefused: boolean;
+}
+
+/** Steps 3 to 6: adds ever longer slices of the queues, until all are closed or the draft is half full. */
+async function addSlices(sealing: Sealing, draft: Draft, readers: readonly QueueReader[]): Promise<void> {
+  let open = readers;
+  let from = 0;
+  for (let size = FIRST_SLICE; open.length > 0 && draft.hasRoom; size *= SLICE_GROWTH) {
+    const to = from + size;
+    for (const reader of open) {
+      const slice = await sealing.senders.candidatesOf(reader.raws.slice(from, to));
+      reader.read = [...reader.read, ...slice];
+      reader.sure = slice.filter(({ isUnsure }) => !isUnsure);
     }
-    if (open.length === 1 || !(await draft.add(open.flatMap(({ sure }) => sure))))
-      for (const turn of open) turn.isRefused = !(await draft.addWhatFits(turn.sure));
+    const areAllIn = open.length > 1 && (await draft.add(open.flatMap(({ sure }) => sure)));
+    if (!areAllIn) for (const reader of open) reader.isRefused = !(await draft.addWhatFits(reader.sure));
     open = open.filter(({ key, raws, read, isRefused }) => {
-      const hasMore = raws.length > from + size;
-      const isWaste = isRefused || (hasMore && 2 * plausible(read, draft.baseFee).length < from + size);
+      const hasMore = raws.length > to;
+      const isWaste = isRefused || (hasMore && plausible(read, draft.baseFee).length < to / 2);
       if (isWaste) sealing.blame(key);
       return hasMore && !isWaste;
     });
+    from = to;
   }
-  for (const { key, read } of turns.filter(({ isRefused }) => !isRefused)) {
+}
+
+/** Step 7: adds the unsure transactions last, so that they cannot invalidate a sure one. */
+async function addUnsure(sealing: Sealing, draft: Draft, readers: readonly QueueReader[]): Promise<void> {
+  for (const { key, read } of readers.filter(({ isRefused }) => !isRefused)) {
     const unsure = read.filter(({ isUnsure }) => isUnsure);
     const isIn = (draft.hasRoom && (await draft.add(unsure))) || (await draft.add(unsure.slice(0, 1), true));
     if (!isIn) sealing.blame(key);
   }
-  return draft.built;
 }
 
-interface Turn {
-  readonly key: string;
-  readonly raws: readonly string[];
-  /** The slices so far, and the sure part of the last one. */
-  read: readonly Candidate[];
-  sure: readonly Candidate[];
-  isRefused: boolean;
-}
-
-/** [DRV-6] The order is new for each pair of blocks, and reversed in the second. So no queue stays behind another. */
-function inTurn({ backlog, number }: Sealing): [string, SubmitterQueue][] {
+/**
+ * [DRV-6] Returns the queues in the order in which they are tried. The order is new for each pair of blocks, and
+ * reversed in the second block, so no queue stays behind another.
+ */
+function orderedQueues({ backlog, number }: Sealing): [string, SubmitterQueue][] {
   const rank = (key: string) => sha256(`${Math.floor(number / 2)} ${key}`);
   const sorted = [...backlog.queues].sort(([one], [other]) => rank(one).compare(rank(other)));
   return number % 2 === 0 ? sorted : sorted.reverse();
@@ -159,7 +182,7 @@ class Draft {
     this.built = empty;
   }
 
-  /** In a fuller block, most further tries would fail. */
+  /** True while the block is less than half full. In a fuller block, most further tries would fail. */
   get hasRoom(): boolean {
     return !isHalfFull(this.built.executionPayload);
   }
@@ -168,7 +191,10 @@ class Draft {
     return BigInt(this.built.executionPayload.baseFeePerGas);
   }
 
-  /** The declared gas may be far above the gas used, so it limits only the second try. */
+  /**
+   * Tries all candidates, and then only those that fit by their declared gas. Returns false if geth refuses both lists.
+   * The declared gas may be far above the gas used, so it limits only the second try.
+   */
   async addWhatFits(candidates: readonly Candidate[]): Promise<boolean> {
     return (this.hasRoom && (await this.add(candidates))) || this.add(candidates, true);
   }
