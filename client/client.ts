@@ -84,6 +84,17 @@ const streamsMax = 32;
 /** How long `connect` waits for the remaining replicas, if enough others have answered. */
 const patienceMs = 1_000;
 
+/** The timer ticks this often within the shortest timeout, but keeps to the range in ms. */
+const tick = { perTimeout: 8, msMin: 2, msMax: 50 };
+/** While receipts arrive, the interval between queries for the head is this many times as long. */
+const informedHeadFactor = 8;
+
+/** Returns the caller's key, or a temporary one. */
+function secretOf(key: SecretKey | Bytes | undefined): SecretKey {
+  if (key === undefined) return SecretKey.generate();
+  return key instanceof SecretKey ? key : SecretKey.fromSeed(key);
+}
+
 export interface ClientParts {
   readonly genesis: Genesis;
   readonly epochs: EpochChain;
@@ -150,7 +161,7 @@ export class Client {
     this.epochs = epochs;
     this.#settings = settings;
     this.#crypto = crypto;
-    const secret = key === undefined ? SecretKey.generate() : key instanceof SecretKey ? key : SecretKey.fromSeed(key);
+    const secret = secretOf(key);
     this.#maySubmit = key !== undefined;
     this.#signer = clientSigner(secret, genesis.chainId);
     this.#connectionEvents = {
@@ -193,7 +204,8 @@ export class Client {
       outdated: (connection) => this.#outdated(connection),
     });
     const { retryMs, withholdMs, headIntervalMs } = settings;
-    const tickMs = Math.max(2, Math.min(50, Math.floor(Math.min(retryMs, withholdMs, headIntervalMs) / 8)));
+    const shortestMs = Math.min(retryMs, withholdMs, headIntervalMs);
+    const tickMs = Math.max(tick.msMin, Math.min(tick.msMax, Math.floor(shortestMs / tick.perTimeout)));
     this.#ticker = setInterval(() => this.#tick(), tickMs);
   }
 
@@ -537,8 +549,8 @@ export class Client {
   }
 
   /** [WIRE-35] Handles epoch proofs. They arrive before anything that the new members have signed. */
-  #prove(connection: ReplicaConnection, connections: readonly Bytes[]): void {
-    const refused = learnProofs(this.epochs, connections);
+  #prove(connection: ReplicaConnection, proofs: readonly Bytes[]): void {
+    const refused = learnProofs(this.epochs, proofs);
     if (refused?.code === 'certificate-epoch') return this.#outdated(connection);
     if (refused !== null && this.epochs.beyond === null) return connection.suspect(refused.code);
     this.#learnt();
@@ -646,7 +658,7 @@ export class Client {
     // A receipt also proves a head. Streams compare the heads of all replicas, to notice one that withholds blocks.
     const isInformed = now - this.#pipeline.receiptAt < 2 * headIntervalMs && this.#streams.size === 0;
     for (const connection of [...this.#connections, ...this.#sources])
-      connection.tick(now, headIntervalMs * (isInformed ? 8 : 1));
+      connection.tick(now, headIntervalMs * (isInformed ? informedHeadFactor : 1));
     this.#pipeline.tick(now);
     for (const stream of this.#streams) stream.tick(now);
   }

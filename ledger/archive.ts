@@ -101,7 +101,10 @@ export class Archive {
     return this.#sql.results.all(height)[0]?.codes as string | undefined;
   }
 
-  /** [OUT-3] */
+  /**
+   * [OUT-3] Returns where the transaction with this hash was executed. Undefined if it is unknown, or its block's
+   * results were dropped.
+   */
   find(hash: string): Occurrence | undefined {
     const found = this.#index.find(hash);
     return found && this.results(found.height) !== undefined ? found : undefined;

@@ -218,7 +218,10 @@ export class StoredMap {
     return hash;
   }
 
-  /** [MAP-4] */
+  /**
+   * [MAP-4] Returns the key's entry, from the cache or from the disk. Throws `state-damaged` if a stored value does not
+   * match its leaf in the tree.
+   */
   #entry(key: MapKey): Entry {
     const known = this.#entries.get(key);
     if (known !== undefined) return known;

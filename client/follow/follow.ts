@@ -65,6 +65,12 @@ const prunedAnswersMax = 8;
 
 type Result = IteratorResult<FollowedBlock, undefined>;
 
+/** Returns the height at which a stream begins. For `oldest`, the source may move it up later. */
+function firstHeight(from: NonNullable<FollowRequest['from']>, head: Height): number {
+  if (from === 'oldest') return 1;
+  return from === 'newest' ? Math.max(1, head) : from;
+}
+
 /**
  * A stream of verified blocks, from `Client.follow`. Read it with `for await`.
  *
@@ -117,7 +123,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     { after, from = after === undefined ? 0 : after.height + 1, to, headersOnly }: FollowRequest,
   ) {
     this.#world = world;
-    const first = from === 'oldest' ? 1 : from === 'newest' ? Math.max(1, world.chain.height) : from;
+    const first = firstHeight(from, world.chain.height);
     const last = to ?? Number.MAX_SAFE_INTEGER;
     if (!Number.isSafeInteger(first) || first < 1) throw new ClientError('option-invalid', { option: 'from' });
     if (after !== undefined && (after.height !== first - 1 || after.hash?.length !== 32))

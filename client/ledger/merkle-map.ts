@@ -205,8 +205,12 @@ export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, pr
 const bitOf = (bytes: Bytes, bit: number, at = 0): 0 | 1 => (bytes[at + (bit >> 3)]! & (0x80 >> (bit & 7)) ? 1 : 0);
 const nodeIn = (page: Bytes, node: number): Bytes => page.slice(HASH_BYTES * (node - 1), HASH_BYTES * node);
 const isEmpty = (hash: Bytes): boolean => equalBytes(hash, NO_HASH);
-const joined = (bit: number, left: Bytes, right: Bytes): Bytes =>
-  isEmpty(left) ? right : isEmpty(right) ? left : branchHash(bit, left, right);
+
+/** Returns the hash of a node. If one side has no leaves, there is no branch at this bit. */
+function joined(bit: number, left: Bytes, right: Bytes): Bytes {
+  if (isEmpty(left)) return right;
+  return isEmpty(right) ? left : branchHash(bit, left, right);
+}
 
 function comparePaths(path: Bytes, page: Bytes, at: number): number {
   for (let i = 0; i < HASH_BYTES; i++) if (path[i] !== page[at + i]) return path[i]! - page[at + i]!;

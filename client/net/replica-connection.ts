@@ -97,6 +97,9 @@ const rekeysMax = 8;
 /** [LINK-47] A busy moment can make one round trip long, so a replica counts as far only after this many. */
 const farTrips = 3;
 
+/** A refused handshake will hardly succeed at once, so it doubles the next pause this many more times. */
+const refusalDoublings = 3;
+
 const noKey = new Uint8Array(0);
 
 let connections = 0;
@@ -418,7 +421,7 @@ export class ReplicaConnection {
   /** Ends the connection. If it was not open yet, reports a refusal and pauses longer. */
   #fail(code: string): void {
     const refused = this.#state !== 'open';
-    if (refused) this.#attempts += 3;
+    if (refused) this.#attempts += refusalDoublings;
     this.end(code);
     if (refused) this.#options.events.refused(this, code);
   }

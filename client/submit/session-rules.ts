@@ -6,12 +6,15 @@
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { validBlocksMax } from '../../protocol/engine/client-sessions.ts';
 
+/** The share of the earned validity that a sender uses. */
+const EARNED_SHARE = 7 / 8;
+
 /**
  * [SES-2] Returns for how many blocks the bundle with this sequence is valid.
  * That is less than the session has earned, so that a replica that is a little behind accepts the bundle too.
  */
 export const validBlocksOf = (sequence: number, wanted: number, parameters: Parameters): number =>
-  Math.min(wanted, Math.floor(0.875 * validBlocksMax(sequence, parameters)));
+  Math.min(wanted, Math.floor(EARNED_SHARE * validBlocksMax(sequence, parameters)));
 
 /**
  * Returns true if an idle session should be replaced: its last bundle has less than half of its validity left.

@@ -73,6 +73,10 @@ export class Agreement {
     this.ended = this.#run();
   }
 
+  /**
+   * [APP-10] Reads from the state's folder whether this state was found to be wrong. Call this after each start of the
+   * application.
+   */
   async readMark(): Promise<void> {
     const mark = await this.#parts.host.readNote(DIVERGED_MARK);
     if (this.difference?.isWrong) this.difference = null;
@@ -80,7 +84,10 @@ export class Agreement {
       this.difference = { height: Number(/^\d{1,15}/.exec(Buffer.from(mark).toString())), isWrong: true };
   }
 
-  /** [APP-9] */
+  /**
+   * [APP-9] Returns what this node reports about its application: how far it is executed and certified, and sample
+   * hashes for a comparison.
+   */
   get progress(): AppProgress {
     const { height: executed, states } = this.#parts.executor;
     const differsAt = this.difference?.height;
@@ -171,7 +178,10 @@ export class Agreement {
     return { height, hashes, isCertified: found !== undefined, isSigned: Boolean(mine), rulesOut, differs };
   }
 
-  /** [APP-33] Otherwise no member of a split could ever rebuild its state. */
+  /**
+   * [APP-33] Forgets the highest signed state if that can get no quorum. Otherwise no member of a split could ever
+   * rebuild its state.
+   */
   async #forgetSigned({ height, isSigned, differs, rulesOut }: Round): Promise<void> {
     const { highWaterMarks } = this.#parts;
     const { signed } = highWaterMarks;
@@ -199,6 +209,10 @@ export class Agreement {
     await this.#note({ height: high, isWrong: isCertified || known?.isWrong === true });
   }
 
+  /**
+   * Records a new finding in the log and in the state's folder. Does nothing if the kind of finding is the same as
+   * before.
+   */
   async #note(difference: Agreement['difference']): Promise<void> {
     const { host, logger } = this.#parts;
     const before = this.difference;
@@ -212,7 +226,10 @@ export class Agreement {
     else logger.error({ code: 'app-diverged', ...difference }, 'the application differs from those of other members');
   }
 
-  /** [APP-11] Runs a while after a round, so that its late answers count. */
+  /**
+   * [APP-11] Notes which members share a hash, if they are split. Runs a while after a round, so that its late answers
+   * count.
+   */
   #noteSplit(): void {
     if (this.#last === null) return;
     const groups = groupsOf(this.#last.hashes);

@@ -59,6 +59,8 @@ interface Pending {
 }
 
 const CHUNK_PAUSE_MS = 20;
+/** The timeout of a call is counted in ticks of a timer, so that a stall of the node itself uses up only one tick. */
+const TICKS_PER_TIMEOUT = 10;
 const CLOSED = 'the application was closed';
 /** [APP-18] Users wait for these calls, so no progress extends their time. */
 const isUrgent = (method: Call['method']): boolean => method === 'execute' || method === 'admit' || method === 'query';
@@ -80,10 +82,13 @@ export class AppProcess {
   #failure: AppError | null = null;
   #isClosing = false;
   #isSubmitting = false;
-  /** Tenths of the timeout that the oldest call has used. A stall of the daemon counts as one. */
+  /** The ticks for which the oldest call has waited. */
   #ticks = 0;
 
-  /** @throws AppError */
+  /**
+   * Starts the process, and resolves when the application has opened its state.
+   * @throws AppError if it fails or hangs before that.
+   */
   static async start(options: AppProcessOptions, launch = launchChild): Promise<AppProcess> {
     options.signal?.throwIfAborted();
     const app = new AppProcess(options, launch);
@@ -109,10 +114,10 @@ export class AppProcess {
     this.#run = launch({ output, message: (message) => this.#receive(message, options) });
     const timer = setInterval(() => {
       const method = this.#calls[0]?.method;
-      if (method === undefined || ++this.#ticks <= 10) return;
+      if (method === undefined || ++this.#ticks <= TICKS_PER_TIMEOUT) return;
       const remedy = `raise limits.appCallMsMax${isUrgent(method) ? '' : ', or call chain.progress()'}`;
       this.#fail(`${method}: no answer within ${callMsMax} ms; if it is only slow, ${remedy}`, 'app-hung');
-    }, callMsMax / 10);
+    }, callMsMax / TICKS_PER_TIMEOUT);
     // An application that has not opened has nothing to close.
     const abort = () => void (this.position === undefined ? this.kill() : this.close());
     signal?.addEventListener('abort', abort);

@@ -60,7 +60,9 @@ import { Recent } from './recent.ts';
 import { areCodes } from './returns.ts';
 import { Offers } from './snapshots.ts';
 
+/** How long an answer waits for the application to reach a height, or for the log to store it. */
 const CATCH_UP_MS = 2_000;
+const LOG_LOOKS_MAX = 100;
 /** A backup opens the log's files within this time after its snapshot. */
 const BACKUP_PIN_MS = 15_000;
 /** Members may lag, restart or change their epoch, so a proof is tried again for this long. */
@@ -161,16 +163,24 @@ export class AppService implements AppGate {
     return { ...this.#agreement.progress, pinsLog, code, isNamed, settled };
   }
 
+  /** The worst thing that keeps the application from serving users. Null if there is nothing. */
   get trouble(): AppTrouble | null {
     const { difference } = this.#agreement;
     const { pauseReason } = this.#pauses;
     if (difference?.isWrong && pauseReason !== 'repair') return { stage: 'diverged', height: difference.height };
-    const { trouble, height, isStuck, mismatch } = this.executor;
+    const { height, mismatch } = this.executor;
     if (pauseReason !== undefined && mismatch === undefined) return { stage: 'behind', height, pauseReason };
-    const stage = trouble ?? (isStuck ? 'hung' : this.#isBehind ? 'behind' : null);
+    const stage = this.#troubleStage;
     if (stage !== null) return { stage, height, ...(mismatch && { mismatch }) };
     const { ungranted } = this.#parts.submitter;
     return ungranted === undefined ? null : { stage: 'failed', height, ungranted };
+  }
+
+  get #troubleStage(): AppTrouble['stage'] | null {
+    const { trouble, isStuck } = this.executor;
+    if (trouble !== null) return trouble;
+    if (isStuck) return 'hung';
+    return this.#isBehind ? 'behind' : null;
   }
 
   get #isBehind(): boolean {
@@ -270,7 +280,7 @@ export class AppService implements AppGate {
     for (const wake of this.watchers) wake();
   }
 
-  /** [APP-2] A failure to sign must not end the node. */
+  /** [APP-2] Returns the result of `sign`, or null if that throws. A failure to sign must not end the node. */
   #trySigning<Result>({ height }: StateAtHeight, sign: () => Result): Result | null {
     try {
       return sign();
@@ -335,7 +345,8 @@ export class AppService implements AppGate {
       ...this.#peers.urls.map((url) => this.#peers.statement(url, offer.height, document)),
     ]);
     // The application gets its blocks from memory, before the log has them.
-    for (let looks = 0; replica.log.head < offer.height && looks < 100; looks++) await pause(CATCH_UP_MS / 100);
+    for (let looks = 0; replica.log.head < offer.height && looks < LOG_LOOKS_MAX; looks++)
+      await pause(CATCH_UP_MS / LOG_LOOKS_MAX);
     const state = executor.states.get(offer.height);
     if (state === undefined || replica.log.head < offer.height) return null;
     const statements = answers.flatMap((each) => (each?.hash === state.hash ? each : []));

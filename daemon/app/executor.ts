@@ -51,13 +51,18 @@ const BLOCKS_IN_FLIGHT_MAX = 8;
 const WAITING_BYTES_MAX = 16 << 20;
 export const STATES_MAX = 16_384;
 const RESULTS_BYTES_MAX = 16 << 20;
+/** Estimates of the memory that a block or its results, and each transaction, take beside their bytes. */
 const ENTRY_BYTES = 1_024;
+const TRANSACTION_ENTRY_BYTES = 128;
 const RESTART_MS = { min: 100, max: 10_000 };
 /** The log does not announce its writes, so an idle executor looks at it this often. */
 const LOOK_MS = 100;
+/** A block or a start that takes longer is reported as a trouble. */
 const STUCK_MS = 10_000;
+/** The note of the chain binding is renewed this often. */
 const NOTE_MS = 10_000;
 
+/** False for synod's own transactions: control transactions, fillers (no-ops) and grants. */
 export const isForApp = (transaction: Bytes): boolean =>
   !isControl(transaction) && !isFiller(transaction) && !isGrant(transaction);
 
@@ -161,7 +166,10 @@ export class Executor {
     return this.#busySince !== null && performance.now() - this.#busySince > STUCK_MS;
   }
 
-  /** [APP-24] */
+  /**
+   * [APP-24] Describes the application's retention pin, if that keeps the whole log or more than the log's limits
+   * allow. Otherwise undefined.
+   */
   get pinsLog(): AppProgress['pinsLog'] {
     const from = this.#needsWholeLog ? 0 : this.#durable;
     const { wantedFrom, lowest } = this.#parts.replica.log;
@@ -169,7 +177,10 @@ export class Executor {
     return isBeyondLimits || this.#needsWholeLog ? { from, isWhole: this.#needsWholeLog, isBeyondLimits } : undefined;
   }
 
-  /** [APP-21] [APP-22] */
+  /**
+   * [APP-21] [APP-22] Moves the retention pin to the durable height. The pin stays lower while a backup runs, and at 0
+   * if only the whole log can rebuild the state.
+   */
   #keepFrom(durable: number): void {
     this.#durable = durable;
     const pinned = Math.min(durable, ...[...this.#backups].map(({ from }) => from));
@@ -212,7 +223,7 @@ export class Executor {
           this.#waiting.set(
             block.header.height,
             block,
-            ENTRY_BYTES + block.header.payloadBytes + 128 * block.header.transactionCount,
+            ENTRY_BYTES + block.header.payloadBytes + TRANSACTION_ENTRY_BYTES * block.header.transactionCount,
           );
         // The gateway schedules its receipts in this turn, and they must leave first.
         queueMicrotask(() => setImmediate(() => this.#wake()));
@@ -242,6 +253,7 @@ export class Executor {
     this.#restartMs = Math.min(2 * this.#restartMs, RESTART_MS.max);
   }
 
+  /** Runs the application once. If the log lacks its next block, restores a snapshot. Throws if the process fails. */
   async #run(): Promise<void> {
     const { host, config, replica, peers, logger, signal } = this.#parts;
     const began = performance.now();
@@ -348,7 +360,10 @@ export class Executor {
     throw failure;
   }
 
-  /** [APP-20] A full disk must not stop the application here. */
+  /**
+   * [APP-20] Renews the note of the chain binding. A failure is only logged, because a full disk must not stop the
+   * application here.
+   */
   async #note(): Promise<void> {
     const { host, replica, logger } = this.#parts;
     this.#noted = { height: this.height, at: performance.now() };

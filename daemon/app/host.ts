@@ -26,7 +26,9 @@ export type StartOptions = Omit<AppProcessOptions, 'module' | 'pinned' | 'option
   readonly chain: Omit<OpenFacts, 'directory'>;
 };
 
-/** [APP-39] */
+/**
+ * [APP-39] Returns what `open` tells an application about its chain. The settings are those of the genesis document.
+ */
 export const factsOf = ({ chainId, name, initial }: Genesis): StartOptions['chain'] => ({
   chainId,
   name,

@@ -50,6 +50,7 @@ import type { AppHost, Slot } from './host.ts';
 /** The latest epoch that was known when the state's blocks were executed. A state without this note has a quorum's signatures. */
 const NOTE = 'synod-epoch';
 
+/** Returns the epoch in the state's note, or null if the state has no note. */
 export async function readEpochNote(host: Parts['host']): Promise<number | null> {
   const note = await host.readNote(NOTE);
   return note && Number(/^\d{1,15}/.exec(Buffer.from(note).toString()));
@@ -60,7 +61,11 @@ export const writeEpochNote = (host: Parts['host'], epoch: number, slot?: Slot) 
 
 type Documents = EpochChain['documents'];
 
-/** [APP-31] Returns what keeps this code from executing the block. */
+/**
+ * [APP-31] Returns why this code must not execute the block at this height, or undefined if it may.
+ * The code must have the block's version. If the chain names an application, the code must also be one of these three:
+ * the latest signed code, the block's own, or a newer version that is installed ahead of its switch.
+ */
 export function codePause(
   { name, versions, hash }: AppCode,
   documents: Documents,
@@ -72,7 +77,10 @@ export function codePause(
   return name === latest.name && Math.max(...versions) > latest.version ? undefined : 'code';
 }
 
-/** Returns the first block to which the epochs after this one have given another version or other settings. */
+/**
+ * Returns the first block to which the epochs after this one have given another version or other settings. Infinity if
+ * there is none.
+ */
 function firstChanged(documents: Documents, epoch: number): number {
   const earlier = documents.slice(0, epoch + 1);
   const heights = [...new Set(documents.flatMap(({ app }) => app?.from ?? []))].filter((height) => {
@@ -92,55 +100,55 @@ interface Parts {
 }
 
 export class AppPauses {
-  /** Of the last process that has opened. */
+  /** The code of the last process that has opened. */
   code: AppCode | undefined;
   readonly #parts: Parts;
+  /** The epoch in the state's note. Null if the state has none. */
   #noted: number | null = null;
+  /** A cache for `#changedSince`, which is valid while `last` is the latest epoch. */
   #changed = { last: 0, since: new Map<number, number>() };
 
   constructor(parts: Parts) {
     this.#parts = parts;
   }
 
+  /** Reads the state's note. Call this after each start of the application, before the first block. */
   async opened({ code }: { readonly code: AppCode }): Promise<void> {
     this.#noted = await readEpochNote(this.#parts.host);
     this.code = code;
   }
 
-  /** Why the application does not go on. */
+  /** Why the application does not execute its next block. Undefined if nothing stops it. */
   get pauseReason(): PauseReason | undefined {
     return this.statePause ?? this.#codePause(this.#parts.executor().height + 1);
   }
 
-  /** [APP-32] [APP-33] Why the present state is of no use. */
+  /** [APP-32] [APP-33] Why the present state may be neither continued, signed nor queried. Undefined if it is fine. */
   get statePause(): PauseReason | undefined {
     const { all } = this.#parts.highWaterMarks;
     const { height, states } = this.#parts.executor();
-    if (all.some((highWaterMark) => highWaterMark.height >= this.#changedSince(highWaterMark.epoch))) return 'repair';
+    if (all.some((mark) => mark.height >= this.#changedSince(mark.epoch))) return 'repair';
     if (height >= this.#changedSince(this.#noted)) return 'overtaken';
     const own = states.get(height);
-    return all.some((highWaterMark) => highWaterMark.height === own?.height && highWaterMark.hash !== own.hash)
-      ? 'contradicts'
-      : undefined;
+    return all.some((mark) => mark.height === own?.height && mark.hash !== own.hash) ? 'contradicts' : undefined;
   }
 
-  /** The blocks below this one may still be under way. */
+  /** True if the block may be sent to the application now. The blocks below this one may still be under way. */
   async mayExecute({ header: { height, epoch }, bundles }: Block): Promise<boolean> {
     const { host, epochs, highWaterMarks, executor } = this.#parts;
     const known = epochs.last.epoch;
     // [APP-29] A block's own control transaction may be a repair that applies to it.
-    if (known < epoch + Number(controlIn(bundles) !== null)) return false;
+    const nextEpoch = controlIn(bundles) === null ? epoch : epoch + 1;
+    if (known < nextEpoch) return false;
     if (this.statePause ?? this.#codePause(height)) return false;
     if (height > this.#changedSince(this.#noted)) return false;
-    // The state stays at a high-water mark until it is compared, so no crash can skip that.
-    if (
-      executor().height < height - 1 &&
-      highWaterMarks.all.some((highWaterMark) => highWaterMark.height === height - 1)
-    )
-      return false;
+    // Pause at a height that was already signed or certified, until the hash has been compared with the stored one.
+    const previous = height - 1;
+    if (executor().height < previous && highWaterMarks.all.some((mark) => mark.height === previous)) return false;
     if (this.#noted === known) return true;
     await writeEpochNote(host, known);
     this.#noted = known;
+    // If another epoch has arrived during the write, the checks above are out of date.
     return known === epochs.last.epoch;
   }
 
@@ -150,9 +158,9 @@ export class AppPauses {
     const { height, states } = executor();
     const isInRange =
       state.height >= highWaterMarks.floor && state.height <= height && state.height < this.#changedSince(epoch);
-    const descends = (highWaterMark: StateAtHeight) => {
-      const own = highWaterMark.height <= height ? states.get(highWaterMark.height) : undefined;
-      return own === undefined ? state.height > highWaterMark.height : own.hash === highWaterMark.hash;
+    const descends = (mark: StateAtHeight) => {
+      const own = mark.height <= height ? states.get(mark.height) : undefined;
+      return own === undefined ? state.height > mark.height : own.hash === mark.hash;
     };
     return isInRange && this.statePause === undefined && highWaterMarks.all.every(descends);
   }
@@ -162,6 +170,7 @@ export class AppPauses {
     return pauseReason === 'code' && this.#parts.isAnyCode ? undefined : pauseReason;
   }
 
+  /** Returns `firstChanged` for this epoch. Null stands for the latest epoch, after which nothing has changed. */
   #changedSince(epoch: number | null): number {
     const { documents, last } = this.#parts.epochs;
     if (this.#changed.last !== last.epoch) this.#changed = { last: last.epoch, since: new Map() };

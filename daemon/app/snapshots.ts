@@ -54,7 +54,11 @@ export class Offers {
     this.app = app;
   }
 
-  /** [APP-25] The node's own backup need not wait, and keeps its snapshot for as long as it reads. */
+  /**
+   * Returns a snapshot of this height or above, and takes one if necessary. If a new one is not allowed yet, returns
+   * the newest one, or null.
+   * [APP-25] The node's own backup need not wait, and keeps its snapshot for as long as it reads.
+   */
   async atLeast(height: number, bill: Bill, isOwn = false): Promise<z.output<typeof offerSchema> | null> {
     const [newer, older] = this.#kept;
     const now = performance.now();
@@ -79,7 +83,10 @@ export class Offers {
     return { height: kept.snapshot.height, chunks: kept.snapshot.chunks };
   }
 
-  /** [MAP-5] A copy in the background costs time and disk too, so no stranger may keep one running all the time. */
+  /**
+   * [MAP-5] Waits for a copy in the background, and extends the rest. That copy costs time and disk too, so no stranger
+   * may keep one running all the time.
+   */
   async #restAfterCopy(snapshot: Snapshot): Promise<void> {
     const began = performance.now();
     const isNewest = () => this.#kept[0]?.snapshot === snapshot;
@@ -90,6 +97,10 @@ export class Offers {
     if (isNewest()) this.#isCopying = false;
   }
 
+  /**
+   * Returns one half of a chunk, because a whole one does not fit into a message. Null if the snapshot is gone, or has
+   * no such part.
+   */
   async part(height: number, part: number, bill: Bill): Promise<Bytes | null> {
     const kept = this.#kept.find(({ snapshot }) => snapshot.height === height);
     if (kept === undefined || part >= 2 * kept.snapshot.chunks) return null;
