@@ -23,7 +23,7 @@ interface Funds {
   readonly balance: bigint;
 }
 
-export interface Candidate extends RawTransaction {
+export interface EvmCandidate extends RawTransaction {
   /** The sender's account before the block. One object for each sender. */
   readonly account: Funds;
   /** True if other transactions of the block may change that account, or this one may change others (EIP-7702). */
@@ -40,14 +40,14 @@ export class Senders {
   }
 
   /** Leaves out malformed transactions. */
-  async candidatesOf(raws: readonly string[]): Promise<Candidate[]> {
-    const all: Candidate[] = [];
+  async candidatesOf(raws: readonly string[]): Promise<EvmCandidate[]> {
+    const all: EvmCandidate[] = [];
     for (let at = 0; at < raws.length; at += SIGNATURES_MAX)
       all.push(...(await this.#recover(raws.slice(at, at + SIGNATURES_MAX))));
     return all;
   }
 
-  async #recover(raws: readonly string[]): Promise<Candidate[]> {
+  async #recover(raws: readonly string[]): Promise<EvmCandidate[]> {
     const transactions = raws.flatMap((raw) => readTransaction(raw) ?? []);
     if (transactions.length === 0) return [];
     const call = { to: NO_CONTRACT, input: `0x${transactions.map(({ signature }) => signature).join('')}` };
@@ -71,7 +71,7 @@ export class Senders {
 }
 
 /** Returns the transactions of one queue that an honest geth could have chosen, whatever the other queues hold. */
-export function plausible(queue: readonly Candidate[], baseFee: bigint): Candidate[] {
+export function plausible(queue: readonly EvmCandidate[], baseFee: bigint): EvmCandidate[] {
   const nonces = new Map<Funds, bigint>();
   return queue.filter(({ account, nonce, cost, feeCap }) => {
     const isNext = nonce === (nonces.get(account) ?? account.nonce) && cost <= account.balance && feeCap >= baseFee;
@@ -81,12 +81,12 @@ export function plausible(queue: readonly Candidate[], baseFee: bigint): Candida
 
 /** Returns the candidates that can be valid after those that the block has taken, in their order. */
 export function precheck(
-  taken: readonly Candidate[],
-  candidates: readonly Candidate[],
+  taken: readonly EvmCandidate[],
+  candidates: readonly EvmCandidate[],
   room: { readonly baseFee: bigint; gas: number; bytes: number },
-): Candidate[] {
+): EvmCandidate[] {
   const funds = new Map<Funds, Funds>();
-  const charge = ({ account, nonce, cost }: Candidate) =>
+  const charge = ({ account, nonce, cost }: EvmCandidate) =>
     funds.set(account, { nonce: nonce + 1n, balance: (funds.get(account) ?? account).balance - cost });
   taken.forEach(charge);
   let { gas, bytes } = room;

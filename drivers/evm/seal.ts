@@ -31,7 +31,7 @@
 import { sha256 } from '../shared/setup.ts';
 import { hasKnownType } from './encoding.ts';
 import { hex } from './geth.ts';
-import { type Candidate, plausible, precheck, type Senders } from './precheck.ts';
+import { type EvmCandidate, plausible, precheck, type Senders } from './precheck.ts';
 
 const TRANSACTION_GAS_MIN = 21_000;
 /** From a list geth builds larger blocks than it accepts (EIP-7934). */
@@ -120,9 +120,9 @@ interface QueueReader {
   readonly key: string;
   readonly raws: readonly string[];
   /** The well-formed transactions of all slices so far. */
-  read: readonly Candidate[];
+  read: readonly EvmCandidate[];
   /** The transactions of the last slice, without the unsure ones. */
-  sure: readonly Candidate[];
+  sure: readonly EvmCandidate[];
   /** True if geth has refused this queue's last slice. */
   isRefused: boolean;
 }
@@ -173,7 +173,7 @@ function orderedQueues({ backlog, number }: Sealing): [string, SubmitterQueue][]
 class Draft {
   built: BuiltBlock;
   readonly #sealing: Sealing;
-  #taken: readonly Candidate[] = [];
+  #taken: readonly EvmCandidate[] = [];
   /** The last list that geth has refused. */
   #refused = '';
 
@@ -195,12 +195,12 @@ class Draft {
    * Tries all candidates, and then only those that fit by their declared gas. Returns false if geth refuses both lists.
    * The declared gas may be far above the gas used, so it limits only the second try.
    */
-  async addWhatFits(candidates: readonly Candidate[]): Promise<boolean> {
+  async addWhatFits(candidates: readonly EvmCandidate[]): Promise<boolean> {
     return (this.hasRoom && (await this.add(candidates))) || this.add(candidates, true);
   }
 
   /** Adds the candidates that pass the precheck. Returns false, and changes nothing, if geth refuses them. */
-  async add(candidates: readonly Candidate[], byDeclaredGas = false): Promise<boolean> {
+  async add(candidates: readonly EvmCandidate[], byDeclaredGas = false): Promise<boolean> {
     const { gasUsed, gasLimit } = this.built.executionPayload;
     const before = this.#taken.map(({ raw }) => raw);
     const passed = precheck(this.#taken, candidates, {
