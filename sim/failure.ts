@@ -1,4 +1,8 @@
-// The names of the checks, and the error that a failed check throws.
+// The names of the checks, and the error that a failed check throws. `fail` throws in the middle of an event, so the
+// run stops at the first violation, and run.ts reports that virtual time.
+//
+// The name identifies a failure: shrink.ts keeps a shorter run only if the same check fails, and the tests of planted
+// bugs name the check that must catch each bug.
 
 /** Each is one property; docs/explain/simulator.md says what it means. */
 export const CHECKS = [

@@ -1,4 +1,8 @@
-// Maps nodes to members. A node keeps its name, but its member number may change with each epoch.
+// Translates between the two numbers of a simulated replica. A node number is permanent, and is part of the name:
+// `node-4`. A member number is an index into one epoch's list of members, and is what cores and messages use. The two
+// are equal only until the members change: if node-1 leaves, node-4 becomes member 3.
+//
+// The check `honest-is-not-refused` is here too, because it must translate a refused member into its node.
 
 import type { ReplicaId } from '../protocol/base/types.ts';
 import type { Ready } from '../protocol/core.ts';

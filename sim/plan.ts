@@ -1,4 +1,13 @@
-// The plan that a seed draws before its run begins: the cluster, the clients and the faults.
+// Draws all that a seed decides before its run begins: the size and parameters of the cluster, the clients' habits, and
+// the list of faults. run.ts carries the plan out. A fault's number is its index in the plan, so `--faults` and
+// shrink.ts can select faults by number.
+//
+// Most features draw from a stream of their own (`seedOf(seed, number)`), so that a new feature does not change the
+// other draws of an old seed. Within one stream the order of the draws matters, even the order of the fields in an
+// object literal.
+//
+// A plan must stay within what the protocol promises, or a run would fail without a bug. For example, at most f
+// replicas break permanently, and no replica lies or loses state in crash-fault mode.
 
 import { toHex } from '../crypto/bytes.ts';
 import { WINDOW_MAX } from '../protocol/base/bounds.ts';

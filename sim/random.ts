@@ -1,4 +1,8 @@
-// Seeded random numbers, identical on every machine. Nothing in this folder calls Math.random.
+// Seeded random numbers, identical on every machine. Nothing in this folder calls Math.random. The numbers are
+// predictable, and must never be used for keys.
+//
+// Each user of randomness gets a stream of its own from `seedOf(seed, number, ...)`. An extra draw in one stream then
+// changes no other stream. Tests pin seeds, so a change to these functions changes what those tests cover.
 
 /** Returns a generator of numbers in [0, 1). It uses mulberry32, which is small, fast and portable. */
 export function randomFrom(seed: number): () => number {

@@ -1,5 +1,35 @@
-// One run of a cluster, from a seed. In the safety phase everything may fail at once. In the liveness phase up to f replicas stay broken,
-// and a healthy quorum must order everything that was submitted.
+// The main file of the simulator: `simulate` turns one seed into one run of a whole cluster, and returns the first
+// check that failed. `synod sim` calls it for each seed. docs/explain/simulator.md lists the faults and the checks.
+//
+// Bugs in consensus need rare coincidences, such as a crash between two writes during a view change. Real processes
+// seldom meet them, and never twice. So the simulator runs the real cores and the real loop in one thread and in
+// virtual time, with simulated disks, clocks, connections and clients.
+//
+// A run has three phases:
+//   1. Safety. Everything may fail at once, even all replicas. The chain may stop, but no check of checks/ may fail.
+//   2. Liveness. The temporary faults end, and up to f replicas stay broken. The other replicas are called healed. They
+//      must end their quarantines (non-voting recovery after amnesia), order every submitted bundle (batch), and reach
+//      one head.
+//   3. Trials. The run tests single promises, one after the other: a slow primary cannot slow the users down, a new
+//      client is served, a stopped member returns, and a signed epoch change (reconfiguration) is decided.
+//
+// Invariant: the options alone determine the run. Nothing reads a real clock or an unseeded random number. Each user of
+// randomness has its own stream (random.ts), and the faults are drawn before the run begins. So removing one fault
+// leaves the other faults as they were. Tests pin seeds, so never change the order of the draws within a stream.
+//
+// Example: a seed draws 19 faults, and a check fails. `synod sim` runs the seed again with fewer and fewer faults
+// (shrink.ts), and finds that fault 17 is enough. `synod sim --seed N --faults 17 --trace` then prints that short run,
+// message by message.
+//
+// How the folder fits together:
+//   plan.ts   draws the cluster, the clients' habits and the faults from the seed
+//   world/    the cluster: virtual time, network, disks, signatures and replicas (begin with cluster.ts)
+//   faults/   the list of faults, the injector that applies them, and the liars
+//   users/    clients, operators and issuers
+//   checks/   the properties that must hold at every step
+//   trials/   the properties that need an experiment, mostly in the last phase
+//   search/   uses the same cluster to search for attacks on the bounds of progress
+//   play/     uses the same cluster to run the scripts of the playground
 
 import { toHex } from '../crypto/bytes.ts';
 import type { SimulationKey } from '../keys/simulation-key.ts';

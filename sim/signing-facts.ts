@@ -1,5 +1,9 @@
-// The simulator's metadata for a signed message. It is stored outside the message object, because cores keep those objects as part of their
-// state (FLR-1).
+// The simulator's metadata for a signed message: the epoch in which it was signed, whether receivers may skip its
+// verification, and whether the checks have seen it. The metadata is stored outside the message object, because cores
+// keep those objects as part of their state (FLR-1).
+//
+// The table is keyed by the signature's array, which copies of a message share. A copy may have other content, so only
+// the very object that was signed may skip verification. A message that was decoded from bytes has no metadata.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { encodePayload } from '../protocol/wire/codec.ts';

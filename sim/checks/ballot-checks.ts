@@ -1,4 +1,10 @@
-// Checks the messages of crash-fault mode: promises, acceptances, votes and appends. checks.ts has the other checks.
+// Checks the messages of crash-fault mode: the promises and acceptances of Paxos, and the votes and appends of Raft.
+// checks.ts and durable.ts pass on every message that they do not check themselves.
+//
+// The rules are those on which the papers' proofs rest. A replica votes once in a term, and proposes or accepts one
+// value for a ballot and slot. It accepts nothing below a ballot or term that it has promised. Its disk holds a
+// promise, vote or acceptance before the message leaves. The disk may also hold something later, because several steps
+// can share one write.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';

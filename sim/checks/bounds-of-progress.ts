@@ -1,5 +1,8 @@
-// The numbers of the three bounds of progress, as SECURITY.md states them. They are written here again, so that no change to the
-// protocol's own constants can loosen a check. Times are in view timeouts (T), unless their names say otherwise.
+// The numbers of the three bounds of progress, as SECURITY.md states them: no bundle waits long, a faulty primary
+// cannot slow the users much, and an honest primary is not deposed. trials/ and search/ measure against them.
+//
+// The numbers are written here again, so that no change to the protocol's own constants can loosen a check. Times are
+// in view timeouts (T), unless their names say otherwise.
 
 /** 5 Mbit/s. */
 const ASSUMED_BYTES_PER_MS = 625;

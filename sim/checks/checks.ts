@@ -1,5 +1,30 @@
-// The properties that must always hold, whatever fails. The checks see all that honest replicas send and decide, across restarts. They
-// compute their own results and never trust a replica's counting.
+// The safety properties that must hold at every step, whatever fails. This is the main file of checks/.
+// world/cluster.ts reports all that honest replicas send, store and decide, and the first violation throws
+// (failure.ts).
+//
+// A buggy replica would give a wrong account of itself. So the checks keep their own history, which no crash or lost
+// disk erases, and never trust a replica's counting. They compute the base of a view and the order of a session
+// themselves, and verify certificates as a third party would.
+//
+// The history has two parts:
+//   - For each replica: what it has signed at each position (such as phase, view and height), the views that it has
+//     left, and its highest commit. A replica must never contradict these, even after a restart.
+//   - For the cluster: one shared chain. The first honest decision at a height defines the block, and every later
+//     decision must equal it. No bundle (batch) is in the chain twice, and each session is in sequence.
+//
+// Example: node-2 sends a prepare for block A at view 1, height 5, and crashes. A bug loses the record of that vote,
+// and after the restart node-2 prepares block B there. The chain would fork only with more bad luck, but the checks
+// fail at the second message.
+//
+// There are three exceptions. Liars are not checked. A replica that unknowingly runs on an older disk may contradict
+// what it forgot (`saidUnknowing`). With more than f liars, a fork is recorded instead of failing the run (`mayFork`).
+//
+// The other files of this folder:
+//   durable.ts             a pledge (a message that binds its sender) is on disk before it is sent
+//   ballot-checks.ts       the messages of Paxos and Raft
+//   model-checks.ts        each PBFT message is a step of the proved model
+//   linearizability.ts     the order of the clients' reads and writes
+//   bounds-of-progress.ts  the numbers that trials/ and search/ measure against
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { heightsMax } from '../../keys/guard/marks.ts';

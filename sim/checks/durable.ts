@@ -1,4 +1,9 @@
-// Checks that a replica's log and guard file durably hold what its pledges promise.
+// Checks "persist before you send". A pledge is a message that binds its sender, such as a vote. When a replica sends a
+// pledge or counts its own, the log and the file of the vote guard (double-sign protection) must already hold what the
+// pledge promises.
+//
+// checks.ts calls this with the state that would survive a crash at that moment. So a missing write fails at the first
+// vote, and the run needs no crash at just the right time.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { checkpointsMax, type Marks } from '../../keys/guard/marks.ts';

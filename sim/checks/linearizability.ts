@@ -1,6 +1,11 @@
-// Checks the clients' history (Herlihy and Wing, Linearizability, TOPLAS 1990). A write takes effect at its position in the log, a read at
-// its read point. Both must lie between request and answer. So a write must follow all that was acknowledged before its first submission. A
-// read must cover all that any replica had decided before the request, because any of it may have been acknowledged.
+// Checks the clients' history (Herlihy and Wing, Linearizability, TOPLAS 1990). In general that needs a search for an
+// order of the operations. Here the log is the order, so comparing heights is enough.
+//
+// A write takes effect at its position in the log, and a read at its read point. Both must lie between request and
+// answer. So a write must follow all that was acknowledged before its first submission. A read must cover all that any
+// replica had decided before the request, because any of it may have been acknowledged.
+//
+// Example: height 9 is decided, and then a client asks a deposed leader for a read point. The answer 8 fails the check.
 
 import type { ReadAnswer } from '../../protocol/core.ts';
 import { fail } from '../failure.ts';

@@ -1,5 +1,23 @@
-// Checks that each message of an honest PBFT replica is a step of the proved models (docs/explain/proof.md), under the names of test/proof/.
-// The conditions are computed from all that honest keys have sent in the epoch. No crash or lost memory erases that history.
+// Checks that each message of an honest PBFT replica is a step of the proved models (docs/explain/proof.md). The proof
+// is about a model, and says nothing about code that takes other steps. This file connects the two, and uses the names
+// of the steps in test/proof/. world/cluster.ts keeps one instance for each epoch.
+//
+// The state is all that honest keys have sent in the epoch. No crash or lost memory erases that history. Faulty members
+// are assumed to have signed everything, so they count for every quorum. A certificate therefore "exists" as soon as an
+// adversary could assemble it, whether or not a replica has done so.
+//
+// The conditions of the steps:
+//   prepare      The key has not left the view. The block is on one chain with the key's other prepares of the view,
+//                extends a possible base of the view, and is within the horizon above a decided height.
+//   commit       The key has not left the view, and a quorum has prepared the block in it.
+//   view-change  A quorum has asked for the view before. The lock that the message shows is prepared, and is no
+//                earlier than any commit of the key.
+//   readmission  The bound covers the horizons above the locks that a quorum has answered with. A block above the
+//                bound is decided in a view that the replica gives up.
+// In quarantine (non-voting recovery after amnesia) a replica neither votes nor shows a lock.
+//
+// Example: of four members, node-3 is faulty, and only node-0 has prepared a block. If node-0 now commits, the check
+// fails: with node-3 there can be two prepares, and a quorum is three.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { horizonAbove } from '../../protocol/base/bounds.ts';

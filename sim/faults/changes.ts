@@ -1,5 +1,10 @@
-// Random epoch changes: members join and leave, keys are replaced and limits change, at any moment and sometimes two at once. The operators
-// only ensure that the next epoch tolerates the permanently broken members.
+// Random epoch changes (reconfigurations): members join and leave, keys are replaced and limits change, at any moment
+// and sometimes two at once. The operators do not wait for a healthy network. They only ensure that the next epoch
+// tolerates the permanently broken members, because the run must be able to demand progress.
+//
+// The members at a given time are unknown when the plan is drawn. So a drawn change has only a kind and a number,
+// `pick`. When its time comes, that number selects one of the changes that are possible then. users/operators.ts signs
+// the change.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { isByzantine, mainsOf, membersMin, protocols, quorumsAmong, quorumsOf } from '../../protocol/base/modes.ts';

@@ -1,5 +1,21 @@
-// An adversary that controls f replicas. It has only their keys, sees their messages, and may crash honest replicas for a time. A Byzantine
-// replica is an honest core whose outgoing messages are overridden.
+// An adversary that controls up to f PBFT replicas, and tries to fork the chain. The injector starts it for the faults
+// of kind `liar`, and the playground starts it for `conspire`.
+//
+// Random lies almost never fork a chain: a fork needs valid blocks, matching votes, and a view change that forgets a
+// decision. So this adversary knows the protocol. Each liar runs an honest core, and `cluster.tamper` rewrites its
+// outgoing messages:
+//   - As primary, a liar proposes different valid chains (rivals.ts) to two halves of the honest replicas.
+//   - The liars echo honest votes, so that each half sees as many votes as possible for its own block.
+//   - They hide their certificates in view-changes, and open a view with two different sets of view-changes.
+//   - They serve forged blocks and state to a replica that catches up, and replay old messages.
+//
+// Invariant: the adversary does nothing that the fault model forbids. It signs only with the liars' keys. It also reads
+// all messages, drops some, and crashes honest replicas for a moment just after they vote. So a failed check is a bug
+// in synod.
+//
+// Example: of four replicas, the lying primary node-0 shows block A to node-1 and node-2, and block B to node-3. It
+// votes for both. Block A can get the quorum of three votes, and block B only two. If a bug made the quorum one vote
+// too small, both blocks could be decided.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';

@@ -1,5 +1,9 @@
-// Faulty replicas that do too little. A dawdling primary sends only valid messages, but delays its proposals. Only its
-// input is overridden: its core receives bundles late, a few at a time, or never.
+// Faulty replicas that do too little. They threaten progress, not safety. The injector uses both kinds, and
+// trials/slowed.ts uses the slow primary.
+//
+// A dawdling primary sends only valid messages, but delays its proposals. Only its input is overridden: while it leads,
+// its honest core receives bundles late, a few at a time, or never. So the other replicas have no invalid message to
+// refuse, and must notice the delay itself. `shirk` makes a member that neither leads nor votes.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { asView } from '../../protocol/base/types.ts';

@@ -1,5 +1,9 @@
-// A liar that knows nothing of the protocol. It changes fields of its own messages as they are on the wire, so every kind of message and
-// every new field is covered. A lie lasts for a while, because many lies take effect only when they are repeated.
+// A liar that knows nothing of the protocol: a fuzzer with a member's key. It changes fields of its own messages as
+// they are on the wire, so every kind of message and every new field is covered. The result is signed correctly. A lie
+// that the decoder would refuse is dropped.
+//
+// A lie lasts for a while, because many lies take effect only when they are repeated. The liar needs no memory for
+// that: it seeds its draws with the period of time, the receiver and the kind of message.
 
 import { native } from '../../crypto/native.ts';
 import { decodeMsgpack, encodeMsgpack, type WireValue } from '../../protocol/base/msgpack.ts';

@@ -1,5 +1,30 @@
-// The list of faults. The seed draws it in advance, so that a run can be repeated with some faults removed. Swarm testing: each seed draws
-// which kinds occur, and how strongly, because a fault that always occurs hides the effects of others.
+// The kinds of faults, and how a seed draws them. This is the main file of faults/. A fault is plain data: a kind, a
+// start, a duration and a few fields. plan.ts draws the whole list before the run, so that a run can be repeated with
+// some faults removed.
+//
+// The draws follow swarm testing: each seed first draws which kinds occur at all, and how strongly. A fault that always
+// occurs hides the effects of other faults. For example, constant crashes would never let a queue grow long.
+//
+// A fault is temporary or permanent:
+//   - Temporary faults end with the safety phase at the latest. Any number may overlap, on all replicas at once.
+//   - Permanent faults (`lasts` is null) never end. Those that break a replica hit at most f replicas, so the remaining
+//     replicas are a quorum, and the run may demand progress from them. `brokenForEver` returns the broken replicas.
+//
+// Example: `{ kind: 'crash', at: 18245, lasts: 19, node: 'primary', point: 'log-written', log: 'kept', guard: 'lost'
+// }`. From 18.245 s on, the fault waits until the primary has written its log but not yet its vote guard (double-sign
+// protection). The primary crashes there, loses the guard's write, and restarts 19 ms later.
+//
+// Tests pin seeds, so the order of the draws must not change. Give a new kind its own random stream, or draw it last.
+//
+// The other files of this folder:
+//   injector.ts    starts and ends the listed faults in a cluster
+//   memories.ts    lost and rolled-back disks
+//   changes.ts     random epoch changes
+//   conspiracy.ts  liars that try to fork the chain, with blocks from rivals.ts
+//   falsifier.ts   a liar that changes random fields
+//   smuggler.ts    liars that misuse the bodies of bundles
+//   dawdler.ts     a slow primary, and a member that shirks its duties
+//   old-keys.ts    a thief of the keys of ended epochs
 
 import { unreachable } from '../../protocol/base/assert.ts';
 import type { Random } from '../random.ts';

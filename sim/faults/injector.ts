@@ -1,5 +1,19 @@
-// Starts and ends the listed faults in a cluster. Faults may overlap. Their effect is recomputed from the active ones, so removing one from
-// the list does not change the others.
+// Starts and ends the listed faults (faults.ts) in a cluster. run.ts creates the injector before the safety phase, and
+// calls `heal` after it.
+//
+// Faults may overlap, so the end of a fault cannot simply undo its start. The injector keeps the set of active faults,
+// and recomputes links, clocks, disks and uplinks from that set after each change. For the same reason, a replica
+// restarts only when no active fault keeps it down. So removing one fault from the list does not change the others,
+// which shrink.ts relies on.
+//
+// Most faults are active from `at` for `lasts` milliseconds. There are three exceptions:
+//   - A crash at a point of a write is first only armed. It strikes when the replica next reaches that point, which may
+//     be never, and its duration counts from then.
+//   - A loss of state may first cut the replica off, so that no peer sees the signatures that it is about to forget.
+//   - An epoch change and a leadership transfer are single acts, and do not stay active.
+//
+// Example: a partition separates node-0 from 1 s to 5 s, and its link to node-1 is also cut from 2 s to 3 s. At 3 s the
+// link stays cut, because the partition is still active.
 
 import { Random, seedOf } from '../random.ts';
 import type { Issuers } from '../users/issuers.ts';

@@ -1,5 +1,11 @@
-// Faults that lose or roll back disks, and the operator's repairs (docs/explain/adr/0006-amnesia.md). A replica that has lost state counts among
-// the f until it has recovered. A fault that would exceed f is skipped.
+// Faults that lose or roll back disks, and the operator's repairs (docs/explain/adr/0006-amnesia.md). The injector
+// calls this file for three kinds:
+//   amnesia   The sign-state is lost. The replica restarts in quarantine, and does not vote until it is readmitted.
+//   lost-log  The log is lost, and the sign-state is kept. The replica restarts with an empty log.
+//   rollback  Both silently return to an older copy. The replica runs on until it or its operator notices.
+//
+// A replica that has lost state counts among the f until it has recovered. The plan cannot know when that will be, so
+// the limit is checked when a fault begins. A fault that would exceed f is skipped.
 
 import type { Cluster } from '../world/cluster.ts';
 import { SimDisk } from '../world/disk.ts';

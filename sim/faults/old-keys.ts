@@ -1,4 +1,9 @@
-// A thief has all keys of a run's ended epochs, and shows forged blocks to verifiers that know the later epochs (EPO-28, EPO-29).
+// The long-range attack: a thief has all keys of a run's ended epochs, and shows forged blocks to verifiers that know
+// how those epochs ended (EPO-28, EPO-29). run.ts tries this after the liveness phase.
+//
+// The thief's certificates are valid, so signatures cannot tell a forged block from a real one. A verifier must also
+// demand an inclusion proof, which shows that the block lies below the epoch's known last block. The real blocks are
+// shown too, so that a verifier which refuses everything does not pass.
 
 import { inclusionProof, leafHash } from '../../crypto/merkle.ts';
 import { native } from '../../crypto/native.ts';

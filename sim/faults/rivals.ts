@@ -1,5 +1,9 @@
-// Builds valid alternatives to proposed blocks, for a primary that proposes two chains. A block commits to the log below it, so the chain state
-// builds each rival. If the parent has a rival, the new one extends that.
+// Builds valid alternatives ("rivals") to proposed blocks, for a primary that proposes two chains. conspiracy.ts and
+// play/thief.ts use it. Honest replicas would refuse an invalid block at once, and the lie would test nothing.
+//
+// A block commits to the log below it, so a real chain state builds each rival. A rival's time is one millisecond later
+// than the original's, so the hashes differ even if the bundles are equal. If the parent has a rival, the new rival
+// extends that one, and the rivals form a second chain.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,4 +1,8 @@
-// Reads one moment out of a run: what each replica is and has done, what travels, and who is paid. It adds nothing that did not happen.
+// Reads one moment out of a finished run (play.ts): each replica's role and state, the messages in flight, and who is
+// paid. The playground and the SVG film of `synod sim` both draw from these functions, so they show the same.
+//
+// Every function depends only on the run and a time, so a viewer can jump to any moment. The functions translate into
+// the words of each protocol's paper, and add nothing that did not happen.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { hasLeader, isByzantine, quorumsAmong } from '../../protocol/base/modes.ts';

@@ -1,4 +1,9 @@
-// Says in one sentence what happens at a moment of a run, in the words of the protocol's paper.
+// Says in one sentence what happens at a moment of a run, in the words of the protocol's paper. The sentence is the
+// caption of the playground's picture and of the SVG film.
+//
+// Many things happen at once, so `narrationAt` takes the first that applies: a fork or failure, a lie, a decision, a
+// message in flight, a client's submission, a running timer, a waiting payment. No sentence is scripted: each is
+// derived from the recorded run.
 
 import { hasLeader, isByzantine, type Protocol } from '../../protocol/base/modes.ts';
 import { flightsAt, frameAt, handoversAt, heldIn, lookOf, nameOf, replicaAt, walletsAt } from './moment.ts';

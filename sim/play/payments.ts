@@ -1,4 +1,8 @@
 // The payments of the playground. Alice has numbered coins, and may try to spend one twice: the second time to Eve.
+// That makes a fork visible, because two replicas then show different owners of one coin.
+//
+// A payment is a transaction with a text such as `pay Bob coin 0`. The replicas only order these texts. The wallets in
+// moment.ts give each coin to the first payment of it in a replica's chain.
 
 import { ascii } from '../../crypto/bytes.ts';
 import type { Block } from '../../protocol/chain/block.ts';

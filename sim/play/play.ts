@@ -1,5 +1,27 @@
-// Runs a script on the real cores, under the simulator's checks, and records all that a page draws. An act never changes what happened
-// before it. So to go back and do something else, run a changed script.
+// Runs a script (script.ts) on the real cores, under the simulator's checks, and records all that a page draws. This is
+// the main file of play/. The playground calls `play` in the browser, and `synod sim` calls it in Node.
+//
+// A visitor wants to pause, rewind, and try something else. A core cannot run backwards, so `play` computes the whole
+// run in advance, and returns it as data: a `Run`. It has a frame of the replicas' states for every 20 ms, and every
+// message with its times of departure and arrival. Showing any moment is then only a lookup.
+//
+// Invariants:
+//   - The script alone determines the run, so a link shows everybody the same run.
+//   - An act never changes what happened before it. To go back and do something else, run a changed script.
+//   - Every message and every write takes a fixed time, so a viewer can count the rounds of a protocol.
+//   - A script comes from a link, and may be hostile. So the number of events is limited.
+//
+// A run ends at the script's end, at a fork, at a failed check, or at the limit on events. A fork is no bug if the
+// script stole more keys than the protocol tolerates.
+//
+// Example: at 1.2 s a visitor stops node-0. The page adds the act `1200.kill.0` and plays the script again. The first
+// 1.2 s are identical, so the picture seems to go on from where it was.
+//
+// The other files of this folder:
+//   script.ts                 scripts, and their text in a link
+//   scenes.ts, race.ts        prepared scripts
+//   payments.ts, thief.ts     the client Alice, and the adversary
+//   moment.ts, narration.ts   the picture and the sentence for one moment of a `Run`
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { hasLeader, isByzantine, mainsOf } from '../../protocol/base/modes.ts';

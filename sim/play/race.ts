@@ -1,4 +1,9 @@
-// The race: one payment under all six protocols, each sized for two faults. test/protocol/crash/figures.test.ts holds the documents against it.
+// The race of the playground: one payment under all six protocols, each sized for two faults. It has three heats: all
+// is well, node-0 is dead, and node-0 lies.
+//
+// The counts of message delays and synced writes are measured, not looked up. A message takes 50 ms and a write 10 ms
+// (play.ts), so 120 ms are two delays and two writes. test/protocol/crash/figures.test.ts compares the figures in the
+// documents with these counts.
 
 import { isByzantine, type Protocol } from '../../protocol/base/modes.ts';
 import { lookOf } from './moment.ts';

@@ -1,4 +1,8 @@
-// The scenes of the playground. test/sim/scenes.test.ts checks the claim of each scene under every protocol that can run it.
+// The prepared scenes of the playground. A scene is a script, a title, and a claim about what the viewer will see. If a
+// scene has no claim for a protocol, it is not offered under that protocol.
+//
+// A claim is fixed text, but the run comes from the real cores. So test/sim/scenes.test.ts checks the claim of each
+// scene under every protocol that can run it.
 
 import { isByzantine, membersMin, type Protocol } from '../../protocol/base/modes.ts';
 import { type Act, act, type Script } from './script.ts';

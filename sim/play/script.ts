@@ -1,5 +1,9 @@
-// A script determines one run of the playground. Its text is the query of a URL, so a finding is a link. Anybody can write such a link, so
-// the parser limits every number. sim/play/play.ts runs a script.
+// A script determines one run of the playground, and play.ts runs it. Its text is the query of a URL, so a finding is a
+// link. In this example, node-0 stops after 1.2 s and starts again after 3 s:
+//
+//   protocol=pbft&n=4&seed=1&ms=6000&acts=1200.kill.0_3000.start.0&v=2
+//
+// Anybody can write such a link. So the parser limits every number, and its errors never quote the text.
 
 import { isByzantine, isProtocol, membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
 

@@ -1,5 +1,10 @@
-// The adversary of a script. A replica with a stolen key runs an honest core. The thief rewrites its messages to the deceived replicas,
-// which get another valid block and matching votes. That block spends the same coin again, to Eve.
+// The adversary of a script (play.ts). A replica with a stolen key runs an honest core. The thief rewrites its messages
+// to the deceived replicas, which get another valid block and matching votes. That block spends the same coin again, to
+// Eve. The same lie forks Paxos and Raft with one stolen key, and PBFT only with more than f.
+//
+// The thief also plays the network for two verbs: `miss` drops the last votes of one round, and `hold` delays a
+// proposer's accept requests. Unlike faults/conspiracy.ts, it draws no random numbers, and does only what the script
+// says.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,8 +1,25 @@
-// An adversary that searches. Hand-written liars find only what their author has thought of, so this one combines lies at random.
-// For each bound of progress it keeps the attacks that have hurt honest users most, and mostly tries variations of those.
+// An adversary that searches for attacks on the three bounds of progress (SECURITY.md). This is the main file of
+// search/, and `synod sim --search` drives it.
 //
-// The caller asks for an attack with `next`, plays it (trial.ts), and gives the outcome to `add`. Several trials may run at once.
-// With one trial at a time, the seed determines the whole search.
+// Hand-written liars find only what their author has thought of, so this one combines lies at random. A harmful
+// combination is rare, so the search climbs towards it. Each trial gives a harm for each bound, as a number: a harm
+// above 1 breaks the bound.
+//
+// The state is the eight most harmful attacks for each bound. No two of them have the same setting, so that one network
+// cannot take all trials. A third of the new attacks are drawn afresh. The others are variations of kept attacks, and
+// mostly of the more harmful ones.
+//
+// The caller asks for an attack with `next`, plays it, and gives the result to `add`. Several trials may run at once.
+// With one trial at a time, the seed determines the whole search. An attack is plain data, so a finding can be replayed
+// without the search.
+//
+// Example: a primary that delays its proposals does a harm of 0.4, and is kept. A variation adds a backup that
+// withholds its votes. If the harm rises to 0.6, the variation replaces its parent, and is varied in its turn.
+//
+// The other files of this folder:
+//   attack.ts  what an attack is, and how it is drawn, varied and parsed
+//   liars.ts   carries out the lies in a cluster
+//   trial.ts   plays one attack, and measures its harm
 
 import { Random } from '../random.ts';
 import { type Attack, drawAttack, vary } from './attack.ts';

@@ -1,7 +1,21 @@
-// Plays one attack, and holds what the honest users get against the three bounds of progress (SECURITY.md).
+// Plays one attack, and compares what the honest users get with the three bounds of progress (SECURITY.md). The search
+// and `synod sim --attack` call `tryAttack`. The attack alone determines the result.
 //
-// The attack first gets the time that the first bound gives to faulty primaries. The second bound is then measured over 120 T, against
-// two runs without lies: one in which the faulty members are honest and idle, and one in which they are down.
+// A plain "passed" would give the search no direction. So each bound gets a harm, and a harm above 1 breaks the bound:
+//   wait     the longest wait of a member's oldest bundle, as a share of the first bound
+//   slowed   how near the users' rate or median wait has come to the limit of the second bound
+//   deposed  above 1 if an honest primary lost the lead without a good reason, or a faulty one got it back;
+//            otherwise how near an honest backup came to suspecting an honest primary
+//
+// A trial has these steps (T is the view timeout):
+//   1. Measure the same setting without lies: once with the faulty members honest and idle, and once with them down.
+//      The second bound is relative to that.
+//   2. Start the lies, and look after 24 T. A hasty trial ends here if the attack has done nearly no harm.
+//   3. Give each faulty primary the time that the first bound allows for replacing it.
+//   4. Measure the users for 120 T.
+//
+// Example: without lies the median wait is 300 ms, so the limit is three times that, 900 ms. An attack that raises the
+// median to 450 ms and keeps the rate has a `slowed` harm of 0.5.
 
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { READMISSION_TIMEOUTS, SLOWED, waitMsMax } from '../checks/bounds-of-progress.ts';

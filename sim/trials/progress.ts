@@ -1,4 +1,8 @@
-// After recovery a chain must not pause for longer than a new chain would.
+// The check `keeps-ordering`: after recovery, a chain must not pause for longer than a new chain would. run.ts runs it
+// after long trouble, and in some other runs.
+//
+// Timeouts grow while views fail. If they never shrank again, the chain would still pass the other checks, but every
+// later view change would take minutes. So the first ten blocks may be slow, and each of the next 40 has a tight limit.
 
 import { fail } from '../failure.ts';
 import type { Cluster } from '../world/cluster.ts';

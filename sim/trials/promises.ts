@@ -1,4 +1,8 @@
-// What a network promises to its users, tried at the end of every run. `sound` are the members without a permanent fault.
+// Tests what a network promises to its users, in the last phase of every run (run.ts): a stopped member returns while
+// clients go on, a signed epoch change is decided, and no log has lost a block that its retention covers.
+//
+// These trials run on the cluster that the faults have left behind, with its permanent faults still active. So they
+// find damage that a fresh cluster would not show. `healed` are the members without a permanent fault.
 
 import { fail } from '../failure.ts';
 import type { Changes } from '../faults/changes.ts';

@@ -1,6 +1,18 @@
-// Runs the real log code (storage/) over a simulated disk, in one run out of ten. The log returns promises, which virtual time cannot
-// await. So a run records every write, crash, start and read of every disk, with the answer of the model (world/disk.ts). Then the real log
-// replays that history, and must give the same answers. docs/explain/adr/0014-one-loop.md gives the reasons.
+// Runs the real log code (storage/) over the history of the simulated disks, in one run out of ten. `synod sim` enters
+// here, and `simulateWithLog` calls run.ts. docs/explain/adr/0014-one-loop.md gives the reasons.
+//
+// The real log returns promises, which virtual time cannot await. So simulated replicas use a synchronous model of the
+// log (world/disk.ts). If the model and the real log behaved differently, the simulator would test the wrong system.
+// This file compares them in two passes:
+//   1. During the run, each disk records every write, start, copy and read, with the answer of the model.
+//   2. After the run, the real log replays that history over a store in memory, and must give the same answers.
+//
+// The real log may hold more than the model, because it deletes a little with each write and the model deletes at once.
+// It must never hold less. Recording changes nothing in the run, so a seed gives the same run with and without it.
+//
+// Example: node-1 writes block 7, crashes, and restarts. The model recovers with block 7 as accepted. The replay makes
+// the same write, opens a copy of the store as a new process would, and must recover block 7 too. Otherwise the run
+// fails with `real-log-agrees`.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,5 +1,9 @@
-// Tries the second bound of progress (SECURITY.md) at the end of a run: the primary begins to hold bundles back, under an open load.
-// The primary may stay if it keeps the bound. The trial does not ask why it stays or goes.
+// Tests the second bound of progress (SECURITY.md) in the last phase of a run: the primary begins to delay bundles
+// (faults/dawdler.ts), under an open load. The users must keep half of their rate. Their median wait must stay within
+// three times the usual one, or within one view timeout.
+//
+// The trial first measures the usual wait, and then gives the cluster the time of the first bound to replace the
+// primary. The primary may stay if it keeps the bound. The trial does not ask why the primary stays or goes.
 
 import { SLOWED, waitMsMax } from '../checks/bounds-of-progress.ts';
 import { fail } from '../failure.ts';

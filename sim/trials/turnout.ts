@@ -1,4 +1,9 @@
-// Compares the turnout that replicas report with the actual votes (WHY-8). `synod why` uses it to count how many more members may fail.
+// Compares the turnout that replicas report, which is who votes, with the actual votes (WHY-8). `synod why` uses the
+// turnout to count how many more members may fail.
+//
+// The trial checks both errors: a member that votes must not be reported as silent, and a member that withholds its
+// votes must be. That member keeps its connections and sends all other messages, so only the missing votes can give it
+// away. run.ts runs the trial under PBFT if the network tolerates one more fault.
 
 import type { Explanation } from '../../protocol/explanation.ts';
 import { fail } from '../failure.ts';

@@ -1,5 +1,10 @@
-// Checks the first bound of progress (SECURITY.md) in an ordinary run, from the end of its outages on. The check asks each honest member only
-// which bundle is its oldest orderable one, and keeps the time itself. So no clock of a core can excuse a wait.
+// Checks the first bound of progress (SECURITY.md) in an ordinary run, from the end of its outages on: the oldest
+// bundle of each honest member is decided within a limit. The limit grows with the number of members that are faulty or
+// away.
+//
+// The check asks each honest member only which bundle is its oldest orderable one, and keeps the time itself. So no
+// clock of a core can excuse a wait. It rests while more than f members are away, and in crash-fault mode, because the
+// bound promises nothing then.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';

@@ -1,4 +1,10 @@
-// Simulated clients. They retransmit their bundles to random running replicas until one shows that the bundles are decided.
+// Simulated clients. `SimClient` only signs the bundles (batches of transactions) of one session, and tests use it too.
+// `PatientClient` is the load of a run: it retransmits its bundles to random running replicas until one shows that the
+// bundles are decided.
+//
+// A patient client never gives up, so a run may demand that all its transactions are ordered. If a bundle expires, or
+// the replicas forget the session, the client signs the waiting transactions again in a new session. It also replays
+// decided bundles on purpose, and these must never be ordered twice.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';

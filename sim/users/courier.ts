@@ -1,4 +1,8 @@
-// Carries transactions that operators or an issuer have signed. Each is signed once, and submitted until it is decided or void.
+// Carries transactions that operators or an issuer have signed: epoch changes and grants (allowlist entries). Each is
+// signed once, and submitted to all running replicas until it is decided or void.
+//
+// Only the bundle around the transaction is renewed when it expires. The courier never asks for new signatures, because
+// that would hide a bug which makes a signed change void too early (EPO-34).
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

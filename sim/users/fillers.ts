@@ -1,4 +1,9 @@
-// Submits fillers as the daemon does (daemon/replica/filler.ts), so that a quarantine ends and sessions expire.
+// Submits fillers (no-op transactions) as the daemon does (daemon/replica/filler.ts). A quarantine ends and sessions
+// expire only when blocks are decided, and a chain without clients decides none. So a replica that waits for either
+// submits fillers.
+//
+// The filler itself and the rule for a quiet chain are the real code. Only the timers are the simulator's. run.ts
+// starts them once for all nodes.
 
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import type { Height } from '../../protocol/base/types.ts';

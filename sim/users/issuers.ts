@@ -1,4 +1,9 @@
-// The issuers of a closed chain. They grant and revoke, one transaction after the other, and keep their own record of who may write.
+// The issuers of a closed chain (permissioned network). They grant and revoke the right to write, one transaction after
+// the other, for the clients of run.ts and for the fault `revocation`.
+//
+// The issuers keep their own record of who may write from which height on. At the end of a run, `check` compares the
+// decided bundles with that record, and not with the replicas' tables. After each change the issuers also replay the
+// client's previous grant or revocation, which must have no effect.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';

@@ -1,5 +1,9 @@
-// Users who arrive at random and at a fixed mean rate, whatever the network does: an open load. Each gives one bundle to one member.
-// They measure only what a user can see, so they share no measurement with the rules that they judge.
+// Users who arrive at random and at a fixed mean rate, whatever the network does: an open load. Each gives one bundle
+// to one member. trials/slowed.ts and search/trial.ts use them to measure the bounds of progress.
+//
+// Clients that wait for each answer submit less when the network is slow, and so hide the slowness. These users do not
+// wait for one another. They measure only what a user can see, so they share no measurement with the rules that they
+// judge.
 
 import { toHex } from '../../crypto/bytes.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';

@@ -1,4 +1,8 @@
-// The operators of a simulated chain. All or some of them sign each epoch change, which gets its own session.
+// The operators of a simulated chain: they hold the operator keys, and build the signed bundle of an epoch change
+// (reconfiguration). The caller submits the bundle. faults/changes.ts, the playground and tests use them.
+//
+// A change is signed for the latest epoch that any replica has begun, and gets a session of its own. Nothing here
+// checks that a change is allowed or has enough signers, so a test can build one that the replicas must refuse.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

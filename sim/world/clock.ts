@@ -1,4 +1,8 @@
-// The clocks of one replica, as in daemon/replica/clock.ts: a monotonic one, which may run fast or slow, and a wall clock, which may be set.
+// The clocks of one replica, as in daemon/replica/clock.ts: a monotonic one, which may run fast or slow, and a wall
+// clock, which may be set. Both are derived from virtual time (timeline.ts), and faults set `rate` and `offsetMs`.
+//
+// While a process runs, `now` never decreases, as a core requires: a jump changes only `wallAheadMs`. A new process
+// starts its monotonic clock from the wall clock, so time may go back across a restart.
 
 import { asMillis, type Millis } from '../../protocol/base/types.ts';
 import type { EventQueue } from './timeline.ts';

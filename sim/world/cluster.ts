@@ -1,5 +1,38 @@
-// A whole cluster in one thread and in virtual time. Cores, vote guard rules, certificates and sessions are real. Disks, clocks and links
-// are simulated. One seed determines everything, so the seed alone replays a failing run.
+// A whole cluster in one thread and in virtual time. This is the main file of world/. The runs of seeds, the search,
+// the playground and many tests of protocol/ are built on it.
+//
+// The cores, the loop, the rules of the vote guard (double-sign protection), certificates and sessions are the real
+// code. Disks, clocks and links are simulated. The cluster connects these parts, and shows the checks (checks/) all
+// that a replica sends, stores and decides.
+//
+// The way of a message:
+//   1. A replica signs it, and the checks see it.
+//   2. If `tamper` is set, it may drop or replace the message. A replacement is signed with the sender's key.
+//   3. The network delays, loses, duplicates or corrupts it.
+//   4. The receiver's loop verifies it, and gives it to the core.
+//
+// Invariants:
+//   - Time passes only inside `run` and `until`, and all randomness comes from the seed. Equal options and equal calls
+//     give equal runs, and `trace.digest()` is a hash that shows it.
+//   - A replica is checked unless it is listed in `byzantine`. A test that alters a replica's messages should list it
+//     there.
+//   - The numbers in this class are node numbers, which never change. Cores use the member numbers of their epoch
+//     (../membership.ts).
+//
+// Example:
+//   const cluster = new Cluster({ n: 4, seed: 7 });
+//   cluster.crash(0); // the first primary
+//   const bundle = new SimClient(cluster.genesis, 'alice').bundle([Uint8Array.of(1)]);
+//   cluster.submitToAll(bundle);
+//   cluster.until(() => cluster.has(1, bundle), 10_000); // true, after a view change
+//
+// The other files of this folder:
+//   timeline.ts, clock.ts               virtual time, and each replica's view of it
+//   replica.ts, hosts.ts                one process, and two processes with one key
+//   disk.ts, guard.ts, keyring.ts       what survives a crash
+//   network.ts, uplink.ts               links and bandwidth
+//   seals.ts, signatures.ts, epochs.ts  signing and verifying
+//   setting.ts                          the genesis document
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,5 +1,12 @@
-// A synchronous model of one replica's log (LOG-6 to LOG-10). A crash leaves the records of completed writes. sim/trials/real-log.ts compares the
-// model with the real log.
+// A synchronous model of one replica's log (LOG-6 to LOG-10). The real log (storage/) returns promises, which virtual
+// time cannot await. The model takes the same records, keeps them in maps, and answers the same reads.
+//
+// Everything in this class is durable, except the retention pins, which each process sets anew. replica.ts calls
+// `write` only when a write completes, so a crash leaves the records of completed writes. `recover` returns what a new
+// process would find. `copy` and `become` serve the faults that lose or roll back a disk.
+//
+// The model deletes as early as the rules allow, so a core that needs deleted data fails here. sim/trials/real-log.ts
+// checks that the real log gives the same answers.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { ServedLog } from '../../loop/server.ts';

@@ -1,4 +1,10 @@
-// The verification context of every epoch that a replica has reached: its members' keys, and cached results.
+// The verification context of every epoch that a replica has reached: its members' keys, and cached results. All
+// replicas of a cluster share one instance, so a message is verified once for each epoch, and not once for each
+// receiver.
+//
+// On a real connection a frame names its sender by key. A simulated message is an object with a member number, which
+// may mean another member in the receiver's epoch. `asHeardIn` translates that number through the key. This file also
+// fetches and verifies the blocks and checkpoints that a simulated observer takes from other nodes.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

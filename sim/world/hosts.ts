@@ -1,5 +1,9 @@
-// The processes behind a replica's name: usually one. Two honest processes with one key form a faulty replica (A20; Bano et al., Twins: BFT
-// Systems Made Robust, 2020). Each has its own disk and guard, so neither knows what the other has signed.
+// The processes behind a replica's name: usually one. Two honest processes with one key form a faulty replica (A20;
+// Bano et al., Twins: BFT Systems Made Robust, 2020). Each has its own disk and guard, so neither knows what the other
+// has signed.
+//
+// Such twins contradict each other without any code that lies. An operator causes the same by starting a copy of a
+// running host. cluster.ts asks `at` for every message, to learn which of the processes a peer talks to.
 
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Audience } from '../../protocol/core.ts';

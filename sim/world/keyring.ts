@@ -1,4 +1,8 @@
-// The sign-state files of one replica, one for each key that it has had. Keys change with epochs, but a key's signatures stay binding.
+// The sign-state files of one replica, one for each key that it has had. Keys change with epochs, but a key's
+// signatures stay binding. So a replica that restarts in an earlier epoch must find that epoch's file again
+// (replica.ts).
+//
+// The faults of faults/memories.ts lose, copy and restore all of these files together, as the failure of a disk would.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Hash } from '../../protocol/base/types.ts';

@@ -1,5 +1,10 @@
-// The network between the replicas. Each link can delay, lose, duplicate, corrupt and hold messages, and keeps their order only on request.
-// Corruption changes the bytes, which then go through the real decoder. A host's uplink may have a limited rate (uplink.ts).
+// The network between the replicas. Each direction between two nodes is a link of its own. A link can delay, lose,
+// duplicate, corrupt and hold messages, and keeps their order only on request. Corruption flips a bit of the encoded
+// frame, which then goes through the real decoder. A host's uplink may have a limited rate (uplink.ts).
+//
+// `faults` sets the behaviour of all links, and the injector adds a `Weather` to single links. A cut is checked when a
+// message arrives, so it also destroys the messages in flight. Each link has its own random stream, so a fault on one
+// link changes no draw on another.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { type Lane, laneOf } from '../../loop/kinds.ts';

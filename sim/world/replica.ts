@@ -1,5 +1,23 @@
-// One replica: the real core and the real loop (loop/), with a simulated network and disk, in a process that can crash at any time. Planted
-// bugs may override the `protected` members.
+// One simulated replica: the real core and the real loop (loop/), with a simulated network and disk, in a process that
+// can crash at any time. This class does for the simulator what daemon/ does for a real node. It reaches the cluster
+// only through `Surroundings`. Planted bugs may override the `protected` members.
+//
+// The process is in one of three states:
+//   down      `isUp` is false. Only the log (disk.ts) and the files of the vote guard (keyring.ts) remain.
+//   member    `core` is set. Inputs wake the loop, and each turn of the loop takes no virtual time.
+//   observer  The node is no member of its epoch, or is behind. It has no core, and polls other nodes for blocks.
+// `boot` chooses between member and observer by the daemon's own rule (loop/role.ts). It runs after a crash, and also
+// at the end of an epoch or of an observer's role.
+//
+// Invariants:
+//   - After a crash, the core is built only from what the disk and the guard's file hold.
+//   - No timer of an earlier process fires. Each start and crash raises `life`, and a timer checks that number.
+//   - The log and the guard are two files with separate writes. Either may finish first, and a crash keeps or loses
+//     each unfinished write as a whole. `CrashPoint` names the moments at which a fault can strike.
+//
+// Example: the core accepts a proposal, and wants to send a prepare. Both writes begin. The log's write completes after
+// 2 ms, and a fault strikes at 'log-written' and loses the guard's write. The prepare was never signed, because that
+// needs both writes. After the restart, the core finds the accepted block in its log, and no mark of it in its guard.
 
 import { ascii, type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,4 +1,8 @@
-// The genesis document of a simulated chain, and the keys of its members.
+// The genesis document of a simulated chain, and the keys of its members. The document goes through the real parser, so
+// no simulation runs with parameters that a real chain would refuse.
+//
+// Keys are derived from names such as `replica-0`, and the date is fixed. So equal arguments give the same chain id in
+// every process. Anybody can compute these keys.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

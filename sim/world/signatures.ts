@@ -1,6 +1,10 @@
-// The signatures of simulated replicas and clients. Real ones are Ed25519. A stand-in is a SHA-256 of the key's secret and the message. It
-// binds the key to the bytes, cannot be forged without the secret, and is 50 times cheaper. The real verifier (protocol/verify/verify.ts)
-// checks both through the interface in crypto/provider.ts.
+// The signatures of simulated replicas and clients. Real ones are Ed25519, which would take most of a run's time. A
+// stand-in is a SHA-256 of the key's secret and the message, and is 50 times cheaper. The real verifier
+// (protocol/verify/verify.ts) checks both through the interface in crypto/provider.ts.
+//
+// A stand-in binds the key to the bytes, and cannot be forged without the secret. The verifier looks the secret up in a
+// table of this process, and the secret follows from the key's name. So stand-ins protect nothing outside a simulation,
+// whose adversaries use only their own keys.
 
 import { ascii, type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

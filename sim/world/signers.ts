@@ -1,5 +1,10 @@
-// Signs and verifies for each replica, with its key of its current epoch. With stand-in signatures, messages are passed as objects and
-// verified once. With real ones, they go through the daemon's frames.
+// Signs and verifies for each replica, with its key of its current epoch. cluster.ts gives these functions to the
+// replicas.
+//
+// With real signatures, every message is encoded as the daemon's frame, and each receiver decodes and verifies it. With
+// stand-in signatures (signatures.ts), messages are passed as objects and verified once for each epoch. Verification is
+// skipped only for an object that a member of the receiver's epoch signed here, and that contains no proofs. So a
+// liar's forged certificate still meets the real verifier.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';

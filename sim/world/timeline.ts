@@ -1,5 +1,9 @@
-// Virtual time: a queue of events, ordered by time and then by when they were scheduled. Time jumps to the next event. No real clock is
-// read.
+// Virtual time: a queue of events, ordered by time and then by when they were scheduled. Time jumps to the next event,
+// and an event itself takes no time. So an idle minute costs almost nothing. No real clock is read.
+//
+// No two events have the same order, which makes every run repeatable. Events without a delay are frequent, so they
+// bypass the heap in a plain list. That keeps the order: a heap event that is due now was scheduled earlier than any
+// event in the list, and runs first.
 
 interface Planned {
   readonly at: number;

@@ -1,5 +1,12 @@
-// A host's link to the others, with a limited rate. Its connections take turns, as TCP flows do, and fill one queue at the bottleneck.
-// So a vote overtakes the blocks that wait in sockets, but not the bytes that are already in that queue.
+// A host's link to the other hosts, with a limited rate. network.ts sends through it if a fault or an attack has set a
+// limit.
+//
+// A message first waits in the socket of its connection. The connections are served round robin, as TCP flows share a
+// link, and fill one queue of 100 ms at the bottleneck. So a vote overtakes the blocks that wait in other sockets, but
+// not the bytes that are already in that queue.
+//
+// Example: at 5 Mbit/s, a block of 1 MB needs about 1.7 s. A vote that is sent just after it, on another connection,
+// leaves after about 100 ms.
 
 import type { EventQueue } from './timeline.ts';
 
