@@ -1,6 +1,12 @@
-// The file of epoch proofs. A replica stores and serves it (`GET /v1/epochs`), and verifiers read it beside the genesis document. Format:
-// `synod-v1:epochs` and a zero (16 bytes), the chain id, then each proof after its 4-byte big-endian length (docs/reference/wire.md). The file is not
-// trusted: each proof is verified against the previous epoch.
+// The file of epoch proofs. An epoch proof shows that the members of one epoch decided the change (reconfiguration)
+// that began the next. A replica stores and serves the file (`GET /v1/epochs`), and verifiers read it beside the
+// genesis document, to learn the present members.
+//
+// Format: `synod-v1:epochs` and a zero (16 bytes), the chain id, then each proof after its 4-byte big-endian length
+// (docs/reference/wire.md).
+//
+// The file is not trusted: each proof is verified against the previous epoch, unless the same bytes were verified
+// before. A file can still be out of date, because nothing in it proves that its last epoch is the latest.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,5 +1,9 @@
-// Epoch proofs at the start of a chain file or an evidence file. With them, a reader needs only the genesis document to verify the file's
-// signatures (docs/reference/wire.md, "Chain files").
+// Epoch proofs at the start of a chain file or an evidence file. With them, a reader needs only the genesis document to
+// verify the file's signatures (docs/reference/wire.md, "Chain files").
+//
+// A file must have the proofs from epoch 1 on, in order and without a gap, even if this reader already knows some of
+// those epochs. So a file cannot depend on what one reader happens to know. The total size of the proofs is limited,
+// because the file is untrusted.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Epoch } from '../../protocol/base/types.ts';

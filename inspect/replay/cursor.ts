@@ -1,4 +1,9 @@
-// Replays a segment while it holds only a small window of the file in memory. Runs in a browser too.
+// Replays a segment of a flight recording while it holds only a small window of the file in memory. The incident viewer
+// uses it in a browser, where the recordings of all members may not fit into memory.
+//
+// A cursor only moves forward. To go back, start a new cursor from an earlier `Bookmark`, which is a snapshot of the
+// core and an offset in the file. Each step is still compared with the recording (replay.ts). Any problem throws
+// `Unplayable`, but a file that merely ends early has no more steps.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHash } from '../../protocol/base/types.ts';

@@ -1,6 +1,27 @@
-// The file format of a flight recorder segment: a 16-byte tag, then records. Each record has a 12-byte head: the body's length, the body's
-// CRC-32, and the CRC-32 of these eight bytes, all big-endian. The first record identifies the replica, the second holds the core's state,
-// and the others are steps. A complete segment closes with an end record. For usage, see docs/how-to/replay-an-incident.md.
+// The file format of a flight recorder segment. daemon/replica/recorder.ts writes it, and a replay reads it. For usage,
+// see docs/how-to/replay-an-incident.md.
+//
+// A segment is a 16-byte tag, and then these records:
+//   head   identifies the replica, and holds the genesis document and the document of the epoch
+//   state  a snapshot of the core, so that each segment can be replayed alone
+//   step   one for each step: the digest of its output, and its inputs (`threw` has the error instead of a digest)
+//   end    closes a complete segment: the number of steps, and usually the hash of the last state
+//
+// Each record begins with 12 bytes: the body's length, the body's CRC-32, and the CRC-32 of these eight bytes, all
+// big-endian. The first byte of the body is the record's type.
+//
+// The most interesting recordings end in a crash, so a reader must tell an unfinished file from a damaged one. That is
+// why the length has its own checksum: otherwise a flipped bit in a length could look like a file that ends early. A
+// segment stops in one of four ways:
+//   end      with its end record
+//   cut      between two records, because the process was killed or still runs
+//   torn     inside a record, or in zeros that a power loss has left
+//   damaged  at a wrong checksum, or at a record that makes no sense
+// In each case, the steps before the stop can be replayed. The readers never throw, whatever the bytes are. The
+// checksums detect accidents, and prove nothing about who wrote the file.
+//
+// Example: a process is killed while it writes step 500. The record's length is valid, but reaches beyond the end of
+// the file. `readSegment` returns 499 steps and the stop `torn`.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { crc32 } from '../../crypto/crc32.ts';

@@ -1,4 +1,8 @@
-// Checks which chain, epoch and member a segment belongs to. Runs in a browser too.
+// Checks which chain, epoch and member a segment of a flight recording belongs to. The segment's head holds the genesis
+// document and the document of its epoch, so a replay needs no other file. Runs in a browser too.
+//
+// The head is untrusted, so the documents go through the real parsers, and must agree with the head's chain id and
+// member name. That shows only that the head is consistent: a recording is not signed, and its epoch is not proved.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

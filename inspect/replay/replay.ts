@@ -1,4 +1,30 @@
-// Restores a core from a segment's initial state, feeds it the recorded inputs, and compares every result with the recording.
+// Replays a flight recording: restores a core from a segment's initial state, feeds it the recorded inputs, and
+// compares every result with the recording. This is the main file of replay/. `synod replay` and the incident viewer
+// use it.
+//
+// After an incident, a log shows only what somebody thought of logging. A core is deterministic (protocol/core.ts), so
+// its state and its inputs are enough to compute everything again: every message, decision and explanation. The
+// recorder (daemon/replica/recorder.ts) therefore stores the inputs of each step, and only a 32-bit digest of its
+// output.
+//
+// A replay is useful only if it shows what really happened. So it checks three things, and reports the first
+// difference:
+//   - Each step's output has the recorded digest.
+//   - A step throws now if and only if it threw then.
+//   - After the last step, the hash of the state equals the one in the segment's end record, if there is one.
+// A difference means that this build behaves differently from the one that recorded, or that a core is not
+// deterministic.
+//
+// A replay has no keys, sockets or log. It returns each output as data, and carries none of it out.
+//
+// Example: step `17.204` is the 204th step of segment 17. To see what the replica waited for at that moment, restore
+// the state of segment 17, replay 204 steps, and read `explanation`. No earlier segment is needed.
+//
+// The other files of this folder:
+//   format.ts  the bytes of a segment
+//   origin.ts  the chain, epoch and member that a segment names
+//   cursor.ts  a replay that reads its file piece by piece, for a browser
+//   words.ts   describes the inputs and effects of a step
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,5 +1,8 @@
-// Describes the inputs and effects of replayed steps. Member names come from the genesis document. Untrusted content of a recording is
-// printed only as data.
+// Describes the inputs and effects of replayed steps, for `synod replay` and the incident viewer. Each description has
+// a kind and fields for programs, and a sentence for people. An input or event without a sentence of its own is printed
+// field by field, so a new kind is never hidden.
+//
+// The caller supplies the members' names. A recording is untrusted, so its free text is made printable first.
 
 import { printable } from '../../protocol/base/printable.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';

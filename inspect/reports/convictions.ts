@@ -1,4 +1,8 @@
-// The keys that the evidence in signed reports proves guilty. A key stays on record when its reporter goes away, and in later epochs.
+// The keys that the evidence (proof of equivocation) in signed reports proves guilty. The health checker asks here, and
+// does not believe a member that only names a culprit. One valid piece is enough, whoever reports it.
+//
+// A key stays on record when its reporter goes away, and in later epochs. Guilt belongs to the key, so a member with a
+// new key is no longer listed. Verifying costs time, so a member that sends an invalid piece is ignored for a while.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Member, ReplicaId } from '../../protocol/base/types.ts';

@@ -1,6 +1,9 @@
 // The messages of `GET /v1/events`, from a replica or from `synod console`. Each server-sent event is unnamed, and its
-// data is one `Update` in JSON. The schemas give the types and the OpenAPI document. Members
-// are identified by name, because ids change with the epoch.
+// data is one `Update` in JSON. The schemas give the types and the OpenAPI document, so their descriptions are public
+// text.
+//
+// An update has a whole network snapshot, which replaces the previous one, and the entries since the last update. So a
+// reader that reconnects needs no earlier state. Members are identified by name, because ids change with the epoch.
 
 import { z } from 'zod';
 import type { JsonOf } from '../../protocol/base/types.ts';

@@ -1,4 +1,22 @@
-// Compares the replicas' signed reports with the proofs and with each other. No I/O.
+// The health checker: compares the members' signed reports with the proofs and with each other, and returns the reports
+// that are credible. overview.ts keeps one checker for each epoch. No I/O.
+//
+// Up to f members may lie in their reports, but honest reports differ too, because they are made at different moments.
+// The checker must remove the lies without ever blaming an honest member. A member's report is in one of three states:
+//   credible  Nothing contradicts it.
+//   disputed  More than f other members have contradicted it for 1.25 s. That ends when the contradiction ends.
+//   false     It has an invalid certificate, another block than the proven one, or members that the epoch does not
+//             have. That stays on record for the epoch.
+//
+// Why an honest member is safe:
+//   - Among more than f members one is honest, so liars alone cannot dispute a report.
+//   - A lower epoch, height or view is never disputed, because an honest member may be behind.
+//   - Two valid certificates for one height are a fork. From then on, another block is no lie.
+//   - An accusation without valid evidence (proof of equivocation) is a finding about the accuser.
+// Even in a credible report, a claim that another member's disk is low counts only if enough members make it.
+//
+// Example: node-1 reports that node-0 is proven faulty, and attaches no evidence. The checker removes node-0 from that
+// report's list of culprits, and adds the finding `accused`, which names node-1.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

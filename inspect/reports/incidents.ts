@@ -1,4 +1,24 @@
-// A node's troubles of the last days, and the comparison of all members' lists. No I/O.
+// A node's incidents of the last seven days, and the comparison of all members' lists. It answers "what happened last
+// night?" when the network is well again. No I/O: daemon/telemetry/ stores the list.
+//
+// Each node looks at its network snapshot about once a second. A trouble goes through these states:
+//   seen    It has lasted less than 3 s in all, and is not listed. Every start has such a trouble.
+//   open    It is listed. If it returns within 60 s, it continues the same incident.
+//   closed  It has been absent for 60 s.
+// All causes of one outage form one incident, named after the cause that led for the longest time. Troubles that users
+// do not notice are kept apart by cause, so a warning that lasts for days hides no outage. A gap between two looks
+// becomes an incident too: the node did not run.
+//
+// The list has at most 100 incidents, and the least grave one makes room. Durations come from the monotonic clock. If
+// the wall clock is set, the stored times move with it.
+//
+// Any member's list may be a lie, so the lists are compared. Incidents with the same cause that overlap in time form a
+// group, with at most one from each member. A group of f + 1 members is confirmed, and each of its figures is one that
+// f + 1 members reach. So liars can neither invent a confirmed incident nor make one look worse. A smaller group is
+// shown as a claim, with the names of its sources.
+//
+// Example: of four members, three report an outage with waits of 20 s, 21 s and 900 s. The confirmed incident shows 21
+// s.
 
 import { z } from 'zod';
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';

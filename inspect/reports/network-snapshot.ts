@@ -1,4 +1,10 @@
-// Builds the parts of a snapshot that need no verdict.
+// Builds the parts of a network snapshot that do not depend on the health status: the members, the head, the pool,
+// warnings of future trouble, and waiting epoch changes. overview.ts calls it with the reports that the health checker
+// found credible.
+//
+// A credible report may still hold false figures. So a figure about the whole network is the median of the reports, and
+// a waiting change shows only the operators' signatures that are valid. A member's row shows its own report. If there
+// is none, the row shows the median of what its peers see.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,4 +1,32 @@
-// The snapshot of a network, made from the signed reports of its members.
+// Builds a network snapshot from the signed reports of the members. This is the main file of reports/.
+// daemon/telemetry/watch.ts calls it with the latest answers, for a node's own page, `synod console` and the commands
+// that ask a network.
+//
+// An operator needs one answer to "is the network well?". But a faulty member signs its report too, and may lie in it,
+// or blame an honest member. A signature shows only who said something. So a snapshot rests on proofs, or on enough
+// members that one of them is honest.
+//
+// `update` takes these steps:
+//   1. examiner.ts verifies the certificates in the reports, and compares the reports with them and with each other. It
+//      sets aside the reports that are proven false or contradicted. convictions.ts verifies the evidence.
+//   2. ../why/verdict.ts computes the health status and its causes from the remaining reports. This file adds the
+//      findings of step 1 to the causes.
+//   3. steady.ts delays a change that has only just begun, so that the headline does not flicker.
+//   4. picture.ts adds the plain facts: members, heights, warnings and waiting changes.
+//
+// Invariants: the head of a snapshot is a proven block, and never a member's claim. A member counts as faulty only by a
+// proof, or if more than f members contradict it. What the health checker has learnt lasts for one epoch, but a
+// convicted key stays on record. This class does no I/O.
+//
+// Example: of four members, node-3 reports height 900 without a certificate, and the other three are at height 12. The
+// head stays at 12. If the claim lasts for 1.25 s, the report of node-3 is set aside, and the snapshot says that the
+// others contradict it.
+//
+// The other files of this folder:
+//   self-report.ts  the report of one member
+//   feed.ts         the schemas of a snapshot and of the event feed
+//   ring.ts         the newest entries of that feed
+//   episodes.ts     the incidents of the last days
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

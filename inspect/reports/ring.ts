@@ -1,4 +1,8 @@
-// The newest entries of the event feed. A reader keeps only its position.
+// The newest entries of the event feed (feed.ts): blocks, commit times, view changes and epochs. All readers share one
+// ring, and each keeps only its position, which is the value of `end` at its last read.
+//
+// So a slow reader costs no memory, and never holds the node up. If a reader falls more than 512 entries behind, it
+// misses the oldest ones without notice.
 
 import type { FeedEntry } from './feed.ts';
 

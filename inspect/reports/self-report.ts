@@ -1,4 +1,9 @@
-// A replica's report about itself, as JSON in an `explain-here` frame (docs/reference/wire.md).
+// A replica's report about itself, as JSON in a signed `explain-here` frame (docs/reference/wire.md). It has the core's
+// explanation, figures about the host, and proofs: the newest certificate, and evidence against members.
+//
+// A faulty member can sign any report. So the schema bounds every list and text, and `decodeReport` also diagnoses the
+// report once as a test. A report that makes the diagnosis throw is refused here, before it meets the other reports.
+// The health checker decides whether the content is credible.
 
 import { z } from 'zod';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';

@@ -1,4 +1,9 @@
-// Keeps a heading still, so that a person can read it. No I/O.
+// Keeps the headline of a network snapshot still, so that a person can read it. overview.ts passes each new health
+// status through here. No I/O.
+//
+// There are two rules. A different status or first cause is shown only after a difference has lasted for a second. A
+// cause that keeps returning stays in the list, marked "again and again", until it has been absent for 15 s. The
+// beginning or end of an outage, and a proven fault, are never delayed.
 
 import { type Judgement, symptomCodes, type ToldCause } from '../why/health.ts';
 

@@ -1,5 +1,11 @@
-// Finds what blocks one replica, from its own explain(). No I/O. A cause has a stable code, the members concerned and a start time. Causes
-// that only follow from another are omitted. words.ts makes the sentences; network.ts combines several diagnoses.
+// Finds what blocks one replica, from its own report: the core's explain(), and a few facts about its node. /readyz,
+// `synod why` and the metrics all use this diagnosis. No I/O.
+//
+// A cause has a stable code (docs/reference/causes.md), the members concerned and a start time. The most urgent cause
+// comes first, and causes that only follow from another are omitted. For example, a replica without a quorum does not
+// also report missing votes. Most waits count only after half a view timeout, because shorter ones are normal.
+//
+// The report is believed as it is. words.ts makes the sentences, and network.ts combines several diagnoses.
 
 import { asMillis, type Height, type Millis, plus, type ReplicaId, type View } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView, Wait } from '../../protocol/explanation.ts';

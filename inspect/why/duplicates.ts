@@ -1,4 +1,8 @@
-// Turns the reports of two processes with one key into causes. No I/O.
+// Turns the reports of two processes with one key into causes. A replica's transport notices the duplicate among its
+// peers, and the report names the member and the addresses. No I/O.
+//
+// One replica's diagnosis repeats what that replica saw. A network's diagnosis names a member or an address only if
+// more replicas report it than may lie. So a liar cannot make an operator stop an honest process.
 
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Cause, Diagnosis, Report } from './diagnosis.ts';

@@ -1,4 +1,7 @@
-// One replica's own diagnosis as JSON (docs/reference/causes.md).
+// One replica's own diagnosis as JSON (docs/reference/causes.md), for the HTTP API and `synod why`. Each cause and
+// action has its stable code for programs, and its sentence for people.
+//
+// The form shows what this one replica believes. Nothing in it is compared with other members' reports.
 
 import { toHex } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';

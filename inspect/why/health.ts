@@ -1,4 +1,42 @@
-// The one verdict on a network: first whether its users are served, then why not. No I/O.
+// Computes the health status of a network from its members' reports: first whether users are served, then why not. This
+// is the main file of why/. `synod why`, the console and the incident viewer all show its result. No I/O.
+//
+// Up to f reports may be lies. So a statement is a fact only if it comes from the local node, or from at least f + 1
+// members. For a figure, the highest value that is a fact counts. In a simulation or a recording no report is false,
+// and one report is enough.
+//
+// The first row that applies gives the status. T is the view timeout, and the outage limit is 3 T, but at least 3 s and
+// at most 30 s. A member is able if it says that it is part of a quorum that can order.
+//
+//   status       outage  the reports say
+//   unknown      yes     Nothing: no member has answered.
+//   stopped      yes     The network has no quorum, or no leader for longer than the outage limit, and so many members
+//                        are unable or refuse connections that no quorum is left. Or too many disks are full.
+//   unknown      yes     The network seems to have no quorum or leader, but neither that nor an able member is a fact.
+//   stopped      yes     A quorum has answered, and every application among the answers refuses submissions.
+//   stopped      yes     A submission has waited, and nothing was ordered, for longer than the outage limit.
+//   uncertified  yes     Results have waited for a quorum's signatures for more than 10 s and 3 T, and fewer than
+//                        f + 1 able members have a recent certified state.
+//   unknown      no      Too few members have answered for a fact. Or the network seems stopped, and no block of
+//                        the last 1.5 s shows the opposite.
+//   partial      no      Some members' applications refuse submissions, or their users wait beyond the outage limit.
+//   slow         no      Some members' users wait much longer than usual, or are often refused. Or there is no
+//                        recent block, and users must wait for a new primary.
+//   served       no      None of the above, and the network has work or a recent block.
+//   idle         no      None of the above.
+//
+// One member's report is enough for `partial` and `slow`, and the headline then says whose report it is. So a liar can
+// cause a warning. The causes are sorted by `RANK`: root causes come before symptoms, and claims come after both. The
+// action for a claim is to look at the member that makes it.
+//
+// Example: of four members, node-3 says that its users have waited for 20 s. The other three decided a block a moment
+// ago. The status is `partial`: "users of node-3 are not served (by its own report), but others are".
+//
+// The other main files of this folder:
+//   diagnosis.ts  the causes that one replica's report shows
+//   network.ts    combines those causes, and finds the ones that only several reports show
+//   service.ts    measures what the users of one node get
+//   words.ts      the sentences
 
 import { hasLeader, type Protocol, quorumsAmong } from '../../protocol/base/modes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';

@@ -1,4 +1,8 @@
-// Counts how many more replicas may fail, from those that vote rather than those that answer. No I/O.
+// Counts how many more replicas may fail before the quorum is lost: the "1 more may fail" of a headline. No I/O.
+//
+// The count is of the members that vote, not of those that answer. A member that is in quarantine, catches up, or
+// withholds its votes looks connected, but does not help a quorum. A member that is proven faulty does not count
+// either. In crash-fault mode votes are not counted, so there an answer is enough.
 
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation, PeerView } from '../../protocol/explanation.ts';

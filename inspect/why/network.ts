@@ -1,5 +1,12 @@
-// Diagnoses a network from the reports of several replicas. No I/O. If a blamed replica reports a problem of its own, only that root cause
-// is kept.
+// Diagnoses a network from the reports of several replicas. verdict.ts calls it, and adds whether users are served. No
+// I/O.
+//
+// It first shifts all reports to one clock, and works out which replicas run and hear each other. Then it merges the
+// replicas' own causes (diagnosis.ts). If a blamed replica reports a problem of its own, only that root cause is kept.
+// For example, three replicas miss the votes of node-2, and node-2 reports a slow disk: the one cause is that disk.
+//
+// A cause that blames another replica is only a claim, unless `witnesses` replicas report it or the blamed replica
+// admits it.
 
 import { asReplicaId, type Millis, plus, type ReplicaId } from '../../protocol/base/types.ts';
 import type { Explanation } from '../../protocol/explanation.ts';

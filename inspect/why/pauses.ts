@@ -1,4 +1,8 @@
-// Says why an application waits, and what its operators can do (ADR 33).
+// The texts for the pause reasons of an application: why a node does not give it the next block, and what its operators
+// can do (ADR 33). daemon/app/ decides when to pause.
+//
+// The node's application service and the diagnosis (words.ts) share these texts. A reason's text has no subject, and
+// follows "the application of node-1".
 
 import type { Action, PauseReason } from './diagnosis.ts';
 

@@ -1,4 +1,8 @@
-// The reasons for which a connection between two members fails, and which of the members' claims about them a diagnosis repeats. No I/O.
+// The reasons for which a connection between two members fails, such as an expired certificate, and which of the
+// members' claims about them a diagnosis repeats. No I/O.
+//
+// A node maps the text of an error to a fixed code, and reports only the code. So no peer's text reaches a headline. A
+// reason is confirmed if more members report it than may lie. Otherwise the sentence names the members that claim it.
 
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Report } from './diagnosis.ts';

@@ -1,4 +1,8 @@
-// Checks the JSON form of a replica's report.
+// Checks the JSON form of a replica's report. The schema mirrors `Report` (diagnosis.ts) and the core's `Explanation`,
+// so a new field must be added here too, or the parser drops it. The descriptions appear in the OpenAPI document.
+//
+// A report may come from a faulty member, so every list, text and number is bounded. A report that passes is well
+// formed, but need not be true.
 
 import { z } from 'zod';
 import { NAME_PATTERN } from '../../protocol/chain/genesis.ts';

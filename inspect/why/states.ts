@@ -1,4 +1,9 @@
-// [APP-11] Finds which members' applications agree with each other. No I/O.
+// [APP-11] Finds which members' applications agree with each other, for the diagnosis of a network (network.ts). No
+// I/O.
+//
+// Members report their state hashes at a few round heights, so that members at different heights have some in common.
+// Members with equal hashes form a group. A member is blamed only if it says itself that it differs, or if enough
+// members have verified its differing statement that one of them is honest.
 
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Cause, Report } from './diagnosis.ts';

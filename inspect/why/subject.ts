@@ -1,4 +1,8 @@
-// Describes the progress of one height or bundle and what it waits for, for `synod explain` and /v1/explain. No I/O.
+// Describes the subject of `synod explain` and /v1/explain, which is one height or one bundle (batch of transactions).
+// The sentence says how far the subject has come, and what it waits for. No I/O: daemon/http/why.ts collects the facts.
+//
+// The facts are those of one replica. If the subject is undecided and that replica's diagnosis has a cause, the
+// sentence ends with "Why not yet" and the cause.
 
 import { printable } from '../../protocol/base/printable.ts';
 import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';

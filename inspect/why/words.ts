@@ -1,5 +1,8 @@
-// Turns a diagnosis into text: one sentence for each cause and action, without the full stop. Programs read the codes instead. [WHY-5]
-// Untrusted names and kinds are made printable here.
+// Turns a diagnosis into text: one sentence for each cause and action, without the full stop. The commands, the HTTP
+// API and the pages all use these sentences. Programs read the codes instead, so a sentence may change.
+//
+// [WHY-5] A report is untrusted, and its text could hold control characters for a terminal. So names and kinds are made
+// printable here, and a list shows at most twelve names.
 
 import { printable } from '../../protocol/base/printable.ts';
 import { asReplicaId, type Millis, type ReplicaId } from '../../protocol/base/types.ts';
