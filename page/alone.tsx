@@ -1,4 +1,7 @@
-// The playground without the rest of the page. page/build.mjs puts it into one HTML file, which needs no server.
+// The entry point of the playground without the rest of the page. page/build.mjs puts it into one HTML file,
+// dist/playground.html, which needs no server.
+//
+// That file's content security policy forbids all requests. So nothing that this file imports may fetch anything.
 
 import './look.css';
 import { render } from 'preact';

@@ -1,4 +1,9 @@
-// Bundles the page into dist/www, and the playground alone into dist/playground.html. setup.mjs runs this after the compiler.
+// Bundles the page into dist/www, and the playground alone into dist/playground.html. setup.mjs runs this after the
+// compiler.
+//
+// The page is split into parts that load on demand. The playground's file holds its script, style and licences inline,
+// and its content security policy allows exactly that script and style, by their hashes. The rules and source files
+// that the course quotes are copied in at build time, so a renamed rule or file fails the build.
 
 import { createHash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

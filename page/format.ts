@@ -1,4 +1,6 @@
-// Numbers, names and colours, as all parts of the page show them.
+// Numbers, names and colours, as all parts of the page show them. A replica's colour depends only on its index, so it
+// is the same in every picture. There are seven colours, and larger networks repeat them. Durations are rounded for
+// people, and are not meant to be parsed.
 
 const COLOURS = 7;
 

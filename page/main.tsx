@@ -1,4 +1,20 @@
-// The shell of the page: navigation, light and dark, and the routes. Only the console is part of the first download.
+// The shell of the web page: navigation, light and dark, and the routes. This is the main file of page/. A node and
+// `synod console` serve the page, and build.mjs bundles it.
+//
+// The page has four parts, which differ in where their data comes from and in what they trust:
+//   console/     the present state of a live network. It shows what its server says, and names that server.
+//   explorer/    blocks, transactions and state. It verifies them in the browser, and marks the rest as claims.
+//   playground/  the simulator, running in the browser. It needs no network.
+//   incident/    flight recordings that the user drops onto the page. They are replayed in the browser.
+// model.ts, views/ and format.ts are what the parts share.
+//
+// The route is in the address's fragment, and every request has a relative path. So the server needs no routing, and
+// the page also works below a proxy's prefix or from a host of static files. Only the console is part of the first
+// download: the other parts bring verifiers or whole cores, and load on demand. If a part throws while it renders, a
+// message replaces that part, and the navigation still works.
+//
+// Example: for `#explorer/block/7` the shell loads the explorer, which reads the rest of the fragment itself. With no
+// fragment the shell shows the console, or the playground if the server has no network.
 
 import './look.css';
 import { type FunctionComponent, render } from 'preact';

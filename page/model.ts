@@ -1,5 +1,8 @@
-// The data that the shared views draw. A live network, a simulation and a recording each fill these types.
-// Times are milliseconds on the source's clock. A replica's id is its index in `names`.
+// The data that the shared views (views/) draw. A live network (console/) and a recording (incident/) each fill these
+// types, so that both look the same, and the views need not know the source.
+//
+// Times are milliseconds on the source's clock. A replica's id is its index in `names`, which the source passes along.
+// That list may include former members, so the id need not be a member number of any epoch.
 
 import { healthStatusOf, type Judgement } from '../inspect/why/health.ts';
 

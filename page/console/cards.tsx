@@ -1,4 +1,8 @@
-// The small cards of the console: the figures that a user feels, findings, and the epoch.
+// The small cards of the console: the figures that a user feels, lists of findings, waiting epoch changes
+// (reconfigurations), and the form for a token. `Card` is the frame that the other cards use too.
+//
+// The cards only format the network snapshot, and judge nothing. A card without findings or changes draws nothing, so
+// the console of a healthy network is short.
 
 import type { ComponentChildren } from 'preact';
 import type { Finding, NetworkSnapshot } from '../../inspect/reports/feed.ts';

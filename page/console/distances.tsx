@@ -1,4 +1,8 @@
-// The round trips between the members, and how long a receipt should take at each. Each row is the report of its member.
+// The console's table of the round trips between the members, and of how long a receipt should take at each member. The
+// card appears only if some receipt needs 10 ms or more.
+//
+// Each row is the report of its own member, and nobody confirms it. So the two directions of a pair may differ, and a
+// member without a report shows question marks.
 
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { duration } from '../format.ts';

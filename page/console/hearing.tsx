@@ -1,4 +1,8 @@
-// Draws who hears whom, if running members do not all hear each other.
+// The console's card that draws which members hear each other. It appears only if the diagnosis has found a split, a
+// member that is cut off, or a broken connection.
+//
+// Each member draws half of a line towards every member that it hears, by its own report. So a whole line means that
+// both ends agree, and half a line shows a one-way fault or a missing report.
 
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { hue, list } from '../format.ts';

@@ -1,4 +1,10 @@
-// The recent past of a live network. Its size is bounded, however many events arrive and whatever their times are.
+// The recent past of a live network, for the console's time axis. source.ts passes each update of the event feed to
+// `advance`, which returns a new history and leaves the old one unchanged. So the Pause button can simply keep an old
+// one.
+//
+// The size is bounded, however many events arrive and whatever their times are. Of each 250 ms, only the highest block
+// and the slowest commit are kept, so a busy network still shows ten minutes. The first update of a connection replaces
+// the history, because the server sends its recent entries again.
 
 import type { FeedEntry, NetworkSnapshot, Update } from '../../inspect/reports/feed.ts';
 import type { Timeline, ViewSpan } from '../model.ts';

@@ -1,4 +1,22 @@
-// The console of a live network. The most important facts come first.
+// The console of a live network. This is the main file of console/. The most important facts come first: one sentence
+// on whether users are served, then the quorum, accusations, figures, members, causes and the past.
+//
+// The console computes no diagnosis. Its server, a node or `synod console`, verifies the members' signed reports and
+// sends a network snapshot about twice a second (inspect/reports/feed.ts). So the console is as trustworthy as that
+// server, and its first line names the server. Only the check of a receipt runs in the browser.
+//
+// The page is in one of four states:
+//   connecting  No update has arrived yet.
+//   refused     The server wants a token, and the page asks for one.
+//   live        The page shows the latest snapshot.
+//   lost        The server has failed or fallen silent. The last snapshot stays, and the headline gives its time.
+//
+// An old snapshot must never look like a healthy network, and a lost server must not look like a stopped network.
+// Example: the node that serves the page crashes. The headline turns red, names that node, and adds "The network may
+// still be ordering". The page reconnects by itself.
+//
+// source.ts has the connection, history.ts keeps the last ten minutes, and verifier.ts checks receipts. Each other file
+// draws one or more cards. Most cards draw nothing if they have nothing to say.
 
 import './console.css';
 import { useEffect, useState } from 'preact/hooks';

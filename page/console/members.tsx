@@ -1,4 +1,9 @@
-// A column for each member. The columns wrap on a phone and in a large network.
+// The console's column for each member: its state, the share of its votes that arrive, and some figures. The columns
+// wrap on a phone and in a large network.
+//
+// A figure appears only if it sets the member apart, such as a height that lags. So healthy members look alike, and the
+// odd one stands out. If the network has no quorum, nobody's vote counts, and a member that answers is not marked as
+// failing.
 
 import type { MemberStatus, NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { duration, hue } from '../format.ts';

@@ -1,4 +1,8 @@
-// The card that takes a receipt. The verifier loads on first use, and no file leaves the browser.
+// The console's card that takes a receipt, and optionally the visitor's own genesis document, and shows the result of
+// verifier.ts. No file leaves the browser.
+//
+// The verifier loads on first use, which keeps it out of the page's first download. If the visitor chooses another file
+// during a check, the earlier result is dropped, so a result is never shown beside the wrong file.
 
 import { useEffect, useState } from 'preact/hooks';
 import { Card } from './cards.tsx';

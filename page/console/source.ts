@@ -1,4 +1,9 @@
-// The connection to the server of this page. Paths are relative, so the page also works below a proxy's prefix.
+// The connection to the server of this page: the event feed for the console, and single requests for its cards and the
+// explorer. Paths are relative, so the page also works below a proxy's prefix.
+//
+// The feed counts as lost if it fails, or after three missed updates, because a server that hangs closes no connection.
+// It then reconnects by itself, unless the server has refused the token. The token lives only in memory, and requests
+// follow no redirect, so the token goes to no other address.
 
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { UPDATE_MS } from '../../inspect/reports/ring.ts';

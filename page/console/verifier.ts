@@ -1,4 +1,8 @@
-// Verifies a receipt in the browser, with the code of `synod verify`. The outcome names everything that it takes on trust.
+// Verifies a receipt in the browser, with the code of `synod verify`. receipt.tsx loads this file on demand.
+//
+// The result names everything that it takes on trust: whose genesis document was used, whether the chain is in
+// crash-fault mode, and whether the server sent epoch proofs. Without those proofs, the keys that signed may be
+// retired. "Not checked" means that the check could not run, and says nothing about the receipt.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native as crypto } from '../../crypto/native.ts';

@@ -1,4 +1,8 @@
-// Follows one transaction by its digest until it is decided, and says why it gets no further.
+// The console's card that follows one transaction by its digest until it is decided, and says why it gets no further.
+// It polls `v1/explain/DIGEST`.
+//
+// Nothing here is proved. An answer is shown as one replica's claim, unless `synod console` reports that enough members
+// sign the same stage. "Decided" means only ordered, so the card then links to the explorer, which proves the outcome.
 
 import { useEffect, useState } from 'preact/hooks';
 import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';

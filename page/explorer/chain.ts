@@ -1,4 +1,11 @@
-// [EXP-1] Fetches the parts of a chain from the server of this page, and verifies them. A function returns only what it has proved.
+// [EXP-1] Fetches the parts of a chain from the server of this page, and verifies them, for the pages of the explorer.
+// A method returns only what it has proved, and throws `NotProved` for an answer that fails a check.
+//
+// Every proof starts from the genesis document. Epoch proofs give each epoch's members, their certificate proves a
+// header, and the header's hashes prove its parent and its body. A valid block of another height than the requested one
+// is refused too. The server can still withhold data, so nothing proves that a block or an epoch is the latest.
+//
+// `jsonAt` is the exception: it checks only the form of an answer, so its result is a claim.
 
 import * as z from 'zod';
 import { LedgerClient } from '../../client/ledger/ledger-client.ts';

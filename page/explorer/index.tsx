@@ -1,4 +1,22 @@
-// The explorer: a search field, the page at the present address, and what the proofs rest on.
+// The explorer: a search field, the page at the present address, and a note on what the proofs rest on. This is the
+// main file of explorer/.
+//
+// An ordinary block explorer shows whatever its server says, but here the server may be a faulty member. So the browser
+// verifies what it shows, from a genesis document on. The visitor may supply that document, and must supply the hash of
+// any recovery. The page's code comes from the server too, and the note says so.
+//
+// A visit to an address ends in one of these states:
+//   a page        Each part is marked as proved, or as the node's claim.
+//   "Not proved"  The server's answer failed a check. No honest server of this chain gives such an answer.
+//   "No answer"   The server failed, or lacks the data. That proves nothing about the server.
+//   a question    The page needs a token, or the hash of a recovery.
+// If the visitor changes what is trusted, the explorer forgets the chain that it had verified.
+//
+// Example: for `#explorer/block/7`, the explorer verifies the epoch proofs, then the certificate that covers block 7,
+// then the block's body against its header. If the server has changed one transaction, the page says "Not proved".
+//
+// chain.ts fetches and verifies, pages.tsx has one function for each kind of page, and parts.tsx has their shared
+// parts.
 
 import './explorer.css';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';

@@ -1,4 +1,10 @@
-// The pages of the explorer. Each is a function that fetches and verifies, and then returns what to show.
+// The pages of the explorer: the latest blocks, a block, a transaction, a key of the state, an epoch, and evidence
+// (proof of equivocation). Each is a function that fetches and verifies, and then returns what to show. index.tsx
+// chooses one by the address, and shows any error that it throws.
+//
+// A fact from chain.ts or the ledger client goes into `Proved`. Anything that only the node says is marked as its
+// claim. The node may point to where a transaction is, but the page then checks that the proved block holds that very
+// hash.
 
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';

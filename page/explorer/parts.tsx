@@ -1,4 +1,9 @@
-// The parts that all pages of the explorer share: addresses, the marks "proved" and "claim", files and bytes.
+// The parts that all pages of the explorer share: links, the marks "proved" and "claim", the button that saves a proof,
+// and views of bytes.
+//
+// Anybody may have written the bytes of a transaction. So control characters and changes of direction are shown as
+// escapes, and deeply nested JSON is not indented. `Proved` verifies nothing itself: its caller must put only verified
+// facts into it.
 
 import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';

@@ -1,4 +1,8 @@
-// Gets files from the user, and shares the thread with the browser.
+// The parts of the incident viewer that need a browser: it gets the files from a chooser or a drop, and shares the
+// thread with the browser's drawing. load.ts and player.ts take both as arguments, so they also run in Node.
+//
+// In a folder only `.flight` files are read, because a node's keys may lie beside them. `paced` makes a replay pause
+// after each 20 ms of work, and tells it when it is cancelled.
 
 import type { FlightFile } from '../../inspect/replay/cursor.ts';
 import type { LoadProgress } from './load.ts';

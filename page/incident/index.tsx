@@ -1,4 +1,20 @@
-// A recorded incident: takes flight recordings from the user, and replays them in this page.
+// The incident viewer: takes flight recordings from the user, and replays them in this page. This is the main file of
+// incident/. The files never leave the browser.
+//
+// A recording holds the inputs of a replica's core (inspect/replay/). Running the same core on them gives the replica's
+// state after every step. The viewer puts the recordings of several replicas on one clock, and shows what `synod why`
+// would have said at any moment. The recordings may be larger than the browser's memory, so there are two passes:
+//   1. load.ts replays every file once, and compares each step with the recording. It keeps only a summary (survey.ts)
+//      and some bookmarks. overview.ts merges the summaries into one timeline.
+//   2. When the user picks a moment, player.ts replays each replica from its nearest bookmark to that moment.
+//      viewer.tsx and picture.tsx draw the result.
+//
+// Invariants: only steps that gave their recorded result are shown. A bad file is listed with its problem, and does not
+// affect the other files. A replay yields to the browser often (browser.ts), and a new choice of files cancels it.
+//
+// Example: an operator drops the recorder folders of four replicas. The viewer opens in the worst outage that it has
+// found, with its cause as the headline. "Previous step" and "Next step" then move through the steps of all four
+// replicas in order of time.
 
 import './incident.css';
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks';

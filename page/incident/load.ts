@@ -1,4 +1,9 @@
-// Replays the chosen files once, checks every step, and leaves bookmarks from which any moment is reached quickly.
+// The first pass of the incident viewer: replays the chosen files once, checks every step, and leaves bookmarks from
+// which any moment is reached quickly. Each segment becomes a `Track`.
+//
+// The files are untrusted, so files, steps and the memory for bookmarks all have limits. If the bookmarks outgrow
+// theirs, every second one is dropped, and their distance doubles. A file that fails in the middle keeps the steps
+// before the problem. Files of another chain than most, and second copies of a segment, are left out and reported.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import {

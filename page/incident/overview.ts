@@ -1,4 +1,9 @@
-// Merges the surveys of all tracks on the network's clock.
+// Merges the surveys of all tracks (survey.ts) into the timeline and the list of incidents that the viewer shows. Each
+// replica's times are first shifted to the network's clock.
+//
+// A block appears once, when the first replica decides it, and the views follow the most advanced replica. Troubles of
+// one kind that overlap in time form one incident, named after the cause that lasted longest. Member numbers change
+// with the epoch, so the timeline refers to members by their index in a list of all names.
 
 import type { AxisLabel, BlockMark, Timeline, ViewSpan } from '../model.ts';
 import type { Track } from './load.ts';

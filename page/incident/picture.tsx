@@ -1,4 +1,9 @@
-// The replicas with the votes that each has counted, and the messages of the current step.
+// The incident viewer's picture of one moment: the replicas in a circle, the votes that each has counted for its next
+// height, and the messages that the current step receives.
+//
+// Each replica is drawn from its own recording, so two replicas may show different votes. A replica is drawn as "not
+// recorded" if no recording of this epoch covers the moment. That need not mean that it was down. A connection is
+// dashed if either end lacks it.
 
 import { isBetweenViews } from '../../inspect/why/diagnosis.ts';
 import { hue } from '../format.ts';

@@ -1,4 +1,21 @@
-// Moves through the steps of all tracks, which are ordered by time, then by track. Holds one core for each member.
+// The second pass of the incident viewer: returns the state of all recorded replicas after any one step. viewer.tsx
+// calls it whenever the user moves.
+//
+// The steps of all tracks are ordered by time, then by track. That order is total, so a step forward and a step back
+// return to the same position. Times come from different clocks, so a message may seem to arrive just before it was
+// sent.
+//
+// A core cannot run backwards, and keeping every state would take too much memory. So the player holds one core for
+// each member, and the descriptions (frames) of up to 64 recent steps. It reaches a step in the cheapest of three ways:
+//   1. The frame is still there.
+//   2. The core is before the step, and no bookmark is nearer: replay forward.
+//   3. Otherwise, restore the last bookmark before the step (load.ts), and replay from there.
+//
+// The headline is computed as in `synod why`, from the replicas whose recordings cover the moment. It uses a little
+// hindsight, because replicas notice a stopped peer one after another. The frames themselves are never adjusted.
+//
+// Example: the user is at step 5,000 of node-1, and goes back one step. That frame is kept. A jump to step 900 restores
+// the bookmark at step 700, and replays 200 steps. Every other member is brought to its last step up to that time.
 
 import { openSegment, ReplayCursor, Unplayable } from '../../inspect/replay/cursor.ts';
 import { type ReplayedStep, stepText } from '../../inspect/replay/replay.ts';

@@ -1,4 +1,10 @@
-// What the first replay of a segment keeps: the time of each step, and bounded samples for the time axis.
+// What the first replay of a segment (load.ts) keeps: the time of each step, and bounded samples of views, blocks,
+// times to commit and troubles for the time axis. A trouble is a time in which the replica's own diagnosis named a
+// cause.
+//
+// A full list of samples is thinned, and keeps the weightiest item of each interval. So a long wait survives among
+// thousands of short ones. The survey also estimates how far the replica's clock was from its peers' clocks, so that
+// overview.ts can align the recordings.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { type ReplayCursor, Unplayable } from '../../inspect/replay/cursor.ts';

@@ -1,4 +1,9 @@
-// Shows one moment of the recordings, with the controls that move it.
+// Shows one moment of the loaded recordings, with the controls that move it: the time axis, single steps, and jumps to
+// incidents. It opens in the worst outage, or else at the end.
+//
+// The selected position changes at once, but the player (player.ts) may need a while to replay to it. The previous
+// moment stays on the screen until then. The player's calls must not overlap, so `useMoment` queues them, and a new
+// position cancels the replay before it.
 
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { isByzantine } from '../../protocol/base/modes.ts';

@@ -1,4 +1,8 @@
-// The time of a run as it plays, and the controls for it.
+// The time of a playground run as it plays, and the controls for it: play, step, seek and speed. The run is already
+// computed, so the clock is only a number, and may move in both directions.
+//
+// The time is in the run's simulated milliseconds. One drawn frame adds at most 100 ms of real time, so a hidden tab
+// does not skip the run. A new `Showing` object restarts the clock, so a caller must memoize it.
 
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { WRITE_MS } from '../../sim/play/play.ts';

@@ -1,5 +1,10 @@
-// The course. Each step plays a part of a real run, and test/sim/course.test.ts checks that the part shows what the step says.
-// A run is written as its protocol, its number of replicas and its acts, as in a link (docs/learn/playground.md).
+// The texts and runs of the course, which lesson.tsx shows. Each step plays a part of a real run, and
+// test/sim/course.test.ts checks that the part shows what the step says. A question is judged by what happens in the
+// visitor's run, not by which button was pressed.
+//
+// A run is written as its protocol, its number of replicas and its acts, as in a link (docs/learn/playground.md). For
+// example, `raft 3 100.pay.0_400.kill.1` pays at node-0 after 100 ms, and kills node-1 after 400 ms. page/build.mjs
+// searches this file for quoted rule tags and paths, and copies their texts into the page.
 
 import { isPaid, tallyAt } from '../../sim/play/moment.ts';
 import type { Run } from '../../sim/play/play.ts';

@@ -1,4 +1,20 @@
-// The playground: the course, the race, the game and the scenes.
+// The playground, which teaches Paxos and its relatives with the real cores, running in the browser. This is the main
+// file of playground/. It reads the address, and shows one of four modes:
+//   course  chapters of steps, each with a question (lesson.tsx, with the texts in course.ts)
+//   race    one payment under all six protocols (race.tsx)
+//   game    levels in which the visitor attacks a protocol (panels.tsx, with the levels in levels.ts)
+//   scenes  prepared runs that the visitor may change freely (panels.tsx)
+//
+// Nothing is animated by hand. A script goes to the simulator (sim/play/play.ts), which returns the whole run, and the
+// picture is a function of that run and a time. clock.tsx moves the time, stage.tsx draws, and theatre.tsx adds the
+// means to act.
+//
+// The address holds the script and the moment (visit.ts). An act of the visitor changes the script, and loads a new
+// address. So every run is a link, and the browser's Back button undoes an act. A link is untrusted: if its script does
+// not parse, the page shows the error instead of a run.
+//
+// Example: at `#playground/scenes`, the visitor kills node-0 after 1.2 s. The address gets `acts=1200.kill.0` and
+// `at=1200`. The run is computed again, and plays on from that moment.
 
 import './playground.css';
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks';

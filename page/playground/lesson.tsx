@@ -1,4 +1,9 @@
-// One step of the course, or a chapter's question, or its rules and code.
+// Shows one page of the course (course.ts): a step, a chapter's question, or its rules and code. The address names the
+// chapter and the step, such as `#playground/course/raft/2`.
+//
+// The visitor may change the step's run, by a choice or by acting in the picture. A script from the address is used
+// only if it merely adds to the step's own script. So a link cannot answer a question with an unrelated run. The answer
+// is judged once the changed run has played to its end.
 
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { FRAME_MS } from '../../sim/play/play.ts';

@@ -1,4 +1,9 @@
-// The levels of the game. A level is won by what really happens in the run.
+// The levels of the playground's game, which panels.tsx shows. A level has a starting script, the verbs that it offers,
+// and a goal.
+//
+// A level is won by what really happens in the run, so any attack that works counts. Limits, such as the number of
+// stolen keys, are counted in the script. The last level cannot be won, on purpose: a win there would be a bug in
+// synod's audit.
 
 import { isPaid } from '../../sim/play/moment.ts';
 import type { Run } from '../../sim/play/play.ts';

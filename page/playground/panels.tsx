@@ -1,4 +1,8 @@
-// The free parts of the playground: the levels of the game, and the scenes.
+// The two free modes of the playground: the game (levels.ts) and the scenes (sim/play/scenes.ts). Each puts its text
+// and its choices beside the picture of theatre.tsx.
+//
+// They treat the visitor's acts differently. In the game, an act is added to the script, and the level's tools act at
+// time 0. In a scene, an act replaces the future: all later acts are dropped, except the payments.
 
 import { useMemo } from 'preact/hooks';
 import type { Protocol } from '../../protocol/base/modes.ts';

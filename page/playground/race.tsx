@@ -1,4 +1,8 @@
-// The race: the same payment under all six protocols, side by side.
+// The playground's race: the same payment under all six protocols, side by side and on one clock. sim/play/race.ts has
+// the scripts, and counts the delays, writes and messages in the runs.
+//
+// Delays and writes are shown only in the heat in which all is well, because they mean nothing once a timer has had to
+// run out. Each lane links to its run, which the visitor can then change.
 
 import { useMemo } from 'preact/hooks';
 import type { Protocol } from '../../protocol/base/modes.ts';

@@ -1,4 +1,9 @@
-// The words beside the picture of a free run.
+// The sentences beside the picture of a free run, in the game and the scenes: what happens now, and why the chain is
+// safe or not.
+//
+// `safetyOf` gives the first reason that applies to the frame, and the reasons for danger come first. It judges by the
+// number of stolen keys, not by what has happened. So "not safe" means that the protocol promises nothing, even if the
+// chain has not forked.
 
 import { hasLeader, isByzantine, quorumsAmong } from '../../protocol/base/modes.ts';
 import { fastQuorum } from '../../protocol/base/quorum.ts';

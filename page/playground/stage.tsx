@@ -1,4 +1,9 @@
-// The moving picture: Alice, the wallets, the replicas with their votes and timers, and the messages in flight.
+// The playground's moving picture, in SVG: Alice, the wallets, the replicas with their votes and timers, and the
+// messages in flight. The theatre and the lanes of the race use it.
+//
+// The picture has no state and no animation of its own. It is a function of a run and a time, so it can be paused, or
+// drawn for any earlier moment. sim/play/moment.ts says what to show, and this file only says where. With more than
+// five members, it leaves out most words.
 
 import { along, PEOPLE, type Point, positionsOf, STAGE } from '../../inspect/circle.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';

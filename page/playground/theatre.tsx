@@ -1,4 +1,8 @@
-// One run on the stage, with the means to change it. The course, the levels and the scenes put their words beside it.
+// One run of the playground, with the means to change it: the picture (stage.tsx), the clock's controls, the moves for
+// a chosen replica, and the replicas' logs. The course, the game and the scenes put their text beside it.
+//
+// The theatre never changes a run itself. A move becomes acts at the start of the present frame, and goes to the
+// caller, which loads a new script. After a fork or a failed check, the run has ended, and no move is taken.
 
 import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';

@@ -1,4 +1,8 @@
-// The address of the playground holds the run and its moment, so every run is a link, and the browser's Back button undoes an act.
+// The address of the playground holds the run and its moment, so every run is a link, and the browser's Back button
+// undoes an act. index.tsx parses the address into a `PlaygroundVisit`, and each mode gets its script from that.
+//
+// A run is computed in full during rendering. `useRun` therefore keeps it for as long as the script's text stays the
+// same.
 
 import { useMemo } from 'preact/hooks';
 import { play, type Run } from '../../sim/play/play.ts';

@@ -1,4 +1,8 @@
-// The sentence of `why` as the page's heading, with its remedy below.
+// The sentence of `synod why` as the page's heading, with its remedy below. The console and the incident viewer use it,
+// and so do error messages.
+//
+// The text up to the first semicolon becomes the heading, and the rest a smaller line. The figures in a heading change
+// all the time, so screen readers get a hidden copy that changes only with the words or the tone.
 
 import { useMemo } from 'preact/hooks';
 import { sentence } from '../format.ts';

@@ -1,4 +1,8 @@
-// A seat for each member, and a line at the quorum. Filled seats come first, so those beyond the line are spare.
+// A row with a seat for each member, and a line at the quorum, for the console and the incident viewer. The caller
+// decides whose vote counts.
+//
+// Filled seats come first, so the seats are not in the order of ids. Filled seats beyond the line are the members that
+// may still fail, and an empty seat before the line means that there is no quorum.
 
 import { hue } from '../format.ts';
 import type { SeatView } from '../model.ts';

@@ -1,4 +1,8 @@
-// Views, blocks and times to commit on one time axis, so that an outage is a cliff.
+// Views, blocks and times to commit on one time axis, for the console and the incident viewer.
+//
+// A transaction is a dot at the time of its submission, as high as its wait on a logarithmic scale. So an outage looks
+// like a cliff: its first transaction waited longest, and each later one less. A transaction that still waits is a red
+// ring. Marks on the same pixels are drawn once, so the size of the drawing depends on its width, and not on the load.
 
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { capital, count, duration, hue } from '../format.ts';

@@ -1,4 +1,8 @@
-// The bar at the top of the page, with the switch between light and dark.
+// The bar at the top of the page, with the switch between light and dark. The whole page and the playground's single
+// file both use it.
+//
+// The look follows the system until the switch sets `data-look` on the root element, which look.css reads. The choice
+// is not stored, so a reload resets it.
 
 import type { ComponentChildren } from 'preact';
 
