@@ -1,4 +1,9 @@
-// The cost of an application: the same transfers on four replicas, without and with examples/accounts.
+// The bench's part `application`: the cost of an application. It runs the same transfers on four replicas, without and
+// with examples/accounts, and compares the rate and the time of one commit.
+//
+// A replica may order faster than its application executes. So with the application, the clock stops only when every
+// replica has executed the last block, and the run fails if the last sender's nonce shows a refused transfer. The
+// users' signatures are not checked (unsigned-accounts.ts).
 
 import { randomBytes } from 'node:crypto';
 import { findNetwork } from '../cli/shared/network.ts';

@@ -1,4 +1,10 @@
-// The attackers of the siege (siege.ts): one process that connects to every replica from three loopback addresses, until it is stopped.
+// The attackers of the siege (siege.ts): strangers (unauthenticated clients) that try to exhaust what a replica shares
+// among its clients. They are one worker process, which connects to every replica from three loopback addresses until
+// it is stopped.
+//
+// Each entry of `attacks` aims at one resource, such as signature checks, sessions, the pool (mempool) or connection
+// slots. The process runs at a lower priority, because real attackers would not take processor time from the replicas'
+// own machine.
 
 import { randomBytes, randomInt } from 'node:crypto';
 import { connect } from 'node:net';

@@ -1,4 +1,8 @@
-// Measures what the busiest of four replicas uses at fixed loads: processor, memory, disk and network. docs/how-to/size-a-host.md has the result.
+// The bench's part `capacity`: measures what the busiest of four replicas uses at fixed loads, in processor, memory,
+// disk and network. docs/how-to/size-a-host.md has the result.
+//
+// Each figure is the highest among the replicas, so one row may combine several replicas. Rates come from two samples,
+// at the beginning and the end of a phase: of each replica's metrics, and of the size of its log's directory.
 
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,9 @@
-// Measures the message delays of a decision, with real processes and sockets. The cluster tolerates two faults, and the delay between
-// replicas outweighs all work. One bundle at a time is sent by HTTP, without added delay, and awaited. docs/explain/protocols.md counts the same in
-// the simulator.
+// The bench's part `delays`: measures how many message delays a decision takes, with real processes and sockets.
+// docs/explain/protocols.md counts the same in the simulator.
+//
+// A relay adds 40 ms between any two replicas, which outweighs all work. So the time of a request, divided by 40 ms, is
+// about the number of messages in sequence. The cluster tolerates two faults. One bundle at a time is sent by HTTP,
+// without added delay, and awaited.
 
 import { isByzantine, mainMembers, type Protocol } from '../protocol/base/modes.ts';
 import { BenchCluster } from './harness/cluster.ts';

@@ -1,5 +1,10 @@
-// Measures what a user waits for if the members are on different continents: real processes, with a delay for each pair of them.
-// Times are compared with the physical limit, one round trip from the user's member to its nearest quorum. figures.ts draws the results.
+// The bench's part `distance`: measures what a user waits for if the members are on different continents. The members
+// are real processes, and a relay delays each pair by its measured distance (harness/regions.ts). CometBFT gets the
+// same delays if it is on the PATH. figures.ts draws the results.
+//
+// Times are compared with the physical limit, one round trip from the user's member to its nearest quorum. Requests
+// arrive at random times and at all members, whatever became of earlier requests. The answers are checked only after
+// the run, because this process also runs the relay, and its work would add to the delays.
 
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';

@@ -1,6 +1,10 @@
-// Measures the cost of each kind of epoch change for a client that submits one bundle at a time. The pause is the longest gap between two
-// acknowledgements. It is measured from the submission until all replicas log the next epoch, plus half a second for deferred work. For
-// comparison: the longest gap in an equal period just before, the latency away from changes, and the time of a checkpoint exchange.
+// The bench's part `epochs`: measures the cost of each kind of epoch change (reconfiguration) for a client that submits
+// one bundle at a time.
+//
+// The pause is the longest gap between two acknowledgements. It is measured from the submission of the change until all
+// replicas log the next epoch, plus half a second for deferred work. A busy machine makes gaps too, so the result has
+// three figures for comparison: the longest gap in a period just before, the latency away from changes, and the time of
+// a checkpoint exchange.
 
 import { existsSync, readFileSync } from 'node:fs';
 import { addressOf, giveNextKey, handIn, makeObserver, publicKeyOf, signedChange } from './harness/changes.ts';

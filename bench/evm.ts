@@ -1,4 +1,8 @@
-// The cost of the EVM driver beside geth's own, and the time until a lone transfer is final: on a quiet chain, and beside a flood.
+// The bench's part `evm`, which needs geth and runs only if it is named. It measures two things on four members.
+//
+// The first is the processor time for a transfer in the replica and the EVM driver, beside geth's own. The second is
+// the time until a lone transfer is final: on a quiet chain, and beside a flood of well-signed transactions that can
+// never be valid. The flood shows whether junk can delay an honest user.
 
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';

@@ -1,5 +1,9 @@
-// One commit without a protocol: only the same 5 hops, 2 synced writes and signatures, between n processes and a client. It uses the same
-// sockets. Unlike the sum of the parts, this floor includes the contention of n processes for the machine's cores.
+// A floor for the latency of PBFT: one commit without a protocol. It has only the same 5 hops, 2 synced writes and
+// signatures, between n processes and a client, over the same WebSocket library. floors.ts starts the processes.
+//
+// A round goes: bundle, proposal, prepares, commits, receipt. Each process signs, verifies and writes where a replica
+// would, but the frames hold nothing, and no fault is handled. Unlike the sum of the parts (paths.ts), this floor
+// includes the contention of n processes for the machine's cores.
 
 import { fdatasyncSync, openSync, writeSync } from 'node:fs';
 import WebSocket, { type RawData, WebSocketServer } from 'ws';

@@ -1,5 +1,9 @@
-// Kills the primary under steady load, and measures how long clients see no commit. Each round kills another primary, which restarts before
-// the next round. Every submission must get an answer.
+// The bench's part `failover`: kills the primary under steady load, and measures how long clients see no commit. Each
+// round kills the present primary, which restarts before the next round.
+//
+// The load is open, so submissions keep arriving during the outage. The result is the longest gap between two commits,
+// beside the longest gap before the kill. Submissions that failed or got no answer are counted too, because a short gap
+// is worth little if they were lost.
 
 import { BenchCluster } from './harness/cluster.ts';
 import { median } from './harness/histogram.ts';

@@ -1,4 +1,9 @@
-// Draws saved results as SVG: a line for each system of sweeps.ts, and a bar for each wait of distance.ts.
+// Draws saved results as SVG: a line for each system of sweeps.ts, and a bar for each wait of distance.ts. It also
+// writes each result's table beside the figure.
+//
+// It reads only the JSON files that main.ts has saved, so `--draw` can redraw a figure without a new measurement. Every
+// figure carries a caption with the revision and the machine. If a sweep had several rounds, its line shows their
+// median.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,8 @@
-// The floors: the best performance of the disk, the processor and the loopback. Each is measured in its own worker process.
+// The measurements behind the floors: a synced write, signing, verifying, hashing, and a round trip on the loopback
+// interface. Each is the bare operation in a loop, without a replica around it.
+//
+// floors.ts runs each task in a worker process of its own (harness/worker.ts), so that it can also run several at once.
+// The results are medians or quantiles, so a moment in which the process was preempted does not distort them.
 
 import { closeSync, fdatasyncSync, fsyncSync, openSync, rmSync, writeSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';

@@ -1,4 +1,9 @@
-// This machine's best performance, measured in the same run as the replicas, and the resulting minimum latency.
+// The floors: this machine's best performance, measured in the same run as the replicas, and the minimum latency of a
+// commit that follows from them. The targets (targets.ts) are ratios to these floors.
+//
+// All replicas of the bench share one disk and a few cores, and they write and verify at the same moments. So writes
+// and signatures are measured twice: in one process alone, and in n processes at once, of which the slowest counts.
+// floor-tasks.ts has the measurements, and paths.ts counts how many of each a commit needs.
 
 import { join } from 'node:path';
 import { freePortRange } from '../cli/shared/ports.ts';

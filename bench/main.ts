@@ -1,4 +1,31 @@
-// `npm run bench`: measures floors, throughput, latency, failover and use of resources in one run. docs/explain/benchmarks.md explains the results.
+// `npm run bench`: measures whole clusters of real processes on this machine. This is the main file of bench/. It
+// parses the options, runs the chosen parts one after the other, and prints their tables. docs/explain/benchmarks.md
+// explains the results.
+//
+// A bare number, such as 5 ms, says more about the machine than about synod. So the bench also measures floors in the
+// same run: the best that this disk, processor and loopback interface can do. Speed is then judged as a ratio to a
+// floor or to another measurement of the run, which a slow machine affects too.
+//
+// Three rules keep the results honest:
+//   - The replicas are `synod start` processes, and are watched only from outside. A run that replaces signatures or
+//     synced writes with stand-ins says so in its name.
+//   - The main loads run in processes of their own, and each part starts a fresh cluster.
+//   - Failed submissions and view changes are shown beside the rates.
+//
+// Example: `npm run bench -- --only throughput --n 4 --check` measures the floors, and then four replicas under full
+// load, half load and one bundle at a time. It exits with 1 if the latency is more than three times its floor, or if
+// another target is missed.
+//
+// How the folder fits together:
+//   harness/                                  clusters, hosts, loads and worker processes (begin with cluster.ts)
+//   floors.ts, floor-tasks.ts, exchange.ts    the floors; paths.ts counts what a commit needs
+//   scenarios.ts                              throughput and latency
+//   failover.ts, epochs.ts, catch-up.ts       a crashed primary, an epoch change, and a new node
+//   siege.ts, attacks.ts, faulty-member.ts    the rate under attack
+//   delays.ts, distance.ts, sweeps.ts         slow and thin links, and comparisons with CometBFT and etcd
+//   application.ts, evm.ts, state.ts          the cost of applications (state.ts is a program of its own)
+//   capacity.ts                               the resources that a host needs
+//   targets.ts, report.ts, figures.ts         the targets, the tables and the drawings
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';

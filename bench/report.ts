@@ -1,4 +1,9 @@
-// The results as tables for people and as JSON for programs. The machine is described without names of hosts or places.
+// The bench's results as tables for people and as JSON for programs. Nothing is measured here, except the description
+// of the machine.
+//
+// Results get published, so the machine is described without names of hosts or places. The description includes the
+// load average before the run. If that exceeds the number of cores, the tables begin with a warning that rates and
+// latencies cannot be compared.
 
 import { spawnSync } from 'node:child_process';
 import { cpus, loadavg, release, totalmem } from 'node:os';

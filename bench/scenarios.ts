@@ -1,4 +1,9 @@
-// One scenario: a cluster, clients beside it, phases of load, and what each process used meanwhile.
+// Runs one scenario of throughput and latency: a fresh cluster, a process of clients beside it, and up to three phases
+// of load. Full load comes first, then half of the rate that it reached, then one bundle at a time.
+//
+// The clients' process sends a mark at the beginning and the end of each measured phase. Between the marks, this file
+// samples the processor time and memory of every process, so the warm-up does not count. Processor time per transaction
+// is the figure that depends least on other work on the machine.
 
 import type { Protocol } from '../protocol/base/modes.ts';
 import { BenchCluster } from './harness/cluster.ts';

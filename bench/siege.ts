@@ -1,5 +1,9 @@
-// Measures how much of their rate honest clients keep while every replica is attacked: by strangers (attacks.ts), or by a member
-// (faulty-member.ts).
+// The bench's parts `siege`, `member` and `crowd`. The first two measure how much of their rate honest clients keep
+// while every replica is attacked: by strangers (attacks.ts), or by a member (faulty-member.ts). The third compares the
+// SDK with the HTTP API for many honest users.
+//
+// The speed of a shared machine drifts, so each attack is compared with the seconds just before it. The tables also
+// show whether an attack caused a view change, and the longest turn of a replica's event loop (harness/turn-probe.ts).
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';

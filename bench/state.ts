@@ -1,5 +1,9 @@
-// The cost of `synod/ledger` at one size, without a network: a block, a start, a snapshot and a restore. Usage: node state.js [KEYS]
-// Each part runs in a process of its own, so that its memory counts alone.
+// The cost of a ledger's stored state at one size, without a network: a block, a start, a snapshot and a restore. It is
+// a program of its own, and no part of main.ts. Usage: node state.js [KEYS]
+//
+// The program runs itself twice: once to fill the state, and once to measure. So the measured start is a real one, with
+// a journal to apply, and the memory of the filling does not count. The run fails if the restored state has another
+// hash than its snapshot.
 
 import { execFileSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';

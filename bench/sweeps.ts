@@ -1,5 +1,9 @@
-// Measures the rate of HTTP users as their number rises: on thin uplinks (`links`), and on the loopback interface (`users`).
-// CometBFT and etcd get the same load if they are on the PATH. figures.ts draws the results.
+// The bench's parts `links` and `users`: measure the rate of HTTP users as their number rises, on thin uplinks and on
+// the loopback interface. CometBFT and etcd get the same load if they are on the PATH. figures.ts draws the results.
+//
+// The systems run one at a time, each on a fresh cluster, and several rounds repeat the whole sequence. So a drift of
+// the machine's speed affects all systems. On thin uplinks a rate is also compared with the best possible one, at which
+// the uplinks carry nothing but one copy of each transaction for each other member.
 
 import { membersMin, type Protocol } from '../protocol/base/modes.ts';
 import { behindRelay, type Host, inNamespaces, isIsolated, onLoopback } from './harness/hosts.ts';

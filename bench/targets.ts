@@ -1,4 +1,9 @@
-// The bench's targets, as ratios within one run: a slow or busy machine affects both sides.
+// The bench's targets, which `--check` turns into an exit code. A target is listed only if this run has measured what
+// it needs, so a short run can pass with few targets.
+//
+// The targets of speed are ratios within one run, such as the latency over its floor, because a slow or busy machine
+// affects both sides. Only the limits on memory are absolute. Runs with stand-ins serve only as the ceiling, and are
+// never judged themselves.
 
 import { type ChangeKind, changeKinds, type EpochsResult } from './epochs.ts';
 import { type Floors, latencyFloor } from './floors.ts';

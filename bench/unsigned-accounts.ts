@@ -1,4 +1,8 @@
-// examples/accounts without the check of users' signatures, and with money in every account.
+// The application that application.ts measures: examples/accounts without the check of users' signatures, and with
+// money in every account. The bench then measures the cost of executing, and not that of Ed25519.
+//
+// It believes the sender that a transaction names, so anybody can spend anybody's money. Never use it outside the
+// bench.
 
 import Accounts from '../examples/accounts/ledger.ts';
 

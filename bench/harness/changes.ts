@@ -1,4 +1,8 @@
-// Epoch changes for a bench cluster: signed with its local key files, and submitted through the HTTP API.
+// Epoch changes (reconfigurations) for a bench cluster, and the files of a node that joins it. A change is signed with
+// the cluster's local key files, by the operators of all members, and submitted through the HTTP API.
+//
+// Signing and submitting are separate functions, so that the signing does not count in a measurement. A change is valid
+// only for the epoch in which it was signed, so wait for the next epoch before signing another.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

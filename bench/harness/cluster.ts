@@ -1,5 +1,28 @@
-// Runs replicas as real `synod start` processes, with files as `synod init` makes them. Ceiling runs add stand-ins (replica.ts). The bench
-// watches only from outside, through the HTTP API and /proc.
+// Runs a cluster for the bench. This is the main file of harness/, and nearly every part of the bench begins with
+// `BenchCluster.start`.
+//
+// The bench must measure what users would run. So the replicas are real `synod start` processes, with files as `synod
+// init` makes them, and the bench watches only from outside, through the HTTP API, the logs and /proc. Only ceiling
+// runs differ: they start the replicas with stand-ins (replica.ts).
+//
+// Invariants:
+//   - `start` resolves only when every replica is ready, because a missing replica would change the measurement.
+//     Otherwise it tries again with a fresh cluster, four times in all.
+//   - The files lie below the working directory. The system's temporary directory is often in memory, where a synced
+//     write costs nothing.
+//   - A replica that ends by itself is reported. After `stop`, no process and none of the cluster's files are left.
+//
+// Example: failover.ts starts a cluster and a worker with a load. It asks `lead` for the primary, ends that process
+// with `kill`, and later brings it back with `startReplica` and `ready`. It calls `stop` in a `finally`.
+//
+// The other files of this folder:
+//   hosts.ts, relay.ts, regions.ts    where the members run, and the links between them
+//   task.ts, worker.ts                worker processes
+//   load.ts, http-users.ts            loads through the SDK and through HTTP
+//   systems.ts                        CometBFT and etcd, for comparisons
+//   replica.ts, stand-ins.ts          ceiling runs
+//   changes.ts, ethereum.ts           signed epoch changes and Ethereum transactions
+//   histogram.ts, process-stats.ts, turn-probe.ts, hot-spots.ts    the instruments
 
 import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';

@@ -1,4 +1,8 @@
-// Signs Ethereum transactions, for the bench and the tests.
+// Signs Ethereum transactions of types 0 to 4, for the bench and the tests of the EVM driver. It checks none of the
+// fields, so a test can sign a transaction that geth must refuse.
+//
+// An account's key is the hash of its name, so every run has the same addresses, and a genesis document can fund them.
+// Anybody can compute these keys: never send real funds to such an address.
 
 import { RLP } from '@ethereumjs/rlp';
 import { secp256k1 } from '@noble/curves/secp256k1.js';

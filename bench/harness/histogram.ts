@@ -1,4 +1,8 @@
-// Latencies in constant memory, in milliseconds. Node's histogram holds whole nanoseconds, to three figures.
+// Latencies in constant memory, in milliseconds, so that a long measurement does not slow its own process down. Node's
+// histogram holds whole nanoseconds to three figures, so a quantile is exact to about 0.1 %.
+//
+// `median` is exact, and is for short lists. Without any value, both give NaN, so that a missing measurement never
+// looks like a fast one.
 
 import { createHistogram } from 'node:perf_hooks';
 

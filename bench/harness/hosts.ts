@@ -1,5 +1,11 @@
-// Places the members of a cluster on this machine: on the loopback interface, behind a relay, or in network namespaces.
-// Only the traffic between members is limited. Users reach each member directly.
+// Gives the members of a cluster their hosts on this machine, in one of three ways:
+//   loopback    no limits
+//   relay       limited uplinks and delays, imitated in user space (relay.ts); works everywhere
+//   namespaces  limited uplinks with real TCP behind the kernel's token bucket; needs Linux, root and iproute2
+//
+// All three return the same `Host`, so synod, CometBFT and etcd run on any of them. Only the traffic between members is
+// limited, and users reach each member directly. The namespaces exist only inside a private copy of this command, so
+// the machine's own network is never changed.
 
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,9 @@
-// Reads the CPU profiles that `--profile DIR` writes, and lists each process's functions by self time.
+// Reads the CPU profiles that `--profile DIR` writes, and lists each process's 25 most expensive functions. main.ts
+// prints the lists after the tables.
+//
+// The measure is self time: the samples in a function itself, without the functions that it calls. Percentages are of
+// the time in which the process was not idle. A profile covers the process's whole life, including its start and the
+// warm-up.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,10 @@
-// Users of an HTTP API, in their own process. Each has one connection and one transaction in flight.
-// They write to raw sockets, because Node's HTTP client costs about as much as the servers that it would measure.
+// Users of the HTTP API of synod, CometBFT or etcd, in their own process, for sweeps.ts. Each user has one connection
+// and one transaction in flight. They write to raw sockets, because Node's HTTP client costs about as much as the
+// servers that it would measure.
+//
+// A transaction counts when it is committed, in all three systems. CometBFT answers earlier, so its users also wait
+// until their transaction is in a block. A refused transaction is sent again, and its latency counts from the first
+// attempt. A phase begins and ends at a commit, so that a slow system's rate does not depend on where its blocks fall.
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';

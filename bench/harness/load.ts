@@ -1,6 +1,9 @@
-// The clients, in their own process. They use the real SDK and verify every receipt. Closed loops keep a fixed number of bundles
-// outstanding. Open loops send on schedule, and count latency from when a bundle was due. So a stall counts as users would feel it (no
-// coordinated omission).
+// The clients of a measurement, in their own worker process. They use the real SDK and verify every receipt. A task is
+// a list of phases, each with a warm-up and a measured time.
+//
+// A closed loop keeps a fixed number of bundles outstanding, and so finds the highest rate. An open loop sends on
+// schedule, and counts latency from when a bundle was due. So a stall counts as users would feel it (no coordinated
+// omission). Bundles that fail, or get no answer, are reported apart and do not count in the rate.
 
 import { randomBytes } from 'node:crypto';
 import { findNetwork } from '../../cli/shared/network.ts';

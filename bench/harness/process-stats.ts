@@ -1,4 +1,8 @@
-// Reads a process's processor time and resident memory from /proc. Linux only; elsewhere the columns stay empty.
+// Reads a process's processor time and resident memory from /proc, so the measured process need not cooperate. That is
+// why the same figures exist for CometBFT, etcd and geth.
+//
+// The time covers all threads of the process, but not its children. It advances in clock ticks, usually of 10 ms, so
+// measure over seconds. Linux only; elsewhere the columns stay empty.
 
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';

@@ -1,4 +1,8 @@
-// Distances between cloud regions, and the physical limit that they set for a decision.
+// Measured distances between cloud regions, and the physical limit that they set for a decision. distance.ts delays its
+// relay by these distances.
+//
+// No protocol can decide before a quorum has heard of a transaction and answered. So the limit for a member is the
+// round trip to the farthest member of its nearest quorum, in which the member itself counts.
 
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 

@@ -1,5 +1,9 @@
-// Imitates thin and long links in user space. All connections of a host share one token bucket and one queue, as they share an uplink.
-// No packet is lost: a sender that fills the queue waits, and its bytes pile up in the buffers of the loopback interface.
+// Imitates thin and long links in user space: a TCP proxy that delays what it forwards. hosts.ts puts one between each
+// pair of members. All connections of a host share one token bucket and one queue, as they share an uplink.
+//
+// The relay differs from a real link in two ways. No packet is lost: a sender that fills the queue waits, and its bytes
+// pile up in the buffers of the loopback interface. And the relay runs in the bench's main process, so other work in
+// that process adds to the delays.
 
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';

@@ -1,5 +1,9 @@
-// Stand-ins for ceiling runs: cheap signatures and unsynced writes. They replace functions below our code, so the product runs unchanged.
-// They exist only in bench/: the daemon has no switch for them.
+// Stand-ins for ceiling runs: cheap signatures and unsynced writes. They replace functions below our code, in Node and
+// in the native modules, so the product runs unchanged.
+//
+// A process with stand-ins accepts every signature, or may lose its votes in a power cut. So they exist only in bench/,
+// and the daemon has no switch for them. Stand-in signatures are invalid for any real verifier, so the clients' process
+// installs them too.
 
 import crypto from 'node:crypto';
 import fs from 'node:fs';

@@ -1,4 +1,9 @@
-// Starts synod, CometBFT or etcd on given hosts, behind one interface. docs/explain/benchmarks.md gives the reasons for their settings.
+// Starts synod, CometBFT or etcd on given hosts, behind one interface, for the comparisons of sweeps.ts and
+// distance.ts. A rival is used only if its program is on the PATH.
+//
+// synod runs with the defaults of a new chain. CometBFT runs without the pauses and rate limits of its defaults, which
+// would otherwise decide the comparison. docs/explain/benchmarks.md gives the reasons for the settings. Every system
+// keeps its files in a fresh directory on the same disk.
 
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,9 @@
-// Tasks for worker processes, and the parent's interface to them.
+// The parent's side of a worker process (worker.ts). Loads, attackers and floors run in workers, so that they do not
+// share an event loop with the code that measures them.
+//
+// The parent sends one task. The worker may send marks, such as the beginning of a measured phase, and then one result
+// or error. The result is handed on only after the worker has exited, because a CPU profile is written last. A worker
+// is killed at its time limit, and when the parent exits.
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { modulePath } from '../../daemon/own-files.ts';

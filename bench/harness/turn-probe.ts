@@ -1,5 +1,8 @@
-// Loaded into a replica before its own code. Logs the processor time of each long turn of the event loop. Linux only.
-// A timer reads the time that the main thread has run. The difference between two readings is one turn, and up to PROBE_MS of others.
+// Loaded into a replica before its own code, for siege.ts. Logs the processor time of each long turn of the event loop.
+// Linux only.
+//
+// A timer reads the time that the main thread has run. The difference between two readings is one turn, and up to
+// PROBE_MS of others. Wall time would not do: on a shared machine it also counts the time in which other processes ran.
 
 import { existsSync, openSync, readSync, writeSync } from 'node:fs';
 

@@ -1,4 +1,8 @@
-// A process of the bench that does one task and ends: the clients, or one of several writers to a disk. It ends with its parent.
+// A process of the bench that does one task and ends: a load, an attack, or the measurement of a floor. task.ts starts
+// it and sends the task. It also ends with its parent, and after 30 minutes at the latest.
+//
+// A task's module is imported only when the task has arrived. So a load can install the stand-ins for signatures before
+// the SDK is loaded.
 
 import { z } from 'zod';
 import { install } from './stand-ins.ts';
