@@ -7,12 +7,12 @@
 // members that one of them is honest.
 //
 // `update` takes these steps:
-//   1. examiner.ts verifies the certificates in the reports, and compares the reports with them and with each other. It
-//      sets aside the reports that are proven false or contradicted. convictions.ts verifies the evidence.
-//   2. ../why/verdict.ts computes the health status and its causes from the remaining reports. This file adds the
+//   1. health-checker.ts verifies the certificates in the reports, and compares the reports with them and with each
+//      other. It sets aside the reports that are proven false or contradicted. convictions.ts verifies the evidence.
+//   2. ../why/health.ts computes the health status and its causes from the remaining reports. This file adds the
 //      findings of step 1 to the causes.
 //   3. steady.ts delays a change that has only just begun, so that the headline does not flicker.
-//   4. picture.ts adds the plain facts: members, heights, warnings and waiting changes.
+//   4. network-snapshot.ts adds the plain facts: members, heights, warnings and waiting changes.
 //
 // Invariants: the head of a snapshot is a proven block, and never a member's claim. A member counts as faulty only by a
 // proof, or if more than f members contradict it. What the health checker has learnt lasts for one epoch, but a
@@ -26,7 +26,7 @@
 //   self-report.ts  the report of one member
 //   feed.ts         the schemas of a snapshot and of the event feed
 //   ring.ts         the newest entries of that feed
-//   episodes.ts     the incidents of the last days
+//   incidents.ts     the incidents of the last days
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

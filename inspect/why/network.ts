@@ -1,4 +1,4 @@
-// Diagnoses a network from the reports of several replicas. verdict.ts calls it, and adds whether users are served. No
+// Diagnoses a network from the reports of several replicas. health.ts calls it, and adds whether users are served. No
 // I/O.
 //
 // It first shifts all reports to one clock, and works out which replicas run and hear each other. Then it merges the

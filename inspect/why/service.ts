@@ -1,5 +1,5 @@
 // Measures what the users of one node get: how long submissions wait, how many are refused, and how long a decision
-// takes now and usually. The figures go into the node's report, and verdict.ts computes the health status from them.
+// takes now and usually. The figures go into the node's report, and health.ts computes the health status from them.
 //
 // No fixed limit suits every network, so "slow" is relative: five times this node's usual time, and more than 250 ms.
 // Both times are medians, so one outlier changes neither. No I/O: the caller gives the time, in monotonic milliseconds.

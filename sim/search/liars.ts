@@ -1,5 +1,6 @@
-// Carries out the lies of an attack. A faulty member runs the ordinary core. The lies change what that core hears and what leaves it, and
-// add messages of their own. Every message is well formed, and is signed only with keys that the faulty members have.
+// Carries out the lies of an attack. A faulty member runs the ordinary core. The lies change what that core hears and
+// what leaves it, and add messages of their own. Every message is well formed, and is signed only with keys that the
+// faulty members have.
 //
 //   withhold, delay     messages of one subject do not reach the victims, or reach them late
 //   ignore, hear-late   the same for the victims' messages to the faulty member

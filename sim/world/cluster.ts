@@ -31,7 +31,8 @@
 //   replica.ts, hosts.ts                one process, and two processes with one key
 //   disk.ts, guard.ts, keyring.ts       what survives a crash
 //   network.ts, uplink.ts               links and bandwidth
-//   seals.ts, signatures.ts, epochs.ts  signing and verifying
+//   signers.ts, signatures.ts           signing and verifying
+//   epochs.ts                           the keys of each epoch
 //   setting.ts                          the genesis document
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
