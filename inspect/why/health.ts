@@ -266,7 +266,7 @@ class Reports {
   /** [WHY-15] Returns the causes, the most important first. Liars can invent troubles of their own, so those follow the confirmed ones. */
   ranked(all: readonly NamedCause[], service: ServiceCode): NamedCause[] {
     const causes = all.map((said) => this.#weighed(said));
-    const roots = causes.filter((said) => rankOf(said, service) === ROOT);
+    const roots = causes.filter((said) => rankOf(said, service) === RANK.root);
     const troubled = new Set(roots.flatMap(({ cause }) => cause.who));
     // The network outlasts the troubles of so few, so they do not explain an outage.
     const isDry = service === 'stopped' || (service === 'partial' && this.#quietMs > this.#outageMs);
@@ -274,7 +274,8 @@ class Reports {
     const rank = (said: NamedCause) => {
       const sources = said.cause.code === 'cut-off' ? said.cause.who : said.by;
       const isLone = sources.length > 0 && !this.#isFact(sources.map((id) => ({ id })));
-      return rankOf(said, service) + (roots.includes(said) && isLone ? (isAside ? 1.5 : 0.5) : 0);
+      if (!roots.includes(said) || !isLone) return rankOf(said, service);
+      return isAside ? RANK.loneRootBesideOutage : RANK.loneRoot;
     };
     return causes.sort((a, b) => rank(a) - rank(b));
   }
@@ -388,15 +389,32 @@ export const symptomCodes: readonly string[] = [
 /** Nothing waits for these, so they explain no outage. */
 const asideCodes: readonly string[] = ['clock-off', 'accused', 'log-pinned'];
 
-const ROOT = 1;
+/** The order of the causes: a lower rank comes first. Only the order of the numbers matters. */
+const RANK = {
+  /** A trouble of the applications, while no state is certified. */
+  blocksCertification: 0,
+  /** A cause that follows from no other. */
+  root: 1,
+  /** A root cause that too few members report for a fact, such as a member's own trouble. */
+  loneRoot: 2,
+  symptom: 3,
+  /** A lone root cause during an outage, if all root causes together concern too few members to explain it. */
+  loneRootBesideOutage: 4,
+  /** Nothing waits for this cause. */
+  aside: 5,
+  /** An accusation that may be a lie. */
+  claim: 6,
+  /** A limit that is no fault: a full uplink. */
+  noFault: 7,
+} as const;
 
 /** Returns a lower number for a more important cause. */
 function rankOf({ cause, isClaim }: NamedCause, service: ServiceCode): number {
-  if (!isFault(cause)) return 5;
-  if (isClaim) return 4;
-  if (asideCodes.includes(cause.code) || (cause.code === 'disk-low' && !isDiskStop(cause))) return 3;
-  if (service === 'uncertified' && cause.code.startsWith('app')) return 0;
-  return symptomCodes.includes(cause.code) ? 2 : ROOT;
+  if (!isFault(cause)) return RANK.noFault;
+  if (isClaim) return RANK.claim;
+  if (asideCodes.includes(cause.code) || (cause.code === 'disk-low' && !isDiskStop(cause))) return RANK.aside;
+  if (service === 'uncertified' && cause.code.startsWith('app')) return RANK.blocksCertification;
+  return symptomCodes.includes(cause.code) ? RANK.symptom : RANK.root;
 }
 
 /** [WHY-15] No action is aimed at a member on one member's word. */
