@@ -289,7 +289,8 @@ function plan(options: Options, seconds: number, wants: (part: Part) => boolean)
   const sizes = chosen(options.size, quick ? [256] : [256, 1024]);
   const bundles = chosen(options.bundle, [1, 500]);
   const replicas = chosen(options.n, quick ? [4] : [4, 7]);
-  const syncs = options.sync === undefined ? (quick ? [true] : [true, false]) : [options.sync === 'on'];
+  const defaultSyncs = quick ? [true] : [true, false];
+  const syncs = options.sync === undefined ? defaultSyncs : [options.sync === 'on'];
   const scenario = (n: number, size: number, bundle: number, sync: boolean, sign = true, times = 1): Scenario => ({
     protocol: 'pbft',
     name: `n=${n} ${size} B x ${bundle}${sync ? '' : ', no sync'}${sign ? '' : ', no signatures'}${times > 1 ? ', soak' : ''}`,

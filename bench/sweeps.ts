@@ -55,7 +55,8 @@ export async function sweep(plan: SweepPlan, say: (what: string) => void): Promi
   const { links, transactionBytes, seconds } = plan;
   const loadBefore = loadNow();
   const namespaces = links !== null && isIsolated ? inNamespaces(links.mbit) : null;
-  const network = links === null ? 'loopback' : namespaces ? 'network namespaces with tbf' : 'a relay in user space';
+  const limiter = namespaces ? 'network namespaces with tbf' : 'a relay in user space';
+  const network = links === null ? 'loopback' : limiter;
   const systems = [
     ...plan.protocols.map((name) => [name, `synod ${name}`] as const),
     ...[...findRivals()].map(([name, version]) => [name, `${name} ${version}`] as const),
@@ -90,7 +91,13 @@ export async function sweep(plan: SweepPlan, say: (what: string) => void): Promi
 
 function hostsOf({ links, n }: SweepPlan, name: Protocol | Rival): Promise<Host[]> {
   if (links !== null) return behindRelay(links.mbit, () => links.delayMs);
-  return onLoopback(n ?? membersMin(name === 'cometbft' ? 'pbft' : name === 'etcd' ? 'raft' : name));
+  return onLoopback(n ?? membersMin(protocolLike(name)));
+}
+
+/** Returns the protocol of synod that needs as many members as this system. */
+function protocolLike(name: Protocol | Rival): Protocol {
+  if (name === 'cometbft') return 'pbft';
+  return name === 'etcd' ? 'raft' : name;
 }
 
 async function measure(system: System, task: UsersTask): Promise<Omit<Point, 'system' | 'members' | 'users'>> {

@@ -132,17 +132,19 @@ function memberStatusOf({ id, name, publicKey }: Member, known: Known): MemberSt
     members.some((each) => each.name === name && equalBytes(each.publicKey, publicKey)),
   );
   const names = document.members.map((member) => member.name);
+  const stateUnlessFaulty = margin.voting.includes(id) ? 'voting' : presence;
+  const behindMsAt = (height: number) => (height >= head.height ? 0 : ring.behindMs(height, Date.now()));
   return {
     name,
     publicKey: toHex(publicKey),
     keyEpoch: (first ?? document).epoch,
-    state: faulty.includes(id) ? 'faulty' : margin.voting.includes(id) ? 'voting' : presence,
+    state: faulty.includes(id) ? 'faulty' : stateUnlessFaulty,
     ...(own ? ownOf(own, names) : { words: null, own: null, hears: null }),
     problem: own ? null : known.problemOf(name),
     view: position?.view ?? null,
     height: position?.height ?? null,
     hash: own ? toHex(own.explanation.hash) : null,
-    behindMs: position ? (position.height >= head.height ? 0 : ring.behindMs(position.height, Date.now())) : null,
+    behindMs: position ? behindMsAt(position.height) : null,
     heardMsAgo: own ? 0 : (median(views, ({ msAgo }) => msAgo)?.msAgo ?? null),
     votes: votes ? { heard: votes.heard, of: votes.of } : null,
     version: own?.version ?? null,

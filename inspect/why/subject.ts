@@ -146,21 +146,21 @@ const resultWords = ({ result }: BundleFacts): string =>
     : `; the application has ${result === 'applied' ? 'applied it' : `refused it: ${printable(result.refused)}`}`;
 
 function pooledWords(facts: BundleFacts, pool: Pooled, formatter: Formatter): string {
-  const { primary, self } = facts;
   const waits = `waits in the pool for ${age(formatter.at - pool.since)}, behind ${counted(pool.ahead, 'bundle')}, valid until block ${pool.validUntil}`;
   const first =
     pool.sequence > pool.nextSequence
       ? `; its session needs number ${pool.nextSequence} first, this is ${pool.sequence}`
       : '';
-  const handed =
-    primary === null
-      ? '; no view is active, so there is no primary'
-      : primary === self
-        ? `; ${formatter.nameOf(self)} is the primary and has not proposed it`
-        : pool.forwardedAt === null
-          ? `; not forwarded to ${formatter.nameOf(primary)}, the primary`
-          : `; forwarded to ${formatter.nameOf(primary)}, the primary, ${age(formatter.at - pool.forwardedAt)} ago`;
-  return `${waits}${first}${handed}${because(facts, formatter)}`;
+  return `${waits}${first}; ${describeForwarding(facts, pool, formatter)}${because(facts, formatter)}`;
+}
+
+/** Says whether the primary has been given the bundle. */
+function describeForwarding({ primary, self }: BundleFacts, { forwardedAt }: Pooled, formatter: Formatter): string {
+  if (primary === null) return 'no view is active, so there is no primary';
+  const name = formatter.nameOf(primary);
+  if (primary === self) return `${name} is the primary and has not proposed it`;
+  if (forwardedAt === null) return `not forwarded to ${name}, the primary`;
+  return `forwarded to ${name}, the primary, ${age(formatter.at - forwardedAt)} ago`;
 }
 
 const ago = (refused: BundleFacts['refused'], formatter: Formatter): string =>

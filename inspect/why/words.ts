@@ -292,7 +292,8 @@ const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>
 
 export function actionWords({ code, who, count, reason, about }: Action, formatter: Formatter): string {
   const all = named(who, formatter);
-  const anyOf = count >= who.length ? all : count === 1 ? named(who, formatter, 'or') : `any ${count} of ${all}`;
+  const some = count === 1 ? named(who, formatter, 'or') : `any ${count} of ${all}`;
+  const anyOf = count >= who.length ? all : some;
   switch (code) {
     case 'start':
       return `start ${anyOf}; if one is already running, ${reason ? 'check its address and port' : 'it hangs or its network is broken'}`;

@@ -1,5 +1,5 @@
 // The console's card with the incidents of the last days, for somebody who was not watching. The event feed does not
-// carry them, so the card polls `v1/episodes`, and asks at once when the alarm level changes.
+// carry them, so the card polls `v1/incidents`, and asks at once when the alarm level changes.
 //
 // The server has already compared the members' lists. An incident that too few members report begins with "According
 // to", and is never red.

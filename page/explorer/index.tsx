@@ -87,6 +87,11 @@ async function load() {
 
 const LIES = ['value-unproven', 'outcome-unproven', 'epoch-fork'];
 
+function failureTitle(wantsToken: boolean, isFalse: boolean): string {
+  if (wantsToken) return 'This node needs a token';
+  return isFalse ? 'Not proved' : 'No answer';
+}
+
 function Visit({ isFirst, trust }: { isFirst: boolean; trust(more: Partial<typeof trusted>): void }) {
   const { value, error } = useLoaded(load);
   const code = error?.code ?? '';
@@ -94,7 +99,7 @@ function Visit({ isFirst, trust }: { isFirst: boolean; trust(more: Partial<typeo
   const isFalse =
     code !== 'recovery-unknown' &&
     (error instanceof NotProved || LIES.includes(code) || Object(error).details?.need > 0);
-  const failure = wantsToken ? 'This node needs a token' : isFalse ? 'Not proved' : 'No answer';
+  const failure = failureTitle(wantsToken, isFalse);
   const title = value?.title ?? (error ? failure : 'Checking…');
   const heading = useRef<HTMLHeadingElement>(null);
   useEffect(() => {

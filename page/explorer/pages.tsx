@@ -47,9 +47,10 @@ const hashOf = (bytes: Bytes): string => toHex(native.sha256(bytes));
 /** Returns the node's words for each transaction of a block. None if it runs no application, or has dropped them. */
 async function resultsAt(height: number): Promise<string[]> {
   const { results = [] } = await jsonAt(`v1/results/${height}`, resultsSchema).catch(() => ({ results: [] }));
-  return results.map((each) =>
-    each === null ? 'not for the application' : each === 'applied' ? each : `refused: ${visible(each.refused)}`,
-  );
+  return results.map((each) => {
+    if (each === null) return 'not for the application';
+    return each === 'applied' ? each : `refused: ${visible(each.refused)}`;
+  });
 }
 
 async function blocks(chain: ExploredChain, below: string): Promise<ExplorerPage> {

@@ -51,6 +51,9 @@ export function Incident() {
 
   const isShown = loaded !== null && loaded.tracks.length > 0;
   const isLoading = loaded === null && files.length > 0;
+  const prompt = isLoading
+    ? `Replaying ${count(files.length, 'file')}…`
+    : 'Drop the flight recordings of one or several replicas here';
   return (
     <div class="incident">
       {!isShown && (
@@ -63,11 +66,7 @@ export function Incident() {
       )}
       <div class={`incident-drop ${isShown ? 'slim' : ''} ${isOver ? 'over' : ''}`}>
         <p class={isShown ? 'soft' : 'do'} role="status">
-          {isShown
-            ? summaryOf(loaded.tracks)
-            : isLoading
-              ? `Replaying ${count(files.length, 'file')}…`
-              : 'Drop the flight recordings of one or several replicas here'}
+          {isShown ? summaryOf(loaded.tracks) : prompt}
         </p>
         {isLoading && <progress aria-label="Replayed" value={share} />}
         <div class="incident-row">

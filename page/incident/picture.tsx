@@ -58,6 +58,7 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
           const block = own?.next.candidates.find(({ accepted }) => accepted) ?? own?.next.candidates[0];
           const [prepares, commits] = [block?.prepares ?? [], block?.commits ?? []];
           const votes = isPbft ? `prepares ${prepares.length}, commits ${commits.length}` : `votes ${commits.length}`;
+          const phase = own ? `${own.explanation.phase}`.replace('-', ' ') : 'not recorded';
           const leads = own?.explanation.primary === id && !isBetweenViews(own.explanation);
           const y = points[id]![1] < HEIGHT / 2 ? -74 : 68;
           return (
@@ -78,7 +79,7 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
                 {leads ? `${name} · primary` : name}
               </text>
               <text class="soft" y={y + 16}>
-                {!own ? 'not recorded' : block ? votes : `${own.explanation.phase}`.replace('-', ' ')}
+                {block ? votes : phase}
               </text>
             </g>
           );

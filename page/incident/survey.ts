@@ -184,7 +184,8 @@ export class Survey {
     const { causes, ready } = diagnose(reportOf(explanation));
     if (ready && wait === undefined) this.#isStarting = false;
     const isBlocked = !ready || causes.some((cause) => blocking.includes(cause.code) || isDiskStop(cause));
-    const kind = this.#isStarting ? 'start' : isBlocked ? 'outage' : 'degraded';
+    const kindOnceStarted = isBlocked ? 'outage' : 'degraded';
+    const kind = this.#isStarting ? 'start' : kindOnceStarted;
     if (this.#trouble !== null) this.#trouble.end = at;
     const [cause] = causes;
     if (cause === undefined) {

@@ -9,7 +9,10 @@ import { WRITE_MS } from '../../sim/play/play.ts';
 
 /** How many times slower than real time. */
 const SLOWDOWNS = [40, 20, 10, 4, 2, 1];
+/** By default, a part plays as slowly as it can within this real time. */
 const WATCH_MS_MAX = 9_000;
+/** The most real time that one drawn frame adds. A hidden tab draws no frames. */
+const STEP_MS_MAX = 100;
 
 /** The part of a run that can be watched. A new object starts the clock anew. */
 export interface Showing {
@@ -41,7 +44,7 @@ export function useClock(showing: Showing) {
     if (!isMoving) return;
     let last: number | undefined;
     let request = requestAnimationFrame(function tick(now) {
-      const passed = Math.min(100, now - (last ?? now));
+      const passed = Math.min(STEP_MS_MAX, now - (last ?? now));
       last = now;
       setState((before) => ({ ...before, time: before.time + passed / before.slowdown }));
       request = requestAnimationFrame(tick);
@@ -53,10 +56,11 @@ export function useClock(showing: Showing) {
 
 export function Controls({ from, to, at, isMoving, slowdown, change }: PlayClock) {
   const seek = (time: number) => change({ time, plays: false });
+  const playLabel = at >= to ? 'Replay' : 'Play';
   return (
     <div class="row controls">
       <button type="button" class="edge play" onClick={() => change({ time: at >= to ? from : at, plays: !isMoving })}>
-        {isMoving ? 'Pause' : at >= to ? 'Replay' : 'Play'}
+        {isMoving ? 'Pause' : playLabel}
       </button>
       <button type="button" class="edge" aria-label="Step back" onClick={() => seek(at - WRITE_MS)}>
         ‹

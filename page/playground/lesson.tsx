@@ -16,6 +16,8 @@ import { type PlaygroundVisit, useRun, variantOf, withActs } from './visit.ts';
 
 /** A step goes on for this long after the visitor's own act. */
 const AFTER_ACT_MS = 2_400;
+/** How many times slower than real time a run plays after the visitor's own act. */
+const SLOWDOWN_BY_HAND = { step: 20, question: 4 } as const;
 
 const addressOf = ({ name }: Chapter, step: number | string = 1) => `#playground/course/${name}/${step}`;
 const PAGES = CHAPTERS.flatMap((chapter) =>
@@ -67,7 +69,8 @@ function Lesson({ chapter, index, visit }: { chapter: Chapter; index: number; vi
     const to = Math.min(run.ms, isByHand ? run.ms : span[1]);
     const from = Math.min(span[0], to);
     // The visitor must be able to watch what his act does, but should not wait long for an answer.
-    const slowdown = isByHand ? (question ? 4 : 20) : undefined;
+    const slowdownByHand = question ? SLOWDOWN_BY_HAND.question : SLOWDOWN_BY_HAND.step;
+    const slowdown = isByHand ? slowdownByHand : undefined;
     return { from, to, at: visit.at ?? from, plays: isChanged ? visit.plays : question === null, slowdown };
   }, [visit]);
   const clock = useClock(showing);
@@ -127,7 +130,7 @@ function Lesson({ chapter, index, visit }: { chapter: Chapter; index: number; vi
             Back
           </a>
           <a class={question && !isSolved ? 'button' : 'button solid'} href={PAGES[page + 1] ?? '#playground/race'}>
-            {!question ? 'Next' : !isSolved ? 'Skip' : page + 1 < PAGES.length ? 'Next chapter' : 'On to the race'}
+            {question ? labelAfterQuestion(isSolved, page) : 'Next'}
           </a>
           <a class="soft small" href={addressOf(chapter, 'source')}>
             Rules and code
@@ -136,6 +139,12 @@ function Lesson({ chapter, index, visit }: { chapter: Chapter; index: number; vi
       </section>
     </Theatre>
   );
+}
+
+/** Returns the label of the link that leads on from the question on this page. */
+function labelAfterQuestion(isSolved: boolean | null, page: number): string {
+  if (!isSolved) return 'Skip';
+  return page + 1 < PAGES.length ? 'Next chapter' : 'On to the race';
 }
 
 /** The page holds its own copy, so that it needs no network. */

@@ -60,8 +60,10 @@ function forkHint(run: Run): string {
 const fork = (name: string, title: string, goal: string, run: string, keys: number, won: string): GameLevel => ({
   ...{ name, title, goal, run: `${run} 100.pay.0`, ms: 1_000, tools: ['steal', 'deceive'] },
   isWon: (played) => played.fork !== null && count(played, 'steal') <= keys,
-  words: (played, isWon) =>
-    isWon ? won : played.fork ? 'The chain has forked, but fewer keys can do it.' : forkHint(played),
+  words: (played, isWon) => {
+    if (isWon) return won;
+    return played.fork ? 'The chain has forked, but fewer keys can do it.' : forkHint(played);
+  },
 });
 
 export const LEVELS: readonly GameLevel[] = [
@@ -81,12 +83,13 @@ export const LEVELS: readonly GameLevel[] = [
     ms: 12_000,
     tools: ['hold'],
     isWon: (run) => isStalled(run) && run.script.acts.every(({ verb }) => ['pay', 'double', 'hold'].includes(verb)),
-    words: (run, isWon) =>
-      isWon
-        ? 'Every accept request comes one ballot too late, and that can go on forever. No deterministic protocol escapes every schedule (Fischer, Lynch and Paterson, 1985).'
-        : isStalled(run)
-          ? 'Kills and cuts do not count here.'
-          : 'One proposer got through. Alice tries every replica in the end.',
+    words: (run, isWon) => {
+      if (isWon)
+        return 'Every accept request comes one ballot too late, and that can go on forever. No deterministic protocol escapes every schedule (Fischer, Lynch and Paterson, 1985).';
+      return isStalled(run)
+        ? 'Kills and cuts do not count here.'
+        : 'One proposer got through. Alice tries every replica in the end.';
+    },
   },
   {
     name: 'stall',
@@ -96,12 +99,13 @@ export const LEVELS: readonly GameLevel[] = [
     ms: 6_000,
     tools: ['kill'],
     isWon: (run) => isStalled(run) && count(run, 'kill') + count(run, 'forget') + count(run, 'steal') <= 1,
-    words: (run, isWon) =>
-      isWon
-        ? 'No three replicas all hear each other, so no block gets its commits. PBFT would rather wait than guess.'
-        : isPaid(run, 'Bob')
-          ? 'Bob is paid. After one kill, every remaining connection is needed.'
-          : 'That took more than one replica, or another payment.',
+    words: (run, isWon) => {
+      if (isWon)
+        return 'No three replicas all hear each other, so no block gets its commits. PBFT would rather wait than guess.';
+      return isPaid(run, 'Bob')
+        ? 'Bob is paid. After one kill, every remaining connection is needed.'
+        : 'That took more than one replica, or another payment.';
+    },
   },
   fork(
     'four',
@@ -127,11 +131,11 @@ export const LEVELS: readonly GameLevel[] = [
     ms: 1_500,
     tools: ['steal', 'deceive', 'kill'],
     isWon: (run) => hasShownTwo(run) && run.culprits.length === 0,
-    words: (run, isWon) =>
-      isWon
-        ? 'That should be impossible. Please report the link.'
-        : hasShownTwo(run)
-          ? `The audit convicts ${convicted(run)}. This level cannot be won: a block counts only with your signature, and two signatures are the proof.`
-          : 'No two honest replicas were shown different blocks.',
+    words: (run, isWon) => {
+      if (isWon) return 'That should be impossible. Please report the link.';
+      return hasShownTwo(run)
+        ? `The audit convicts ${convicted(run)}. This level cannot be won: a block counts only with your signature, and two signatures are the proof.`
+        : 'No two honest replicas were shown different blocks.';
+    },
   },
 ];

@@ -77,14 +77,7 @@ function Lane({ run, heat, at }: { run: Run; heat: Heat; at: number }) {
   const paid = walletsAt(run, at)
     .filter(({ state }) => state === 'paid')
     .map(({ owner }) => owner);
-  const result =
-    paid.length > 1
-      ? 'Forked: both are paid'
-      : heat === 'liar' && paid[0]
-        ? `Only ${paid[0]} is paid`
-        : isDone
-          ? `Decided after ${ms} ms`
-          : `${ms} ms`;
+  const result = describeResult(heat, paid, isDone, ms);
   const counts = heat === 'well' ? { delays, 'synced writes': writes, messages } : { messages };
   return (
     <section class={paid.length > 1 ? 'sheet unsafe' : 'sheet'} aria-label={PROTOCOL_TITLES[protocol]}>
@@ -104,4 +97,11 @@ function Lane({ run, heat, at }: { run: Run; heat: Heat; at: number }) {
       <p class="soft small">{TOLERATES[protocol]}</p>
     </section>
   );
+}
+
+/** Returns a lane's result so far. `paid` are the owners of the wallets that show a payment. */
+function describeResult(heat: Heat, paid: readonly string[], isDone: boolean, ms: number): string {
+  if (paid.length > 1) return 'Forked: both are paid';
+  if (heat === 'liar' && paid[0]) return `Only ${paid[0]} is paid`;
+  return isDone ? `Decided after ${ms} ms` : `${ms} ms`;
 }

@@ -34,13 +34,15 @@ interface Props {
 }
 
 const TIMER_RADIUS = 43;
+/** With more members the picture is crowded: it draws them smaller, and with fewer words. */
+const ROOMY_MEMBERS_MAX = 5;
 
 export function Stage(props: Props) {
   const { run, at, view, onConnection } = props;
   const frame = frameAt(run, at);
   const points = view === 'alone' ? [[STAGE.middle, 230] as const] : positionsOf(frame.members, areaOf(frame.members));
   const pairs = points.flatMap((_, b) => points.slice(0, b).map((_, a) => [a, b] as const));
-  const rim = frame.members > 5 ? 28 : STAGE.rim;
+  const rim = frame.members > ROOMY_MEMBERS_MAX ? 28 : STAGE.rim;
   const flying = flightsAt(run, at).map((flight) => ({ ...flight, look: lookOf(run, flight) }));
   return (
     <svg
@@ -107,8 +109,11 @@ export function Stage(props: Props) {
   );
 }
 
-const areaOf = (members: number) =>
-  members > 5 ? { ...STAGE, reach: 156, top: 112, bottom: 346 } : members === 4 ? { ...STAGE, reach: 116 } : STAGE;
+/** Returns the area in which the replicas stand. A crowded picture needs more room, and a square less width. */
+function areaOf(members: number) {
+  if (members > ROOMY_MEMBERS_MAX) return { ...STAGE, reach: 156, top: 112, bottom: 346 };
+  return members === 4 ? { ...STAGE, reach: 116 } : STAGE;
+}
 
 function People({ run, at, view }: Props) {
   const wallets = walletsAt(run, at, (id) => view !== 'alone' || id === 0);
@@ -146,10 +151,12 @@ function Replica({ run, at, view, chosen, onReplica, id, point }: Props & { id: 
   const { role, state } = isAlone && replicas[id] ? { role: 'server', state: isDecided ? 'in the log' : '' } : words;
   const isPbft = isByzantine(run.script.protocol);
   const hasRings = replicas[id] && !isAlone && state !== 'asleep';
-  const scale = members > 5 ? 0.72 : 1;
-  const isAbove = point[1] < STAGE.bottom - (members > 5 ? 90 : 20) && !isAlone;
-  const y = isAbove ? -TIMER_RADIUS * scale - (members > 5 ? 6 : 21) : TIMER_RADIUS * scale + 16;
+  const scale = members > ROOMY_MEMBERS_MAX ? 0.72 : 1;
+  const isAbove = point[1] < STAGE.bottom - (members > ROOMY_MEMBERS_MAX ? 90 : 20) && !isAlone;
+  const y = isAbove ? -TIMER_RADIUS * scale - (members > ROOMY_MEMBERS_MAX ? 6 : 21) : TIMER_RADIUS * scale + 16;
   const label = [nameOf(id), role, block, state].filter(Boolean).join(', ');
+  const content = state === 'asleep' ? 'z z z' : block.replace('new member', 'change').replace(/ \+.*/, '+');
+  const shortName = stolen.includes(id) ? `${nameOf(id)} lies` : nameOf(id);
   const looks = [replicas[id] ? '' : 'dead', state === 'asleep' ? 'asleep' : '', isDecided ? 'decided' : ''];
   return (
     <g class={`replica ${looks.join(' ')}`} transform={`translate(${point})`} style={{ '--c': hue(id) }}>
@@ -168,21 +175,13 @@ function Replica({ run, at, view, chosen, onReplica, id, point }: Props & { id: 
           />
         )}
         <text class={replicas[id] ? 'held' : 'height'} y={replicas[id] ? 4 : 6}>
-          {replicas[id]
-            ? state === 'asleep'
-              ? 'z z z'
-              : block.replace('new member', 'change').replace(/ \+.*/, '+')
-            : '×'}
+          {replicas[id] ? content : '×'}
         </text>
       </g>
       <text class={stolen.includes(id) ? 'name liar' : 'name'} y={y}>
-        {view === 'small' || members > 5
-          ? stolen.includes(id)
-            ? `${nameOf(id)} lies`
-            : nameOf(id)
-          : `${nameOf(id)} · ${role}`}
+        {view === 'small' || members > ROOMY_MEMBERS_MAX ? shortName : `${nameOf(id)} · ${role}`}
       </text>
-      {members <= 5 && (
+      {members <= ROOMY_MEMBERS_MAX && (
         <text class="state soft" y={y + 15}>
           {state}
         </text>
@@ -195,8 +194,9 @@ function Message({ shape, label, signers, isInvented }: MessageLook) {
   if (shape !== 'label') return <circle class={shape} r={shape === 'first' || shape === 'vote' ? 5 : 2} />;
   const half = label.length * 3.4 + 7;
   const hasSigners = signers.length > 0;
+  const plainLook = isInvented ? 'invented' : '';
   return (
-    <g class={hasSigners ? 'certificate' : isInvented ? 'invented' : ''}>
+    <g class={hasSigners ? 'certificate' : plainLook}>
       <rect x={-half} y={-10} width={2 * half} height={hasSigners ? 32 : 20} rx={5} />
       <text y={4}>{label}</text>
       {signers.map((id, index) => (
@@ -210,6 +210,7 @@ function Message({ shape, label, signers, isInvented }: MessageLook) {
 export function Tally({ run, at }: { run: Run; at: number }) {
   const { need, votes } = tallyAt(run, at);
   const { stolen } = frameAt(run, at);
+  const lookOfVoter = (id: number) => (stolen.includes(id) ? 'stolen' : '');
   return (
     <ul class="tally" aria-label="Votes">
       {[...votes].map(([name, voters]) => (
@@ -219,7 +220,7 @@ export function Tally({ run, at }: { run: Run; at: number }) {
             (id, position) => (
               <span
                 key={position}
-                class={id === undefined ? 'open' : stolen.includes(id) ? 'stolen' : ''}
+                class={id === undefined ? 'open' : lookOfVoter(id)}
                 style={{ '--c': hue(id ?? null) }}
               >
                 {id}

@@ -43,14 +43,11 @@ export function Theatre({ run, clock, isAlone = false, isFree = false, act: make
   const frame = frameAt(run, at);
   const now = Math.floor(at / FRAME_MS) * FRAME_MS;
   const hasEnded = isBrokenAt(run, at);
-  const move = (...made: Move[]) =>
-    void (
-      hasEnded ||
-      make(
-        made.map((each) => act(now, ...each)),
-        now,
-      )
-    );
+  const move = (...made: Move[]) => {
+    if (hasEnded) return;
+    const acts = made.map((each) => act(now, ...each));
+    make(acts, now);
+  };
   const safety = safetyOf(run, frame);
   return (
     <div class="theatre">
@@ -133,10 +130,10 @@ function Logs({ run, at, shown }: { run: Run; at: number; shown: number }) {
     const block = decisions.findLast((each) => each.id === id && each.height === height);
     // A replica may have lost its disk since.
     const isHeld = block && height <= (replicas[id]?.explanation.height ?? height) + Number(at - block.at < FRAME_MS);
-    const look = !isHeld ? '' : height === forkedAt ? 'held forked' : 'held';
+    const look = height === forkedAt ? 'held forked' : 'held';
     return (
       <td key={height}>
-        <span class={look}>{isHeld && block.name}</span>
+        <span class={isHeld ? look : ''}>{isHeld && block.name}</span>
       </td>
     );
   };

@@ -11,7 +11,7 @@ import type { SeatView } from '../model.ts';
 export function Seats({ seats, quorum, words }: { seats: readonly SeatView[]; quorum: number; words?: string }) {
   const voting = seats.filter(({ counts }) => counts);
   const spare = voting.length - quorum;
-  const margin = spare > 0 ? `${spare} more may fail` : spare === 0 ? 'no more may fail' : `${-spare} too few`;
+  const margin = spare < 0 ? `${-spare} too few` : `${spare || 'no'} more may fail`;
   return (
     <div class="seats">
       <ul aria-label="Members">

@@ -342,17 +342,16 @@ export class Checks {
     for (const record of records) {
       if ((record.type !== 'checkpoint' && record.type !== 'reset-to-checkpoint') || record.certificate === null)
         continue;
-      const certificate = decodeCheckpointCertificate(record.certificate);
-      const context = isRefusal(certificate) ? undefined : this.#contextOf(certificate.epoch);
-      check(
-        'a checkpoint',
-        isRefusal(certificate)
-          ? certificate
-          : context === undefined
-            ? { refused: 'certificate-epoch' }
-            : verifyCheckpoint(certificate, context),
-      );
+      check('a checkpoint', this.#verifyCheckpoint(record.certificate));
     }
+  }
+
+  /** Returns why an encoded checkpoint certificate is invalid, or null. */
+  #verifyCheckpoint(bytes: Bytes): { readonly refused: string } | null {
+    const certificate = decodeCheckpointCertificate(bytes);
+    if (isRefusal(certificate)) return certificate;
+    const context = this.#contextOf(certificate.epoch);
+    return context === undefined ? { refused: 'certificate-epoch' } : verifyCheckpoint(certificate, context);
   }
 
   #verifyCertificate(certificate: Certificate): { readonly refused: string } | null {

@@ -5,7 +5,7 @@
 // the words of each protocol's paper, and add nothing that did not happen.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { hasLeader, isByzantine, quorumsAmong } from '../../protocol/base/modes.ts';
+import { hasLeader, isByzantine, type Protocol, quorumsAmong } from '../../protocol/base/modes.ts';
 import { fastQuorum } from '../../protocol/base/quorum.ts';
 import type { ReplicaPledge } from '../../protocol/wire/replica-messages.ts';
 import { blockName, payeeOf } from './payments.ts';
@@ -58,14 +58,7 @@ export function replicaAt(run: Run, id: number, at: number): ReplicaMoment {
     return { ...none, role: 'auxiliary', state: isAwake ? pledgeWords(run, voted.pledge) : 'asleep' };
   }
   const proposes = waitsFor('phase-1', 'promise', 'vote') || (protocol === 'basic-paxos' && waitsFor('commit'));
-  const role = {
-    pbft: leads ? 'primary' : 'backup',
-    raft: leads ? 'leader' : proposes ? 'candidate' : 'follower',
-    'basic-paxos': proposes ? 'proposer' : isDecided ? 'learner' : 'acceptor',
-    'multi-paxos': leads ? 'leader' : proposes ? 'proposer' : 'acceptor',
-    'cheap-paxos': leads ? 'leader' : 'main',
-    'fast-paxos': leads ? 'coordinator' : 'acceptor',
-  }[protocol];
+  const role = roleOf(protocol, { leads, proposes, isDecided });
   const heard = run.flights.findLast(
     ({ from, to, until, lost, signed }) =>
       from === primary && to === id && until <= at && !lost && SIGNS_OF_LIFE.includes(signed.message.kind),
@@ -82,9 +75,34 @@ export function replicaAt(run: Run, id: number, at: number): ReplicaMoment {
     state = hasLeader(run.script) ? 'no leader' : 'no majority';
   if (phase === 'quarantine') state = 'may not vote yet';
   if (protocol === 'raft') state = `term ${termAt(run, id, at)}${state && `, ${state}`}`;
+  const decidedName = isDecided ? decided.name : '';
   // A learner that has only heard of a value does not know what it holds.
-  const block = candidate?.accepted ? heldIn(run, candidate.hash) : isDecided ? decided.name : '';
+  const block = candidate?.accepted ? heldIn(run, candidate.hash) : decidedName;
   return { role: stolen.includes(id) ? `lying ${role}` : role, state, block, isDecided, prepares, commits, timer };
+}
+
+/** Returns a running replica's role, in the words of the protocol's paper. */
+function roleOf(
+  protocol: Protocol,
+  { leads, proposes, isDecided }: Record<'leads' | 'proposes' | 'isDecided', boolean>,
+): string {
+  switch (protocol) {
+    case 'pbft':
+      return leads ? 'primary' : 'backup';
+    case 'raft':
+      if (leads) return 'leader';
+      return proposes ? 'candidate' : 'follower';
+    case 'basic-paxos':
+      if (proposes) return 'proposer';
+      return isDecided ? 'learner' : 'acceptor';
+    case 'multi-paxos':
+      if (leads) return 'leader';
+      return proposes ? 'proposer' : 'acceptor';
+    case 'cheap-paxos':
+      return leads ? 'leader' : 'main';
+    case 'fast-paxos':
+      return leads ? 'coordinator' : 'acceptor';
+  }
 }
 
 function termAt({ pledges }: Run, id: number, at: number): number {
@@ -197,9 +215,10 @@ export function walletsAt(run: Run, at: number, among: (id: number) => boolean =
   const winners = new Map<number, string>();
   for (const { id, payments } of decisions)
     for (const each of payments) if (each.coin === coin && !winners.has(id)) winners.set(id, each.name);
+  const unpaid = winners.size > 0 ? 'refused' : 'waiting';
   return [payeeOf(coin), ...(contested.length > 0 ? ['Eve'] : [])].map((owner) => ({
     owner,
-    state: [...winners.values()].includes(`pay ${owner}`) ? 'paid' : winners.size > 0 ? 'refused' : 'waiting',
+    state: [...winners.values()].includes(`pay ${owner}`) ? 'paid' : unpaid,
   }));
 }
 
@@ -212,13 +231,16 @@ export function tallyAt(run: Run, at: number): { readonly need: number; readonly
   const { protocol, n } = run.script;
   const { stolen } = frameAt(run, at);
   const votes = new Map<string, number[]>();
-  const counted = isByzantine(protocol) ? 'prepare' : protocol === 'fast-paxos' ? 'fast-accepted' : 'accepted';
+  const acceptance = protocol === 'fast-paxos' ? 'fast-accepted' : 'accepted';
+  const counted = isByzantine(protocol) ? 'prepare' : acceptance;
   for (const { from, to, at: sentAt, signed } of run.flights) {
     const { message } = signed;
     // The thief rewrites what a victim tells a liar.
     if (sentAt > at || (stolen.includes(to) && !stolen.includes(from))) continue;
     const block = message.kind === 'pre-prepare' ? { ...message.block.header, hash: message.block.hash } : null;
-    const vote = block ?? (message.kind !== counted ? null : 'positions' in message ? message.positions[0] : message);
+    // A proposal counts as its primary's prepare.
+    if (block === null && message.kind !== counted) continue;
+    const vote = block ?? ('positions' in message ? message.positions[0] : message);
     if (!vote || !('hash' in vote) || ('slot' in vote ? vote.slot : vote.height) !== 1) continue;
     const name = heldIn(run, vote.hash);
     votes.set(name, [...new Set([...(votes.get(name) ?? []), from])]);

@@ -48,8 +48,12 @@ export const FRAME_MS = 20;
 /** Every message takes this long, and so does every synced write. So one can count both from a time. */
 export const [DELAY_MS, WRITE_MS] = [50, 10];
 const SUBMIT_MS = 600;
-/** Alice tries another replica after this time if hers is down, and all of them after a view timeout. */
+/** Alice's first regular payment is made at this time. */
+const FIRST_SUBMIT_MS = 100;
+/** Alice tries another replica after this time if hers is down. */
 const RETRY_MS = 400;
+/** Alice tries all replicas after this time, which is longer than a view timeout. */
+const RETRY_ALL_MS = 4 * RETRY_MS;
 export const TIMEOUT_MS = 900;
 /** The client pauses while this many transactions wait. */
 const WAITING_MAX = 8;
@@ -314,14 +318,15 @@ class Player {
     const [cluster, now] = [this.#cluster, this.#now];
     const waiting = this.#transactions.filter(({ doneAt }) => doneAt === null);
     const isRegular = !this.#script.acts.some(({ verb }) => verb === 'pay');
-    if (isRegular && now % SUBMIT_MS === 100 && waiting.length < WAITING_MAX)
+    if (isRegular && now % SUBMIT_MS === FIRST_SUBMIT_MS && waiting.length < WAITING_MAX)
       this.#send(this.#alice.pay(), this.#first);
     for (const each of waiting) {
       const ms = now - each.at;
-      const isLate = ms > 0 && ms % (4 * RETRY_MS) === 0;
+      const isLate = ms > 0 && ms % RETRY_ALL_MS === 0;
       const isLost = ms > 0 && ms % RETRY_MS === 0 && !cluster.nodes[each.to]!.isUp;
       if (isLost) each.to = this.#first;
-      for (const id of isLate ? this.#mains : isLost ? [each.to] : []) this.#hand(each.bundle, id);
+      if (isLate) for (const id of this.#mains) this.#hand(each.bundle, id);
+      else if (isLost) this.#hand(each.bundle, each.to);
     }
   }
 

@@ -126,7 +126,8 @@ const blamedIn = ({ causes, members }: NetworkSnapshot): number[] =>
   [
     ...causes.flatMap(({ isClaim, who }) => (isClaim ? [] : who)),
     ...causes.flatMap(({ isClaim, by, who, action }) => {
-      const sources = !isClaim ? [] : by.length > 0 ? by : who;
+      const claimants = by.length > 0 ? by : who;
+      const sources = isClaim ? claimants : [];
       return action?.who.filter((name) => !sources.includes(name)) ?? [];
     }),
     ...members.flatMap(({ name, state }) => (state === 'faulty' ? name : [])),

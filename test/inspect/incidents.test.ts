@@ -27,8 +27,9 @@ function look(code: ServiceCode, cause?: string, figures = {}): Look {
     cause === undefined
       ? []
       : [{ code: cause, who: ['b'], words: `${cause} at b`, since: null, by: [], isClaim: false, action: null }];
+  const levelUnlessStopped = cause === undefined ? 'well' : 'warning';
   return {
-    level: code === 'stopped' ? 'stopped' : cause === undefined ? 'well' : 'warning',
+    level: code === 'stopped' ? 'stopped' : levelUnlessStopped,
     headline: `${code}: ${causes[0]?.words}`,
     causes,
     service: { code, waitingMs: 0, commitMs: null, usualMs: null, refused: 0, ...figures },
