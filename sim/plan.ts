@@ -2,7 +2,7 @@
 // the list of faults. run.ts carries the plan out. A fault's number is its index in the plan, so `--faults` and
 // shrink.ts can select faults by number.
 //
-// Most features draw from a stream of their own (`seedOf(seed, number)`), so that a new feature does not change the
+// Most features draw from a stream of their own (`STREAM` in random.ts), so that a new feature does not change the
 // other draws of an old seed. Within one stream the order of the draws matters, even the order of the fields in an
 // object literal.
 //
@@ -24,7 +24,7 @@ import {
   drawLongTrouble,
   drawWrongClocks,
 } from './faults/faults.ts';
-import { Random, seedOf } from './random.ts';
+import { Random, STREAM, seedOf } from './random.ts';
 import type { Habits } from './users/clients.ts';
 import { ISSUER_NAMES } from './users/issuers.ts';
 import type { Faults } from './world/network.ts';
@@ -108,7 +108,7 @@ export function drawPlan(options: PlanOptions): Plan {
   const plan = drawCorePlan(options);
   if (options.coreOnly === true) return plan;
   const { seed, ms, changes, protocol = 'pbft' } = options;
-  const random = new Random(seedOf(seed, 111));
+  const random = new Random(seedOf(seed, STREAM.aroundCore));
   const isClosed = random.chance(0.25);
   const [hasOperators, granted] = [changes !== false, isClosed ? plan.habits.clients : 0];
   const swarm = { n: plan.n, f: plan.f, ms, liars: isByzantine(protocol), granted, hasOperators };
@@ -134,15 +134,15 @@ function drawCorePlan({
   changes = null,
   protocol = 'pbft',
 }: PlanOptions): Plan {
-  const random = new Random(seedOf(seed, 100));
+  const random = new Random(seedOf(seed, STREAM.plan));
   const lies = isByzantine(protocol);
   const drawnN = random.pick(lies ? [4, 4, 4, 5, 6, 7] : [3, 3, 3, 4, 5, 7]);
   const size = n ?? drawnN;
   const f = Math.min(quorumsAmong(protocol, size).f, most ?? size);
   const retain = random.pick([8, 32, Number.POSITIVE_INFINITY]);
-  const changesDrawn = drawChanges(new Random(seedOf(seed, 104)), { ms, wanted: changes });
+  const changesDrawn = drawChanges(new Random(seedOf(seed, STREAM.changes)), { ms, wanted: changes });
   const validFor = random.pick([100, 3_000, 3_000]);
-  const trouble = new Random(seedOf(seed, 110));
+  const trouble = new Random(seedOf(seed, STREAM.longTrouble));
   const troubleMs = trouble.chance(1 / LONG_TROUBLE_ONE_IN) ? trouble.between(60_000, 180_000) : 0;
   const swarm: Swarm = {
     n: size,
@@ -151,18 +151,18 @@ function drawCorePlan({
     liars: lies,
     ...(protocol === 'cheap-paxos' ? { foreverAt: ms + troubleMs + MAINS_WELL_MS } : {}),
   };
-  const faults = drawFaults(new Random(seedOf(seed, 101)), swarm);
+  const faults = drawFaults(new Random(seedOf(seed, STREAM.faults)), swarm);
   if (troubleMs > 0) faults.push(...drawLongTrouble(trouble, swarm, troubleMs, faults));
   const operators = changesDrawn.length > 0;
-  const window = drawWideWindow(new Random(seedOf(seed, 109)));
-  const reading = new Random(seedOf(seed, 105));
+  const window = drawWideWindow(new Random(seedOf(seed, STREAM.wideWindow)));
+  const reading = new Random(seedOf(seed, STREAM.readPlan));
   const readEveryMs = lies || reading.chance(0.5) ? null : reading.pick([20, 100, 500]);
   // Only Multi-Paxos has leases, and operators might switch to another protocol.
   const leased = readEveryMs !== null && protocol === 'multi-paxos' && !operators && reading.chance(0.5);
   // If members leave, four may remain, which tolerate one fault.
   const forgetful = operators ? { ...swarm, f: Math.min(f, FORGETFUL_WITH_CHANGES_MAX) } : swarm;
   // In crash-fault mode a replica that loses state cannot restart (CFT-R-1).
-  if (lies) faults.push(...drawForgetting(new Random(seedOf(seed, 103)), forgetful, faults));
+  if (lies) faults.push(...drawForgetting(new Random(seedOf(seed, STREAM.forgetting)), forgetful, faults));
   return {
     n: size,
     f,
@@ -190,13 +190,13 @@ function drawCorePlan({
       validFor,
       replay: random.pick([0, 0.1]),
       sessionBundles: random.pick([5, 50, 1_000_000]),
-      spread: new Random(seedOf(seed, 140)).pick([0, 0, 0.5, 0.9]),
+      spread: new Random(seedOf(seed, STREAM.spread)).pick([0, 0, 0.5, 0.9]),
       ...(window === null ? {} : FILLS_WINDOWS),
     },
     noticeMs: random.pick([null, 300, 2_000]),
     // In crash-fault mode no member delays on purpose.
-    dawdling: lies ? drawTrial(new Random(seedOf(seed, 102))) : null,
-    endsQuietly: lies && new Random(seedOf(seed, 108)).chance(0.5),
+    dawdling: lies ? drawTrial(new Random(seedOf(seed, STREAM.slowPrimary))) : null,
+    endsQuietly: lies && new Random(seedOf(seed, STREAM.quietEnd)).chance(0.5),
     troubleMs,
     watchesProgress: troubleMs > 0 || trouble.chance(1 / 8),
     operators,
@@ -208,8 +208,10 @@ function drawCorePlan({
         changesDrawn,
         size,
       ),
-      ...(lies || !hasLeader({ protocol }) ? [] : drawHandOvers(new Random(seedOf(seed, 106)), ms)),
-      ...drawWrongClocks(new Random(seedOf(seed, 107)), { n: size, ms }),
+      ...(lies || !hasLeader({ protocol })
+        ? []
+        : drawHandOvers(new Random(seedOf(seed, STREAM.leadershipTransfers)), ms)),
+      ...drawWrongClocks(new Random(seedOf(seed, STREAM.wrongClocks)), { n: size, ms }),
     ],
   };
 }

@@ -1,8 +1,40 @@
 // Seeded random numbers, identical on every machine. Nothing in this folder calls Math.random. The numbers are
 // predictable, and must never be used for keys.
 //
-// Each user of randomness gets a stream of its own from `seedOf(seed, number, ...)`. An extra draw in one stream then
+// Each user of randomness gets a stream of its own from `seedOf(seed, STREAM.name)`. An extra draw in one stream then
 // changes no other stream. Tests pin seeds, so a change to these functions changes what those tests cover.
+
+/** The number of each random stream of a run, for `seedOf`. A new stream gets an unused number. Never change a number. */
+export const STREAM = {
+  // The cluster and the injector.
+  network: 1,
+  writeTimes: 2,
+  slowDisks: 3,
+  twins: 4,
+  dialling: 5,
+  links: 7,
+  // The plan.
+  plan: 100,
+  faults: 101,
+  slowPrimary: 102,
+  forgetting: 103,
+  changes: 104,
+  readPlan: 105,
+  leadershipTransfers: 106,
+  wrongClocks: 107,
+  quietEnd: 108,
+  wideWindow: 109,
+  longTrouble: 110,
+  aroundCore: 111,
+  spread: 140,
+  // Clients and trials.
+  clients: 200,
+  trialClients: 201,
+  readers: 202,
+  oldKeys: 203,
+  promises: 204,
+  openLoad: 205,
+} as const;
 
 /** Returns a generator of numbers in [0, 1). It uses mulberry32, which is small, fast and portable. */
 export function randomFrom(seed: number): () => number {
@@ -16,7 +48,7 @@ export function randomFrom(seed: number): () => number {
   };
 }
 
-/** Derives a separate seed for each use, so that an extra draw in one place changes no other draws. */
+/** Derives a separate seed for each use, so that an extra draw in one stream changes no other stream. */
 export function seedOf(...parts: readonly number[]): number {
   let h = 0x811c9dc5;
   for (const part of parts) {

@@ -44,7 +44,7 @@ import { Injector } from './faults/injector.ts';
 import { tryOldKeys } from './faults/old-keys.ts';
 import { memberIn } from './membership.ts';
 import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type PlanOptions } from './plan.ts';
-import { Random, seedOf } from './random.ts';
+import { Random, STREAM, seedOf } from './random.ts';
 import { holdProgress } from './trials/progress.ts';
 import { checkRetention, eventually, holdChange, holdReturn, LIVENESS_MS_MAX } from './trials/promises.ts';
 import { holdRate } from './trials/slowed.ts';
@@ -256,7 +256,7 @@ class Simulation {
     this.#recoveryMs = cluster.now - this.#healedAt;
     this.#awaitHeads();
     for (const id of this.#healed) cluster.checks.atEnd(cluster.nodes[id]!.id, cluster.height(id));
-    tryOldKeys(cluster, new Random(seedOf(seed, 203)));
+    tryOldKeys(cluster, new Random(seedOf(seed, STREAM.oldKeys)));
     if (this.#plan.watchesProgress) this.#withClients('steady', STEADY, () => holdProgress(cluster, this.#healed));
   }
 
@@ -291,7 +291,7 @@ class Simulation {
 
   #tryPromises(): void {
     const cluster = this.#cluster;
-    const random = new Random(seedOf(this.#options.seed, 204));
+    const random = new Random(seedOf(this.#options.seed, STREAM.promises));
     cluster.remark('the promises are tried');
     // A stranger opens sessions and leaves. It fills a small table, and must not get into a closed chain.
     const stranger = new Courier(cluster, this.#keyOf('stranger'));
@@ -329,7 +329,11 @@ class Simulation {
     this.#issuers?.set('users', 1);
     this.#awaitIssuers();
     cluster.run(this.#healedAt + SETTLED_TIMEOUTS * cluster.latestEpoch.parameters.viewTimeoutMs - cluster.now);
-    const shape = { members: this.#healed, key: this.#keyOf('users'), random: new Random(seedOf(seed, 205)) };
+    const shape = {
+      members: this.#healed,
+      key: this.#keyOf('users'),
+      random: new Random(seedOf(seed, STREAM.openLoad)),
+    };
     this.#withFaulty(cluster.primary, () => holdRate(cluster, dawdling, shape));
   }
 
@@ -362,7 +366,7 @@ class Simulation {
     if (readEveryMs === null) return [];
     const cluster = this.#cluster;
     return [0, 1].map((i) => {
-      const random = new Random(seedOf(this.#options.seed, 202, i));
+      const random = new Random(seedOf(this.#options.seed, STREAM.readers, i));
       let isStopped = false;
       const later = () => cluster.after(1 + random.exponential(readEveryMs), read);
       const read = () => {
@@ -398,7 +402,9 @@ class Simulation {
     };
     return Array.from({ length: habits.clients }, (_, i) => {
       const name = `${prefix}-${i}`;
-      const random = new Random(seedOf(this.#options.seed, prefix === 'client' ? 200 : 201, i));
+      const random = new Random(
+        seedOf(this.#options.seed, prefix === 'client' ? STREAM.clients : STREAM.trialClients, i),
+      );
       this.#issuers?.set(name, 1);
       return new PatientClient(service, { name, key: this.#keyOf(name), random, habits });
     });

@@ -34,6 +34,8 @@ const TROUBLE_MS_MIN = 3_000;
 export const QUIET_MS = 60_000;
 /** A node that has not looked for this long did not run. */
 const GAP_MS = 5_000;
+/** If the two clocks differ by more than this between two looks, the wall clock was set. */
+const CLOCK_STEP_MS = 1_000;
 /** A cause has its full words after this time. Later ones may describe the recovery. */
 const WORDS_MS = 15_000;
 const CAUSES_MAX = 32;
@@ -122,7 +124,7 @@ export class Incidents {
     const ms = Math.round(this.#mono === null ? Math.max(0, at - this.#at) : mono - this.#mono);
     // If the clock was set, the past moves with it, so that ages and durations stay right.
     const step = at - this.#at - ms;
-    if (Math.abs(step) > 1_000)
+    if (Math.abs(step) > CLOCK_STEP_MS)
       for (const incident of new Set([...this.#kept, ...[...this.#open.values()].map((open) => open.incident)]))
         [incident.began, incident.ended] = [Math.max(0, incident.began + step), Math.max(0, incident.ended + step)];
     [this.#at, this.#mono] = [at, mono];

@@ -28,7 +28,11 @@ export interface ExplorerPage {
 }
 
 const [BLOCKS, ROWS] = [12, 100];
+/** A signed transaction begins with a public key and a signature. Its body follows. */
 const SIGNED_BYTES = 96;
+/** The first byte of a body in JSON. */
+const OPENING_BRACE = 0x7b;
+const PREVIEW_BYTES = 200;
 const resultsSchema = z.object({
   results: z.array(z.union([z.literal('applied'), z.object({ refused: z.string() }), z.null()])),
 });
@@ -148,8 +152,8 @@ async function block(chain: ExploredChain, name: string): Promise<ExplorerPage> 
 function Transactions({ block: { header, transactions }, results }: { block: ProvedBlock; results: string[] }) {
   const [shown, setShown] = useState(ROWS);
   const previewOf = (bytes: Bytes) => {
-    const start = bytes[SIGNED_BYTES] === 0x7b ? SIGNED_BYTES : 0;
-    return readingsOf(bytes.subarray(start, start + 200))[0]![1];
+    const start = bytes[SIGNED_BYTES] === OPENING_BRACE ? SIGNED_BYTES : 0;
+    return readingsOf(bytes.subarray(start, start + PREVIEW_BYTES))[0]![1];
   };
   return (
     <>

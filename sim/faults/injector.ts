@@ -15,7 +15,7 @@
 // Example: a partition separates node-0 from 1 s to 5 s, and its link to node-1 is also cut from 2 s to 3 s. At 3 s the
 // link stays cut, because the partition is still active.
 
-import { Random, seedOf } from '../random.ts';
+import { Random, STREAM, seedOf } from '../random.ts';
 import type { Issuers } from '../users/issuers.ts';
 import type { Cluster } from '../world/cluster.ts';
 import type { Weather } from '../world/network.ts';
@@ -64,15 +64,15 @@ export class Injector {
 
   constructor(cluster: Cluster, { faults, f, seed, noticeMs, changes, issuers }: InjectorOptions) {
     this.#issuers = issuers;
-    this.#dialRandom = new Random(seedOf(seed, 5));
+    this.#dialRandom = new Random(seedOf(seed, STREAM.dialling));
     this.#cluster = cluster;
     this.#changes = changes;
     this.#noticeMs = noticeMs;
-    this.#diskRandom = cluster.nodes.map(({ id }) => new Random(seedOf(seed, 3, id)));
+    this.#diskRandom = cluster.nodes.map(({ id }) => new Random(seedOf(seed, STREAM.slowDisks, id)));
     cluster.strikes = (replica, point) => this.#strikes(replica, point);
     cluster.slowMs = (id) => this.#slowMs(id);
     this.#memories = new Memories(cluster, faults, f, (id) => this.#bootUnlessKept(id));
-    this.#twinRandom = new Random(seedOf(seed, 4));
+    this.#twinRandom = new Random(seedOf(seed, STREAM.twins));
     const liars = faults.flatMap((fault) => (fault.kind === 'liar' ? [fault.node] : []));
     if (liars.length > 0) this.#conspiracy = new Conspiracy(cluster, liars);
     for (const fault of faults) cluster.after(fault.at, () => this.#begin(fault));
@@ -308,14 +308,15 @@ export class Injector {
   }
 
   #weatherOf(from: number, to: number): Weather {
-    const missing = { loss: 1, duplication: 1, corruption: 1 };
+    // The share of messages that each kind of fault spares. Overlapping faults multiply.
+    const spared = { loss: 1, duplication: 1, corruption: 1 };
     let [cut, clogged, reorder, narrow, delayMs] = [false, false, false, false, 0];
     for (const fault of this.#active) {
       switch (fault.kind) {
         case 'loss':
         case 'duplication':
         case 'corruption':
-          missing[fault.kind] *= 1 - fault.rate;
+          spared[fault.kind] *= 1 - fault.rate;
           break;
         case 'delay':
           delayMs += fault.meanMs;
@@ -353,7 +354,7 @@ export class Injector {
           break;
       }
     }
-    const { loss, duplication, corruption } = missing;
+    const { loss, duplication, corruption } = spared;
     return { cut, clogged, reorder, narrow, delayMs, loss: 1 - loss, repeat: 1 - duplication, corrupt: 1 - corruption };
   }
 }

@@ -42,6 +42,7 @@ export interface AttackResult {
   readonly primaries: readonly number[];
 }
 
+/** The view timeout of a trial's chain, which is the default, in ms. */
 const T = 500;
 const BYTES_PER_MS_OF_MBIT = 125;
 /** The users submit this many bundles in a second. The load sets their size. */
@@ -50,6 +51,12 @@ const WARM_MS = 4 * T;
 const USUAL_MS = 16 * T;
 /** The time after which a hasty trial may end. */
 const GLANCE_MS = 24 * T;
+/** A hasty trial ends early if each harm is below this. Without any attack, `slowed` is already about 0.5. */
+const HARMLESS = { wait: 0.15, slowed: 0.65, deposed: 0.1 } as const;
+/** An attack's load is a percentage of what uplinks of this rate can carry. */
+const REFERENCE_MBIT = 5;
+/** A load above this percentage of the honest uplinks saturates them. */
+const SATURATED_PERCENT = 70;
 
 /** Returns a cluster of this setting with its users, after they have used it for a moment. */
 function stageOf(
@@ -67,7 +74,7 @@ function stageOf(
   for (const id of faulty) cluster.byzantine.add(id);
   const honest = cluster.live().filter((id) => !faulty.includes(id));
   const members = users === 'together' ? honest.slice(-1) : honest;
-  const bytesPerSecond = (1_000 * 5 * BYTES_PER_MS_OF_MBIT * members.length) / (n - 1);
+  const bytesPerSecond = (1_000 * REFERENCE_MBIT * BYTES_PER_MS_OF_MBIT * members.length) / (n - 1);
   const bytes = Math.round(((loadPercent / 100) * bytesPerSecond) / BUNDLES_PER_SECOND);
   const shape = {
     members,
@@ -138,7 +145,7 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
   const { setting, lies } = attack;
   const { n, loadPercent, mbit } = setting;
   const usual = usualIn(setting);
-  const isSaturated = loadPercent * 5 > 70 * mbit;
+  const isSaturated = loadPercent * REFERENCE_MBIT > SATURATED_PERCENT * mbit;
   const { cluster, faulty, load, bytes, members } = stageOf(setting, Replica);
   const movers = watchMoves(cluster, setting, members);
   const { primaries } = load;
@@ -181,7 +188,10 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
   look();
   const early = measure(GLANCE_MS);
   const isHarmless =
-    early.harm.wait < 0.15 && early.harm.slowed < 0.65 && early.harm.deposed < 0.1 && primaries.length === 1;
+    early.harm.wait < HARMLESS.wait &&
+    early.harm.slowed < HARMLESS.slowed &&
+    early.harm.deposed < HARMLESS.deposed &&
+    primaries.length === 1;
   if (isHasty && isHarmless) return early;
   // Each faulty primary gets the time of the first bound.
   for (let led = 0; led < faulty.length && faulty.includes(primaries.at(-1)!); led++) {

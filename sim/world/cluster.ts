@@ -54,7 +54,7 @@ import { outlineOf } from '../../protocol/wire/replica-messages.ts';
 import { CheckFailure, Checks, fail } from '../checks/checks.ts';
 import { ModelChecks } from '../checks/model-checks.ts';
 import { deserved, memberIn, nodeOf } from '../membership.ts';
-import { Random, seedOf } from '../random.ts';
+import { Random, STREAM, seedOf } from '../random.ts';
 import { KnownEpochs } from './epochs.ts';
 import { Hosts, isAmong, type Reaches } from './hosts.ts';
 import { type Faults, SimNetwork, type Tamper, type Weather } from './network.ts';
@@ -232,7 +232,7 @@ export class Cluster {
     this.#upAt = keys.map(() => keys.map(() => 0));
     this.network = new SimNetwork({
       n,
-      seed: seedOf(seed, 1),
+      seed: seedOf(seed, STREAM.network),
       timeline: this.timeline,
       receiver: {
         arrive: (from, to, signed) => this.#arrive(from, to, signed),
@@ -243,7 +243,7 @@ export class Cluster {
         isUp: (id) => this.nodes[id]!.isUp || this.hosts.second(id)?.isUp === true,
       },
     });
-    const surroundings = { ...this.#surroundings(seedOf(seed, 2)), diskOf };
+    const surroundings = { ...this.#surroundings(seedOf(seed, STREAM.writeTimes)), diskOf };
     this.nodes = keys.map((_, id) => new Replica(asReplicaId(id), surroundings));
     // Only peers see a second host; the checks do not observe it.
     const signing = this.#signers.among((id) => this.hosts.second(id)).surroundings;

@@ -10,7 +10,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import { type Lane, laneOf } from '../../loop/kinds.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { ReplicaMessage, SignedMessage } from '../../protocol/wire/replica-messages.ts';
-import { Random, seedOf } from '../random.ts';
+import { Random, STREAM, seedOf } from '../random.ts';
 import type { EventQueue } from './timeline.ts';
 import { Uplink, wireBytes } from './uplink.ts';
 
@@ -111,7 +111,7 @@ export class SimNetwork {
         from,
         to,
         // Separate random numbers: removing a fault on one link changes no draw on another.
-        random: new Random(seedOf(seed, 7, from, to)),
+        random: new Random(seedOf(seed, STREAM.links, from, to)),
         weather: fair,
         held: [],
         count: 0,
