@@ -123,10 +123,10 @@ const program = new Command('bench')
   .addOption(new Option('--only <part...>', 'one or more parts').choices(parts))
   .option('--seconds <n>', 'length of each measured phase (default: 10; quick: 3; distance: 15)', wholeNumber(1, 3600))
   .addOption(
-    new Option('--protocol <word...>', 'protocols (default: all; links, users: pbft and raft)').choices(protocols),
+    new Option('--protocol <name...>', 'protocols (default: all; links, users: pbft and raft)').choices(protocols),
   )
-  .addOption(new Option('--attack <word...>', 'attacks for the part `member` (default: all)').choices(MEMBER_ATTACKS))
-  .addOption(new Option('--placement <word...>', 'distance: where the members are (default: all)').choices(placements))
+  .addOption(new Option('--attack <name...>', 'attacks for the part `member` (default: all)').choices(MEMBER_ATTACKS))
+  .addOption(new Option('--placement <name...>', 'distance: where the members are (default: all)').choices(placements))
   .option('--n <n>', 'replicas (default: 4 and 7; links: 4; users: the fewest)', wholeNumber(3, 31))
   .option(
     '--size <bytes>',

@@ -64,8 +64,8 @@ export function targetsOf({ scenarios, failover, epochs, catchUp, floors }: RunR
   // Compares crash-fault mode with PBFT, which has one more replica, under the same load.
   for (const { protocol, bundle } of scenarios.filter(isProduct)) {
     if (protocol !== 'multi-paxos' && protocol !== 'raft') continue;
-    const [own, pbft] = [protocol, 'pbft'].map((word) =>
-      rateOf(scenarios.find((each) => isProduct(each) && each.protocol === word && each.bundle === bundle)),
+    const [own, pbft] = [protocol, 'pbft'].map((name) =>
+      rateOf(scenarios.find((each) => isProduct(each) && each.protocol === name && each.bundle === bundle)),
     );
     if (own === undefined || pbft === undefined) continue;
     targets.push({

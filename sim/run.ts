@@ -244,14 +244,14 @@ class Simulation {
     if (!cluster.until(() => this.#healed.every(isReadmitted), READMISSION_MS_MAX))
       fail(
         'readmitted',
-        `in quarantine for ${READMISSION_MS_MAX / 1000} s, ${this.#plan.endsQuietly ? 'on a quiet chain' : 'with traffic'}; ${this.#standing(this.#healed)}`,
+        `in quarantine for ${READMISSION_MS_MAX / 1000} s, ${this.#plan.endsQuietly ? 'on a quiet chain' : 'with traffic'}; ${this.#describeStatus(this.#healed)}`,
       );
     silence();
     const open = () => clients.reduce((sum, client) => sum + client.open, 0);
     if (!cluster.until(() => open() === 0, LIVENESS_MS_MAX))
       fail(
         'everything-is-ordered',
-        `${open()} bundles were not ordered in ${LIVENESS_MS_MAX / 1000} s by a quorum of healed replicas; ${this.#standing(this.#healed)}`,
+        `${open()} bundles were not ordered in ${LIVENESS_MS_MAX / 1000} s by a quorum of healed replicas; ${this.#describeStatus(this.#healed)}`,
       );
     this.#recoveryMs = cluster.now - this.#healedAt;
     this.#awaitHeads();
@@ -272,7 +272,7 @@ class Simulation {
     if (!cluster.until(agree, HEADS_AGREE_MS_MAX))
       fail(
         'heads-agree',
-        `healed replicas stay apart for ${HEADS_AGREE_MS_MAX / 1000} s; ${this.#standing(this.#healed)}`,
+        `healed replicas stay apart for ${HEADS_AGREE_MS_MAX / 1000} s; ${this.#describeStatus(this.#healed)}`,
       );
   }
 
@@ -286,7 +286,7 @@ class Simulation {
 
   #awaitIssuers(): void {
     if (!eventually(this.#cluster, () => this.#issuers?.isDone !== false))
-      fail('signed-is-ordered', `a grant or a revocation is not decided; ${this.#standing(this.#healed)}`);
+      fail('signed-is-ordered', `a grant or a revocation is not decided; ${this.#describeStatus(this.#healed)}`);
   }
 
   #tryPromises(): void {
@@ -301,7 +301,7 @@ class Simulation {
     }
     this.#withClients('newcomer', NEWCOMER, (clients) => {
       if (!eventually(cluster, () => clients.every(({ isServed }) => isServed)))
-        fail('newcomer-is-served', `a new client is not served; ${this.#standing(this.#healed)}`);
+        fail('newcomer-is-served', `a new client is not served; ${this.#describeStatus(this.#healed)}`);
       holdReturn(cluster, this.#healed, random);
     });
     const courier = new Courier(cluster, this.#keyOf('courier'));
@@ -351,7 +351,7 @@ class Simulation {
         fail('only-the-faulty-are-exempt', `node-${id} is exempt from the model, and no fault has made it faulty`);
   }
 
-  #standing(healed: readonly number[]): string {
+  #describeStatus(healed: readonly number[]): string {
     return healed
       .map((id) => {
         const e = this.#cluster.nodes[id]!.core?.explain();

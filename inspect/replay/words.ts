@@ -85,7 +85,8 @@ export function effectsTold(ready: Ready, nameOf: NameOf): Told[] {
       culprit: nameOf(culprit),
       words: `evidence against ${nameOf(culprit)}: ${describeMessage(first.message)} and ${describeMessage(second.message)}`,
     });
-  for (const event of ready.events) told.push({ what: 'event', event: event.type, words: eventWords(event, nameOf) });
+  for (const event of ready.events)
+    told.push({ what: 'event', event: event.type, words: describeEvent(event, nameOf) });
   for (const { block } of ready.deliver) {
     const { height, transactionCount } = block.header;
     const words = `decides height ${height} with ${transactionCount} transactions, ${short(block.hash)}`;
@@ -114,17 +115,17 @@ export function effectsTold(ready: Ready, nameOf: NameOf): Told[] {
       kind: each.signed.message.kind,
       words: `retransmits ${describeMessage(each.signed.message)} ${to(each.to)}`,
     });
-  if (ready.records.length > 0) told.push({ what: 'records', words: `writes ${recordWords(ready.records)}` });
+  if (ready.records.length > 0) told.push({ what: 'records', words: `writes ${describeRecords(ready.records)}` });
   return told;
 }
 
-function recordWords(records: readonly LogRecord[]): string {
+function describeRecords(records: readonly LogRecord[]): string {
   const counts = new Map<string, number>();
   for (const { type } of records) counts.set(type, (counts.get(type) ?? 0) + 1);
   return [...counts].map(([type, count]) => (count === 1 ? type : `${count} ${type}`)).join(', ');
 }
 
-function eventWords(event: CoreEvent, nameOf: NameOf): string {
+function describeEvent(event: CoreEvent, nameOf: NameOf): string {
   switch (event.type) {
     case 'view-change-started':
       return `asks for view ${event.view}: ${printable(event.reason)}`;

@@ -244,7 +244,12 @@ export function tellIncidents(lists: ReadonlyMap<string, IncidentList>, oneHones
       refused: most((each) => each.refused),
     };
     const accordingTo = group.length < oneHonest ? group.map(({ by }) => by) : [];
-    return { ...incident, isOpen: most((each) => Number(each.isOpen)) === 1, felt: feltWords(incident), accordingTo };
+    return {
+      ...incident,
+      isOpen: most((each) => Number(each.isOpen)) === 1,
+      felt: describeFelt(incident),
+      accordingTo,
+    };
   });
   const isClaim = ({ accordingTo }: (typeof incidents)[number]) => Number(accordingTo.length > 0);
   return { at: now, incidents: incidents.sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended) };
@@ -260,7 +265,7 @@ const FELT: Record<ServiceCode, string> = {
   stopped: 'nothing was ordered',
 };
 
-function feltWords(incident: KeptIncident): string {
+function describeFelt(incident: KeptIncident): string {
   const { service, waitedMs, refused } = incident;
   if (service === null) return 'its users were not served';
   const waited = gravityOf(incident) > 0 && waitedMs >= 1_000 ? `, a submission waited at least ${age(waitedMs)}` : '';

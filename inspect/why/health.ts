@@ -46,7 +46,7 @@ import { actionOf, isBetweenViews, isDiskStop, isFault } from './diagnosis.ts';
 import { type Margin, marginFor } from './margin.ts';
 import { type Asked, diagnoseNetwork, type NamedCause, type NetworkDiagnosis, networkFormatter } from './network.ts';
 import { estimatedService, isSlow, median, outageMs, type ServiceFigures } from './service.ts';
-import { actionWords, age, causeWords, type Formatter, healthyWords, mayFailWords, named } from './words.ts';
+import { actionWords, age, causeWords, describeHealthy, describeMayFail, type Formatter, named } from './words.ts';
 
 /** From the best to the worst. docs/reference/causes.md gives their meanings. */
 export const serviceCodes = ['idle', 'served', 'slow', 'partial', 'unknown', 'uncertified', 'stopped'] as const;
@@ -232,7 +232,7 @@ class Reports {
     if (worst !== undefined)
       return {
         code: 'slow',
-        words: `slow, ${this.#usersOf(late)} ${delayWords({ ...worst, usualMs })}${this.#source(late)}`,
+        words: `slow, ${this.#usersOf(late)} ${describeDelay({ ...worst, usualMs })}${this.#source(late)}`,
       };
     const primary = this.#lead()?.primary;
     const isAway = causes.some(({ cause }) => awayCodes.includes(cause.code) && cause.who.some((id) => id === primary));
@@ -245,7 +245,7 @@ class Reports {
     const isOrdering = this.#network.state !== 'idle' || (this.#input.doubt && this.#quietMs < ORDERING_MS);
     const clocks = this.#all.map(({ report }) => report.explanation.clock);
     const lead = { ...this.#lead()!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null }; // `outage` found a witness
-    const words = healthyWords(isOrdering ? 'ordering' : 'idle', lead, this.#formatter, margin);
+    const words = describeHealthy(isOrdering ? 'ordering' : 'idle', lead, this.#formatter, margin);
     return { code: isOrdering ? 'served' : 'idle', words };
   }
 
@@ -363,7 +363,7 @@ function diagnosedMs({ report: { service }, diagnosis }: Witness): number {
   return cause?.code === 'disk-slow' && service && service.writeMs < Math.min(ms / 4, SLOW_WRITE_MS) ? 0 : ms;
 }
 
-function delayWords({ waitingMs, commitMs, usualMs, refusedMs }: ServiceFigures): string {
+function describeDelay({ waitingMs, commitMs, usualMs, refusedMs }: ServiceFigures): string {
   const ms = Math.max(waitingMs, commitMs ?? 0);
   if (refusedMs > ms) return 'are often refused';
   return `wait ${age(ms)}${usualMs === null ? '' : ` instead of ${age(usualMs)}`}`;
@@ -453,7 +453,7 @@ export function healthStatusOf({ code, words, isOutage, causes, margin }: Judgem
   if (isServed)
     return first === undefined
       ? told('well', `healthy: ${words}`)
-      : told('warning', `degraded: users are served, but ${first.words}; ${mayFailWords(margin)}`);
+      : told('warning', `degraded: users are served, but ${first.words}; ${describeMayFail(margin)}`);
   const level = isOutage ? 'stopped' : 'warning';
   if (first !== undefined && !asideCodes.includes(first.code)) return told(level, `${words}: ${first.words}`);
   if (code === 'unknown') return told(level, first === undefined ? words : `${words}: ${first.words}`);

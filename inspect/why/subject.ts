@@ -76,14 +76,14 @@ export function heightWords(facts: HeightFacts, formatter: Formatter): string {
     case 'pruned':
       return `block ${height} is decided, but no longer stored: ${lackInWords({ lowest, gaps }, height)}`;
     case 'decided':
-      return decided === null ? `block ${height} is decided` : decidedWords(height, decided, formatter);
+      return decided === null ? `block ${height} is decided` : describeDecided(height, decided, formatter);
     case 'committed':
       return `block ${height} ${trusted ? 'is accepted by a majority' : 'has a commit certificate'}, and is not decided here: it, or a block below it, has not come; the last decided one is ${head}${because(facts, formatter)}`;
     case 'unknown':
       return `block ${height} is not proposed in view ${view}: the last decided one is ${head}${because(facts, formatter)}`;
     case 'proposed':
     case 'prepared': {
-      const each = candidates.map((candidate) => candidateWords(facts, candidate, formatter));
+      const each = candidates.map((candidate) => describeCandidate(facts, candidate, formatter));
       const faulty = trusted ? '' : ', a replica is faulty';
       const rivals = candidates.length > 1 ? `${candidates.length} rival blocks were seen${faulty}: ` : '';
       return `block ${height} is ${stage}, not decided: ${rivals}${each.join('; ')}${because(facts, formatter)}`;
@@ -91,7 +91,7 @@ export function heightWords(facts: HeightFacts, formatter: Formatter): string {
   }
 }
 
-function decidedWords(
+function describeDecided(
   height: Height,
   { bundles, transactions, time, proposer, certified }: DecidedFacts,
   formatter: Formatter,
@@ -101,7 +101,7 @@ function decidedWords(
   return `block ${height} is decided${own}: ${named(certified.signers, formatter)} signed in view ${certified.view}; ${contents}, proposed by ${formatter.nameOf(proposer)} at ${new Date(time).toISOString()}`;
 }
 
-function candidateWords(
+function describeCandidate(
   { quorum, members, explanation, trusted }: HeightFacts,
   candidate: Candidate,
   formatter: Formatter,
@@ -132,20 +132,20 @@ export function bundleWords(facts: BundleFacts, formatter: Formatter): string {
     case 'refused':
       return `${it} was refused${ago(refused, formatter)}: ${refused === null ? '' : refusals[refused.code]}`;
     case 'decided':
-      return `${it} is decided: block ${height}, index ${index}${resultWords(facts)}`;
+      return `${it} is decided: block ${height}, index ${index}${describeResult(facts)}`;
     case 'pooled':
-      return pool === null ? `${it} waits` : `${it} ${pooledWords(facts, pool, formatter)}`;
+      return pool === null ? `${it} waits` : `${it} ${describePooled(facts, pool, formatter)}`;
     default:
       return `${it} is in a block that is not decided yet: ${block === null ? `block ${height}` : heightWords(block, formatter)}`;
   }
 }
 
-const resultWords = ({ result }: BundleFacts): string =>
+const describeResult = ({ result }: BundleFacts): string =>
   result === undefined
     ? ''
     : `; the application has ${result === 'applied' ? 'applied it' : `refused it: ${printable(result.refused)}`}`;
 
-function pooledWords(facts: BundleFacts, pool: Pooled, formatter: Formatter): string {
+function describePooled(facts: BundleFacts, pool: Pooled, formatter: Formatter): string {
   const waits = `waits in the pool for ${age(formatter.at - pool.since)}, behind ${counted(pool.ahead, 'bundle')}, valid until block ${pool.validUntil}`;
   const first =
     pool.sequence > pool.nextSequence

@@ -54,30 +54,30 @@ export function headline(diagnosis: Diagnosis, explanation: Explanation, formatt
   if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${causeWords(first, formatter)}`;
   if (first !== undefined && !isFault(first)) return `at capacity: ${causeWords(first, formatter)}`;
   if (first !== undefined) return `${isAtWork ? 'degraded' : states[state]}: ${causeWords(first, formatter)}`;
-  return `healthy: ${healthyWords(state, explanation, formatter, margin)}`;
+  return `healthy: ${describeHealthy(state, explanation, formatter, margin)}`;
 }
 
-export function healthyWords(
+export function describeHealthy(
   state: ReplicaState,
   explanation: Explanation,
   formatter: Formatter,
   margin: Margin,
 ): string {
-  const votes = explanation.peers.length === 0 ? '' : `${marginWords(margin)}; `; // empty for a non-member
-  return `${votes}${states[state]} ${standingWords(explanation, formatter)}${aheadWords(explanation)}`;
+  const votes = explanation.peers.length === 0 ? '' : `${describeMargin(margin)}; `; // empty for a non-member
+  return `${votes}${states[state]} ${standingWords(explanation, formatter)}${describeChainAhead(explanation)}`;
 }
 
 /** [WHY-8] `4 of 4 vote; 1 more may fail`. */
-export function marginWords(margin: Margin): string {
+export function describeMargin(margin: Margin): string {
   const { voting, members, votesCounted } = margin;
-  return `${voting.length} of ${members} ${votesCounted ? 'vote' : 'answer'}; ${mayFailWords(margin)}`;
+  return `${voting.length} of ${members} ${votesCounted ? 'vote' : 'answer'}; ${describeMayFail(margin)}`;
 }
 
-export const mayFailWords = ({ mayFail }: Margin): string =>
+export const describeMayFail = ({ mayFail }: Margin): string =>
   mayFail === 0 ? 'no further replica may fail' : `${mayFail} more may fail`;
 
 /** [WHY-7] An addition to a headline while blocks are ordered; empty if the chain is not ahead. */
-function aheadWords(explanation: Explanation): string {
+function describeChainAhead(explanation: Explanation): string {
   const aheadMs = explanation.clock?.chainAheadMs ?? 0;
   return aheadMs === 0 ? '' : `; the chain is ${age(aheadMs)} ahead of the clocks, and goes on`;
 }
@@ -96,12 +96,12 @@ export function standingWords(explanation: Explanation, formatter: Formatter): s
 const REASONS_MAX = 3;
 
 export function causeWords(cause: Cause, formatter: Formatter): string {
-  const reasons = (cause.reasons ?? []).slice(0, REASONS_MAX).map((reason) => reasonWords(reason, formatter));
-  return [plainWords(cause, formatter), ...reasons].join('; ');
+  const reasons = (cause.reasons ?? []).slice(0, REASONS_MAX).map((reason) => describeReason(reason, formatter));
+  return [describeWithoutReasons(cause, formatter), ...reasons].join('; ');
 }
 
 /** [WHY-21] */
-function reasonWords({ code, who, by, isConfirmed, builds }: Reason, formatter: Formatter): string {
+function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatter: Formatter): string {
   const [them, sayers] = [named(who, formatter), named(by, formatter)];
   const versions = builds?.map((build, i) => `${formatter.nameOf((i === 0 ? who : by)[0]!)} runs ${printable(build)}`);
   const words = {
@@ -121,7 +121,7 @@ function reasonWords({ code, who, by, isConfirmed, builds }: Reason, formatter: 
   return isConfirmed ? words : `${words} (according to ${sayers})`;
 }
 
-const remedyWords = (reason: ReasonCode, who: string): string =>
+const describeRemedy = (reason: ReasonCode, who: string): string =>
   ({
     'unknown-recovery': `compare the recovery with the published hash, and run \`synod recover accept\` at ${who}`,
     'wire-format': `give ${who} and the others versions that share a wire format (docs/how-to/upgrade.md)`,
@@ -137,7 +137,7 @@ const remedyWords = (reason: ReasonCode, who: string): string =>
     'no-address': `add the address of ${who} to \`peers\``,
   })[reason];
 
-function plainWords(cause: Cause, formatter: Formatter): string {
+function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
   const who = () => named(cause.who, formatter);
   const lasting = cause.since === null ? '' : ` for ${age(formatter.at - cause.since)}`;
   switch (cause.code) {
@@ -164,7 +164,7 @@ function plainWords(cause: Cause, formatter: Formatter): string {
         return cause.who.length === 0
           ? `no view is active: view ${cause.view} is being opened${lasting}`
           : `no view is active: ${who()} has not opened view ${cause.view}${lasting}`;
-      if (cause.stage !== 'asked') return electionWords(cause, lasting, formatter);
+      if (cause.stage !== 'asked') return describeElection(cause, lasting, formatter);
       const short = `no view is active${lasting}: ${cause.have} of ${cause.of} replicas ask for view ${cause.view}, ${cause.need} are needed`;
       return cause.who.length === 0 ? short : `${short}; ${who()} ${answer(cause.who)} and ${has(cause.who)} not asked`;
     }
@@ -192,16 +192,16 @@ function plainWords(cause: Cause, formatter: Formatter): string {
       if (cause.pauseReason !== undefined) return `the application of ${who()} ${pauseSentences[cause.pauseReason]}`;
       if (cause.ungranted !== undefined)
         return `the application of ${who()} cannot submit, because its key ${cause.ungranted} has no grant`;
-      if (cause.mismatch !== undefined) return `the application's state at ${who()} ${mismatchWords[cause.mismatch]}`;
+      if (cause.mismatch !== undefined) return `the application's state at ${who()} ${mismatchTexts[cause.mismatch]}`;
       return cause.who.length === 1
-        ? `the application of ${who()} ${troubleWords(cause)}`
+        ? `the application of ${who()} ${describeAppTrouble(cause)}`
         : `the applications of ${who()} ${sharedTroubles[cause.stage]}`;
     case 'app-split':
-      return splitWords(cause, formatter);
+      return describeSplit(cause, formatter);
     case 'app-code':
       return `the application's code at ${who()} differs from that of the others, and the chain names no application`;
     case 'app-missing':
-      return `no state can ever be certified: ${withoutWords(cause.who, formatter)}, and ${cause.need} of ${cause.of} members must run one`;
+      return `no state can ever be certified: ${describeMissingApplication(cause.who, formatter)}, and ${cause.need} of ${cause.of} members must run one`;
     case 'disk-slow':
       return `the ${cause.who.length === 1 ? `disk of ${who()} is` : `disks of ${who()} are`} slow: a synced write takes ${age(cause.ms)}`;
     case 'disk-low': {
@@ -255,7 +255,7 @@ function plainWords(cause: Cause, formatter: Formatter): string {
     case 'cut-off':
       return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not hear a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;
     case 'split':
-      return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them hear each other${lasting}: ${groupWords(cause.groups, formatter)}`;
+      return `${cause.have} of ${cause.of} replicas run, and no ${cause.need} of them hear each other${lasting}: ${describeGroups(cause.groups, formatter)}`;
     case 'link-down':
       return cause.pairs
         .map(([a, b]) => `${formatter.nameOf(a)} and ${formatter.nameOf(b)} do not hear each other`)
@@ -266,7 +266,7 @@ function plainWords(cause: Cause, formatter: Formatter): string {
 }
 
 /** Describes what a leader or candidate waits for, in crash-fault mode. */
-function electionWords(
+function describeElection(
   { stage, who, view, have, need, of }: Extract<Cause, { code: 'view-change' }>,
   lasting: string,
   formatter: Formatter,
@@ -298,7 +298,7 @@ export function actionWords({ code, who, count, reason, about }: Action, formatt
     case 'start':
       return `start ${anyOf}; if one is already running, ${reason ? 'check its address and port' : 'it hangs or its network is broken'}`;
     case 'connect':
-      return remedyWords(reason ?? 'no-answer', anyOf);
+      return describeRemedy(reason ?? 'no-answer', anyOf);
     case 'look':
       return `look at the log of ${anyOf}`;
     case 'disk':
@@ -403,25 +403,25 @@ const has = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : '
 export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;
 
 /** [APP-11] */
-function splitWords(
+function describeSplit(
   { who, groups, height, without }: Extract<Cause, { code: 'app-split' }>,
   formatter: Formatter,
 ): string {
   const first = `first seen at height ${height}`;
-  const idle = without.length === 0 ? '' : `; ${withoutWords(without, formatter)}`;
+  const idle = without.length === 0 ? '' : `; ${describeMissingApplication(without, formatter)}`;
   const others = groups.find((group) => !group.some((id) => who.includes(id)));
   return who.length === 1 && groups.length === 2 && others !== undefined
     ? `the application of ${named(who, formatter)} differs from ${others.length === 1 ? 'that' : 'those'} of ${named(others, formatter)}, ${first}${idle}`
-    : `the applications differ, ${first}; their hashes form the groups ${groupWords(groups, formatter)}${idle}`;
+    : `the applications differ, ${first}; their hashes form the groups ${describeGroups(groups, formatter)}${idle}`;
 }
 
-const groupWords = (groups: readonly (readonly ReplicaId[])[], formatter: Formatter): string =>
+const describeGroups = (groups: readonly (readonly ReplicaId[])[], formatter: Formatter): string =>
   groups.map((group) => `{${named(group, formatter)}}`).join(' ');
 
-const withoutWords = (who: readonly ReplicaId[], formatter: Formatter): string =>
+const describeMissingApplication = (who: readonly ReplicaId[], formatter: Formatter): string =>
   `${named(who, formatter)} ${who.length === 1 ? 'runs' : 'run'} no application`;
 
-const mismatchWords = {
+const mismatchTexts = {
   foreign: 'is of another chain or history, so it is refused (`app-state-foreign`)',
   ahead: 'is ahead of the log, so submissions are refused there',
 };
@@ -436,7 +436,7 @@ const sharedTroubles: Record<AppTrouble['stage'], string> = {
   diverged: 'differ from the others',
 };
 
-function troubleWords({ stage, height }: AppTrouble): string {
+function describeAppTrouble({ stage, height }: AppTrouble): string {
   return {
     failed: `has failed after height ${height}, and is restarted`,
     hung: `hangs after height ${height}, and is restarted if that lasts`,

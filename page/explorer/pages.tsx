@@ -365,12 +365,12 @@ export const pages = new Map(Object.entries({ blocks, block, transaction, key, e
 export async function searched(text: string): Promise<string> {
   const [, page, name] = /^(block|transaction|key|epoch|evidence) (.*)$/s.exec(text) ?? [];
   if (page !== undefined) return explorerAddress(page, name!);
-  const word = text.trim().toLowerCase();
-  if (/^\d{1,15}(\/\d+)?$/.test(word)) return explorerAddress(word.includes('/') ? 'transaction' : 'block', word);
-  const { stage } = /^[0-9a-f]{64}$/.test(word)
-    ? await jsonAt(`v1/explain/${word}`, positionSchema)
+  const term = text.trim().toLowerCase();
+  if (/^\d{1,15}(\/\d+)?$/.test(term)) return explorerAddress(term.includes('/') ? 'transaction' : 'block', term);
+  const { stage } = /^[0-9a-f]{64}$/.test(term)
+    ? await jsonAt(`v1/explain/${term}`, positionSchema)
     : { stage: 'unknown' };
-  if (stage !== 'unknown') return explorerAddress('transaction', word);
-  const { evidence = [] } = /^[0-9a-f]{32}$/.test(word) ? await jsonAt('v1/evidence', evidenceSchema) : {};
-  return evidence.some(({ id }) => id === word) ? explorerAddress('evidence', word) : explorerAddress('key', text);
+  if (stage !== 'unknown') return explorerAddress('transaction', term);
+  const { evidence = [] } = /^[0-9a-f]{32}$/.test(term) ? await jsonAt('v1/evidence', evidenceSchema) : {};
+  return evidence.some(({ id }) => id === term) ? explorerAddress('evidence', term) : explorerAddress('key', text);
 }

@@ -25,7 +25,7 @@ const PAGES = CHAPTERS.flatMap((chapter) =>
 );
 
 /** Words between double stars are the terms of the chapter's paper. A word joiner keeps a replica's name on one line. */
-const Words = ({ text }: { text: string }) => (
+const MarkedText = ({ text }: { text: string }) => (
   <>
     {text
       .replaceAll('node-', 'node-\u2060')
@@ -91,10 +91,10 @@ function Lesson({ chapter, index, visit }: { chapter: Chapter; index: number; vi
         </h1>
         <p class="sentence" aria-live="polite">
           {isSolved === null ? (
-            <Words text={text} />
+            <MarkedText text={text} />
           ) : (
             <span class={isSolved ? 'right' : 'wrong'}>
-              <Words
+              <MarkedText
                 text={isSolved ? `**Yes.** ${question?.right}` : `**Not yet.** ${isByHand ? text : question?.wrong}`}
               />
             </span>

@@ -24,7 +24,7 @@ export interface GameLevel {
   words(run: Run, isWon: boolean): string;
 }
 
-export const TOOL_WORDS: Partial<Record<Verb, string>> = {
+export const TOOL_LABELS: Partial<Record<Verb, string>> = {
   steal: 'Steal the keys of',
   deceive: 'Show “pay Eve” to',
   kill: 'Kill',

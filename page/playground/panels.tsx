@@ -11,7 +11,7 @@ import { canRun, PROTOCOL_TITLES, SCENE_NAMES, sceneOf } from '../../sim/play/sc
 import { type Act, act, type Script, scriptOf, scriptText, type Verb } from '../../sim/play/script.ts';
 import { Who } from '../views/seats.tsx';
 import { useClock } from './clock.tsx';
-import { LEVELS, TOOL_WORDS } from './levels.ts';
+import { LEVELS, TOOL_LABELS } from './levels.ts';
 import { healthStatusOf } from './reading.ts';
 import { Theatre } from './theatre.tsx';
 import { type PlaygroundVisit, useRun, variantOf, withActs } from './visit.ts';
@@ -59,7 +59,7 @@ export function Game({ visit }: { visit: PlaygroundVisit }) {
           </p>
           {level.tools.map((verb) => (
             <fieldset key={verb} class="row">
-              <legend>{TOOL_WORDS[verb]}</legend>
+              <legend>{TOOL_LABELS[verb]}</legend>
               {Array.from({ length: script.n }, (_, id) => script.acts.some(is(verb, id))).map((isOn, id) => (
                 <button key={id} type="button" class="edge" aria-pressed={isOn} onClick={() => toggle(verb, id)}>
                   <Who id={id} name={nameOf(id)} down={!isOn} />

@@ -15,7 +15,7 @@ import { Controls, useClock } from './clock.tsx';
 import { Stage } from './stage.tsx';
 import type { PlaygroundVisit } from './visit.ts';
 
-const HEAT_WORDS: Readonly<Record<Heat, { title: string; text: string; to: number }>> = {
+const HEAT_TEXTS: Readonly<Record<Heat, { title: string; text: string; to: number }>> = {
   well: {
     title: 'All is well',
     text: 'Alice hands one payment to node-1, which does not lead. Each network is sized for two faults.',
@@ -46,17 +46,17 @@ export function Race({ visit }: { visit: PlaygroundVisit }) {
   const heat = HEATS.find((each) => each === visit.path[1]) ?? 'well';
   const protocols = Object.keys(PROTOCOL_TITLES) as Protocol[];
   const runs = useMemo(() => protocols.map((protocol) => play(raceScript(heat, protocol))), [heat]);
-  const clock = useClock(useMemo(() => ({ from: 80, to: HEAT_WORDS[heat].to, at: 80, plays: true }), [visit]));
+  const clock = useClock(useMemo(() => ({ from: 80, to: HEAT_TEXTS[heat].to, at: 80, plays: true }), [visit]));
   return (
     <>
       <nav class="chapters named" aria-label="Heats">
         {HEATS.map((each) => (
           <a key={each} href={`#playground/race/${each}`} aria-current={each === heat ? 'step' : undefined}>
-            {HEAT_WORDS[each].title}
+            {HEAT_TEXTS[each].title}
           </a>
         ))}
       </nav>
-      <h1 class="heat">{HEAT_WORDS[heat].text}</h1>
+      <h1 class="heat">{HEAT_TEXTS[heat].text}</h1>
       <Controls {...clock} />
       <div class="race">
         {runs.map((run) => (

@@ -517,12 +517,12 @@ function what(fault: Fault): string {
       return `node-${fault.node} hangs`;
     case 'amnesia': {
       const log = fault.log === 'older' ? `that of ${(fault.copiedAt / 1000).toFixed(3)}` : fault.log;
-      return `node-${fault.node} loses its sign-state (log ${log})${lastWords(fault)}, down`;
+      return `node-${fault.node} loses its sign-state (log ${log})${describeUnheard(fault)}, down`;
     }
     case 'lost-log':
-      return `node-${fault.node} loses its log${lastWords(fault)}, down`;
+      return `node-${fault.node} loses its log${describeUnheard(fault)}, down`;
     case 'rollback':
-      return `disk of node-${fault.node} as it was at ${(fault.copiedAt / 1000).toFixed(3)}${lastWords(fault)}, unnoticed`;
+      return `disk of node-${fault.node} as it was at ${(fault.copiedAt / 1000).toFixed(3)}${describeUnheard(fault)}, unnoticed`;
     case 'twin':
       return `node-${fault.node} runs on two hosts`;
     case 'disk-stall':
@@ -558,7 +558,7 @@ function what(fault: Fault): string {
   }
 }
 
-const lastWords = ({ unheard, unheardMs }: Pick<ForgettingFault, 'unheard' | 'unheardMs'>): string =>
+const describeUnheard = ({ unheard, unheardMs }: Pick<ForgettingFault, 'unheard' | 'unheardMs'>): string =>
   unheardMs === 0 ? '' : ` after ${unheardMs} ms ${unheard}`;
 
 const names = (side: readonly number[]): string =>

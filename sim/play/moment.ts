@@ -43,7 +43,7 @@ export function replicaAt(run: Run, id: number, at: number): ReplicaMoment {
   const { phase, primary, height, timeoutMs, waits } = replica.explanation;
   const { quorum } = quorumsAmong(protocol, members);
   const decided = run.decisions.findLast((each) => each.id === id && each.at <= at && each.height <= height + 1);
-  const voted = run.pledges.findLast((each) => each.id === id && each.at <= at && pledgeWords(run, each.pledge));
+  const voted = run.pledges.findLast((each) => each.id === id && each.at <= at && describePledge(run, each.pledge));
   const { candidates } = replica.next;
   const isFresh = decided === undefined || decided.height <= height;
   const candidate = isFresh ? (candidates.find(({ accepted }) => accepted) ?? candidates[0]) : undefined;
@@ -55,7 +55,7 @@ export function replicaAt(run: Run, id: number, at: number): ReplicaMoment {
 
   if (protocol === 'cheap-paxos' && id >= quorum) {
     const isAwake = voted !== undefined && voted.at > Math.max(0, at - QUIET_MS);
-    return { ...none, role: 'auxiliary', state: isAwake ? pledgeWords(run, voted.pledge) : 'asleep' };
+    return { ...none, role: 'auxiliary', state: isAwake ? describePledge(run, voted.pledge) : 'asleep' };
   }
   const proposes = waitsFor('phase-1', 'promise', 'vote') || (protocol === 'basic-paxos' && waitsFor('commit'));
   const role = roleOf(protocol, { leads, proposes, isDecided });
@@ -66,7 +66,7 @@ export function replicaAt(run: Run, id: number, at: number): ReplicaMoment {
   const silentMs = hasLeader(run.script) && !leads && phase !== 'view-change' ? at - (heard?.until ?? 0) : 0;
   const timer = silentMs > QUIET_MS ? Math.max(0, 1 - silentMs / timeoutMs) : null;
 
-  let state = voted && (voted.at > 0 || !isByzantine(protocol)) ? pledgeWords(run, voted.pledge) : '';
+  let state = voted && (voted.at > 0 || !isByzantine(protocol)) ? describePledge(run, voted.pledge) : '';
   if (isByzantine(protocol) && candidate && phase !== 'view-change')
     state = commits.length > 0 ? `${commits.length} of ${quorum} commits` : `${prepares.length} of ${quorum} prepares`;
   if (isDecided) state = { pbft: 'decided', raft: 'committed' }[protocol as string] ?? 'learned';
@@ -113,7 +113,7 @@ function termAt({ pledges }: Run, id: number, at: number): number {
 }
 
 /** Returns '' for a vote that the picture leaves out. */
-function pledgeWords({ script }: Run, pledge: ReplicaPledge): string {
+function describePledge({ script }: Run, pledge: ReplicaPledge): string {
   if (pledge.kind === 'promise') return script.protocol === 'fast-paxos' ? 'ready' : `promised ${pledge.ballot}`;
   if (pledge.kind === 'accepted') return `accepted in ballot ${pledge.ballot}`;
   if (pledge.kind === 'view-change') return `asks for view ${pledge.view}`;

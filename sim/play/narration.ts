@@ -26,7 +26,7 @@ export function narrationAt(run: Run, at: number): string {
   if (decided) return `“${decided.name}” is ${DECIDED[run.script.protocol] ?? 'chosen'}, and goes into the log.`;
   // A proposal says more than the votes that travel beside it.
   const labelled = flights.filter((each) => lookOf(run, each).shape === 'label');
-  const told = [...flights, ...labelled].map((each) => flightWords(run, each)).findLast((words) => words !== null);
+  const told = [...flights, ...labelled].map((each) => describeFlight(run, each)).findLast((words) => words !== null);
   if (told !== undefined) return told;
   const [handed] = handoversAt(run, at);
   if (handed !== undefined)
@@ -43,7 +43,7 @@ export function narrationAt(run: Run, at: number): string {
   return first === undefined ? 'The replicas wait for a payment.' : `${first.owner} is paid.`;
 }
 
-function flightWords(run: Run, { from, signed: { message } }: Flight): string | null {
+function describeFlight(run: Run, { from, signed: { message } }: Flight): string | null {
   const [sender, isFast] = [nameOf(from), run.script.protocol === 'fast-paxos'];
   switch (message.kind) {
     case 'forward':

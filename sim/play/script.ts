@@ -111,7 +111,7 @@ export function parseScript(text: string): Script {
 /** Returns the time at which a link opens, or null. */
 export const momentIn = (text: string): number | null => JSON.parse(/&at=(0|[1-9]\d{0,4})&/.exec(text)?.[1] ?? 'null');
 
-const isVerb = (word: string): word is Verb => Object.hasOwn(VERBS, word);
+const isVerb = (text: string): text is Verb => Object.hasOwn(VERBS, text);
 
 function whole(name: string, text: string | null, min: number, max: number): number {
   const value = Number(text);
