@@ -104,7 +104,7 @@ export const measureFaultyMember = (
       await largeBlocks(client);
       await cluster.kill(name);
       const rows = [
-        ['attack', 'tx/s while down', 'under attack', 'kept', 'new views', 'longest turn, ms', 'held back'],
+        ['attack', 'tx/s while down', 'under attack', 'kept', 'new views', 'longest turn, ms', 'throttled'],
       ];
       await rateOf(users, seconds);
       for (const attack of attacks) {
@@ -123,7 +123,7 @@ export const measureFaultyMember = (
             hasBegun = true;
             const [rate] = await Promise.all([rateOf(users, seconds), ...meanwhile]);
             const lines = honest.flatMap((each) => logSince(cluster, each, since));
-            const held = new Set(lines.flatMap(({ code, peer }) => (code === 'throttled' ? [peer] : [])));
+            const throttled = new Set(lines.flatMap(({ code, peer }) => (code === 'throttled' ? [peer] : [])));
             const costs = [(await cluster.lead()).view - view, Math.max(0, ...lines.map(({ turnMs }) => turnMs ?? 0))];
             rows.push([
               attack,
@@ -131,7 +131,7 @@ export const measureFaultyMember = (
               whole(rate),
               (rate / before).toFixed(2),
               ...costs.map(whole),
-              [...held].join(),
+              [...throttled].join(),
             ]);
             say(`faulty member: ${rows.at(-1)!.join(' ')}`);
           },

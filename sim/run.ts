@@ -45,10 +45,10 @@ import { tryOldKeys } from './faults/old-keys.ts';
 import { memberIn } from './membership.ts';
 import { drawPlan, FORGETFUL_WITH_CHANGES_MAX, MAINS_WELL_MS, type Plan, type PlanOptions } from './plan.ts';
 import { Random, STREAM, seedOf } from './random.ts';
-import { holdProgress } from './trials/progress.ts';
-import { checkRetention, eventually, holdChange, holdReturn, LIVENESS_MS_MAX } from './trials/promises.ts';
-import { holdRate } from './trials/slowed.ts';
-import { holdTurnout } from './trials/turnout.ts';
+import { checkProgress } from './trials/progress.ts';
+import { checkChange, checkRetention, checkReturn, eventually, LIVENESS_MS_MAX } from './trials/promises.ts';
+import { checkRate } from './trials/slowed.ts';
+import { checkTurnout } from './trials/turnout.ts';
 import { watchWaits } from './trials/waits.ts';
 import { type Habits, PatientClient } from './users/clients.ts';
 import { Courier } from './users/courier.ts';
@@ -257,7 +257,7 @@ class Simulation {
     this.#awaitHeads();
     for (const id of this.#healed) cluster.checks.atEnd(cluster.nodes[id]!.id, cluster.height(id));
     tryOldKeys(cluster, new Random(seedOf(seed, STREAM.oldKeys)));
-    if (this.#plan.watchesProgress) this.#withClients('steady', STEADY, () => holdProgress(cluster, this.#healed));
+    if (this.#plan.watchesProgress) this.#withClients('steady', STEADY, () => checkProgress(cluster, this.#healed));
   }
 
   /** Fails unless all healed replicas reach the head. Observers, including removed members, must also reach it. */
@@ -302,11 +302,11 @@ class Simulation {
     this.#withClients('newcomer', NEWCOMER, (clients) => {
       if (!eventually(cluster, () => clients.every(({ isServed }) => isServed)))
         fail('newcomer-is-served', `a new client is not served; ${this.#describeStatus(this.#healed)}`);
-      holdReturn(cluster, this.#healed, random);
+      checkReturn(cluster, this.#healed, random);
     });
     const courier = new Courier(cluster, this.#keyOf('courier'));
     if (this.#plan.operators)
-      this.#withClients('bystander', NEWCOMER, () => holdChange(cluster, this.#changes, courier, random));
+      this.#withClients('bystander', NEWCOMER, () => checkChange(cluster, this.#changes, courier, random));
     this.#issuers?.check();
     checkRetention(cluster);
   }
@@ -323,7 +323,7 @@ class Simulation {
     if (dawdling === null) {
       const mute = this.#healed.find((id) => id !== cluster.primary)!; // a quorum is healed
       return this.#withFaulty(mute, () =>
-        this.#withClients('busy', BUSY, () => holdTurnout(cluster, this.#healed, mute)),
+        this.#withClients('busy', BUSY, () => checkTurnout(cluster, this.#healed, mute)),
       );
     }
     this.#issuers?.set('users', 1);
@@ -334,7 +334,7 @@ class Simulation {
       key: this.#keyOf('users'),
       random: new Random(seedOf(seed, STREAM.openLoad)),
     };
-    this.#withFaulty(cluster.primary, () => holdRate(cluster, dawdling, shape));
+    this.#withFaulty(cluster.primary, () => checkRate(cluster, dawdling, shape));
   }
 
   #withFaulty(id: number, trial: () => void): void {

@@ -446,23 +446,23 @@ export class Checks {
   }
 
   /** Checks a replica's use of resources. Called periodically. */
-  bounds(replica: ReplicaId, held: Held): void {
-    const { explanation, undecidedOnDisk, marks, inbox, inboxMax } = held;
+  bounds(replica: ReplicaId, use: ResourceUse): void {
+    const { explanation, undecidedOnDisk, marks, inbox, inboxMax } = use;
     const within = (what: string, value: number, max: number) => {
       if (value > max) fail('within-bounds', `node-${replica} holds ${value} ${what}, at most ${max} are allowed`);
     };
     within('bundles in its pool', explanation.pool.bundles, POOL_LIMITS.poolBundlesMax);
     within('bytes in its pool', explanation.pool.bytes, POOL_LIMITS.poolCostMax);
-    within('blocks in flight', explanation.inFlight, held.inFlightMax);
+    within('blocks in flight', explanation.inFlight, use.inFlightMax);
     within('undecided blocks on its disk', undecidedOnDisk, UNDECIDED_ON_DISK_MAX);
     within('marks in its guard', marks, heightsMax);
     within('messages in its inbox', inbox, inboxMax);
-    within('decided blocks on its disk', held.decidedOnDisk, held.decidedMax);
+    within('decided blocks on its disk', use.decidedOnDisk, use.decidedMax);
   }
 }
 
 /** A replica's use of resources, and the limits. */
-export interface Held {
+export interface ResourceUse {
   readonly explanation: Explanation;
   readonly inFlightMax: number;
   readonly undecidedOnDisk: number;

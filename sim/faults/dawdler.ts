@@ -46,7 +46,7 @@ export class Dawdler {
     this.#dawdling = dawdling;
     this.#waitMs = 'ms' in dawdling ? dawdling.ms : ADAPTIVE_MS_MIN;
     this.#givenAt = cluster.now;
-    cluster.nodes[id]!.hold = (inputs) => this.#hold(inputs);
+    cluster.nodes[id]!.inputFilter = (inputs) => this.#filter(inputs);
     const tick = () => {
       if (this.#over) return;
       this.#tick();
@@ -58,7 +58,7 @@ export class Dawdler {
   /** Ends the fault and releases all bundles. */
   end(): void {
     this.#over = true;
-    this.#cluster.nodes[this.#id]!.hold = null;
+    this.#cluster.nodes[this.#id]!.inputFilter = null;
     this.#give(this.#held.length);
   }
 
@@ -72,7 +72,7 @@ export class Dawdler {
     return explanation !== undefined && explanation.primary === explanation.self;
   }
 
-  #hold(inputs: readonly Input[]): readonly Input[] {
+  #filter(inputs: readonly Input[]): readonly Input[] {
     if (!this.#leads) return inputs;
     return inputs.flatMap((input): Input[] => {
       if (input.type === 'bundle') return this.#released.has(input.bundle) || this.#keep([input.bundle]) ? [input] : [];

@@ -135,7 +135,8 @@ export class Injector {
       case 'slow-primary': {
         const node = this.#cluster.primary;
         // A replica has at most one such fault at a time.
-        if (cluster.nodes[node]!.hold === null) this.#dawdlers.set(fault, new Dawdler(cluster, node, fault.dawdling));
+        if (cluster.nodes[node]!.inputFilter === null)
+          this.#dawdlers.set(fault, new Dawdler(cluster, node, fault.dawdling));
         break;
       }
       default:

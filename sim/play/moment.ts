@@ -19,7 +19,7 @@ const SIGNS_OF_LIFE = ['status', 'pre-prepare', 'new-view', 'accept', 'append-en
 export const nameOf = (id: number): string => `node-${id}`;
 export const frameAt = ({ frames }: Run, at: number): PlayFrame => frames[Math.floor(at / FRAME_MS)] ?? frames.at(-1)!;
 export const flightsAt = ({ flights }: Run, at: number) => flights.filter((each) => each.at <= at && at < each.until);
-export const heldIn = ({ names }: Run, hash: Bytes): string => names.get(toHex(hash)) ?? 'a block';
+export const contentOf = ({ names }: Run, hash: Bytes): string => names.get(toHex(hash)) ?? 'a block';
 
 export interface ReplicaMoment {
   /** In the words of the protocol's paper. */
@@ -77,7 +77,7 @@ export function replicaAt(run: Run, id: number, at: number): ReplicaMoment {
   if (protocol === 'raft') state = `term ${termAt(run, id, at)}${state && `, ${state}`}`;
   const decidedName = isDecided ? decided.name : '';
   // A learner that has only heard of a value does not know what it holds.
-  const block = candidate?.accepted ? heldIn(run, candidate.hash) : decidedName;
+  const block = candidate?.accepted ? contentOf(run, candidate.hash) : decidedName;
   return { role: stolen.includes(id) ? `lying ${role}` : role, state, block, isDecided, prepares, commits, timer };
 }
 
@@ -140,7 +140,8 @@ export function lookOf(run: Run, { signed: { message }, isRepeat, to, at }: Flig
     isInvented: hash !== undefined && run.invented.has(toHex(hash)),
   });
   // A crowded picture has room for the payment alone.
-  const proposal = (verb: string, hash: Bytes) => labelled(`${run.script.n > 4 ? '' : verb}${heldIn(run, hash)}`, hash);
+  const proposal = (verb: string, hash: Bytes) =>
+    labelled(`${run.script.n > 4 ? '' : verb}${contentOf(run, hash)}`, hash);
   if (isRepeat) return plain('minor');
   if (message.kind === 'view-change' && to !== message.view % frameAt(run, at).members) return plain('aside');
   switch (message.kind) {
@@ -150,7 +151,7 @@ export function lookOf(run: Run, { signed: { message }, isRepeat, to, at }: Flig
       return labelled(`prepare ${message.ballot}`);
     case 'promise':
       return labelled(
-        [`promise ${message.ballot}`, ...message.accepted.slice(0, 1).map(({ hash }) => heldIn(run, hash))].join(
+        [`promise ${message.ballot}`, ...message.accepted.slice(0, 1).map(({ hash }) => contentOf(run, hash))].join(
           ', had ',
         ),
       );
@@ -180,7 +181,7 @@ export function lookOf(run: Run, { signed: { message }, isRepeat, to, at }: Flig
         .sort((a, b) => b.view - a.view || b.height - a.height);
       if (latest === undefined) return labelled(`view ${message.view}`);
       return labelled(
-        `${message.kind === 'new-view' ? 'keep ' : ''}${heldIn(run, latest.hash)}`,
+        `${message.kind === 'new-view' ? 'keep ' : ''}${contentOf(run, latest.hash)}`,
         latest.hash,
         latest.signatures,
       );
@@ -242,7 +243,7 @@ export function tallyAt(run: Run, at: number): { readonly need: number; readonly
     if (block === null && message.kind !== counted) continue;
     const vote = block ?? ('positions' in message ? message.positions[0] : message);
     if (!vote || !('hash' in vote) || ('slot' in vote ? vote.slot : vote.height) !== 1) continue;
-    const name = heldIn(run, vote.hash);
+    const name = contentOf(run, vote.hash);
     votes.set(name, [...new Set([...(votes.get(name) ?? []), from])]);
   }
   return { need: protocol === 'fast-paxos' ? fastQuorum(n) : quorumsAmong(protocol, n).quorum, votes };

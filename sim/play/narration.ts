@@ -6,7 +6,7 @@
 // derived from the recorded run.
 
 import { hasLeader, isByzantine, type Protocol } from '../../protocol/base/modes.ts';
-import { flightsAt, frameAt, handoversAt, heldIn, lookOf, nameOf, replicaAt, walletsAt } from './moment.ts';
+import { contentOf, flightsAt, frameAt, handoversAt, lookOf, nameOf, replicaAt, walletsAt } from './moment.ts';
 import { type Flight, outcomeWords, type Run, WRITE_MS } from './play.ts';
 
 /** A sentence stays while the receivers write, so that it does not flicker. */
@@ -55,9 +55,9 @@ function describeFlight(run: Run, { from, signed: { message } }: Flight): string
     case 'reject':
       return `An acceptor refuses, because it has promised ballot ${message.ballot}.`;
     case 'accept':
-      return `${isFast ? 'In a classic round, the coordinator' : 'Phase 2:'} ${sender} asks the acceptors to accept “${heldIn(run, message.value.hash)}”.`;
+      return `${isFast ? 'In a classic round, the coordinator' : 'Phase 2:'} ${sender} asks the acceptors to accept “${contentOf(run, message.value.hash)}”.`;
     case 'fast-accept':
-      return `In the fast round, ${sender} sends “${heldIn(run, message.value.hash)}” straight to the acceptors.`;
+      return `In the fast round, ${sender} sends “${contentOf(run, message.value.hash)}” straight to the acceptors.`;
     case 'accepted':
     case 'fast-accepted':
       return 'Acceptors tell the learners what they have accepted.';
@@ -71,13 +71,13 @@ function describeFlight(run: Run, { from, signed: { message } }: Flight): string
     case 'append-entries':
       return message.entry === null
         ? 'The leader tells its followers how far the log is committed.'
-        : `The leader of term ${message.term} appends “${heldIn(run, message.entry.value.hash)}” to the followers’ logs.`;
+        : `The leader of term ${message.term} appends “${contentOf(run, message.entry.value.hash)}” to the followers’ logs.`;
     case 'appended':
       return 'Followers confirm that their logs match the leader’s.';
     case 'blocks':
       return `${sender} sends decided blocks to a replica that lacks them.`;
     case 'pre-prepare':
-      return `The primary ${sender} proposes “${heldIn(run, message.block.hash)}”.`;
+      return `The primary ${sender} proposes “${contentOf(run, message.block.hash)}”.`;
     case 'prepare':
       return 'First vote: each replica signs the block that it was shown.';
     case 'commit':

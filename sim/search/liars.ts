@@ -51,7 +51,7 @@ export class Liars {
     this.#honest = cluster.live().filter((id) => !faulty.includes(id));
     cluster.tamper = (from, to, message) => (faulty.includes(from) ? this.#say(from, to, message) : message);
     for (const liar of faulty) {
-      cluster.nodes[liar]!.hold = (inputs) => inputs.filter((input) => this.#hears(liar, input));
+      cluster.nodes[liar]!.inputFilter = (inputs) => inputs.filter((input) => this.#hears(liar, input));
       for (const lie of lies) this.#repeat(liar, lie);
     }
     if (lies.some(({ how }) => how === 'change-address'))

@@ -16,7 +16,7 @@ const WATCHED_BLOCKS = 40;
 const CLIENT_TIMEOUTS = 6;
 
 /** Fails if the chain pauses for longer than it takes to skip every faulty primary. A client must keep submitting. */
-export function holdProgress(cluster: Cluster, sound: readonly number[]): void {
+export function checkProgress(cluster: Cluster, sound: readonly number[]): void {
   const { members, parameters } = cluster.nodes[sound[0]!]!.epoch; // a quorum is sound
   const next = (timeouts: number, when: string) => {
     const [height, ms] = [cluster.chain.size, timeouts * parameters.viewTimeoutMs];

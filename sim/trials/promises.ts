@@ -28,7 +28,7 @@ export function eventually(cluster: Cluster, condition: () => boolean): boolean 
 }
 
 /** Stops a member for a while. Fails unless the member then reaches the head. Clients must keep submitting. */
-export function holdReturn(cluster: Cluster, sound: readonly number[], random: Random): void {
+export function checkReturn(cluster: Cluster, sound: readonly number[], random: Random): void {
   const { chain } = cluster;
   // A member that keeps all blocks has the most to lose.
   const archives = sound.filter((id) => cluster.nodes[id]!.disk.retain === Infinity);
@@ -46,7 +46,7 @@ export function holdReturn(cluster: Cluster, sound: readonly number[], random: R
 }
 
 /** Fails unless a change that a quorum has signed is decided. A hostile operator first gets the time to end the epoch alone. */
-export function holdChange(cluster: Cluster, changes: Changes, courier: Courier, random: Random): void {
+export function checkChange(cluster: Cluster, changes: Changes, courier: Courier, random: Random): void {
   const { epoch } = cluster.latestEpoch;
   const control = changes.signed(random);
   if (changes.hasHostile) cluster.until(() => cluster.checks.ends.has(epoch), RETURN_MS_MAX);
@@ -62,7 +62,7 @@ export function holdChange(cluster: Cluster, changes: Changes, courier: Courier,
     fail('signed-is-ordered', `a change of epoch ${epoch} is not decided in epoch ${cluster.latestEpoch.epoch}`);
   for (const node of cluster.nodes) node.isDiskLow = false;
   // A change from the safety phase came first.
-  if (height === null) holdChange(cluster, changes, courier, random);
+  if (height === null) checkChange(cluster, changes, courier, random);
 }
 
 /** [LOG-8] Fails if an honest node has deleted a decided block that its retention covers. */

@@ -160,7 +160,7 @@ class NotingDisk extends SimDisk {
     const { head, lowest, writes } = this;
     this.#note(`write ${writes}`, async () => {
       await this.#real.write(records);
-      mustHold(this.#real.store, { head, position: { sequence: writes } });
+      mustContain(this.#real.store, { head, position: { sequence: writes } });
       // The real log deletes a little with each write, the model all at once.
       assert(this.#real.store.lowest <= lowest, `block ${lowest} is kept`);
     });
@@ -182,7 +182,7 @@ class NotingDisk extends SimDisk {
     const found = super.recover();
     const { position, lowest, ...expected } = found;
     this.#note('start', async () => {
-      mustHold(await this.#real.restart(0, this.retain), expected);
+      mustContain(await this.#real.restart(0, this.retain), expected);
       await this.#real.proveInclusion();
     });
     return found;
@@ -217,13 +217,13 @@ class NotingDisk extends SimDisk {
 
   /** Returns the model's answer. If the model has none, the real log may still have one, since it deletes later. */
   #read<Answer>(what: string, answer: Answer, ask: (log: LogStore) => Promise<unknown>): Answer {
-    if (answer !== undefined) this.#note(what, async () => mustHold(await ask(this.#real.store), answer));
+    if (answer !== undefined) this.#note(what, async () => mustContain(await ask(this.#real.store), answer));
     return answer;
   }
 }
 
 /** Throws unless `real` holds all that `model` holds. An object may have more fields, and a map more empty chunks. */
-function mustHold(real: unknown, model: unknown, path = 'answer'): void {
+function mustContain(real: unknown, model: unknown, path = 'answer'): void {
   const differs = () => new Error(`the real log and its model differ in ${path}`);
   if (typeof model !== 'object' || model === null || typeof real !== 'object' || real === null) {
     if (real !== model) throw differs();
@@ -231,9 +231,9 @@ function mustHold(real: unknown, model: unknown, path = 'answer'): void {
     if (!(real instanceof Uint8Array && equalBytes(real, model))) throw differs();
   } else if (model instanceof Map && real instanceof Map) {
     for (const key of new Set([...model.keys(), ...real.keys()]))
-      mustHold(real.get(key), model.get(key) ?? new Uint8Array(0), `${path}.${key}`);
+      mustContain(real.get(key), model.get(key) ?? new Uint8Array(0), `${path}.${key}`);
   } else {
     for (const key of Object.getOwnPropertyNames(model))
-      mustHold(Reflect.get(real, key), Reflect.get(model, key), `${path}.${key}`);
+      mustContain(Reflect.get(real, key), Reflect.get(model, key), `${path}.${key}`);
   }
 }

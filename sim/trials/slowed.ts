@@ -16,7 +16,7 @@ const BUNDLES_PER_SECOND = 4;
 /** The time for which the users are measured without the fault, and after the primary has been replaced, in T. */
 const SHORT_TIMEOUTS = 24;
 
-export function holdRate(
+export function checkRate(
   cluster: Cluster,
   dawdling: Dawdling,
   shape: Pick<LoadShape, 'members' | 'key' | 'random'>,

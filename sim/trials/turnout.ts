@@ -18,7 +18,7 @@ const KNOWN_MS_MAX = 30_000;
  * First checks that no replica in `sound` is reported as silent. Then the backup `mute` withholds its votes, and all others must report it. They
  * must stop soon after it votes again. Clients must keep submitting.
  */
-export function holdTurnout(cluster: Cluster, sound: readonly number[], mute: number): void {
+export function checkTurnout(cluster: Cluster, sound: readonly number[], mute: number): void {
   const explained = () =>
     sound.flatMap((id) => {
       const { core, epoch } = cluster.nodes[id]!;
@@ -36,13 +36,13 @@ export function holdTurnout(cluster: Cluster, sound: readonly number[], mute: nu
             .filter((other) => other !== id && isSilent(explanation, memberIn(epoch, other)) !== (other === expected))
             .map((other) => `node-${id} of node-${other}`),
     );
-  const hold = (expected: number | null, what: string) => {
+  const expectReports = (expected: number | null, what: string) => {
     const isKnown = sampled(cluster, () => silent(expected).length === 0);
     if (cluster.until(isKnown, KNOWN_MS_MAX)) return;
     const wrong = silent(expected);
     fail('silence-is-known', `${what}, and after ${KNOWN_MS_MAX / 1000} s these reports are still wrong: ${wrong}`);
   };
-  hold(null, 'all vote');
+  expectReports(null, 'all vote');
   const { tamper } = cluster;
   cluster.remark(`node-${mute} withholds its votes`);
   cluster.tamper = (from, to, message) => {
@@ -50,10 +50,10 @@ export function holdTurnout(cluster: Cluster, sound: readonly number[], mute: nu
     return tamper === null ? message : tamper(from, to, message);
   };
   try {
-    hold(mute, `node-${mute} withholds its votes`);
+    expectReports(mute, `node-${mute} withholds its votes`);
   } finally {
     cluster.tamper = tamper;
   }
   cluster.remark(`node-${mute} votes again`);
-  hold(null, `node-${mute} votes again`);
+  expectReports(null, `node-${mute} votes again`);
 }

@@ -587,8 +587,8 @@ export class Cluster {
     this.checks.history.answers(id, ready.reads, this.#heights[id]!);
     this.turns += 1;
     if (this.turns % STEPS_PER_LOOK !== 0 || this.byzantine.has(id)) return;
-    const held = replica.held();
-    if (held !== null) this.checks.bounds(id, held);
+    const use = replica.resourceUse();
+    if (use !== null) this.checks.bounds(id, use);
   }
 
   #delivered({ id }: SimReplica, decided: Decided): void {

@@ -71,7 +71,7 @@ export class SimDisk {
   latestEpoch: EpochDocument | null = null;
   /** [LOG-20] Each process begins with new ones, on its own clock. */
   pins = new RetentionPins(() => 0);
-  /** The lowest checkpoint that was held at the last write. */
+  /** The lowest checkpoint that was pinned at the last write. */
   pinnedFrom = Number.POSITIVE_INFINITY;
   #head = asHeight(0);
   /** Retention has deleted everything below this height. */
@@ -216,9 +216,9 @@ export class SimDisk {
     if (height <= this.#stable) return;
     this.#previousStable = this.#stable;
     this.#stable = height;
-    const held = this.pins.heights(this.#head);
+    const pinned = this.pins.heights(this.#head);
     for (const [chunk, versions] of this.chunks) {
-      const [first, ...needed] = [this.#previousStable, ...held].map((at) =>
+      const [first, ...needed] = [this.#previousStable, ...pinned].map((at) =>
         versions.findLastIndex((version) => version.height <= at),
       );
       if (first! > 0)
@@ -228,7 +228,7 @@ export class SimDisk {
         ); // the list is not empty
     }
     for (const at of [...this.checkpoints.keys()])
-      if (at < this.#previousStable && !held.includes(at)) this.checkpoints.delete(at);
+      if (at < this.#previousStable && !pinned.includes(at)) this.checkpoints.delete(at);
   }
 
   pin(owner: PinOwner, height: Height): void {

@@ -67,7 +67,7 @@ import type {
   Verified,
 } from '../../protocol/wire/replica-messages.ts';
 import { RetentionPins } from '../../storage/retention-pins.ts';
-import { fail, type Held } from '../checks/checks.ts';
+import { fail, type ResourceUse } from '../checks/checks.ts';
 import { memberIn } from '../membership.ts';
 import { SimClock } from './clock.ts';
 import { SimDisk } from './disk.ts';
@@ -167,7 +167,7 @@ export class SimReplica {
   /** [DISK-2] */
   isDiskLow = false;
   /** The adversary's filter for inputs, if any. */
-  hold: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
+  inputFilter: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
   protected readonly world: Surroundings;
   readonly #server: FetchServer;
   /** This field and the next four belong to the running core. */
@@ -348,7 +348,7 @@ export class SimReplica {
         const ms = persister.takeStallMs();
         return ms > 0 ? [{ type: 'stalled', what: 'disk', ms }] : [];
       },
-      step: (inputs, now) => core.step(this.hold === null ? inputs : this.hold(inputs), now),
+      step: (inputs, now) => core.step(this.inputFilter === null ? inputs : this.inputFilter(inputs), now),
       deliver: () => {}, // `observe` gets the blocks
       speak: (ready) => persister.take(ready),
       wake: () => this.wake(),
@@ -645,7 +645,7 @@ export class SimReplica {
 
   // ---- use of resources ---------------------------------------------------------------------------------------------
 
-  held(): Held | null {
+  resourceUse(): ResourceUse | null {
     if (this.core === null) return null;
     const { disk } = this;
     return {

@@ -10,7 +10,7 @@ import { Random } from '../../sim/random.ts';
 import { type Attack, type AttackSetting, attackIn, drawAttack, type Lie, vary } from '../../sim/search/attack.ts';
 import { AttackSearch, BOUNDS } from '../../sim/search/search.ts';
 import { type AttackResult, tryAttack } from '../../sim/search/trial.ts';
-import { holdRate } from '../../sim/trials/slowed.ts';
+import { checkRate } from '../../sim/trials/slowed.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { OpenLoad } from '../../sim/users/open-load.ts';
 import { Cluster } from '../../sim/world/cluster.ts';
@@ -47,7 +47,7 @@ function serveAsOwed(cluster: Cluster, served: readonly number[]): void {
   const nextAt = new Map<number, number>();
   const released = new WeakSet<Input>();
   const node = cluster.nodes[0]!; // there are four
-  node.hold = (inputs) =>
+  node.inputFilter = (inputs) =>
     inputs.filter((input) => {
       if (input.type !== 'message' || released.has(input)) return true;
       const { message, sender } = input.signed;
@@ -142,7 +142,7 @@ for (const { n, ms, writeMsMax } of [
       cluster.faults = { delayMs: [1, 20], loss: 0, repeat: 0, writeMs: [1, writeMsMax], inOrder: true };
       cluster.run(1_000);
       const users = { members: cluster.live(), key: standInKey('users'), random: new Random(n) };
-      t.doesNotThrow(() => holdRate(cluster, { how: 'constant', ms }, users));
+      t.doesNotThrow(() => checkRate(cluster, { how: 'constant', ms }, users));
     },
   );
 

@@ -16,7 +16,7 @@ import type { FaultKind } from '../../sim/faults/faults.ts';
 import { drawPlan, type Plan } from '../../sim/plan.ts';
 import { Random } from '../../sim/random.ts';
 import { simulate } from '../../sim/run.ts';
-import { holdReturn } from '../../sim/trials/promises.ts';
+import { checkReturn } from '../../sim/trials/promises.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { Cluster, calm } from '../../sim/world/cluster.ts';
 import { SimDisk } from '../../sim/world/disk.ts';
@@ -191,10 +191,10 @@ function busyCluster(oneWayMs: number): Cluster {
 t.test('[LOG-20] a distant member that fell below the retention catches up under load', async (t) => {
   // Node 3 misses the most blocks.
   const last = Object.assign(new Random(0), { next: () => 0.99 });
-  t.doesNotThrow(() => holdReturn(busyCluster(150), [0, 1, 2, 3], last));
+  t.doesNotThrow(() => checkReturn(busyCluster(150), [0, 1, 2, 3], last));
   const forgetful = busyCluster(150);
   for (const { disk } of forgetful.nodes) disk.pin = () => {};
-  t.throws(() => holdReturn(forgetful, [0, 1, 2, 3], last), /node-3 is at height/, 'only if its peers hold the state');
+  t.throws(() => checkReturn(forgetful, [0, 1, 2, 3], last), /node-3 is at height/, 'only if its peers hold the state');
 });
 
 t.test('the falsifier reaches every field of a status', async (t) => {

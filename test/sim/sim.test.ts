@@ -19,7 +19,7 @@ import { tryOldKeys } from '../../sim/faults/old-keys.ts';
 import { drawPlan } from '../../sim/plan.ts';
 import { type SimulationOptions, simulate } from '../../sim/run.ts';
 import { shrink } from '../../sim/shrink.ts';
-import { holdProgress } from '../../sim/trials/progress.ts';
+import { checkProgress } from '../../sim/trials/progress.ts';
 import { simulateWithLog } from '../../sim/trials/real-log.ts';
 import { SimClient } from '../../sim/users/clients.ts';
 import { Operators } from '../../sim/users/operators.ts';
@@ -372,7 +372,7 @@ t.test('a chain that stalls after it has recovered is caught', async (t) => {
   cluster.after(2_000, () => {
     for (const node of cluster.nodes) node.stalledUntil = cluster.now + 5_000;
   });
-  t.throws(() => holdProgress(cluster, cluster.live()), /after it had recovered/);
+  t.throws(() => checkProgress(cluster, cluster.live()), /after it had recovered/);
 });
 
 // ---- shrinking ------------------------------------------------------------------------------------------------------------

@@ -156,7 +156,7 @@ t.test('A5, PACE-1: a primary that always delays one session of a client is repl
   // Every bundle of the second session is delayed by 3 T.
   const node = cluster.nodes[0]!;
   const released = new Set<string>();
-  node.hold = (inputs) =>
+  node.inputFilter = (inputs) =>
     inputs.flatMap((input) => {
       if (input.type !== 'message') return [input];
       const { sender, message } = input.signed;
