@@ -80,7 +80,7 @@ export class HealthChecker {
       this.#heard.add(id);
     }
     for (const [id, { explanation }] of current) this.#check(id, explanation);
-    const sound = current.filter(([id]) => !this.#lies.has(id));
+    const unrefuted = current.filter(([id]) => !this.#lies.has(id));
     const findings = this.#fork === null ? [] : [this.#fork];
     const find = (code: string, id: ReplicaId, words: string) =>
       findings.push({ code, who: [members[id]!.name], words: `${members[id]!.name} ${words}` });
@@ -92,14 +92,14 @@ export class HealthChecker {
     this.#disputedSince = new Map();
     const isDisputed = (id: ReplicaId) => now - ageMs - (this.#disputedSince.get(id) ?? now) >= DISPUTE_MS;
     for (const [id, { explanation }] of all) {
-      const others = sound.filter(([other]) => other !== id).map(([, report]) => report.explanation);
+      const others = unrefuted.filter(([other]) => other !== id).map(([, report]) => report.explanation);
       const dispute =
         this.#lies.has(id) || (isLate && explanation.epoch > epoch) ? null : this.#dispute(explanation, others);
       if (dispute === null) continue;
       this.#disputedSince.set(id, before.get(id) ?? now);
       if (isDisputed(id)) find('disputed-snapshot', id, `is contradicted by the others: it ${dispute}`);
     }
-    const credible = sound.filter(([id]) => !isDisputed(id)).map(([, report]) => report);
+    const credible = unrefuted.filter(([id]) => !isDisputed(id)).map(([, report]) => report);
     const proven = this.#convictions.among(members, all, now);
     const reports = credible.map((report) => this.#corroborated(report, credible, proven, down));
     return { reports, findings: [...findings, ...this.#accusations(credible, proven)] };

@@ -38,8 +38,8 @@ export function marginOf(
   const { self, peers, proven, quorum } = explanation;
   const votes = !causes.some(({ code }) => votelessCodes.includes(code));
   const voting = answering.filter((peer) => !isSilent(explanation, peer)).map(({ replica }) => replica);
-  const sound = [...voting, ...(votes ? [self] : [])].filter((id) => !proven.includes(id)).sort((a, b) => a - b);
-  return marginFor(sound, { members: peers.length + 1, quorum, votesCounted: countsVotes(explanation) });
+  const unconvicted = [...voting, ...(votes ? [self] : [])].filter((id) => !proven.includes(id)).sort((a, b) => a - b);
+  return marginFor(unconvicted, { members: peers.length + 1, quorum, votesCounted: countsVotes(explanation) });
 }
 
 export const marginFor = (

@@ -182,13 +182,13 @@ export class Checks {
       case 'view-change':
       case 'new-view':
         this.#mark(replica, `${inEpoch(message)}${message.kind} ${message.view}`, toHex(payload));
-        this.#soundInside(replica, signed);
+        this.#verifyContent(replica, signed);
         if (message.kind === 'view-change') return this.#givesUp(replica, message);
         this.#bases.set(`${inEpoch(message)}${message.view}`, baseOf(message));
         return;
       case 'blocks':
       case 'checkpoint-proof':
-        return this.#soundInside(replica, signed);
+        return this.#verifyContent(replica, signed);
       default:
         return this.#ballots.said(replica, message, said);
     }
@@ -301,7 +301,7 @@ export class Checks {
     for (const certificate of [prepared, commit]) if (certificate !== null) this.#certificate(certificate);
   }
 
-  #soundInside(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
+  #verifyContent(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     // [EPO-14] A replica may serve blocks or a checkpoint of an earlier epoch. These name their epoch.
     const { message } = signed;
     const own = originOf(signed) ?? this.#said[replica]!.epoch;

@@ -16,8 +16,8 @@ const WATCHED_BLOCKS = 40;
 const CLIENT_TIMEOUTS = 6;
 
 /** Fails if the chain pauses for longer than it takes to skip every faulty primary. A client must keep submitting. */
-export function checkProgress(cluster: Cluster, sound: readonly number[]): void {
-  const { members, parameters } = cluster.nodes[sound[0]!]!.epoch; // a quorum is sound
+export function checkProgress(cluster: Cluster, healed: readonly number[]): void {
+  const { members, parameters } = cluster.nodes[healed[0]!]!.epoch; // a quorum is healed
   const next = (timeouts: number, when: string) => {
     const [height, ms] = [cluster.chain.size, timeouts * parameters.viewTimeoutMs];
     if (!cluster.until(() => cluster.chain.size > height, ms))
@@ -25,6 +25,6 @@ export function checkProgress(cluster: Cluster, sound: readonly number[]): void 
   };
   for (let i = 0; i < RECOVERY_BLOCKS; i++) next(RECOVERY_TIMEOUTS_MAX, 'though all faults have ended');
   // A primary with pending work gets two timeouts, and each failed view doubles them at most.
-  const viewChanges = 2 * (2 ** (members.length - sound.length + 1) - 1);
+  const viewChanges = 2 * (2 ** (members.length - healed.length + 1) - 1);
   for (let i = 0; i < WATCHED_BLOCKS; i++) next(viewChanges + CLIENT_TIMEOUTS, 'after it had recovered');
 }

@@ -15,12 +15,12 @@ import { sampled } from '../world/timeline.ts';
 const KNOWN_MS_MAX = 30_000;
 
 /**
- * First checks that no replica in `sound` is reported as silent. Then the backup `mute` withholds its votes, and all others must report it. They
+ * First checks that no replica in `healed` is reported as silent. Then the backup `mute` withholds its votes, and all others must report it. They
  * must stop soon after it votes again. Clients must keep submitting.
  */
-export function checkTurnout(cluster: Cluster, sound: readonly number[], mute: number): void {
+export function checkTurnout(cluster: Cluster, healed: readonly number[], mute: number): void {
   const explained = () =>
-    sound.flatMap((id) => {
+    healed.flatMap((id) => {
       const { core, epoch } = cluster.nodes[id]!;
       const explanation = core?.explain();
       return explanation === undefined ? [] : [{ id, epoch, explanation }];
@@ -32,7 +32,7 @@ export function checkTurnout(cluster: Cluster, sound: readonly number[], mute: n
     explained().flatMap(({ id, epoch, explanation }) =>
       explanation.phase === 'view-change'
         ? []
-        : sound
+        : healed
             .filter((other) => other !== id && isSilent(explanation, memberIn(epoch, other)) !== (other === expected))
             .map((other) => `node-${id} of node-${other}`),
     );

@@ -26,15 +26,15 @@ export function watchWaits(cluster: Cluster, faulty: ReadonlySet<number>): void 
     const { viewTimeoutMs: timeoutMs } = epoch.parameters;
     cluster.after(timeoutMs, look);
     const members = epoch.members.map(({ id }) => cluster.nodes[nodeOf(epoch, id)]!); // each member is a node
-    const sound = members.filter(({ id, core }) => {
+    const working = members.filter(({ id, core }) => {
       const phase = faulty.has(id) ? undefined : core?.explain().phase;
       return phase !== undefined && phase !== 'quarantine' && phase !== 'catching-up';
     });
-    const away = members.length - sound.length;
+    const away = members.length - working.length;
     const isSettled =
       cluster.chain.size >= began.height + SETTLED_BLOCKS || cluster.now >= began.at + SETTLED_TIMEOUTS * timeoutMs;
     if (!isSettled || !isByzantine(epoch.protocol) || away > quorumsOf(epoch).f) return oldest.clear();
-    for (const { id, core } of sound) {
+    for (const { id, core } of working) {
       const found = core?.explainPool().oldest ?? null;
       const digest = found === null ? '' : toHex(found);
       const known = oldest.get(id);

@@ -115,7 +115,7 @@ function* wrongCourse({ run, localNode, snapshots }: Watch): Generator<[number, 
   )
     yield [settled, 'the cause is not named'];
   const blamesDisk = snapshots.findIndex(({ causes }) => causes.some(({ code }) => code === 'disk-slow'));
-  if (blamesDisk >= 0 && !/disks|hang/.test(run.trouble)) yield [blamesDisk, 'a sound disk is blamed'];
+  if (blamesDisk >= 0 && !/disks|hang/.test(run.trouble)) yield [blamesDisk, 'a healthy disk is blamed'];
   const during = snapshots.filter((_, i) => looks[i]!.at >= TROUBLE_AT && looks[i]!.at < HEALED_AT).map(headingOf);
   const changes = during.filter((heading, i) => i > 0 && heading !== during[i - 1]);
   if (changes.length > HEADINGS_MAX) yield [0, `the heading changes too often: ${changes.join(' | ')} (${localNode})`];
@@ -232,7 +232,7 @@ const localNodeOf = (random: Random, ids: readonly number[]) => (random.chance(0
 
 t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients got', async (t) => {
   const family = protocols.filter((protocol) => protocol !== 'pbft');
-  // Each protocol runs. Seed 30 once blamed a sound disk.
+  // Each protocol runs. Seed 30 once blamed a healthy disk.
   for (const seed of seedsOr(1, 3, 5, 7, 9, 30)) {
     const random = new Random(seedOf(seed, 1));
     const kinds = troubleKinds.filter((kind) => kind !== 'wiped'); // CFT-R-1
