@@ -3,7 +3,7 @@
 
 import type { RunResult } from './run.ts';
 
-/** The fields of an outcome that are added up. */
+/** The fields of a result that are added up. */
 const SUMS = {
   realSignatures: 0,
   simulatedMs: 0,
@@ -30,12 +30,12 @@ export class RunTotals {
     return { ...this.#totals };
   }
 
-  add(outcome: RunResult): void {
+  add(result: RunResult): void {
     const totals = this.#totals;
     totals.seeds += 1;
-    if (outcome.failure !== null) totals.failed += 1;
+    if (result.failure !== null) totals.failed += 1;
     // The cast: Object.keys loses the type of the keys.
-    for (const field of Object.keys(SUMS) as Summed[]) totals[field] += Number(outcome[field]);
-    totals.recoveryMsMax = Math.max(totals.recoveryMsMax, outcome.recoveryMs);
+    for (const field of Object.keys(SUMS) as Summed[]) totals[field] += Number(result[field]);
+    totals.recoveryMsMax = Math.max(totals.recoveryMsMax, result.recoveryMs);
   }
 }

@@ -52,7 +52,7 @@ import { actionWords, age, causeWords, describeHealthy, describeMayFail, type Fo
 export const serviceCodes = ['idle', 'served', 'slow', 'partial', 'unknown', 'uncertified', 'stopped'] as const;
 export type ServiceCode = (typeof serviceCodes)[number];
 
-/** The input of a verdict. */
+/** The input of a health status. */
 export interface HealthInput {
   readonly protocol: Protocol;
   readonly names: readonly string[];
@@ -138,9 +138,9 @@ export function judge(input: HealthInput): Judgement {
   };
 }
 
-type Outcome = Pick<Judgement, 'code' | 'words'> & { readonly isOutage?: boolean };
+type ServiceStatus = Pick<Judgement, 'code' | 'words'> & { readonly isOutage?: boolean };
 
-const outage = (code: ServiceCode, words: string): Outcome => ({ code, words, isOutage: true });
+const outage = (code: ServiceCode, words: string): ServiceStatus => ({ code, words, isOutage: true });
 
 /** Weighs the witnesses. [WHY-15] A statement is a fact if the seat makes it, or so many members that one is honest. */
 class Reports {
@@ -167,8 +167,8 @@ class Reports {
     this.#quietMs = Math.min(reported, input.doubt?.provenMsAgo ?? reported);
   }
 
-  /** Returns the outcome if users get nothing, or nothing is known. Otherwise null. */
-  outage(): Outcome | null {
+  /** Returns the status if users get nothing, or nothing is known. Otherwise null. */
+  outage(): ServiceStatus | null {
     const { names, doubt, timeoutMs } = this.#input;
     if (this.#all.length === 0) return outage('unknown', 'nothing is known of the network');
     const able = this.#all.filter((each) => this.#isAble(each));
@@ -198,8 +198,8 @@ class Reports {
     return null;
   }
 
-  /** Returns the outcome if some users get nothing, or users wait. Otherwise null. */
-  trouble(): Outcome | null {
+  /** Returns the status if some users get nothing, or users wait. Otherwise null. */
+  trouble(): ServiceStatus | null {
     const { protocol, timeoutMs } = this.#input;
     const { state, causes } = this.#network;
     const isOrdering = this.#input.doubt !== undefined && this.#quietMs < ORDERING_MS;
@@ -241,7 +241,7 @@ class Reports {
       : null;
   }
 
-  served(margin: Margin): Outcome {
+  served(margin: Margin): ServiceStatus {
     const isOrdering = this.#network.state !== 'idle' || (this.#input.doubt && this.#quietMs < ORDERING_MS);
     const clocks = this.#all.map(({ report }) => report.explanation.clock);
     const lead = { ...this.#lead()!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null }; // `outage` found a witness

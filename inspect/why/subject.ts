@@ -49,7 +49,7 @@ export interface BundleFacts {
   /** What the application has made of a decided transaction, if it says so. */
   readonly result?: 'applied' | { readonly refused: string } | undefined;
   readonly pool: Pooled | null;
-  /** The last verdict on it at this replica, and when. */
+  /** The last answer to its submission at this replica, and when. */
   readonly refused: { readonly code: AdmissionCode | 'bundle-invalid'; readonly at: Millis } | null;
   /** How far its block has come. */
   readonly block: HeightFacts | null;
@@ -172,7 +172,7 @@ function because({ diagnosis }: { readonly diagnosis: Diagnosis }, formatter: Fo
   return cause === undefined ? '' : `. Why not yet: ${causeWords(cause, formatter)} [${printable(cause.code)}]`;
 }
 
-/** Verdicts in words. Those that are not refusals are listed only for completeness. */
+/** The answers to a submission, in words. Those that are not refusals are listed only for completeness. */
 export const refusals: Record<AdmissionCode | 'bundle-invalid', string> = {
   pooled: 'it was accepted',
   known: 'it is already in the pool',

@@ -11,11 +11,11 @@ import type { VerifierResult } from './verifier.ts';
 export function Receipt() {
   const [receipt, setReceipt] = useState<File>();
   const [genesis, setGenesis] = useState<File>();
-  const [outcome, setOutcome] = useState<VerifierResult>();
+  const [result, setResult] = useState<VerifierResult>();
   useEffect(() => {
     if (receipt === undefined) return;
     let wanted = true;
-    setOutcome({ tone: 'good', title: 'Checking…', lines: [] });
+    setResult({ tone: 'good', title: 'Checking…', lines: [] });
     void import('./verifier.ts')
       .then(({ check }) => check(receipt, genesis))
       .catch(
@@ -25,7 +25,7 @@ export function Receipt() {
           lines: [String(error), 'Reload the page, or use "synod verify".'],
         }),
       )
-      .then((next) => wanted && setOutcome(next));
+      .then((next) => wanted && setResult(next));
     return () => {
       wanted = false;
     };
@@ -47,10 +47,10 @@ export function Receipt() {
         />
       </div>
       <div role="status">
-        {outcome && (
-          <div class={`outcome ${outcome.tone}`}>
-            <b>{outcome.title}</b>
-            {outcome.lines.map((line) => (
+        {result && (
+          <div class={`outcome ${result.tone}`}>
+            <b>{result.title}</b>
+            {result.lines.map((line) => (
               <p key={line} class="small">
                 {line}
               </p>

@@ -73,7 +73,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   const seats = moment.seats.map((seat) => ({ ...seat, id: names.indexOf(seat.name) }));
   return (
     <>
-      <div class="incident-verdict">
+      <div class="incident-health">
         <Headline {...healthStatus} />
         <Seats seats={seats} quorum={frame.explanation.quorum} />
       </div>

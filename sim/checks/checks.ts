@@ -310,11 +310,11 @@ export class Checks {
     if (context === undefined) return;
     // [EPO-14] The sender signs with its current key, whatever key and number it had in that epoch.
     const key = this.#contextOf(own)?.members[signed.sender]?.publicKey;
-    const verdict = verifyMessage({ ...signed, sender: context.members[0]!.id }, context, key);
-    if (isRefusal(verdict))
+    const result = verifyMessage({ ...signed, sender: context.members[0]!.id }, context, key);
+    if (isRefusal(result))
       fail(
         'certificates-verify',
-        `node-${replica} sends a ${signed.message.kind} that does not verify: ${verdict.refused}`,
+        `node-${replica} sends a ${signed.message.kind} that does not verify: ${result.refused}`,
       );
   }
 

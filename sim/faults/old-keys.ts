@@ -36,7 +36,7 @@ export function tryOldKeys(cluster: Cluster, random: Random): void {
     const end = proof.certificate;
     const headers = checks.headers.slice(0, end.height);
     const show = (what: string, header: BlockHeader, inclusion: EpochInclusion | null, isTrue: boolean) => {
-      if (verdictsOn(cluster, epochs, { header, inclusion, like: end }).includes(!isTrue))
+      if (acceptedByVerifiers(cluster, epochs, { header, inclusion, like: end }).includes(!isTrue))
         fail(
           'old-keys-prove-nothing',
           `a verifier ${isTrue ? 'refuses' : 'believes'} ${what} at height ${header.height}; epoch ${epoch} ended at ${end.height}`,
@@ -65,7 +65,7 @@ export function inclusionIn(headers: readonly BlockHeader[], height: number): Ep
 }
 
 /** Signs the header with the keys that signed `like`. Returns for each verifier whether it believes the block. */
-function verdictsOn(
+function acceptedByVerifiers(
   cluster: Cluster,
   epochs: EpochChain,
   {

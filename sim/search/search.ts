@@ -55,11 +55,11 @@ export class AttackSearch {
     return attack;
   }
 
-  add(outcome: AttackResult): void {
+  add(result: AttackResult): void {
     this.trials += 1;
     for (const bound of BOUNDS) {
       // Of two equally harmful attacks the shorter one wins, because it is easier to understand.
-      const sorted = [outcome, ...this.#kept[bound]].sort(
+      const sorted = [result, ...this.#kept[bound]].sort(
         (a, b) => b.harm[bound] - a.harm[bound] || a.attack.lies.length - b.attack.lies.length,
       );
       const settings = sorted.map(({ attack }) => JSON.stringify(attack.setting));

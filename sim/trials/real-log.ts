@@ -50,17 +50,17 @@ export async function simulateWithLog(options: SimulationOptions, open = openLog
     new NotingDisk(new RealLog(genesis.chainId, open), (what, run) =>
       steps.push({ what: `node-${id}, ${what}`, atMs: timeline.now - timeline.start, run }),
     );
-  const outcome = simulate({ ...options, diskOf });
-  if (outcome.failure !== null) return outcome;
+  const result = simulate({ ...options, diskOf });
+  if (result.failure !== null) return result;
   for (const { what, atMs, run } of steps) {
     try {
       await run();
     } catch (error) {
       const { message, stack = '' } = error instanceof Error ? error : new Error(String(error));
-      return { ...outcome, failure: { check: 'real-log-agrees', message: `${what}: ${message}`, atMs, stack } };
+      return { ...result, failure: { check: 'real-log-agrees', message: `${what}: ${message}`, atMs, stack } };
     }
   }
-  return outcome;
+  return result;
 }
 
 /** One replica's log, over all its processes. */

@@ -28,12 +28,12 @@ import { asVerified } from '../../protocol/wire/replica-messages.ts';
 import { originOf, signingFactsOf } from '../signing-facts.ts';
 import type { SimReplica } from './replica.ts';
 
-type Verdict = Verified<ReplicaMessage> | string;
+type Verification = Verified<ReplicaMessage> | string;
 
 interface KnownEpoch {
   readonly context: VerifyContext;
   /** Stand-in signatures are verified once per epoch, not once per receiver. */
-  readonly verdicts: WeakMap<SignedMessage<ReplicaMessage>, Verdict>;
+  readonly results: WeakMap<SignedMessage<ReplicaMessage>, Verification>;
 }
 
 export class KnownEpochs {
@@ -57,7 +57,7 @@ export class KnownEpochs {
     const { epoch, parameters } = document;
     if (this.#epochs.has(epoch)) return;
     const context = { ...signersOf(document, this.#crypto, this.#seen), parameters, document };
-    this.#epochs.set(epoch, { context, verdicts: new WeakMap() });
+    this.#epochs.set(epoch, { context, results: new WeakMap() });
   }
 
   /** Undefined if no replica has reached the epoch. */
@@ -99,17 +99,17 @@ export class KnownEpochs {
   }
 
   /** Returns the verified message, or the refusal code. */
-  verify(epoch: number, signed: SignedMessage<ReplicaMessage>): Verdict {
+  verify(epoch: number, signed: SignedMessage<ReplicaMessage>): Verification {
     const facts = signingFactsOf(signed);
     if (facts?.trusted === true && facts.epoch === epoch) return asVerified(signed);
-    const { context, verdicts } = this.#epochs.get(epoch)!; // the receiver has reached this epoch
-    let verdict = verdicts.get(signed);
-    if (verdict === undefined) {
+    const { context, results } = this.#epochs.get(epoch)!; // the receiver has reached this epoch
+    let result = results.get(signed);
+    if (result === undefined) {
       const verified = verifyMessage(signed, context);
-      verdict = isRefusal(verified) ? verified.refused : verified;
-      verdicts.set(signed, verdict);
+      result = isRefusal(verified) ? verified.refused : verified;
+      results.set(signed, result);
     }
-    return typeof verdict === 'string' ? (this.#ofFormerMember(signed, epoch) ?? verdict) : verdict;
+    return typeof result === 'string' ? (this.#ofFormerMember(signed, epoch) ?? result) : result;
   }
 
   /** [EPO-17] Blocks from this height on; their last certificate is checked, as a client does. */

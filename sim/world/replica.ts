@@ -130,7 +130,7 @@ export interface Surroundings {
 /** The points of a write at which a process may crash. */
 export type CrashPoint = 'write-begun' | 'log-written' | 'guard-written' | 'spoken' | 'epoch-ended';
 
-/** The outcome of the writes that a crash interrupts. */
+/** The fate of the writes that a crash interrupts. */
 export interface InterruptedWrites {
   readonly log: 'lost' | 'kept';
   readonly guard: 'lost' | 'kept';

@@ -87,9 +87,9 @@ export class Signers {
   verified(at: ReplicaId, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
     const { epochs, isReal, refused } = this.#options;
     if (isReal) return this.verifiedBytes(at, this.frameOf(signed));
-    const verdict = epochs.verify(this.#contextAt(at).epoch, signed);
-    if (typeof verdict !== 'string') return verdict;
-    refused(at, signed.sender, verdict, signed.message.kind);
+    const result = epochs.verify(this.#contextAt(at).epoch, signed);
+    if (typeof result !== 'string') return result;
+    refused(at, signed.sender, result, signed.message.kind);
     return null;
   }
 

@@ -1,4 +1,4 @@
-// Holds the verdict against what simulated clients really got, with true reports and with f false ones.
+// Holds the health status against what simulated clients really got, with true reports and with f false ones.
 // SEEDS=500 runs more seeds, and SEED=7,9 only those. LIES=24 tries each lie in each run.
 // VERBOSE=1 prints the headings of a run that fails, and LIST=1 prints one line for each finding.
 // Suite: long, background, 10 s.
@@ -230,7 +230,7 @@ function checkLie(
 /** A seat is a member's host. Its health checker goes on while the node is down. */
 const localNodeOf = (random: Random, ids: readonly number[]) => (random.chance(0.35) ? null : random.pick(ids));
 
-t.test('[WHY-14] [WHY-16] in crash-fault mode, the verdict says what the clients got', async (t) => {
+t.test('[WHY-14] [WHY-16] in crash-fault mode, the health status says what the clients got', async (t) => {
   const family = protocols.filter((protocol) => protocol !== 'pbft');
   // Each protocol runs. Seed 30 once blamed a healthy disk.
   for (const seed of seedsOr(1, 3, 5, 7, 9, 30)) {

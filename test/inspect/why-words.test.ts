@@ -915,8 +915,8 @@ async function api(answer: () => string | null): Promise<string> {
   return `http://127.0.0.1:${typeof address === 'object' && address !== null ? address.port : 0}`;
 }
 
-/** Returns the verdict of a node that hears a calm network, changed by `change`. */
-function verdictText(change: Partial<NetworkSnapshot> = {}): string {
+/** Returns the health status of a node that hears a calm network, changed by `change`. */
+function healthText(change: Partial<NetworkSnapshot> = {}): string {
   const answers = fx.members.map(
     ({ id, name }) =>
       [name, { problem: '', report: selfReport({ ...calm(id), hash: epochs.last.start.hash }) }] as const,
@@ -926,11 +926,11 @@ function verdictText(change: Partial<NetworkSnapshot> = {}): string {
 }
 
 t.test(
-  '[WHY-10] [CON-7] synod why with addresses alone shows the verdict of most nodes, and names its maker',
+  '[WHY-10] [CON-7] synod why with addresses alone shows the health status of most nodes, and names its maker',
   async (t) => {
     const causes = [{ code: 'fork', who: [], words: '', since: null, by: [], isClaim: false, action: null }];
-    const lie = await api(() => verdictText({ level: 'stopped', headline: 'all is lost', causes }));
-    const apis = [lie, await api(verdictText), 'http://127.0.0.1:1', await api(verdictText)].flatMap((url) => [
+    const lie = await api(() => healthText({ level: 'stopped', headline: 'all is lost', causes }));
+    const apis = [lie, await api(healthText), 'http://127.0.0.1:1', await api(healthText)].flatMap((url) => [
       '--replica',
       url,
     ]);
@@ -967,7 +967,7 @@ t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and
     t.equal(explained.code, 4);
     t.match(explained.stderr, /^synod: [ -~]* \[no-replica-answers\]\n {2}`synod why` says which members run\.\n$/);
   }
-  const named = await api(() => verdictText().replaceAll('"replica-0"', JSON.stringify(evil)));
+  const named = await api(() => healthText().replaceAll('"replica-0"', JSON.stringify(evil)));
   const { stdout } = await synod(['why', '--timeout', '60s', '--replica', named]);
   t.match(stdout, /^([ -~]+\n){2}$/, 'plain lines, whatever it is called');
   t.match(await synod(['explain', '1', '--timeout', '700ms', '--replica', await api(() => null)]), { code: 4 });

@@ -126,8 +126,8 @@ const KNOWN: Record<string, Attack> = {
 
 for (const [name, attack] of Object.entries(KNOWN))
   t.test(`PACE-2, BODY-8, PBFT-VC-8: the bounds hold if ${name}`, async (t) => {
-    const outcome = tryAttack(attack);
-    t.same(brokenBy(outcome), [], JSON.stringify(outcome));
+    const result = tryAttack(attack);
+    t.same(brokenBy(result), [], JSON.stringify(result));
   });
 
 // The networks of the seeds 7900107 and 7900064 of release 0.2.0, whose primaries were never replaced.
@@ -222,7 +222,7 @@ t.test('synod sim --search prints the worst attacks, and --attack replays them',
   const scripts = [...search.stdout.matchAll(/^held .*\n +synod sim --attack '(.*)'$/gm)].map(([, script]) => script!); // one group
   t.equal(scripts.length, BOUNDS.length);
   const replay = await synod(['sim', '--attack', scripts[0]!, '--json']); // as tested
-  t.match({ ...replay, outcome: JSON.parse(replay.stdout) }, { code: 0, outcome: { attack: JSON.parse(scripts[0]!) } }); // as above
+  t.match({ ...replay, result: JSON.parse(replay.stdout) }, { code: 0, result: { attack: JSON.parse(scripts[0]!) } }); // as above
   for (const script of ['{"lies":[]}', '{', 'no-such-file'])
     t.match(
       await synod(['sim', '--attack', script]),

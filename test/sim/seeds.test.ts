@@ -37,9 +37,9 @@ t.test(
     const failed: RunResult[] = [];
     await simulateAll(lives.values(), {
       jobs: Math.min(jobs, count),
-      done: (outcome) => {
-        tally.add(outcome);
-        if (outcome.failure !== null) failed.push(outcome);
+      done: (result) => {
+        tally.add(result);
+        if (result.failure !== null) failed.push(result);
       },
     });
     for (const { seed, failure } of failed)
