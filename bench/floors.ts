@@ -83,11 +83,11 @@ export async function measureFloors(options: {
     compute: compute ?? computeTogether,
     computeTogether,
     roundTrip: await measureRoundTrip(ms),
-    exchanges: await inTurn(replicas, async (n) => ({ n, latencyMs: await measureExchange(n, directory, 3 * ms) })),
+    exchanges: await inSequence(replicas, async (n) => ({ n, latencyMs: await measureExchange(n, directory, 3 * ms) })),
   };
 }
 
-async function inTurn<A, B>(each: readonly A[], work: (item: A) => Promise<B>): Promise<B[]> {
+async function inSequence<A, B>(each: readonly A[], work: (item: A) => Promise<B>): Promise<B[]> {
   const results: B[] = [];
   for (const item of each) results.push(await work(item));
   return results;

@@ -61,9 +61,9 @@ export async function sweep(plan: SweepPlan, say: (what: string) => void): Promi
     ...plan.protocols.map((name) => [name, `synod ${name}`] as const),
     ...[...findRivals()].map(([name, version]) => [name, `${name} ${version}`] as const),
   ];
-  const turns = Array.from({ length: plan.rounds }, () => systems).flat();
+  const runs = Array.from({ length: plan.rounds }, () => systems).flat();
   const points: Point[] = [];
-  for (const [name, label] of turns) {
+  for (const [name, label] of runs) {
     const hosts = namespaces ?? (await hostsOf(plan, name));
     const system = await startSystem(name, hosts);
     const dialect = name === 'cometbft' || name === 'etcd' ? name : 'synod';
@@ -78,7 +78,7 @@ export async function sweep(plan: SweepPlan, say: (what: string) => void): Promi
           ms: 1_000 * plan.warmupSeconds,
         });
       for (const users of plan.users) {
-        say(`${points.length + 1} of ${turns.length * plan.users.length}: ${label}, users: ${users}, ${network}`);
+        say(`${points.length + 1} of ${runs.length * plan.users.length}: ${label}, users: ${users}, ${network}`);
         const measured = await measure(system, { kind: 'users', ...load, users, warmupMs: 400 * seconds });
         points.push({ system: label, members: hosts.length, users, ...measured });
       }

@@ -22,8 +22,8 @@ export const PEOPLE: Readonly<Record<'alice' | 'left' | 'right', Point>> = {
   right: [338, 26],
 };
 
-export function onCircle(turn: number, members: number): Point {
-  const angle = (2 * Math.PI * (turn - (members % 2 === 0 ? 0.5 : 0))) / members;
+export function onCircle(position: number, members: number): Point {
+  const angle = (2 * Math.PI * (position - (members % 2 === 0 ? 0.5 : 0))) / members;
   return [Math.sin(angle), -Math.cos(angle)];
 }
 

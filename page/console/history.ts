@@ -13,7 +13,7 @@ export const HISTORY_MS = 600_000;
 /** Each slot of time keeps its last block and its slowest commit, so that load does not shorten the history. */
 const SLOT_MS = 250;
 export const MARKS_MAX = HISTORY_MS / SLOT_MS;
-export const TURNS_MAX = 256;
+export const TRANSITIONS_MAX = 256;
 /** A shorter wait is normal, and gets no red mark. */
 const LONG_WAIT_MS = 500;
 
@@ -25,29 +25,34 @@ export interface History {
   readonly since: number;
   readonly blocks: readonly Of<'block'>[];
   readonly commits: readonly Of<'commit'>[];
-  readonly turns: readonly Of<'view' | 'view-change' | 'epoch'>[];
+  readonly transitions: readonly Of<'view' | 'view-change' | 'epoch'>[];
 }
 
 export function advance(before: History | null, { first, snapshot, entries }: Update): History {
   const kept = first ? null : before;
   const blocks = [...(kept?.blocks ?? [])];
   const commits = [...(kept?.commits ?? [])];
-  const turns = [...(kept?.turns ?? [])];
+  const transitions = [...(kept?.transitions ?? [])];
   for (const entry of entries) {
     if (entry.type === 'block') mark(blocks, entry, ({ height }) => height);
     else if (entry.type === 'commit') mark(commits, entry, ({ ms }) => ms);
-    else turns.push(entry);
+    else transitions.push(entry);
   }
   const since = kept?.since ?? entries[0]?.at ?? snapshot.at;
   // The view may be older than all entries of the server's ring.
-  if (snapshot.primary !== null && turns.every(({ type }) => type === 'epoch'))
-    turns.push({ type: 'view', at: turns.at(-1)?.at ?? since, view: snapshot.view, primary: snapshot.primary });
+  if (snapshot.primary !== null && transitions.every(({ type }) => type === 'epoch'))
+    transitions.push({
+      type: 'view',
+      at: transitions.at(-1)?.at ?? since,
+      view: snapshot.view,
+      primary: snapshot.primary,
+    });
   return {
     snapshot,
     since,
     blocks: blocks.slice(-MARKS_MAX),
     commits: commits.slice(-MARKS_MAX),
-    turns: turns.slice(-TURNS_MAX),
+    transitions: transitions.slice(-TRANSITIONS_MAX),
   };
 }
 
@@ -61,23 +66,34 @@ function mark<Mark extends FeedEntry>(marks: Mark[], entry: Mark, rank: (mark: M
 }
 
 /** Returns the history for the time axis. Former members follow the present ones in `names`. */
-export function timelineOf({ snapshot, blocks, commits, turns }: History): { timeline: Timeline; names: string[] } {
+export function timelineOf({ snapshot, blocks, commits, transitions }: History): {
+  timeline: Timeline;
+  names: string[];
+} {
   const names = snapshot.members.map(({ name }) => name);
   const idOf = (name: string) => (names.includes(name) ? names.indexOf(name) : names.push(name) - 1);
   const { oldestMs } = snapshot.waiting;
   const timeline = {
-    views: turns.flatMap((turn): ViewSpan[] =>
-      turn.type === 'epoch'
+    views: transitions.flatMap((transition): ViewSpan[] =>
+      transition.type === 'epoch'
         ? []
-        : [{ at: turn.at, view: turn.view, primary: turn.type === 'view' ? idOf(turn.primary) : null }],
+        : [
+            {
+              at: transition.at,
+              view: transition.view,
+              primary: transition.type === 'view' ? idOf(transition.primary) : null,
+            },
+          ],
     ),
     blocks: blocks.map((block) => ({ ...block, proposer: idOf(block.proposer) })),
     transactions: [
       ...commits.map(({ at, ms }) => ({ at: at - ms, tookMs: ms })),
       ...(oldestMs === null || oldestMs < LONG_WAIT_MS ? [] : [{ at: snapshot.at - oldestMs, tookMs: null }]),
     ],
-    notes: turns.flatMap((turn) =>
-      turn.type === 'view' ? [] : [{ at: turn.at, words: turn.type === 'epoch' ? `epoch ${turn.epoch}` : turn.reason }],
+    notes: transitions.flatMap((transition) =>
+      transition.type === 'view'
+        ? []
+        : [{ at: transition.at, words: transition.type === 'epoch' ? `epoch ${transition.epoch}` : transition.reason }],
     ),
   };
   return { timeline, names };

@@ -15,7 +15,7 @@ interface Props {
 }
 
 export function Ring({ radius, members, voters, colourOf = hue }: Props) {
-  const end = (turn: number) => onCircle(turn, members).map((value) => value * radius);
+  const end = (position: number) => onCircle(position, members).map((value) => value * radius);
   return (
     <g class="ring">
       {Array.from({ length: members }, (_, id) => (

@@ -116,7 +116,7 @@ export class Changes {
   }
 
   /** [EPO-3] From now on this node's operator changes its own address whenever it may. It submits to the nodes `through`, or else to all. */
-  turnHostile(node: number, through?: readonly number[]): void {
+  makeHostile(node: number, through?: readonly number[]): void {
     this.#hostile = node;
     let last: { readonly epoch: number; readonly bundle: SignedBundle } | null = null;
     const look = () => {

@@ -99,7 +99,7 @@ export class Injector {
       case 'smuggler':
         return smuggle(cluster, fault.node, fault.how);
       case 'hostile-operator':
-        return this.#changes?.turnHostile(fault.operator);
+        return this.#changes?.makeHostile(fault.operator);
       case 'slow-dialling':
         cluster.dialMs = () => 1 + this.#dialRandom.exponential(fault.meanMs);
         return;

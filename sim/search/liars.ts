@@ -55,7 +55,7 @@ export class Liars {
       for (const lie of lies) this.#repeat(liar, lie);
     }
     if (lies.some(({ how }) => how === 'change-address'))
-      new Changes(cluster, { broken: new Set(faulty), realSignatures: false }).turnHostile(faulty[0]!, faulty); // f is at least 1
+      new Changes(cluster, { broken: new Set(faulty), realSignatures: false }).makeHostile(faulty[0]!, faulty); // f is at least 1
   }
 
   /** True if this member tells the lie now. */

@@ -14,7 +14,7 @@
 // without the search.
 //
 // Example: a primary that delays its proposals does a harm of 0.4, and is kept. A variation adds a backup that
-// withholds its votes. If the harm rises to 0.6, the variation replaces its parent, and is varied in its turn.
+// withholds its votes. If the harm rises to 0.6, the variation replaces its parent, and is varied further.
 //
 // The other files of this folder:
 //   attack.ts  what an attack is, and how it is drawn, varied and parsed

@@ -660,7 +660,7 @@ const latestOf = (nodes: readonly SimReplica[]): EpochDocument =>
 class Trace {
   /** Four lanes of 32 bits: enough against accidental collisions, but not against an adversary. */
   readonly #lanes = Uint32Array.of(0x9e3779b9, 0x243f6a88, 0xb7e15162, 0x8aed2a6b);
-  #turn = 0;
+  #mixed = 0;
   /** If set, receives each line. */
   sink: ((line: string) => void) | null = null;
 
@@ -678,8 +678,8 @@ class Trace {
 
   #mix(word: number): void {
     const lanes = this.#lanes;
-    const i = this.#turn & 3;
-    this.#turn += 1;
+    const i = this.#mixed & 3;
+    this.#mixed += 1;
     let h = Math.imul(lanes[i]! ^ word, 0x85ebca6b);
     h = Math.imul(h ^ (h >>> 15), 0xc2b2ae35) ^ lanes[(i + 1) & 3]!;
     lanes[i] = h ^ (h >>> 13);

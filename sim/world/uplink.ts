@@ -35,7 +35,7 @@ export class Uplink {
   /** Infinity: no limit. A change applies to the bytes that still wait in sockets. */
   bytesPerMs = Number.POSITIVE_INFINITY;
   readonly #timeline: EventQueue;
-  /** The connections that have something to send, in the order of their turns. */
+  /** The connections that have something to send, in the order in which they are served. */
   readonly #flows = new Map<object, Parcel[]>();
   /** When the bottleneck's queue is empty, in ms from the start. */
   #freeAt = 0;
@@ -79,10 +79,10 @@ export class Uplink {
     // A connection that is set again moves to the end, where this loop meets it again.
     for (const [flow, parcels] of this.#flows) {
       if (this.#freeAt >= now + BOTTLENECK_MS) break;
-      for (let turn = Math.max(SEGMENT_BYTES, this.bytesPerMs); turn > 0 && parcels.length > 0; ) {
+      for (let quantum = Math.max(SEGMENT_BYTES, this.bytesPerMs); quantum > 0 && parcels.length > 0; ) {
         const parcel = parcels[0]!;
-        const bytes = Math.min(turn, parcel.bytes);
-        turn -= bytes;
+        const bytes = Math.min(quantum, parcel.bytes);
+        quantum -= bytes;
         parcel.bytes -= bytes;
         this.#freeAt += bytes / this.bytesPerMs;
         if (parcel.bytes === 0) parcels.shift()?.leaves(Math.floor(this.#freeAt - now));

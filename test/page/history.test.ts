@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import type { FeedEntry, NetworkSnapshot } from '../../inspect/reports/feed.ts';
-import { advance, type History, MARKS_MAX, TURNS_MAX, timelineOf } from '../../page/console/history.ts';
+import { advance, type History, MARKS_MAX, TRANSITIONS_MAX, timelineOf } from '../../page/console/history.ts';
 
 const snapshot = {
   at: 9000,
@@ -31,7 +31,10 @@ t.test('a million events leave a history of fixed size, with the newest events',
       history,
       Array.from({ length: 1000 }, (_, i) => [block, commit, change][i % 3]!((sent + i) * 100)),
     );
-  t.same([history.blocks.length, history.commits.length, history.turns.length], [MARKS_MAX, MARKS_MAX, TURNS_MAX]);
+  t.same(
+    [history.blocks.length, history.commits.length, history.transitions.length],
+    [MARKS_MAX, MARKS_MAX, TRANSITIONS_MAX],
+  );
   t.equal(history.blocks.at(-1)?.at, 99_999_900);
   t.same(after(history, [block(1)], true).blocks, [block(1)], 'a new connection starts again');
 });
