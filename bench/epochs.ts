@@ -7,7 +7,7 @@
 // a checkpoint exchange.
 
 import { existsSync, readFileSync } from 'node:fs';
-import { addressOf, giveNextKey, handIn, makeObserver, publicKeyOf, signedChange } from './harness/changes.ts';
+import { addressOf, giveNextKey, makeObserver, publicKeyOf, signedChange, submitChange } from './harness/changes.ts';
 import { BenchCluster } from './harness/cluster.ts';
 import { Histogram, median } from './harness/histogram.ts';
 import type { Phase, PhaseResult } from './harness/load.ts';
@@ -99,7 +99,7 @@ export async function measureEpochs(options: {
         if (change === null) continue;
         await pause(quietMs);
         const at = performance.timeOrigin + performance.now();
-        await handIn(cluster, change.control);
+        await submitChange(cluster, change.control);
         await untilEpoch(cluster, change.epoch, [...cluster.names, ...(kind === 'a member comes' ? [fifth] : [])]);
         changes.push({ kind, epoch: change.epoch, at, until: performance.timeOrigin + performance.now() });
       }

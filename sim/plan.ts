@@ -20,7 +20,7 @@ import {
   drawAroundCore,
   drawFaults,
   drawForgetting,
-  drawHandOvers,
+  drawLeadershipTransfers,
   drawLongTrouble,
   drawWrongClocks,
 } from './faults/faults.ts';
@@ -210,7 +210,7 @@ function drawCorePlan({
       ),
       ...(lies || !hasLeader({ protocol })
         ? []
-        : drawHandOvers(new Random(seedOf(seed, STREAM.leadershipTransfers)), ms)),
+        : drawLeadershipTransfers(new Random(seedOf(seed, STREAM.leadershipTransfers)), ms)),
       ...drawWrongClocks(new Random(seedOf(seed, STREAM.wrongClocks)), { n: size, ms }),
     ],
   };

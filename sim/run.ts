@@ -392,7 +392,7 @@ class Simulation {
       after: (delay: number, run: () => void) => cluster.after(delay, run),
       live: () => cluster.live(),
       submit: (to: number, bundle: SignedBundle) => {
-        cluster.checks.history.handedIn(toHex(bundle.digest));
+        cluster.checks.history.submitted(toHex(bundle.digest));
         cluster.submit(to, this.#issuers?.watch(bundle) ?? bundle);
       },
       // A liar's height is not a receipt.

@@ -85,7 +85,7 @@ export async function signedChange(
 }
 
 /** Resolves when a replica has accepted the transaction. */
-export async function handIn(cluster: BenchCluster, control: Uint8Array): Promise<void> {
+export async function submitChange(cluster: BenchCluster, control: Uint8Array): Promise<void> {
   const answer = await postTransaction(cluster.api(cluster.names[1]!), control, askMs);
   if (answer?.code !== null) throw new Error(`bench: the change was not accepted: ${answer?.code} ${answer?.message}`);
 }

@@ -104,7 +104,7 @@ export function filmOf(run: Run, ms: number): string {
         ? travel(flight.at, from, to, 10, drawn(look, hue(flight.from)))
         : '';
     }),
-    ...run.handovers.map(({ at, to, name }) =>
+    ...run.submissions.map(({ at, to, name }) =>
       points[to]
         ? travel(
             at,

@@ -41,7 +41,7 @@ export function Distances({ members, primary }: NetworkSnapshot) {
       </div>
       <p class="soft small">
         These times are the network's alone; disks, processors and queues add to them.
-        {better && ` ${primary} finds ${better} nearer to the users, and will hand over if that lasts.`}
+        {better && ` ${primary} finds ${better} nearer to the users, and will transfer leadership if that lasts.`}
       </p>
     </Card>
   );

@@ -10,11 +10,11 @@ import { isByzantine } from '../../protocol/base/modes.ts';
 import {
   flightsAt,
   frameAt,
-  handoversAt,
   lookOf,
   type MessageLook,
   nameOf,
   replicaAt,
+  submissionsAt,
   tallyAt,
   WALLET_WORDS,
   walletsAt,
@@ -92,7 +92,7 @@ export function Stage(props: Props) {
               </g>
             );
           })}
-        {handoversAt(run, at).map(
+        {submissionsAt(run, at).map(
           ({ to, name, at: sentAt }, index) =>
             points[to] && (
               <g

@@ -65,7 +65,7 @@ export class Linearizability {
   }
 
   /** Records that a client submits a bundle, perhaps again. */
-  handedIn(digest: string): void {
+  submitted(digest: string): void {
     if (!this.#writes.has(digest)) this.#writes.set(digest, this.#acknowledged);
   }
 

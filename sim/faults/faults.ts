@@ -178,7 +178,7 @@ type LateKind = 'disk-stall' | 'slow-primary' | 'narrow-path';
 /** In bytes per ms. The lowest rates are below what synod is made for, so that the few bundles of a run fill them too. */
 const UPLINK_RATES = [40, 150, 625, 2_500, 12_500];
 
-const HAND_OVERS_PER_MINUTE = [1, 30] as const;
+const TRANSFERS_PER_MINUTE = [1, 30] as const;
 
 /** The kinds that come singly, in the order in which they are drawn. */
 const KINDS = Object.keys(SWARM) as (keyof typeof SWARM)[]; // the keys of a literal
@@ -266,9 +266,9 @@ export function drawForgetting(random: Random, { n, f, ms }: Swarm, others: read
 }
 
 /** [CFT-H-1] Draws leadership transfers for half of the crash-fault runs that have a leader. Needs separate random numbers. */
-export function drawHandOvers(random: Random, ms: number): Fault[] {
+export function drawLeadershipTransfers(random: Random, ms: number): Fault[] {
   if (random.chance(0.5)) return [];
-  const count = Math.max(1, Math.round((random.between(...HAND_OVERS_PER_MINUTE) * ms) / 60_000));
+  const count = Math.max(1, Math.round((random.between(...TRANSFERS_PER_MINUTE) * ms) / 60_000));
   return Array.from({ length: count }, () => ({
     kind: 'transfer-leadership',
     at: random.between(100, ms - 1),

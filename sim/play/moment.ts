@@ -210,7 +210,7 @@ export function walletsAt(run: Run, at: number, among: (id: number) => boolean =
   const decisions = run.decisions.filter(
     (each) => each.at <= at && among(each.id) && !(each.isLiar && isByzantine(run.script.protocol)),
   );
-  const known = [...run.handovers.filter((each) => each.at <= at), ...run.doubles.filter((each) => each.at <= at)];
+  const known = [...run.submissions.filter((each) => each.at <= at), ...run.doubles.filter((each) => each.at <= at)];
   const contested = known.filter(({ name }) => name === 'pay Eve').map(({ coin }) => coin ?? 0);
   const coin = Math.max(0, ...(contested.length > 0 ? contested : known.map((each) => each.coin ?? 0)));
   const winners = new Map<number, string>();
@@ -249,5 +249,5 @@ export function tallyAt(run: Run, at: number): { readonly need: number; readonly
   return { need: protocol === 'fast-paxos' ? fastQuorum(n) : quorumsAmong(protocol, n).quorum, votes };
 }
 
-export const handoversAt = ({ handovers }: Run, at: number) =>
-  handovers.filter((each) => each.at <= at && at < each.at + DELAY_MS);
+export const submissionsAt = ({ submissions }: Run, at: number) =>
+  submissions.filter((each) => each.at <= at && at < each.at + DELAY_MS);

@@ -6,7 +6,7 @@
 // derived from the recorded run.
 
 import { hasLeader, isByzantine, type Protocol } from '../../protocol/base/modes.ts';
-import { contentOf, flightsAt, frameAt, handoversAt, lookOf, nameOf, replicaAt, walletsAt } from './moment.ts';
+import { contentOf, flightsAt, frameAt, lookOf, nameOf, replicaAt, submissionsAt, walletsAt } from './moment.ts';
 import { type Flight, outcomeWords, type Run, WRITE_MS } from './play.ts';
 
 /** A sentence stays while the receivers write, so that it does not flicker. */
@@ -28,9 +28,9 @@ export function narrationAt(run: Run, at: number): string {
   const labelled = flights.filter((each) => lookOf(run, each).shape === 'label');
   const told = [...flights, ...labelled].map((each) => describeFlight(run, each)).findLast((words) => words !== null);
   if (told !== undefined) return told;
-  const [handed] = handoversAt(run, at);
-  if (handed !== undefined)
-    return `${handed.coin === null ? 'The operators hand' : 'Alice hands'} “${handed.name}” to ${nameOf(handed.to)}.`;
+  const [submission] = submissionsAt(run, at);
+  if (submission !== undefined)
+    return `${submission.coin === null ? 'The operators hand' : 'Alice hands'} “${submission.name}” to ${nameOf(submission.to)}.`;
   const { replicas } = frameAt(run, at);
   if (replicas.some((_, id) => replicaAt(run, id, at).timer !== null))
     return `The ${isByzantine(run.script.protocol) ? 'primary' : 'leader'} is silent, and timers run out.`;

@@ -73,7 +73,7 @@ export interface Flight {
 }
 
 /** Alice, or the operators, hand a transaction to a replica. It arrives after `DELAY_MS`. */
-export interface Handover extends Payment {
+export interface Submission extends Payment {
   readonly at: number;
   readonly to: number;
 }
@@ -114,7 +114,7 @@ export interface Run {
   readonly ms: number;
   readonly frames: readonly PlayFrame[];
   readonly flights: readonly Flight[];
-  readonly handovers: readonly Handover[];
+  readonly submissions: readonly Submission[];
   /** The thief's payments to Eve, each from the moment of its proposal. */
   readonly doubles: readonly (Payment & { readonly at: number })[];
   /** Without repeats. */
@@ -144,7 +144,7 @@ class Player {
   readonly #cluster: Cluster;
   readonly #thief: Thief;
   readonly #alice: Alice;
-  readonly #handovers: Handover[] = [];
+  readonly #submissions: Submission[] = [];
   readonly #doubles: Run['doubles'][number][] = [];
   readonly #said = new Set<string>();
   readonly #pledges: TimedPledge[] = [];
@@ -220,7 +220,7 @@ class Player {
       ms: (frames.length - 1) * FRAME_MS,
       frames,
       flights: this.#flights,
-      handovers: this.#handovers,
+      submissions: this.#submissions,
       doubles: this.#doubles,
       pledges: this.#pledges,
       names: this.#names,
@@ -305,11 +305,11 @@ class Player {
 
   #send(bundle: SignedBundle, to: number): void {
     this.#transactions.push({ at: this.#now, doneAt: null, to, bundle });
-    this.#hand(bundle, to);
+    this.#submitTo(bundle, to);
   }
 
-  #hand(bundle: SignedBundle, to: number): void {
-    this.#handovers.push({ ...paymentIn(bundle), at: this.#now, to });
+  #submitTo(bundle: SignedBundle, to: number): void {
+    this.#submissions.push({ ...paymentIn(bundle), at: this.#now, to });
     this.#cluster.after(DELAY_MS, () => this.#cluster.submit(to, bundle));
   }
 
@@ -325,8 +325,8 @@ class Player {
       const isLate = ms > 0 && ms % RETRY_ALL_MS === 0;
       const isLost = ms > 0 && ms % RETRY_MS === 0 && !cluster.nodes[each.to]!.isUp;
       if (isLost) each.to = this.#first;
-      if (isLate) for (const id of this.#mains) this.#hand(each.bundle, id);
-      else if (isLost) this.#hand(each.bundle, each.to);
+      if (isLate) for (const id of this.#mains) this.#submitTo(each.bundle, id);
+      else if (isLost) this.#submitTo(each.bundle, each.to);
     }
   }
 

@@ -39,7 +39,7 @@ export interface RaceCounts {
 }
 
 export function countsAt(run: Run, at: number): RaceCounts {
-  const { to } = run.handovers[0]!; // every heat has a payment
+  const { to } = run.submissions[0]!; // every heat has a payment
   const done =
     run.decisions.find(({ id, payments }) => id === to && payments.length > 0)?.at ?? Number.POSITIVE_INFINITY;
   const ms = Math.round(Math.max(0, Math.min(at, done, run.ms) - START_MS - DELAY_MS));

@@ -89,7 +89,7 @@ function stageOf(
 }
 
 /**
- * [PLACE-3] Returns a list that fills with the members that rightly hand over: by the true distances, the move's target is more central than
+ * [PLACE-3] Returns a list that fills with the members that rightly transfer leadership: by the true distances, the move's target is more central than
  * the honest primary that began the move, or nearer to the users.
  */
 function watchMoves(cluster: Cluster, { layout }: AttackSetting, users: readonly number[]): number[] {

@@ -639,10 +639,10 @@ t.test('the checks of what clients see', async (t) => {
   failsWith('reads-linearizable', () => history.answers(0, [{ id: b, height: asHeight(2) }], 3));
   failsWith('reads-linearizable', () => history.answers(0, [{ id: c, height: asHeight(4) }], 3));
   failsWith('reads-linearizable', () => history.answers(0, [{ id: a, height: asHeight(3) }], 3));
-  history.handedIn('x');
+  history.submitted('x');
   history.acknowledged('x', 2);
-  history.handedIn('y');
-  history.handedIn('x');
+  history.submitted('y');
+  history.submitted('x');
   failsWith('writes-linearizable', () => history.acknowledged('y', 2));
   history.acknowledged('y', 3);
 });
