@@ -131,7 +131,7 @@ const attacks = {
   },
   sessions: (attacker: Attacker) => attacker.flood(() => attacker.bundle(1)),
   pool: (attacker: Attacker) => attacker.flood(() => attacker.bundle(1_000)),
-  async places(attacker: Attacker) {
+  async slots(attacker: Attacker) {
     for (let i = 0; i < SQUATTERS; i++) await attacker.call();
   },
   questions(attacker: Attacker) {

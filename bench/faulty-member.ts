@@ -104,9 +104,9 @@ class Member {
   }
 
   status(height: number): ReplicaMessage {
-    const place = { height: asHeight(height), hash: anyHash(), stable: asHeight(0), lowest: asHeight(1) };
+    const position = { height: asHeight(height), hash: anyHash(), stable: asHeight(0), lowest: asHeight(1) };
     const state = { active: false, time: asWallTime(Date.now()), voting: false, diskLow: false, suspects: true };
-    return { kind: 'status', epoch, view: asView(this.task.view + 1), ...place, ...state };
+    return { kind: 'status', epoch, view: asView(this.task.view + 1), ...position, ...state };
   }
 }
 

@@ -43,7 +43,7 @@ async function withCluster(
     profileDirectory: null,
     viewTimeoutMs,
     recorderMiB: [],
-    // Fewer places than by default, so that the squatters can take all of them soon.
+    // Fewer connection slots than by default, so that the squatters can take all of them soon.
     limits: { clientsMax: 1024, connectionsPerAddressMax: 512 },
     preload: moduleUrl('bench/harness/turn-probe.ts'),
   });

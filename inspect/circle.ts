@@ -14,7 +14,7 @@ export interface Area {
   readonly bottom: number;
 }
 
-/** The playground's picture, and the place of Alice and of the two wallets in it. */
+/** The playground's picture, and the positions of Alice and of the two wallets in it. */
 export const STAGE = { width: 400, height: 408, middle: 200, reach: 128, top: 140, bottom: 328, rim: 38 } as const;
 export const PEOPLE: Readonly<Record<'alice' | 'left' | 'right', Point>> = {
   alice: [200, 26],

@@ -107,7 +107,7 @@ const STILL_BUSY_MS = 1_000;
 /** How long a healed replica may stay in quarantine. The limit is the same, because readmission needs decided blocks. */
 export const READMISSION_MS_MAX = LIVENESS_MS_MAX;
 const HEADS_AGREE_MS_MAX = 60_000;
-/** No run can open a million sessions. The size is no parameter of a chain, so the other places count as taken. */
+/** No run can open a million sessions. The size is no parameter of a chain, so the other entries count as taken. */
 const SMALL_TABLE_POSITIONS = 24;
 /** Clients that always have a small bundle waiting, or soon. */
 const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 1, bytesMax: 64, validFor: 3_000 };
@@ -411,7 +411,7 @@ class Simulation {
   }
 }
 
-/** [SES-5] Leaves only a few places in every table of this process. Returns a function that undoes this. */
+/** [SES-5] Leaves only a few entries in every table of this process. Returns a function that undoes this. */
 function shrinkTables(): () => void {
   const { prototype } = SessionTable;
   const { sizeOf } = prototype;

@@ -35,7 +35,7 @@ export class Unplayable extends Error {
   }
 }
 
-/** A place from which a replay can continue: the state after `done` steps, and the offset of the next record. */
+/** A position from which a replay can continue: the state after `done` steps, and the offset of the next record. */
 export interface Bookmark {
   readonly done: number;
   readonly offset: number;

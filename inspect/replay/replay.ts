@@ -35,7 +35,7 @@ import { decodeStep, digestOf, type RecordedStep } from '../../protocol/recordin
 import type { Segment, SegmentEnd, StepRecord } from './format.ts';
 import type { Origin, RecordingProblem } from './origin.ts';
 
-/** A step of a recording by its segment and its place in it, from 1: `17.204`. */
+/** A step of a recording by its segment and its number in it, from 1: `17.204`. */
 export interface StepName {
   readonly segment: number;
   readonly step: number;

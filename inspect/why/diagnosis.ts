@@ -292,8 +292,8 @@ export function diagnose(report: Report): Diagnosis {
   const causes = draining
     ? [drainingOf(explanation)]
     : [...duplicatesOf(report), ...withFailures(report, causesOf(report))];
-  const held = explanation.peers.flatMap(({ replica }) => (report.throttled?.includes(replica) ? replica : []));
-  if (held.length > 0) causes.push({ code: 'throttled', who: held, since: null });
+  const throttled = explanation.peers.flatMap(({ replica }) => (report.throttled?.includes(replica) ? replica : []));
+  if (throttled.length > 0) causes.push({ code: 'throttled', who: throttled, since: null });
   if (report.app) causes.push({ code: 'application', who: [explanation.self], since: null, ...report.app });
   causes.push(...splitOf(report), ...logPinnedOf(report));
   if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
@@ -336,11 +336,9 @@ function stateOf({ phase }: Explanation, causes: readonly Cause[]): ReplicaState
 
 /** [APP-24] If the whole log is kept, a low disk is reason enough, since no limit would free it. */
 function logPinnedOf({ state, explanation: { self, disks } }: Report): ReplicaCause[] {
-  const held = state?.pinsLog;
-  if (held === undefined || !(held.isBeyondLimits || disks.low.includes(self))) return [];
-  return [
-    { code: 'log-pinned', who: [self], since: null, stage: held.isWhole ? 'whole' : 'durable', height: held.from },
-  ];
+  const pin = state?.pinsLog;
+  if (pin === undefined || !(pin.isBeyondLimits || disks.low.includes(self))) return [];
+  return [{ code: 'log-pinned', who: [self], since: null, stage: pin.isWhole ? 'whole' : 'durable', height: pin.from }];
 }
 
 const drainingOf = ({ self }: Explanation): ReplicaCause => ({ code: 'draining', who: [self], since: null });
@@ -593,14 +591,14 @@ export function actionOf(causes: readonly Cause[]): Action | null {
   const [first, ...others] = causes;
   if (first === undefined) return null;
   // [APP-24] A lower limit would free nothing there.
-  const held = others.find(({ code, who }) => code === 'log-pinned' && who.some((id) => first.who.includes(id)));
-  if (first.code === 'disk-low' && held !== undefined) return actionFor(held);
+  const pinned = others.find(({ code, who }) => code === 'log-pinned' && who.some((id) => first.who.includes(id)));
+  if (first.code === 'disk-low' && pinned !== undefined) return actionFor(pinned);
   const isWaiting = first.code === 'quarantine' && first.stage === 'standing';
   const away = others.find(({ code }) => code === 'no-quorum' || code === 'member-away');
   return actionFor(isWaiting && away !== undefined ? away : first);
 }
 
-/** [WHY-21] If a connection fails for a known reason, the action removes that reason. It never concerns a member's place or key. */
+/** [WHY-21] If a connection fails for a known reason, the action removes that reason. It never concerns a membership or a key. */
 export function actionFor(cause: Cause): Action | null {
   const plain = plainActionFor(cause);
   const [first] = cause.reasons ?? [];

@@ -11,14 +11,14 @@ import { Card } from './cards.tsx';
 /** Above this, the drawing is a tangle, and only the sentences remain. */
 const DRAWN_MAX = 13;
 
-export function Hearing({ members, causes }: NetworkSnapshot) {
+export function WhoHearsWhom({ members, causes }: NetworkSnapshot) {
   if (!causes.some(({ code }) => ['split', 'cut-off', 'link-down'].includes(code))) return null;
   const heard = members.map(
     ({ name, hears }) => hears && members.filter((to) => to.name === name || hears.includes(to.name)),
   );
   const sides = new Map<string, string[]>();
   for (const [id, some] of heard.entries()) {
-    const deaf = some && members.filter((seat) => !some.includes(seat)).map(({ name }) => name);
+    const deaf = some && members.filter((other) => !some.includes(other)).map(({ name }) => name);
     if (deaf?.length) sides.set(list(deaf), [...(sides.get(list(deaf)) ?? []), members[id]!.name]);
   }
   const positionOf = (id: number) => {
@@ -32,11 +32,11 @@ export function Hearing({ members, causes }: NetworkSnapshot) {
           <svg viewBox="-200 -105 400 210" aria-hidden="true">
             {heard.flatMap((some, id) =>
               some
-                ?.filter((seat) => seat !== members[id])
-                .map((seat) => {
-                  const [from, to] = [positionOf(id), positionOf(members.indexOf(seat))];
+                ?.filter((other) => other !== members[id])
+                .map((other) => {
+                  const [from, to] = [positionOf(id), positionOf(members.indexOf(other))];
                   const half = { x2: (from.x + to.x) / 2, y2: (from.y + to.y) / 2 };
-                  return <line key={`${id} ${seat.name}`} x1={from.x} y1={from.y} {...half} stroke={hue(id)} />;
+                  return <line key={`${id} ${other.name}`} x1={from.x} y1={from.y} {...half} stroke={hue(id)} />;
                 }),
             )}
             {members.map(({ name }, id) => (

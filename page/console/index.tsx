@@ -28,7 +28,7 @@ import { Seats } from '../views/seats.tsx';
 import { TimeAxis } from '../views/time-axis.tsx';
 import { Card, Epoch, Figures, Findings, TokenForm } from './cards.tsx';
 import { Distances } from './distances.tsx';
-import { Hearing } from './hearing.tsx';
+import { WhoHearsWhom } from './hearing.tsx';
 import { HISTORY_MS, type History, timelineOf } from './history.ts';
 import { PastTroubles } from './incidents.tsx';
 import { Members } from './members.tsx';
@@ -135,7 +135,7 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
         </Findings>
       </section>
       <Figures {...history} />
-      <Hearing {...snapshot} />
+      <WhoHearsWhom {...snapshot} />
       <Members {...snapshot} noQuorum={noQuorum} />
       <Distances {...snapshot} />
       <Findings title="Other causes" tone="warn" findings={causes} />

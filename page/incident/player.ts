@@ -100,7 +100,7 @@ export class Player {
     const own = this.#tracks[position.track]!;
     const at = timeOf(own, position.step);
     const wanted = new Map<string, TrackPosition>();
-    // This place sorts last, so it wins if two segments of its member overlap.
+    // This position sorts last, so it wins if two segments of its member overlap.
     for (const each of this.#sorted((_, index) => this.#doneAt(index, position)))
       if (this.#covers(each.track, at)) wanted.set(this.#tracks[each.track]!.origin.head.member, each);
     const frames = new Map<string, IncidentFrame>();

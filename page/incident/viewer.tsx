@@ -257,7 +257,7 @@ function remarksOf({ origin: { head }, survey: { shiftMs, threw }, ending }: Tra
   return remarks.join('; ');
 }
 
-/** Returns the last moment that was reached. A new place cancels the replay to the one before. */
+/** Returns the last moment that was reached. A new position cancels the replay to the one before. */
 function useMoment(player: Player, position: TrackPosition) {
   const [moment, setMoment] = useState<Moment | null>(null);
   const [share, setShare] = useState<number | null>(null);

@@ -24,7 +24,7 @@ export interface DiskContent {
   block(height: number, hash: Hash): unknown;
 }
 
-/** Returns the prefix for the name of a place; empty in the first epoch. */
+/** Returns the prefix for the name of a position; empty in the first epoch. */
 export const inEpoch = ({ epoch }: { readonly epoch: number }): string => (epoch === 0 ? '' : `epoch ${epoch} `);
 
 export class BallotChecks {
@@ -34,7 +34,7 @@ export class BallotChecks {
   /** Raft: the term of each entry in a leader's log, by the leader's term and the index. */
   readonly #logs = new Map<string, number>();
 
-  /** @param mark records what a replica signed at a place, at which it may sign only one value */
+  /** @param mark records what a replica signed at a position, at which it may sign only one value */
   constructor(mark: (replica: ReplicaId, position: string, what: string) => void) {
     this.#mark = mark;
   }
@@ -78,7 +78,7 @@ export class BallotChecks {
     }
   }
 
-  /** [GEN-3] Checks that the pledge's exact content is durable, not just some value at its place (PXS-A-3, RAFT-E-2, RAFT-L-2, CHP-3). */
+  /** [GEN-3] Checks that the pledge's exact content is durable, not just some value at its position (PXS-A-3, RAFT-E-2, RAFT-L-2, CHP-3). */
   mustBeDurable(
     message: ReplicaMessage,
     disk: DiskContent,
@@ -130,7 +130,7 @@ export class BallotChecks {
     if (number < givenUp) fail('views-never-run-back', `${does} ${number}, after ${after} ${givenUp}`);
   }
 
-  /** @param place term and index */
+  /** @param position term and index */
   #entry(position: string, hash: string): void {
     const before = this.#entries.get(position);
     if (before !== undefined && before !== hash)

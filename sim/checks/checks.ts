@@ -201,7 +201,7 @@ export class Checks {
     const [at, isOfNow] = [inEpoch({ epoch }), epoch === said.epoch];
     const note = (position: string, what: string) => {
       const before = said.votes.get(position);
-      // After two different values, any further signature at this place fails the check.
+      // After two different values, any further signature at this position fails the check.
       said.votes.set(position, before === undefined || before === what ? what : 'two things');
     };
     switch (message.kind) {
@@ -278,11 +278,11 @@ export class Checks {
     said.boundIn = said.epoch;
     const before = votes.get(position);
     if (before !== undefined && before !== what)
-      fail('one-vote-per-position', `node-${replica} signed two different things at one place: ${position}`);
+      fail('one-vote-per-position', `node-${replica} signed two different things at one position: ${position}`);
     votes.set(position, what);
   }
 
-  /** Returns what an honest replica signed at a place, if anything. Example: `prepare 1 2` for view 1 and height 2. */
+  /** Returns what an honest replica signed at a position, if anything. Example: `prepare 1 2` for view 1 and height 2. */
   signedBy(replica: ReplicaId, position: string): string | undefined {
     return this.#said[replica]!.votes.get(position);
   }
@@ -318,7 +318,7 @@ export class Checks {
       );
   }
 
-  /** Checks that all certificates of one place name the same block. */
+  /** Checks that all certificates of one position name the same block. */
   #certificate({ phase, epoch, view, height, hash }: Certificate): void {
     const position = phase === 'prepare' ? `prepare ${inEpoch({ epoch })}${view} ${height}` : `decided ${height}`;
     const before = this.#certified.get(position);
@@ -383,7 +383,7 @@ export class Checks {
         certificate.height !== height ||
         !equalBytes(certificate.hash, block.hash)
       )
-        fail('certificates-verify', `node-${replica} decides height ${height} by a certificate of another place`);
+        fail('certificates-verify', `node-${replica} decides height ${height} by a certificate of another position`);
       this.#certificate(certificate);
       const control = controlIn(block.bundles);
       if (control !== null) this.ends.set(certificate.epoch, { headerBytes: block.headerBytes, certificate, control });

@@ -55,7 +55,7 @@ export class ModelChecks {
   readonly #mayFork: () => boolean;
   readonly #blocks = new Map<string, TreeBlock>();
   readonly #positions = new Map<string, Votes>();
-  /** The values of `#places`. Searches begin with the newest. */
+  /** The values of `#positions`. Searches begin with the newest. */
   readonly #votes: Votes[] = [];
   /** The start block, which counts as decided before view 0. */
   readonly #start: Votes;

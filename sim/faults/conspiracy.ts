@@ -76,7 +76,7 @@ export class Conspiracy {
     step();
   }
 
-  /** The number of places at which honest replicas voted for different blocks. */
+  /** The number of positions at which honest replicas voted for different blocks. */
   get divided(): number {
     return [...this.#prepared.values()].filter(({ size }) => size > 1).length;
   }

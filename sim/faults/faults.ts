@@ -88,7 +88,7 @@ export type Fault = Timed &
     /** The connections of a restarted replica come up one by one. */
     | { readonly kind: 'slow-dialling'; readonly meanMs: number }
     | { readonly kind: 'low-disks'; readonly side: readonly number[] }
-    /** The table of sessions has only a few places, in the whole run. */
+    /** The table of sessions has only a few entries, in the whole run. */
     | { readonly kind: 'small-table' }
     /** This node's operator ends every epoch as early as it may. The replica is honest. */
     | { readonly kind: 'hostile-operator'; readonly operator: number }

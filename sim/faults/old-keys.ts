@@ -48,7 +48,7 @@ export function tryOldKeys(cluster: Cluster, random: Random): void {
       const forged = { ...header, time: asWallTime(header.time + 1) };
       show('the true block', header, inclusion, true);
       show('a forged block', forged, null, false);
-      show('a forged block with the place of the true one', forged, inclusion, false);
+      show('a forged block with the inclusion proof of the true one', forged, inclusion, false);
     }
     const above = { ...headers.at(-1)!, height: asHeight(end.height + 1), parent: end.hash };
     show('a block above the end', above, null, false);

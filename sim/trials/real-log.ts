@@ -103,7 +103,7 @@ class RealLog {
       floor: this.#positions[floor - 1] ?? null,
       retainBlocks: Number.isFinite(retain) ? retain : 'all',
       recentBytesMax: RECENT_BYTES_MAX,
-      // No hold ends here, so this log keeps at least what the model keeps.
+      // No retention pin ends here, so this log keeps at least what the model keeps.
       now: () => 0,
     });
     this.#store = log;
@@ -128,7 +128,10 @@ class RealLog {
     assert(block !== undefined && end !== undefined, 'the log holds its oldest block and its head');
     const { logRoot } = decodeHeader(end.bytes.header)!; // the log has checked it
     const position = (await store.readInclusionProof(lowest, head)) ?? null;
-    assert(isIncluded(sha256, block, position, { ...end, logRoot }), `block ${lowest} has a place below block ${head}`);
+    assert(
+      isIncluded(sha256, block, position, { ...end, logRoot }),
+      `block ${lowest} has an inclusion proof below block ${head}`,
+    );
   }
 }
 
@@ -173,9 +176,9 @@ class NotingDisk extends SimDisk {
 
   override pin(owner: PinOwner, height: Height): void {
     super.pin(owner, height);
-    // The model refuses a hold whose state it has deleted, and its owner keeps the old one.
+    // The model refuses a retention pin whose state it has deleted, and its owner keeps the old one.
     if (this.pins.heights(this.head).includes(height))
-      this.#note(`hold ${height}`, () => this.#real.store.pin(owner, height));
+      this.#note(`pin ${height}`, () => this.#real.store.pin(owner, height));
   }
 
   override recover(): RecoveredLog {

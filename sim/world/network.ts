@@ -104,7 +104,7 @@ export class SimNetwork {
   constructor({ n, seed, timeline, receiver }: { n: number; seed: number; timeline: EventQueue; receiver: Receiver }) {
     this.#timeline = timeline;
     this.#receiver = receiver;
-    const ids = Array.from({ length: n }, (_, id) => id as ReplicaId); // places in the member list
+    const ids = Array.from({ length: n }, (_, id) => id as ReplicaId); // indices in the member list
     this.uplinks = ids.map(() => new Uplink(timeline));
     this.#connections = ids.map((from) =>
       ids.map((to) => ({

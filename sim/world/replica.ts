@@ -653,7 +653,7 @@ export class SimReplica {
       inFlightMax: undecidedMax(this.epoch.parameters),
       undecidedOnDisk: disk.blockCount - disk.decided.size,
       decidedOnDisk: disk.decided.size,
-      // The retained blocks, or all blocks from the stable or a held checkpoint on (LOG-8, LOG-20).
+      // The retained blocks, or all blocks from the stable or a pinned checkpoint on (LOG-8, LOG-20).
       decidedMax: Math.max(disk.retain, disk.head - Math.min(disk.stable, disk.pinnedFrom) + 1),
       marks: this.guard.marks.votes.size,
       inbox: (this.#loop?.waiting ?? 0) + (this.#inbox?.size ?? 0),

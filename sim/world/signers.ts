@@ -41,7 +41,7 @@ export class Signers {
     this.#options = options;
   }
 
-  /** Returns the seals of other hosts with the same names: each host signs and checks in its own epoch. */
+  /** Returns the signers of other hosts with the same names: each host signs and checks in its own epoch. */
   among(hostOf: SignersOptions['nodeOf']): Signers {
     return new Signers({ ...this.#options, nodeOf: (id) => hostOf(id) ?? this.#options.nodeOf(id) });
   }

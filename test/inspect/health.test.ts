@@ -90,7 +90,7 @@ function* wrongService(watch: Watch): Generator<[number, string]> {
     const isQuick = (from: number, to: number) =>
       submissions.some((each) => each.at >= from && each.at <= to && each.servedAt - each.at < T / 2);
     const works = run.trouble === 'none' || (isQuick(at - 1_000, at - T) && isQuick(at - T, at) && isQuick(at, at + T));
-    // WHY-15: if the seat reaches only f honest members, liars can pretend to share their fate.
+    // WHY-15: if the local node reaches only f honest members, liars can pretend to share their fate.
     const isFooled = liars.length > 0 && honest.filter((id) => !run.victims.includes(id)).length <= f;
     if (works && !isFooled && (snapshot.service.code === 'stopped' || snapshot.service.code === 'uncertified'))
       yield [i, 'users are served, and the heading says stopped'];
@@ -133,13 +133,13 @@ const blamedIn = ({ causes, members }: NetworkSnapshot): number[] =>
     ...members.flatMap(({ name, state }) => (state === 'faulty' ? name : [])),
   ].map(idOf);
 
-/** Returns the true reports of the honest members that the seat reaches. */
+/** Returns the true reports of the honest members that the local node reaches. */
 const honestIn = (look: Look, { localNode, liars }: Watch): SelfReport[] =>
   look.reports.flatMap((report, id) =>
     report !== null && report !== 'hangs' && reaches(look, localNode, id) && !liars.includes(id) ? report : [],
   );
 
-/** Compares the snapshots with those that the same seat gets from true reports. */
+/** Compares the snapshots with those that the same local node gets from true reports. */
 function* wrongBlame(watch: Watch, truth: readonly NetworkSnapshot[]): Generator<[number, string]> {
   const { run, liars, snapshots } = watch;
   const { f } = quorumsOf(run.cluster.genesis.initial);
@@ -202,7 +202,7 @@ function told({ run, localNode, snapshots }: Watch, about: string, wrongs: Itera
   const causes = (i: number) => snapshots[i]!.causes.map(({ words, action }) => `${words} => ${action?.words}`);
   if (VERBOSE && first.size > 0) console.error(snapshots.map((_, i) => line(i)).join('\n'));
   return [...first].map(
-    ([wrong, i]) => `${wrong}; ${run.title}, seat ${localNode}${about}; ${line(i)} [${causes(i).join(' | ')}]`,
+    ([wrong, i]) => `${wrong}; ${run.title}, local node ${localNode}${about}; ${line(i)} [${causes(i).join(' | ')}]`,
   );
 }
 
@@ -227,7 +227,7 @@ function checkLie(
   return told(watch, `, "${lie}" by [${liars}]`, [...wrongService(watch), ...wrongBlame(watch, truth)]);
 }
 
-/** A seat is a member's host. Its health checker goes on while the node is down. */
+/** The local node is a member's host. Its health checker goes on while the node is down. */
 const localNodeOf = (random: Random, ids: readonly number[]) => (random.chance(0.35) ? null : random.pick(ids));
 
 t.test('[WHY-14] [WHY-16] in crash-fault mode, the health status says what the clients got', async (t) => {

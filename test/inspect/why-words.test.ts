@@ -621,7 +621,7 @@ t.test('WHY-4: a cause that follows from the problem of another replica is omitt
 /** Causes that more replicas report come first. */
 const byCount = (a: string, b: string) => b.split(' by ')[1]!.length - a.split(' by ')[1]!.length;
 
-// ---- places -----------------------------------------------------------------------------------------------------------------
+// ---- subjects ---------------------------------------------------------------------------------------------------------------
 
 const healthy = diagnose(report());
 const candidate = {
@@ -820,7 +820,7 @@ async function explained(why: Why, subject: string) {
   return 'body' in reply ? { status: reply.status, ...JSON.parse(String(reply.body)) } : reply;
 }
 
-t.test('/v1/explain: an invalid place is refused, and each stage has its answer', async (t) => {
+t.test('/v1/explain: an invalid subject is refused, and each stage has its answer', async (t) => {
   for (const subject of [
     '',
     '0',
@@ -976,7 +976,7 @@ t.test('WHY-5: HTTP APIs that lie, are slow, or are unreachable give a code, and
   t.match(told, { code: 0, stdout: /^\?\[2Jgotcha\?y{1000,5000}\n$/ });
 });
 
-t.test('usage: which replica, and what is a place', async (t) => {
+t.test('usage: which replica, and what is a subject', async (t) => {
   t.match(await synod(['why']), { code: 2, stderr: /which network\? .* \[usage\]\n.*--network PATH/ });
   t.match(await synod(['why', '--replica', 'ftp://x']), { code: 2, stderr: /an address such as http:/ });
   t.match(await synod(['explain', 'zero', '--replica', 'http://127.0.0.1:1']), {

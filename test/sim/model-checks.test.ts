@@ -215,34 +215,37 @@ class StaysWhenContradicted extends Wrong {
   }
 }
 
-t.test('PBFT-PP-9: a real core that votes for a second chain is caught, though it signs no place twice', async (t) => {
-  const play = (Replica: typeof SimReplica) => {
-    const cluster = new Cluster({ Replica });
-    const { genesis } = cluster;
-    const view = asView(0);
-    const chainState = new ChainState({ sha256: native.sha256, genesis });
-    const content = (name: string) => ({
-      bundles: [new SimClient(genesis, name).bundle([Buffer.from(name)])],
-      time: asWallTime(Math.floor(cluster.now)),
-      proposer: asReplicaId(0),
-    });
-    const [x, y] = [chainState.build([], content('x'))!, chainState.build([], content('y'))!];
-    const z = chainState.build([y], content('z'))!;
-    // The faulty primary shows x to node 3, and decides y with the others.
-    cluster.crash(0);
-    // Otherwise the primary would be convicted first, and its view would end (ACC-5).
-    cluster.tamper = (_, __, message) => (message.kind === 'shown-votes' ? null : message);
-    for (const to of [1, 2, 3]) {
-      cluster.inject(0, to, { kind: 'pre-prepare', epoch, view, block: (to === 3 ? x : y).block });
-      cluster.inject(0, to, { kind: 'commit', epoch, view, height: asHeight(1), hash: y.block.hash });
-    }
-    t.ok(cluster.until(() => cluster.height(3) === 1, genesis.initial.parameters.viewTimeoutMs));
-    cluster.inject(0, 3, { kind: 'pre-prepare', epoch, view, block: z.block });
-    cluster.run(50);
-  };
-  t.doesNotThrow(() => play(SimReplica));
-  t.throws(() => play(StaysWhenContradicted), { check: 'step-of-the-model', message: /node-3 .* second chain/ });
-});
+t.test(
+  'PBFT-PP-9: a real core that votes for a second chain is caught, though it signs no position twice',
+  async (t) => {
+    const play = (Replica: typeof SimReplica) => {
+      const cluster = new Cluster({ Replica });
+      const { genesis } = cluster;
+      const view = asView(0);
+      const chainState = new ChainState({ sha256: native.sha256, genesis });
+      const content = (name: string) => ({
+        bundles: [new SimClient(genesis, name).bundle([Buffer.from(name)])],
+        time: asWallTime(Math.floor(cluster.now)),
+        proposer: asReplicaId(0),
+      });
+      const [x, y] = [chainState.build([], content('x'))!, chainState.build([], content('y'))!];
+      const z = chainState.build([y], content('z'))!;
+      // The faulty primary shows x to node 3, and decides y with the others.
+      cluster.crash(0);
+      // Otherwise the primary would be convicted first, and its view would end (ACC-5).
+      cluster.tamper = (_, __, message) => (message.kind === 'shown-votes' ? null : message);
+      for (const to of [1, 2, 3]) {
+        cluster.inject(0, to, { kind: 'pre-prepare', epoch, view, block: (to === 3 ? x : y).block });
+        cluster.inject(0, to, { kind: 'commit', epoch, view, height: asHeight(1), hash: y.block.hash });
+      }
+      t.ok(cluster.until(() => cluster.height(3) === 1, genesis.initial.parameters.viewTimeoutMs));
+      cluster.inject(0, 3, { kind: 'pre-prepare', epoch, view, block: z.block });
+      cluster.run(50);
+    };
+    t.doesNotThrow(() => play(SimReplica));
+    t.throws(() => play(StaysWhenContradicted), { check: 'step-of-the-model', message: /node-3 .* second chain/ });
+  },
+);
 
 t.test('a liar that passes on the view-changes of honest replicas does not exempt them from the check', async (t) => {
   // In this run the model once took six of seven replicas for faulty, and so missed their votes.
