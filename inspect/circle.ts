@@ -22,6 +22,7 @@ export const PEOPLE: Readonly<Record<'alice' | 'left' | 'right', Point>> = {
   right: [338, 26],
 };
 
+/** Returns a member's point on the unit circle. A fraction gives a point between two members. */
 export function onCircle(position: number, members: number): Point {
   const angle = (2 * Math.PI * (position - (members % 2 === 0 ? 0.5 : 0))) / members;
   return [Math.sin(angle), -Math.cos(angle)];

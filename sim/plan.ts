@@ -86,7 +86,7 @@ export interface Plan {
 export const MAINS_WELL_MS = 12_000;
 /** Replicas that may lose state or be broken at once, in runs with epoch changes. The smallest network tolerates no more. */
 export const FORGETFUL_WITH_CHANGES_MAX = 1;
-/** As long as the shortest view timeout that is drawn. */
+/** The lease of Multi-Paxos, in runs that have one. It is as long as the shortest view timeout that is drawn. */
 const LEASE_MS = 400;
 /** The habits of clients in a run with a wide window. A primary goes far ahead only with large blocks, and only if many bundles wait. */
 const FILLS_WINDOWS: Partial<Habits> = {
@@ -101,9 +101,10 @@ const FILLS_WINDOWS: Partial<Habits> = {
 const LONG_TROUBLE_ONE_IN = 20;
 /** One seed in so many has real signatures. */
 const REAL_SIGNATURES_ONE_IN = 16;
-/** In a run with a small table, so that a full table has room again after few blocks. */
+/** The longest validity of a bundle in a run with a small table, in blocks. A full table then soon has room again. */
 const SHORT_HORIZON = 64;
 
+/** Returns the plan of a seed. Equal options give equal plans. */
 export function drawPlan(options: PlanOptions): Plan {
   const plan = drawCorePlan(options);
   if (options.coreOnly === true) return plan;

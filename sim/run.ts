@@ -114,6 +114,7 @@ const STEADY: Partial<Habits> = { clients: 1, everyMs: 100, ahead: 1, bytesMin: 
 const BUSY = { spread: 0, clients: 4, everyMs: 20, ahead: 2, validFor: 3_000 } as const;
 const NEWCOMER: Partial<Habits> = { ...STEADY, everyMs: 20, ahead: 2, sessionBundles: 1_000_000 };
 
+/** Runs one seed through all phases. A failed check, or any other error during the phases, is returned as `failure`. */
 export function simulate(options: SimulationOptions): RunResult {
   return new Simulation(options).run();
 }
@@ -217,6 +218,7 @@ class Simulation {
     };
   }
 
+  /** Runs the safety phase, and then the liveness phase. */
   #live(): void {
     const cluster = this.#cluster;
     const { seed, ms } = this.#options;

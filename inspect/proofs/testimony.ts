@@ -43,7 +43,7 @@ export class Testimony {
     return this.#verifier.pending;
   }
 
-  /** The blocks that this one proves, as ChainVerifier gives them. */
+  /** Verifies the file's next block. Returns the blocks that are proved now, or the refusal. */
   feed(block: StreamedBlock): readonly ProvenBlock[] | VerifyRefusal {
     this.#enterEpochOf(decodeHeader(block.headerBytes));
     const proven = this.#verifier.feed(block);

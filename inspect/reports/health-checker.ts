@@ -11,7 +11,7 @@
 // Why an honest member is safe:
 //   - Among more than f members one is honest, so liars alone cannot dispute a report.
 //   - A lower epoch, height or view is never disputed, because an honest member may be behind.
-//   - Two valid certificates for one height are a fork. From then on, another block is no lie.
+//   - Valid certificates for two blocks at one height are a fork. From then on, another block is no lie.
 //   - An accusation without valid evidence (proof of equivocation) is a finding about the accuser.
 // Even in a credible report, a claim that another member's disk is low counts only if enough members make it.
 //
@@ -120,6 +120,7 @@ export class HealthChecker {
     });
   }
 
+  /** Verifies the report's certificate and raises the proven head. Records a lie if the certificate is invalid, and a fork if it contradicts another. */
   #learn(id: ReplicaId, report: SelfReport): void {
     if (report.certificate === null) return;
     const certificate = decodeCertificate(report.certificate);
@@ -142,7 +143,7 @@ export class HealthChecker {
     if (height > this.head.height) this.head = { height, hash };
   }
 
-  /** [CON-4] After a fork, honest replicas have different blocks. */
+  /** [CON-4] Records a lie if the report has the wrong members or quorum, or another block than the proven one. After a fork, honest replicas have different blocks too. */
   #check(id: ReplicaId, { self, peers, quorum, primary, height, hash }: Explanation): void {
     const { members } = this.document;
     const others = members.flatMap((member) => (member.id === id ? [] : member.id));

@@ -77,7 +77,7 @@ const rankOf = (service: ServiceCode | null): number => (service === null ? -1 :
 const gravityOf = ({ level, service }: KeptIncident): number =>
   level === 'stopped' ? 2 : Number(rankOf(service) > rankOf('served'));
 
-/** A trouble that users notice is one incident, whatever its causes. A warning that lasts for days must not hide it. */
+/** Returns the key under which troubles form one incident. Troubles that users notice are joined, whatever their causes. Other troubles are kept apart, so that a warning of days hides nothing. */
 const kindOf = (incident: KeptIncident): string => String(gravityOf(incident) || `${incident.code} ${incident.who}`);
 
 const lengthOf = ({ began, ended }: KeptIncident): number => ended - began;
@@ -89,7 +89,7 @@ interface Open {
   troubleMs: number;
 }
 
-/** [CON-15] */
+/** [CON-15] Builds one node's list of incidents from its network snapshots. The top of this file gives the rules. */
 export class Incidents {
   readonly #name: string;
   readonly #log: (event: 'began' | 'ended', incident: KeptIncident) => void;
@@ -171,7 +171,7 @@ export class Incidents {
     if (open.troubleMs >= TROUBLE_MS_MIN && open.troubleMs - ms < TROUBLE_MS_MIN) this.#begin(incident);
   }
 
-  /** Makes room first. Only a new incident deletes old ones, so a clock that is wrong at a calm start deletes none. */
+  /** Adds the incident to the list, and makes room for it. Only a new incident deletes old ones, so a clock that is wrong at a calm start deletes none. */
   #begin(incident: KeptIncident): void {
     const kept = this.#kept.filter(({ ended }) => this.#at - ended <= INCIDENT_AGE_MS_MAX);
     const [least] = kept.toSorted((a, b) => gravityOf(a) - gravityOf(b) || a.ended - b.ended);

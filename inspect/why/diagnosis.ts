@@ -86,7 +86,7 @@ export type Cause = ReplicaCause | NetworkCause;
 /** Causes that one replica can detect alone. */
 export type ReplicaCause =
   | About<'draining'>
-  /** [OPS-1] */
+  /** [OPS-1] Two processes use this member's key at once. `addresses` are their IP addresses. */
   | (About<'duplicate-process'> & { readonly addresses: readonly string[] })
   /** [SHARE-5] These peers ask for more than their share of this replica's time. */
   | About<'throttled'>
@@ -253,7 +253,7 @@ export interface Diagnosis {
   /** [WHY-18] True if this replica can serve a user now. */
   readonly ready: boolean;
   readonly action: Action | null;
-  /** [WHY-8] */
+  /** [WHY-8] The members that vote as this replica sees them, and how many more may fail. */
   readonly margin: Margin;
 }
 
@@ -502,7 +502,7 @@ function stalledOf(explanation: Explanation): ReplicaCause | null {
   return longest;
 }
 
-/** [WHY-6] */
+/** [WHY-6] Returns a cause if this replica's wall clock differs from those of its peers by more than the chain allows. */
 function clockOffOf({ self, clock }: Explanation): ReplicaCause | null {
   const offMs = clock?.offMs ?? 0;
   return clock === null || Math.abs(offMs) <= clock.driftMsMax

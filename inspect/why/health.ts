@@ -108,7 +108,7 @@ const ORDERING_MS = 1_500;
 const UNCERTIFIED_MS_MIN = 10_000;
 const SLOW_WRITE_MS = 100;
 
-/** [WHY-14] */
+/** [WHY-14] Returns what users get, and the causes in order of importance. The table at the top of this file gives the rules. */
 export function judge(input: HealthInput): Judgement {
   const { protocol, names, asked, doubt } = input;
   const { quorum, oneHonest } = quorumsAmong(protocol, names.length);
@@ -142,7 +142,7 @@ type ServiceStatus = Pick<Judgement, 'code' | 'words'> & { readonly isOutage?: b
 
 const outage = (code: ServiceCode, words: string): ServiceStatus => ({ code, words, isOutage: true });
 
-/** Weighs the witnesses. [WHY-15] A statement is a fact if the seat makes it, or so many members that one is honest. */
+/** Weighs the reports. [WHY-15] A statement is a fact if it comes from the local node, or from at least f + 1 members. */
 class Reports {
   readonly #input: HealthInput;
   readonly #all: readonly Witness[];
@@ -280,7 +280,7 @@ class Reports {
     return causes.sort((a, b) => rank(a) - rank(b));
   }
 
-  /** That the others go on without a member is a claim, if too few of them say so. */
+  /** Marks a `cut-off` cause as a claim if too few of the remaining members say that they go on. */
   #weighed(said: NamedCause): NamedCause {
     const others = this.#all.filter(({ id }) => !said.cause.who.includes(id));
     const isClaim = said.cause.code === 'cut-off' && others.length > 0 && !this.#isFact(others);
@@ -417,7 +417,7 @@ function rankOf({ cause, isClaim }: NamedCause, service: ServiceCode): number {
   return symptomCodes.includes(cause.code) ? RANK.symptom : RANK.root;
 }
 
-/** [WHY-15] No action is aimed at a member on one member's word. */
+/** [WHY-15] Returns the cause with its sentence and action. One member's claim never leads to an action against another member. */
 function toldOf(said: NamedCause, all: readonly NamedCause[], formatter: Formatter): ToldCause {
   const { cause, by, isClaim = false } = said;
   const facts = all.flatMap((each) => (each.isClaim ? [] : [each.cause]));

@@ -50,7 +50,7 @@ export interface NetworkDiagnosis {
   /** The most severe cause comes first. */
   readonly causes: readonly NamedCause[];
   readonly action: Action | null;
-  /** [WHY-8] */
+  /** [WHY-8] The members that vote according to the reports, and how many more may fail. */
   readonly margin: Margin;
   /** Every replica that was asked. The diagnosis is null if it did not answer. */
   readonly replicas: readonly { readonly replica: ReplicaId; readonly diagnosis: Diagnosis | null }[];

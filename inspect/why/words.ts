@@ -100,7 +100,7 @@ export function causeWords(cause: Cause, formatter: Formatter): string {
   return [describeWithoutReasons(cause, formatter), ...reasons].join('; ');
 }
 
-/** [WHY-21] */
+/** [WHY-21] Says why connections fail. If the reason is not confirmed, names the members that claim it. */
 function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatter: Formatter): string {
   const [them, sayers] = [named(who, formatter), named(by, formatter)];
   const versions = builds?.map((build, i) => `${formatter.nameOf((i === 0 ? who : by)[0]!)} runs ${printable(build)}`);
@@ -402,7 +402,7 @@ const answer = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'answe
 const has = (who: readonly ReplicaId[]): string => (who.length === 1 ? 'has' : 'have');
 export const counted = (count: number, thing: string): string => `${count} ${thing}${count === 1 ? '' : 's'}`;
 
-/** [APP-11] */
+/** [APP-11] Names the one member whose application differs, or else lists the groups with equal hashes. */
 function describeSplit(
   { who, groups, height, without }: Extract<Cause, { code: 'app-split' }>,
   formatter: Formatter,

@@ -28,6 +28,7 @@ export interface History {
   readonly transitions: readonly Of<'view' | 'view-change' | 'epoch'>[];
 }
 
+/** Returns the history after this update. `before` stays unchanged. */
 export function advance(before: History | null, { first, snapshot, entries }: Update): History {
   const kept = first ? null : before;
   const blocks = [...(kept?.blocks ?? [])];

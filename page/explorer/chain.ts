@@ -90,7 +90,7 @@ export class ExploredChain {
     this.epochs = this.ledger.epochs;
   }
 
-  /** The server can withhold epochs, but it cannot invent them, nor take back one that this page knows. */
+  /** Fetches and verifies the epoch proofs. The server can withhold epochs, but it cannot invent them, nor take back one that this page knows. */
   async learnEpochs(): Promise<void> {
     const known = decodeEpochsFile(await bytesAt('v1/epochs'), this.genesis, this.epochs);
     if (!(known instanceof EpochChain)) throw new NotProved(known.refused);

@@ -69,7 +69,7 @@ interface Said {
   votedTo: number;
   /** The highest commit it signed. */
   committed: { readonly view: number; readonly height: number } | null;
-  /** Since the last restart. */
+  /** The highest view that the replica has reported since its last restart. */
   statusView: number;
   deliveredTo: number;
 }
@@ -253,6 +253,7 @@ export class Checks {
     mustBeDurable(replica, message, this.#durable(replica), { ballots: this.#ballots, protocol });
   }
 
+  /** Checks a prepare or a commit against the views that the replica has left, the base of its view, and its earlier votes. */
   #vote(replica: ReplicaId, vote: Omit<Vote, 'epoch'> & { readonly epoch: number }): void {
     const { kind: phase, epoch, view, height, hash } = vote;
     const said = this.#said[replica]!;
@@ -272,6 +273,7 @@ export class Checks {
       said.committed = { view, height };
   }
 
+  /** Records what the replica has signed at a position. Fails if it has signed something else there before. */
   #mark(replica: ReplicaId, position: string, what: string): void {
     const said = this.#said[replica]!;
     const { votes } = said;
@@ -301,6 +303,7 @@ export class Checks {
     for (const certificate of [prepared, commit]) if (certificate !== null) this.#certificate(certificate);
   }
 
+  /** Fails unless a third party could verify the message, with all the proofs inside it. */
   #verifyContent(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>): void {
     // [EPO-14] A replica may serve blocks or a checkpoint of an earlier epoch. These name their epoch.
     const { message } = signed;
@@ -473,7 +476,7 @@ export interface ResourceUse {
   readonly inboxMax: number;
 }
 
-/** Byte for byte. */
+/** True if the two certificates are equal, including their signatures and the order of those. */
 const isSame = (a: Certificate, b: Certificate): boolean =>
   a.phase === b.phase &&
   a.epoch === b.epoch &&

@@ -67,7 +67,7 @@ function isLocked(vote: ViewAndHeight, lock: Bytes | null): boolean {
   return !isRefusal(held) && !isAbove(vote, held);
 }
 
-/** The guard keeps few marks, and after a lost log many checkpoints are signed in a row. A displaced mark counts as durable. */
+/** True if the guard has a mark for this checkpoint, or has displaced that mark. The guard keeps few marks, and after a lost log many checkpoints are signed in a row. */
 function isMarked({ checkpoints }: Marks, height: number): boolean {
   if (checkpoints.length === checkpointsMax && checkpoints[0]!.height > height) return true;
   return checkpoints.some((mark) => mark.height === height);
@@ -77,6 +77,6 @@ const equalsMark = (mark: Bytes | null | undefined, hash: Bytes): boolean => mar
 
 export type ViewAndHeight = { readonly view: number; readonly height: number };
 
-/** By view, then height. */
+/** True if `a` is later than `b`: by view, then by height. */
 export const isAbove = (a: ViewAndHeight, b: ViewAndHeight): boolean =>
   a.view !== b.view ? a.view > b.view : a.height > b.height;

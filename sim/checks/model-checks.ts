@@ -189,7 +189,7 @@ export class ModelChecks {
     return someBase((base) => leadsTo(base, block)) || someBase(isDropped);
   }
 
-  /** Faulty members sign everything, so they count for every quorum. */
+  /** True if the condition holds for a quorum. Faulty members sign everything, so they count for every quorum. */
   #isQuorum(holds: (node: number, own: Own) => boolean): boolean {
     const n = this.#members.size;
     let count = 0;
@@ -210,7 +210,7 @@ export class ModelChecks {
     return horizonAbove(asHeight(height), this.#document.parameters);
   }
 
-  /** Null is the lock of a member that has prepared nothing. */
+  /** Returns the votes for a block in a view. Null, the lock of a member that has prepared nothing, gives the start block. */
   #at(position: VotedBlock | null): Votes {
     if (position === null) return this.#start;
     const { view, height } = position;

@@ -30,7 +30,7 @@ export const CHANGE_KINDS = [
 const GONE = 0.2;
 /** The interval at which a hostile operator looks for its chance. */
 const HOSTILE_MS = 100;
-/** In runs that have changes. */
+/** The range of the number of changes in a minute, in runs that have changes. */
 const CHANGES_PER_MINUTE = [1, 14] as const;
 
 /** [EPO-12] Draws changes for a third of all runs. Separate random numbers leave all other draws unchanged. */
@@ -197,7 +197,7 @@ export class Changes {
     return { signatures: random.chance(0.2) ? 'quorum' : random.between(f + 1, operators) } as const;
   }
 
-  /** Also resets the policy if the remaining operators could not meet it. */
+  /** Returns the changes that remove this member. They also reset the policy if the remaining operators could not meet it. */
   #removal(node: number): Change[] {
     const { epoch } = this.#operators;
     const name = `node-${node}`;
@@ -212,6 +212,7 @@ export class Changes {
     return node >= this.#cluster.genesis.initial.members.length && !this.#cluster.nodes[node]!.wasMember;
   }
 
+  /** True if the members without this one are still enough, and tolerate the permanently broken ones among them. */
   #mayGo(node: number): boolean {
     const { members } = this.#operators;
     const after = members.filter((id) => id !== node);

@@ -86,7 +86,7 @@ export class Dawdler {
     });
   }
 
-  /** False if the bundles are held back. */
+  /** True if the core gets these bundles now. Otherwise they wait for their release, or a censor drops them. */
   #keep(bundles: readonly SignedBundle[]): boolean {
     for (const bundle of bundles) {
       if (this.#dawdling.how === 'censor') {

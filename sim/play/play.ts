@@ -235,7 +235,7 @@ class Player {
     };
   }
 
-  /** Of two mains, Cheap Paxos may have only one honest one. A client believes the other one too. */
+  /** The height of the first fork, if any. In Cheap Paxos a lying main counts too, because it may be one of only two, and a client believes it. */
   get #forkedAt(): number | undefined {
     if (this.#script.protocol !== 'cheap-paxos' || this.#thief.invented.size === 0)
       return this.#cluster.checks.forks[0]?.height;

@@ -97,7 +97,7 @@ export class Liars {
     return null;
   }
 
-  /** Everybody gets the same false report, because a move needs the belief of the primary and of its successors. */
+  /** Returns the report of distances with this lie in it. Every peer gets the same report, because a move needs the belief of the primary and of its successors. */
   #falseDistances(lie: Lie, message: ReplicaMessage): ReplicaMessage {
     if (message.kind !== 'distances') return message;
     if (lie.how === 'claim-users') return { ...message, load: 2 ** 40, mayLead: true };

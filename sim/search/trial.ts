@@ -140,7 +140,7 @@ export interface TrialOptions {
   readonly Replica?: typeof SimReplica;
 }
 
-/** Plays the attack. Throws CheckFailure if a check of every run fails, such as that of agreement. */
+/** Plays the attack, and returns its harm. Throws CheckFailure if a safety check fails, such as that of agreement. */
 export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOptions = {}): AttackResult {
   const { setting, lies } = attack;
   const { n, loadPercent, mbit } = setting;

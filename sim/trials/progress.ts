@@ -7,7 +7,7 @@
 import { fail } from '../failure.ts';
 import type { Cluster } from '../world/cluster.ts';
 
-/** [PBFT-VC-4] After so many blocks the trouble is forgotten. */
+/** [PBFT-VC-4] After so many blocks, the timeouts must be as short as before the trouble. */
 const RECOVERY_BLOCKS = 10;
 /** The longest pause during those blocks, in units of T. */
 const RECOVERY_TIMEOUTS_MAX = 256;

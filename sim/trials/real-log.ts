@@ -127,7 +127,7 @@ class RealLog {
     const [block, end] = [await store.readDecided(lowest), await store.readDecided(head)];
     assert(block !== undefined && end !== undefined, 'the log holds its oldest block and its head');
     const { logRoot } = decodeHeader(end.bytes.header)!; // the log has checked it
-    const position = (await store.readInclusionProof(lowest, head)) ?? null;
+    const inclusion = (await store.readInclusionProof(lowest, head)) ?? null;
     assert(
       isIncluded(sha256, block, position, { ...end, logRoot }),
       `block ${lowest} has an inclusion proof below block ${head}`,

@@ -134,7 +134,7 @@ export class Cluster {
   readonly trace = new Trace();
   readonly checks: Checks;
   readonly network: SimNetwork;
-  /** For the adversary. */
+  /** The adversary's random stream. */
   readonly random: Random;
   /** The blocks that each replica has delivered since its last start, in order. */
   readonly delivered: Decided[][];

@@ -69,7 +69,7 @@ export class SimDisk {
   floor = 0;
   /** The latest epoch in the epochs file, which lies beside the log. Null if there is no file. */
   latestEpoch: EpochDocument | null = null;
-  /** [LOG-20] Each process begins with new ones, on its own clock. */
+  /** [LOG-20] The retention pins. They are not durable: each process begins with new ones, on its own clock. */
   pins = new RetentionPins(() => 0);
   /** The lowest checkpoint that was pinned at the last write. */
   pinnedFrom = Number.POSITIVE_INFINITY;
@@ -144,7 +144,7 @@ export class SimDisk {
     return isGivenUp ? `dropped everything below write ${this.floor}, and its guard looks for ${sequence}` : null;
   }
 
-  /** One synced batch. */
+  /** Applies one synced write, as a whole. */
   write(records: readonly LogRecord[]): void {
     this.writes += 1;
     for (const record of records) this.#apply(record);
@@ -235,7 +235,7 @@ export class SimDisk {
     this.pins.set(owner, height, { head: this.#head, stable: this.#stable, previousStable: this.#previousStable });
   }
 
-  /** LOG-8, all at once. */
+  /** [LOG-8] Deletes at once all blocks that neither the retention, the stable checkpoint nor a retention pin keeps. */
   #trim(): void {
     this.pinnedFrom = Math.min(...this.pins.heights(this.#head));
     const below = Math.min(this.#stable, this.#head - this.retain + 1, this.pinnedFrom);
@@ -304,6 +304,7 @@ export class SimDisk {
     return own ?? this.block(height, decided?.hash ?? asHash(NO_HASH))?.header ?? NO_BYTES;
   }
 
+  /** Returns what a new process finds in this log: the last checkpoint, and the decided and accepted blocks above it. */
   recover(): RecoveredLog {
     const usable = [...this.checkpoints.keys()].filter((height) => height <= this.#head).sort((a, b) => b - a)[0];
     const from = usable ?? 0;

@@ -141,7 +141,7 @@ export class SimGuard {
     return this.#rules;
   }
 
-  /** As durable as the marks. */
+  /** The write of the log on which the signatures depend. It is stored together with the marks. */
   get floor(): LogPosition {
     return this.#rules.floor;
   }
@@ -151,12 +151,12 @@ export class SimGuard {
     return lock === null ? null : certificateIn(lock);
   }
 
-  /** [REC-1] */
+  /** [REC-1] True if the guard may have forgotten signatures, so that the replica must not vote until it is readmitted. */
   get quarantined(): boolean {
     return this.#rules.content.quarantined;
   }
 
-  /** [GRD-12] */
+  /** [GRD-12] The view and height up to which this key has given up voting, because it may have voted there. */
   get abstained(): QuarantineStart['abstained'] {
     return this.#rules.state.abstained;
   }

@@ -147,7 +147,7 @@ export class SimReplica {
   readonly id: ReplicaId;
   /** The member number in `epoch`. Null for an observer. */
   member: ReplicaId | null;
-  /** In this epoch or an earlier one. */
+  /** True if the node is a member of this epoch, or was one of an earlier epoch. */
   wasMember = false;
   readonly disk: SimDisk;
   /** The guard of the current or most recent key. */
@@ -164,7 +164,7 @@ export class SimReplica {
   crashes = 0;
   /** The process hangs until then. */
   stalledUntil = 0;
-  /** [DISK-2] */
+  /** [DISK-2] True if the node tells its core that its disk is nearly full. A fault sets this, and writes still succeed. */
   isDiskLow = false;
   /** The adversary's filter for inputs, if any. */
   inputFilter: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
@@ -580,7 +580,7 @@ export class SimReplica {
     });
   }
 
-  /** Two files: either may be durable first, and a crash may come between. */
+  /** Begins the writes of the log and of the guard's file. Either may be durable first, and a crash may come between. */
   #persist(persister: Persister): void {
     const writing = this.#writing;
     const { records, guard } = persister.begin();

@@ -1,4 +1,4 @@
-// The signatures of simulated replicas and clients. Real ones are Ed25519, which would take most of a run's time. A
+// The signatures of simulated replicas and clients. Real ones are Ed25519, which is slow for so many messages. A
 // stand-in is a SHA-256 of the key's secret and the message, and is 50 times cheaper. The real verifier
 // (protocol/verify/verify.ts) checks both through the interface in crypto/provider.ts.
 //
