@@ -239,9 +239,10 @@ export function tallyAt(run: Run, at: number): { readonly need: number; readonly
     // The thief rewrites what a victim tells a liar.
     if (sentAt > at || (stolen.includes(to) && !stolen.includes(from))) continue;
     const block = message.kind === 'pre-prepare' ? { ...message.block.header, hash: message.block.hash } : null;
+    const ofKind = message.kind === counted ? message : null;
+    const cast = ofKind !== null && 'positions' in ofKind ? ofKind.positions[0] : ofKind;
     // A proposal counts as its primary's prepare.
-    if (block === null && message.kind !== counted) continue;
-    const vote = block ?? ('positions' in message ? message.positions[0] : message);
+    const vote = block ?? cast;
     if (!vote || !('hash' in vote) || ('slot' in vote ? vote.slot : vote.height) !== 1) continue;
     const name = contentOf(run, vote.hash);
     votes.set(name, [...new Set([...(votes.get(name) ?? []), from])]);

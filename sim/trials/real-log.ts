@@ -129,7 +129,7 @@ class RealLog {
     const { logRoot } = decodeHeader(end.bytes.header)!; // the log has checked it
     const inclusion = (await store.readInclusionProof(lowest, head)) ?? null;
     assert(
-      isIncluded(sha256, block, position, { ...end, logRoot }),
+      isIncluded(sha256, block, inclusion, { ...end, logRoot }),
       `block ${lowest} has an inclusion proof below block ${head}`,
     );
   }

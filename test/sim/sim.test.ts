@@ -304,7 +304,7 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
     checks.acknowledged(toHex(block.bundles[0]!.digest), block.header.height);
     checks.atEnd(a, block.header.height - 1);
   });
-  breaks('within-bounds', ({ checks, nodes }) => checks.bounds(a, { ...nodes[0]!.held()!, inbox: 1_000_000 }));
+  breaks('within-bounds', ({ checks, nodes }) => checks.bounds(a, { ...nodes[0]!.resourceUse()!, inbox: 1_000_000 }));
 });
 
 t.test('every check is documented', async (t) => {
