@@ -73,7 +73,7 @@ export interface Flight {
 }
 
 /** Alice, or the operators, hand a transaction to a replica. It arrives after `DELAY_MS`. */
-export interface Submission extends Payment {
+export interface PlaySubmission extends Payment {
   readonly at: number;
   readonly to: number;
 }
@@ -114,7 +114,7 @@ export interface Run {
   readonly ms: number;
   readonly frames: readonly PlayFrame[];
   readonly flights: readonly Flight[];
-  readonly submissions: readonly Submission[];
+  readonly submissions: readonly PlaySubmission[];
   /** The thief's payments to Eve, each from the moment of its proposal. */
   readonly doubles: readonly (Payment & { readonly at: number })[];
   /** Without repeats. */
@@ -144,7 +144,7 @@ class Player {
   readonly #cluster: Cluster;
   readonly #thief: Thief;
   readonly #alice: Alice;
-  readonly #submissions: Submission[] = [];
+  readonly #submissions: PlaySubmission[] = [];
   readonly #doubles: Run['doubles'][number][] = [];
   readonly #said = new Set<string>();
   readonly #pledges: TimedPledge[] = [];
