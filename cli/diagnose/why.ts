@@ -22,7 +22,7 @@ import type { NetworkSnapshot } from '../../inspect/reports/feed.ts';
 import { type IncidentList, incidentListSchema, tellIncidents } from '../../inspect/reports/incidents.ts';
 import type { SelfReport } from '../../inspect/reports/self-report.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';
-import { age, counted, formatterOf, peerWords, standingWords, waitWords } from '../../inspect/why/words.ts';
+import { age, counted, describePeer, describePosition, describeWait, formatterOf } from '../../inspect/why/words.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
@@ -139,9 +139,9 @@ function memberLines({ snapshot: { level, members }, answers, localNode }: Healt
   const work = `${counted(pool.bundles, 'bundle')} in the pool, ${counted(inFlight, 'block')} in flight`;
   return [
     ...silent,
-    `  ${formatter.nameOf(self)} stands ${standingWords(explanation, formatter)}, ${work}`,
-    ...waits.map((wait) => `  waits: ${waitWords(wait, formatter)}`),
-    ...peers.map((peer) => paletteFor(process.stdout).dim(`  heard: ${peerWords(peer, formatter)}`)),
+    `  ${formatter.nameOf(self)} stands ${describePosition(explanation, formatter)}, ${work}`,
+    ...waits.map((wait) => `  waits: ${describeWait(wait, formatter)}`),
+    ...peers.map((peer) => paletteFor(process.stdout).dim(`  heard: ${describePeer(peer, formatter)}`)),
   ];
 }
 

@@ -30,7 +30,7 @@ import {
   type StepName,
   stepText,
 } from '../../inspect/replay/replay.ts';
-import { effectsTold, inputTold, type NameOf, type Told } from '../../inspect/replay/words.ts';
+import { describeEffects, describeInput, type NameOf, type Told } from '../../inspect/replay/words.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import { Complaint, usageError } from '../shared/errors.ts';
@@ -216,8 +216,8 @@ class Run {
 
   async #print(step: ReplayedStep, { view, height }: Explanation, nameOf: NameOf): Promise<void> {
     const { name, now, ready, threw } = step;
-    const inputs = step.inputs.map((input) => inputTold(input, nameOf));
-    const causes = ready === null ? [] : effectsTold(ready, nameOf);
+    const inputs = step.inputs.map((input) => describeInput(input, nameOf));
+    const causes = ready === null ? [] : describeEffects(ready, nameOf);
     const wakeInMs = ready === null ? null : ready.wakeAt - now;
     if (this.#options.json === true) {
       const what = { step: stepText(name), at: isoOf(now), view, height, inputs, causes, wakeInMs };

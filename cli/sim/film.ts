@@ -6,7 +6,7 @@
 // with docs/liar.svg.
 
 import { along, PEOPLE, type Point, positionsOf, STAGE } from '../../inspect/circle.ts';
-import { lookOf, type MessageLook, nameOf, replicaAt, WALLET_WORDS, walletsAt } from '../../sim/play/moment.ts';
+import { lookOf, type MessageLook, nameOf, replicaAt, WALLET_LABELS, walletsAt } from '../../sim/play/moment.ts';
 import { narrationAt } from '../../sim/play/narration.ts';
 import { DELAY_MS, type Run, WRITE_MS } from '../../sim/play/play.ts';
 import { PROTOCOL_TITLES } from '../../sim/play/scenes.ts';
@@ -58,7 +58,7 @@ export function filmOf(run: Run, ms: number): string {
       const side = index === 0 ? 'left' : 'right';
       return (
         text(people(side, -4), `${owner}’s wallet`) +
-        text(people(side, 14), WALLET_WORDS[state], `class="${state}" font-size="15" font-weight="bold"`)
+        text(people(side, 14), WALLET_LABELS[state], `class="${state}" font-size="15" font-weight="bold"`)
       );
     });
   const replica = ([x, y]: Point, id: number, at: number) => {

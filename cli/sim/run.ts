@@ -14,7 +14,7 @@ import { encodeUtf8 } from '../../crypto/utf8.ts';
 import { textOf } from '../../keys/text-file.ts';
 import { describeFault, type Fault } from '../../sim/faults/faults.ts';
 import { drawPlan } from '../../sim/plan.ts';
-import { outcomeWords, play } from '../../sim/play/play.ts';
+import { describeEnding, play } from '../../sim/play/play.ts';
 import { momentIn, parseScript, SCRIPT_LIMITS, type Script, ScriptError } from '../../sim/play/script.ts';
 import type { Failure, RunResult, SimulationOptions } from '../../sim/run.ts';
 import { type Shrunk, shrink } from '../../sim/shrink.ts';
@@ -251,7 +251,7 @@ export async function runScript(source: string, { json, trace, svg }: SimOptions
   }
   const { ms, digest, failure, isBeyondPromise } = run;
   const fork = run.fork && { height: run.fork.height, culprits: run.fork.culprits.map(({ member }) => member.name) };
-  lines.push(outcomeWords(run), `${ms} simulated ms, ${run.flights.length} messages, trace ${digest}`);
+  lines.push(describeEnding(run), `${ms} simulated ms, ${run.flights.length} messages, trace ${digest}`);
   await writeLine(json ? JSON.stringify({ ms, digest, fork, failure, isBeyondPromise }) : lines.join('\n'));
   return fork === null && failure === null && ms >= run.script.ms ? 0 : 1;
 }

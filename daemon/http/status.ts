@@ -8,7 +8,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { diagnose, notReadyOf, type Report } from '../../inspect/why/diagnosis.ts';
 import { marginForm } from '../../inspect/why/margin.ts';
-import { causeWords, formatterOf, waitWords } from '../../inspect/why/words.ts';
+import { describeCause, describeWait, formatterOf } from '../../inspect/why/words.ts';
 import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { LoopDelays } from '../loop-delay.ts';
@@ -20,7 +20,9 @@ import type { rules } from './schemas.ts';
 export function notReady(report: Report, document: EpochDocument, othersServe: boolean) {
   const { explanation } = report;
   const cause = notReadyOf(diagnose(report).causes, explanation, othersServe);
-  return cause ? { code: cause.code, message: causeWords(cause, formatterOf(explanation, namesOf(document))) } : null;
+  return cause
+    ? { code: cause.code, message: describeCause(cause, formatterOf(explanation, namesOf(document))) }
+    : null;
 }
 
 const namesOf = ({ members }: EpochDocument): string[] => members.map(({ name }) => name);
@@ -78,7 +80,7 @@ export function statusForm(replica: ReplicaPort, node: NodeInfo, report: Report,
     waits: explanation.waits.map((wait) => ({
       ...wait,
       missing: wait.missing.map(named),
-      words: waitWords(wait, formatterOf(explanation, namesOf(document))),
+      words: describeWait(wait, formatterOf(explanation, namesOf(document))),
     })),
     peers: explanation.peers.map((peer) => ({ ...peer, ...named(peer.replica) })),
   };

@@ -10,8 +10,8 @@ import { equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { type Diagnosis, diagnose, isBetweenViews, type Report } from '../../inspect/why/diagnosis.ts';
 import { diagnosisForm } from '../../inspect/why/form.ts';
 import type { BundleFacts, BundleStage, DecidedFacts, HeightFacts } from '../../inspect/why/subject.ts';
-import { bundleWords, heightWords } from '../../inspect/why/subject.ts';
-import { causeWords, formatterOf } from '../../inspect/why/words.ts';
+import { describeBundle, describeHeight } from '../../inspect/why/subject.ts';
+import { describeCause, formatterOf } from '../../inspect/why/words.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHash, asHeight, asMillis, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
 import { lacks } from '../../protocol/chain/gaps.ts';
@@ -121,7 +121,7 @@ export class Why {
       head,
       lowest,
       quorum,
-      words: heightWords(facts, this.#formatter()),
+      words: describeHeight(facts, this.#formatter()),
       decided:
         decided === null
           ? null
@@ -159,7 +159,7 @@ export class Why {
       bundle: digest === null ? null : toHex(digest),
       transaction,
       stage,
-      words: bundleWords(facts, this.#formatter()),
+      words: describeBundle(facts, this.#formatter()),
       height,
       index,
       result,
@@ -260,7 +260,7 @@ export class Why {
 
   #causes({ causes }: Diagnosis) {
     const formatter = this.#formatter();
-    return causes.map((cause) => ({ code: cause.code, words: causeWords(cause, formatter) }));
+    return causes.map((cause) => ({ code: cause.code, words: describeCause(cause, formatter) }));
   }
 
   #formatter() {

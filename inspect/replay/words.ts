@@ -19,7 +19,7 @@ export interface Told {
   readonly [field: string]: string | number;
 }
 
-export function inputTold(input: Input, nameOf: NameOf): Told {
+export function describeInput(input: Input, nameOf: NameOf): Told {
   const what: string = input.type;
   switch (input.type) {
     case 'message': {
@@ -73,7 +73,7 @@ function fieldsOf(name: string, value: object): string {
 }
 
 /** Describes the effects in the order in which a caller must perform them. */
-export function effectsTold(ready: Ready, nameOf: NameOf): Told[] {
+export function describeEffects(ready: Ready, nameOf: NameOf): Told[] {
   const to = (whom: Audience) =>
     whom === 'all' ? 'to all' : `to ${(typeof whom === 'number' ? [whom] : whom).map(nameOf).join(', ')}`;
   const told: Told[] = [];

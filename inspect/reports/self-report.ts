@@ -11,7 +11,7 @@ import { type Explanation, POOLED_CONTROLS_MAX } from '../../protocol/explanatio
 import { MEMBERS_MAX } from '../../protocol/wire/fields.ts';
 import { diagnose, type Report } from '../why/diagnosis.ts';
 import { reportSchema } from '../why/schema.ts';
-import { causeWords, formatterOf } from '../why/words.ts';
+import { describeCause, formatterOf } from '../why/words.ts';
 
 export const COMMITS_MAX = 4;
 /** [CON-11] The bytes of all evidence in one report. Two votes take about 330, so f culprits of the largest network fit. */
@@ -69,7 +69,7 @@ export function decodeReport(json: Bytes): SelfReport | null {
     // The cast: the core's types for numbers differ in name only.
     const explanation = { ...parsed.explanation, hash: fromHex(parsed.explanation.hash) } as unknown as Explanation;
     const report = { ...parsed, explanation };
-    for (const cause of diagnose(report).causes) causeWords(cause, formatterOf(explanation, []));
+    for (const cause of diagnose(report).causes) describeCause(cause, formatterOf(explanation, []));
     return report;
   } catch {
     return null;

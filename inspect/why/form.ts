@@ -7,7 +7,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import { diagnose, isFault, type Report } from './diagnosis.ts';
 import { marginForm } from './margin.ts';
-import { actionWords, causeWords, formatterOf, headline, peerWords, waitWords } from './words.ts';
+import { describeAction, describeCause, describePeer, describeWait, formatterOf, headline } from './words.ts';
 
 /** `named` gives the form of a member. */
 export function diagnosisForm<Name>(report: Report, names: readonly string[], named: (id: ReplicaId) => Name) {
@@ -20,11 +20,12 @@ export function diagnosisForm<Name>(report: Report, names: readonly string[], na
     ready,
     state,
     words: headline(diagnosis, explanation, formatter),
-    causes: causes.map((cause) => ({ ...cause, who: cause.who.map(named), words: causeWords(cause, formatter) })),
-    action: action === null ? null : { ...action, who: action.who.map(named), words: actionWords(action, formatter) },
+    causes: causes.map((cause) => ({ ...cause, who: cause.who.map(named), words: describeCause(cause, formatter) })),
+    action:
+      action === null ? null : { ...action, who: action.who.map(named), words: describeAction(action, formatter) },
     margin: marginForm(margin, named),
-    waits: explanation.waits.map((wait) => waitWords(wait, formatter)),
-    heard: explanation.peers.map((peer) => peerWords(peer, formatter)),
+    waits: explanation.waits.map((wait) => describeWait(wait, formatter)),
+    heard: explanation.peers.map((peer) => describePeer(peer, formatter)),
     explanation: { ...explanation, hash: toHex(explanation.hash) },
   };
 }

@@ -46,7 +46,15 @@ import { actionOf, isBetweenViews, isDiskStop, isFault } from './diagnosis.ts';
 import { type Margin, marginFor } from './margin.ts';
 import { type Asked, diagnoseNetwork, type NamedCause, type NetworkDiagnosis, networkFormatter } from './network.ts';
 import { estimatedService, isSlow, median, outageMs, type ServiceFigures } from './service.ts';
-import { actionWords, age, causeWords, describeHealthy, describeMayFail, type Formatter, named } from './words.ts';
+import {
+  age,
+  describeAction,
+  describeCause,
+  describeHealthy,
+  describeMayFail,
+  type Formatter,
+  named,
+} from './words.ts';
 
 /** From the best to the worst. docs/reference/causes.md gives their meanings. */
 export const serviceCodes = ['idle', 'served', 'slow', 'partial', 'unknown', 'uncertified', 'stopped'] as const;
@@ -433,11 +441,11 @@ function toldOf(said: NamedCause, all: readonly NamedCause[], formatter: Formatt
   return {
     ...cause,
     who: cause.who.map(formatter.nameOf),
-    words: claim + causeWords(cause, formatter),
+    words: claim + describeCause(cause, formatter),
     since: cause.since,
     by: by.map(formatter.nameOf),
     isClaim,
-    action: action && { ...action, who: action.who.map(formatter.nameOf), words: actionWords(action, formatter) },
+    action: action && { ...action, who: action.who.map(formatter.nameOf), words: describeAction(action, formatter) },
   };
 }
 

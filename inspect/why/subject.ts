@@ -10,7 +10,7 @@ import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
 import { type Gap, lackInWords } from '../../protocol/chain/gaps.ts';
 import type { Candidate, HeightExplanation, Pooled } from '../../protocol/explanation.ts';
 import type { Diagnosis } from './diagnosis.ts';
-import { age, causeWords, counted, type Formatter, named } from './words.ts';
+import { age, counted, describeCause, type Formatter, named } from './words.ts';
 
 /** A decided block, as read from the log. */
 export interface DecidedFacts {
@@ -69,7 +69,7 @@ export type BundleStage =
   | 'committed'
   | 'decided';
 
-export function heightWords(facts: HeightFacts, formatter: Formatter): string {
+export function describeHeight(facts: HeightFacts, formatter: Formatter): string {
   const { explanation, decided, head, lowest, gaps = [], trusted } = facts;
   const { height, stage, candidates, view } = explanation;
   switch (stage) {
@@ -121,7 +121,7 @@ function describeCandidate(
     : `${here}${votes('prepare', prepares, acceptedAt)}`;
 }
 
-export function bundleWords(facts: BundleFacts, formatter: Formatter): string {
+export function describeBundle(facts: BundleFacts, formatter: Formatter): string {
   const { stage, transaction, height, index, pool, refused, block } = facts;
   const it = transaction === null ? 'this bundle' : `this transaction, number ${transaction} of its bundle,`;
   switch (stage) {
@@ -136,7 +136,7 @@ export function bundleWords(facts: BundleFacts, formatter: Formatter): string {
     case 'pooled':
       return pool === null ? `${it} waits` : `${it} ${describePooled(facts, pool, formatter)}`;
     default:
-      return `${it} is in a block that is not decided yet: ${block === null ? `block ${height}` : heightWords(block, formatter)}`;
+      return `${it} is in a block that is not decided yet: ${block === null ? `block ${height}` : describeHeight(block, formatter)}`;
   }
 }
 
@@ -169,7 +169,7 @@ const ago = (refused: BundleFacts['refused'], formatter: Formatter): string =>
 /** Returns the cause that blocks this replica, if any. */
 function because({ diagnosis }: { readonly diagnosis: Diagnosis }, formatter: Formatter): string {
   const cause = diagnosis.causes.find(({ code }) => code !== 'member-away');
-  return cause === undefined ? '' : `. Why not yet: ${causeWords(cause, formatter)} [${printable(cause.code)}]`;
+  return cause === undefined ? '' : `. Why not yet: ${describeCause(cause, formatter)} [${printable(cause.code)}]`;
 }
 
 /** The answers to a submission, in words. Those that are not refusals are listed only for completeness. */

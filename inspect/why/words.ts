@@ -51,9 +51,9 @@ export function headline(diagnosis: Diagnosis, explanation: Explanation, formatt
   const { state, causes, margin } = diagnosis;
   const first = causes[0];
   const isAtWork = state === 'idle' || state === 'ordering';
-  if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${causeWords(first, formatter)}`;
-  if (first !== undefined && !isFault(first)) return `at capacity: ${causeWords(first, formatter)}`;
-  if (first !== undefined) return `${isAtWork ? 'degraded' : states[state]}: ${causeWords(first, formatter)}`;
+  if (first !== undefined && isDiskStop(first)) return `nothing is ordered: ${describeCause(first, formatter)}`;
+  if (first !== undefined && !isFault(first)) return `at capacity: ${describeCause(first, formatter)}`;
+  if (first !== undefined) return `${isAtWork ? 'degraded' : states[state]}: ${describeCause(first, formatter)}`;
   return `healthy: ${describeHealthy(state, explanation, formatter, margin)}`;
 }
 
@@ -64,7 +64,7 @@ export function describeHealthy(
   margin: Margin,
 ): string {
   const votes = explanation.peers.length === 0 ? '' : `${describeMargin(margin)}; `; // empty for a non-member
-  return `${votes}${states[state]} ${standingWords(explanation, formatter)}${describeChainAhead(explanation)}`;
+  return `${votes}${states[state]} ${describePosition(explanation, formatter)}${describeChainAhead(explanation)}`;
 }
 
 /** [WHY-8] `4 of 4 vote; 1 more may fail`. */
@@ -83,7 +83,7 @@ function describeChainAhead(explanation: Explanation): string {
 }
 
 /** Returns the replica's position: `at height 9 in view 2 under east`. */
-export function standingWords(explanation: Explanation, formatter: Formatter): string {
+export function describePosition(explanation: Explanation, formatter: Formatter): string {
   const { height, view, primary } = explanation;
   const between = waitBetweenViews(explanation);
   if (between === undefined) return `at height ${height} in view ${view} under ${formatter.nameOf(primary)}`;
@@ -95,7 +95,7 @@ export function standingWords(explanation: Explanation, formatter: Formatter): s
 /** A sentence gives at most this many reasons. */
 const REASONS_MAX = 3;
 
-export function causeWords(cause: Cause, formatter: Formatter): string {
+export function describeCause(cause: Cause, formatter: Formatter): string {
   const reasons = (cause.reasons ?? []).slice(0, REASONS_MAX).map((reason) => describeReason(reason, formatter));
   return [describeWithoutReasons(cause, formatter), ...reasons].join('; ');
 }
@@ -290,7 +290,7 @@ function describeElection(
 const chunksOf = ({ chunks }: Extract<Cause, { code: 'catching-up' | 'behind' }>): string =>
   chunks === null ? '' : ` (${chunks.have} of ${chunks.need} chunks of a checkpoint)`;
 
-export function actionWords({ code, who, count, reason, about }: Action, formatter: Formatter): string {
+export function describeAction({ code, who, count, reason, about }: Action, formatter: Formatter): string {
   const all = named(who, formatter);
   const some = count === 1 ? named(who, formatter, 'or') : `any ${count} of ${all}`;
   const anyOf = count >= who.length ? all : some;
@@ -337,7 +337,7 @@ export function actionWords({ code, who, count, reason, about }: Action, formatt
 }
 
 /** Describes a peer's last message, and [WHY-8] how many of its recent votes arrived. */
-export function peerWords(peer: PeerView, formatter: Formatter): string {
+export function describePeer(peer: PeerView, formatter: Formatter): string {
   const { replica, connected, heardAt, heard, height, view, votes } = peer;
   const share = votes === null || votes.of === 0 ? '' : `, ${votes.heard} of ${votes.of} votes heard`;
   const connection = connected ? share : ', not connected';
@@ -348,7 +348,7 @@ export function peerWords(peer: PeerView, formatter: Formatter): string {
 
 const ofView: readonly string[] = ['view-change', 'new-view', 'lead', 'promise', 'vote', 'noted'];
 
-export function waitWords(
+export function describeWait(
   { what, height, view, have, need, missing, since }: Explanation['waits'][number],
   formatter: Formatter,
 ): string {

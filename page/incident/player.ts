@@ -19,7 +19,7 @@
 
 import { openSegment, ReplayCursor, Unplayable } from '../../inspect/replay/cursor.ts';
 import { type ReplayedStep, stepText } from '../../inspect/replay/replay.ts';
-import { effectsTold, inputTold, type Told } from '../../inspect/replay/words.ts';
+import { describeEffects, describeInput, type Told } from '../../inspect/replay/words.ts';
 import { diagnose } from '../../inspect/why/diagnosis.ts';
 import { judge } from '../../inspect/why/health.ts';
 import { formatterOf, headline } from '../../inspect/why/words.ts';
@@ -219,8 +219,8 @@ function frameOf(
   const messages = inputs.flatMap((input) => (input.type === 'message' ? [input.signed] : []));
   return {
     name: stepText(name),
-    inputs: linesOf(inputs.map((input) => inputTold(input, formatter.nameOf))),
-    effects: ready === null ? [`the core throws: ${threw}`] : linesOf(effectsTold(ready, formatter.nameOf)),
+    inputs: linesOf(inputs.map((input) => describeInput(input, formatter.nameOf))),
+    effects: ready === null ? [`the core throws: ${threw}`] : linesOf(describeEffects(ready, formatter.nameOf)),
     received: messages.slice(0, LINES_MAX).map(({ sender, message }) => ({ from: sender, kind: message.kind })),
     explanation,
     next,

@@ -11,7 +11,7 @@ import { type ReplayCursor, Unplayable } from '../../inspect/replay/cursor.ts';
 import type { Origin } from '../../inspect/replay/origin.ts';
 import type { ReplayedStep } from '../../inspect/replay/replay.ts';
 import { answers, type CauseCode, diagnose, isDiskStop, waitBetweenViews } from '../../inspect/why/diagnosis.ts';
-import { causeWords, formatterOf } from '../../inspect/why/words.ts';
+import { describeCause, formatterOf } from '../../inspect/why/words.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import type { BlockMark, TransactionMark, ViewSpan } from '../model.ts';
 
@@ -194,7 +194,7 @@ export class Survey {
     }
     const key = `${kind} ${cause.code} ${cause.who}`;
     if (this.#spell?.key !== key)
-      this.#spell = { key, at, ms: 0, words: causeWords(cause, formatterOf(explanation, this.#names)) };
+      this.#spell = { key, at, ms: 0, words: describeCause(cause, formatterOf(explanation, this.#names)) };
     this.#spell.ms = at - this.#spell.at;
     if (this.#trouble?.kind !== kind) {
       this.#trouble = { at, end: at, kind, settled: this.#spell, step: this.times.length + 1 };

@@ -16,7 +16,7 @@ import {
   replicaAt,
   submissionsAt,
   tallyAt,
-  WALLET_WORDS,
+  WALLET_LABELS,
   walletsAt,
 } from '../../sim/play/moment.ts';
 import { connectionName, DELAY_MS, type Run } from '../../sim/play/play.ts';
@@ -136,7 +136,7 @@ function People({ run, at, view }: Props) {
           <rect x={-56} y={-22} width={112} height={44} rx={8} />
           <text y={-5}>{owner}’s wallet</text>
           <text class="name" y={13}>
-            {WALLET_WORDS[state]}
+            {WALLET_LABELS[state]}
           </text>
         </g>
       ))}

@@ -200,7 +200,7 @@ export interface Wallet {
   readonly state: 'waiting' | 'paid' | 'refused';
 }
 
-export const WALLET_WORDS = { waiting: 'waiting', paid: '✓ paid', refused: 'not paid' } as const;
+export const WALLET_LABELS = { waiting: 'waiting', paid: '✓ paid', refused: 'not paid' } as const;
 
 /**
  * Returns the wallet that waits for the latest coin, and that of Eve if the coin is spent twice. A contested coin stays in view.

@@ -7,7 +7,7 @@
 
 import { hasLeader, isByzantine, type Protocol } from '../../protocol/base/modes.ts';
 import { contentOf, flightsAt, frameAt, lookOf, nameOf, replicaAt, submissionsAt, walletsAt } from './moment.ts';
-import { type Flight, outcomeWords, type Run, WRITE_MS } from './play.ts';
+import { describeEnding, type Flight, type Run, WRITE_MS } from './play.ts';
 
 /** A sentence stays while the receivers write, so that it does not flicker. */
 const LINGER_MS = WRITE_MS + 1;
@@ -17,7 +17,7 @@ export const isBrokenAt = (run: Run, at: number): boolean =>
   at >= run.ms && (run.fork !== null || run.failure !== null);
 
 export function narrationAt(run: Run, at: number): string {
-  if (isBrokenAt(run, at)) return outcomeWords(run);
+  if (isBrokenAt(run, at)) return describeEnding(run);
   const flights = [...flightsAt(run, at - LINGER_MS), ...flightsAt(run, at)].filter((each) => !each.isRepeat);
   const lie = flights.find((each) => lookOf(run, each).isInvented);
   if (lie && lookOf(run, lie).signers.length === 0)

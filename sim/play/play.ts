@@ -387,7 +387,7 @@ class Player {
 }
 
 /** Says how a run ended. */
-export function outcomeWords({ fork, failure, isBeyondPromise, ms, script }: Run): string {
+export function describeEnding({ fork, failure, isBeyondPromise, ms, script }: Run): string {
   if (fork !== null) {
     const names = fork.culprits.map(({ member }) => member.name).join(' and ');
     const blame = names === '' ? 'No proof names a culprit.' : `Their own signatures convict ${names}.`;

@@ -7,7 +7,7 @@ import { diagnose, type Report } from '../../inspect/why/diagnosis.ts';
 import { diagnoseNetwork, networkFormatter } from '../../inspect/why/network.ts';
 import { reasonCodes, reasonOf } from '../../inspect/why/reasons.ts';
 import { reportSchema } from '../../inspect/why/schema.ts';
-import { actionWords, causeWords, formatterOf } from '../../inspect/why/words.ts';
+import { describeAction, describeCause, formatterOf } from '../../inspect/why/words.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import * as fx from '../support/wire/fixtures.ts';
 
@@ -29,14 +29,18 @@ function network(...all: (Failures | null)[]) {
   const asked = all.map((failed, id) => ({ replica: asReplicaId(id), report: failed && report(id, failed) }));
   const { causes, action, state } = diagnoseNetwork({ members: 4, quorum: 3, asked });
   const formatter = networkFormatter(asked, names);
-  return { state, action, words: `${causeWords(causes[0]!.cause, formatter)} | ${actionWords(action!, formatter)}` };
+  return {
+    state,
+    action,
+    words: `${describeCause(causes[0]!.cause, formatter)} | ${describeAction(action!, formatter)}`,
+  };
 }
 
 function own(failed: Failures) {
   const mine = report(0, failed);
   const { causes, action, ready } = diagnose(mine);
   const formatter = formatterOf(mine.explanation, names);
-  return { ready, words: `${causeWords(causes[0]!, formatter)} | ${actionWords(action!, formatter)}` };
+  return { ready, words: `${describeCause(causes[0]!, formatter)} | ${describeAction(action!, formatter)}` };
 }
 
 t.test('[WHY-20] errors and close codes have their reasons', async (t) => {

@@ -4,7 +4,7 @@ import t from 'tap';
 import { type AppProgress, diagnose, type Report } from '../../inspect/why/diagnosis.ts';
 import { diagnoseNetwork } from '../../inspect/why/network.ts';
 import { sampledHeights } from '../../inspect/why/states.ts';
-import { causeWords, formatterOf } from '../../inspect/why/words.ts';
+import { describeCause, formatterOf } from '../../inspect/why/words.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import { calm } from '../support/wire/fixtures.ts';
 
@@ -37,7 +37,7 @@ const network = (...members: Partial<Report>[]) =>
 function told(...members: Partial<Report>[]) {
   const { causes, action } = network(...members);
   return [
-    ...causes.map(({ cause }) => causeWords(cause, formatter)),
+    ...causes.map(({ cause }) => describeCause(cause, formatter)),
     ...(action ? [`${action.code} ${action.who}`] : []),
   ];
 }

@@ -24,18 +24,18 @@ import {
   type Report,
 } from '../../inspect/why/diagnosis.ts';
 import { diagnoseNetwork } from '../../inspect/why/network.ts';
-import { bundleWords, heightWords, refusals } from '../../inspect/why/subject.ts';
+import { describeBundle, describeHeight, refusals } from '../../inspect/why/subject.ts';
 import {
-  actionWords,
   age,
-  causeWords,
+  describeAction,
+  describeCause,
+  describePeer,
+  describePosition,
+  describeWait,
   type Formatter,
   formatterOf,
   headline,
   named,
-  peerWords,
-  standingWords,
-  waitWords,
 } from '../../inspect/why/words.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
@@ -372,7 +372,7 @@ t.test('[OPS-2] one member cannot frame another, or plant an address', async (t)
 });
 
 t.test('each cause in words, and each has an action or none on purpose', async (t) => {
-  for (const [cause, words] of sentences) t.equal(causeWords(cause, formatter), words, cause.code);
+  for (const [cause, words] of sentences) t.equal(describeCause(cause, formatter), words, cause.code);
   const told = new Set(sentences.map(([{ code }]) => code));
   const every: Record<CauseCode, string | null> = {
     draining: null,
@@ -453,7 +453,7 @@ t.test('each action in words', async (t) => {
     ['submit', ids(1), 0, 'submit transactions if the network is idle: new blocks end the quarantine'],
     ['wait', ids(1), 0, 'nothing yet: this will resolve itself, or another cause will appear'],
   ];
-  for (const [code, who, count, words] of cases) t.equal(actionWords({ code, who, count }, formatter), words);
+  for (const [code, who, count, words] of cases) t.equal(describeAction({ code, who, count }, formatter), words);
 });
 
 t.test('headlines, waits, peers, ages', async (t) => {
@@ -474,38 +474,41 @@ t.test('headlines, waits, peers, ages', async (t) => {
     missing: ids(2, 3),
     since: ago(100),
   });
-  t.equal(waitWords(wait('commit'), formatter), 'commit for block 7: 1 of 3 needed, missing east and west, for 100 ms');
   t.equal(
-    waitWords(wait('new-view'), formatter),
+    describeWait(wait('commit'), formatter),
+    'commit for block 7: 1 of 3 needed, missing east and west, for 100 ms',
+  );
+  t.equal(
+    describeWait(wait('new-view'), formatter),
     'new-view for view 3: 1 of 3 needed, missing east and west, for 100 ms',
   );
   const between = { ...explanation, waits: [wait('view-change')] };
-  t.equal(standingWords(between, formatter), 'at height 9, asking for view 3');
-  t.equal(waitWords(wait('vote'), formatter), 'vote for view 3: 1 of 3 needed, missing east and west, for 100 ms');
+  t.equal(describePosition(between, formatter), 'at height 9, asking for view 3');
+  t.equal(describeWait(wait('vote'), formatter), 'vote for view 3: 1 of 3 needed, missing east and west, for 100 ms');
   t.equal(
-    waitWords(wait('phase-1'), formatter),
+    describeWait(wait('phase-1'), formatter),
     'phase-1 for block 7: 1 of 3 needed, missing east and west, for 100 ms',
   );
   t.equal(
-    waitWords(wait('leader'), formatter),
+    describeWait(wait('leader'), formatter),
     'leader: none is heard, as 1 say and 3 must, missing east and west, for 100 ms',
   );
   const leaderless = { ...explanation, waits: [wait('leader')] };
-  t.equal(standingWords(leaderless, formatter), 'at height 9, without a leader');
+  t.equal(describePosition(leaderless, formatter), 'at height 9, without a leader');
   const running = { ...explanation, waits: [wait('promise'), wait('leader')] };
-  t.equal(standingWords(running, formatter), 'at height 9, asking for view 3');
+  t.equal(describePosition(running, formatter), 'at height 9, asking for view 3');
   const peer = { ...explanation.peers[0]!, heardAt: ago(40), heard: 'prepare', height: h(3) };
-  t.equal(peerWords(peer, formatter), 'south: prepare 40 ms ago, at height 3 in view 0');
+  t.equal(describePeer(peer, formatter), 'south: prepare 40 ms ago, at height 3 in view 0');
   t.equal(
-    peerWords({ ...peer, connected: false }, formatter),
+    describePeer({ ...peer, connected: false }, formatter),
     'south: prepare 40 ms ago, at height 3 in view 0, not connected',
   );
   t.equal(
-    peerWords({ ...peer, votes: { heard: 14, of: 16, silentSince: null } }, formatter),
+    describePeer({ ...peer, votes: { heard: 14, of: 16, silentSince: null } }, formatter),
     'south: prepare 40 ms ago, at height 3 in view 0, 14 of 16 votes heard',
     '[WHY-8]',
   );
-  t.equal(peerWords({ ...peer, heardAt: null }, formatter), 'south: nothing was ever heard');
+  t.equal(describePeer({ ...peer, heardAt: null }, formatter), 'south: nothing was ever heard');
   t.strictSame([-5, 0, 999, 1_000, 119_900, 120_000, 7_200_000, 400_000_000].map(age), [
     '0 ms',
     '0 ms',
@@ -525,8 +528,8 @@ t.test('WHY-5: untrusted names and kinds are printed as printable ASCII, within 
   const evil = `\u001b[31mred\r\n\u202eevil${'x'.repeat(500)}`;
   const { explanation } = report();
   const hostile = formatterOf(explanation, [evil, evil, evil, evil]);
-  for (const [cause] of sentences) t.match(causeWords(cause, hostile), /^[\x20-\x7e]*$/, cause.code);
-  const words = peerWords({ ...explanation.peers[0]!, heard: evil }, hostile);
+  for (const [cause] of sentences) t.match(describeCause(cause, hostile), /^[\x20-\x7e]*$/, cause.code);
+  const words = describePeer({ ...explanation.peers[0]!, heard: evil }, hostile);
   t.match(words, /^[\x20-\x7e]{1,400}$/);
 });
 
@@ -633,7 +636,7 @@ const candidate = {
   acceptedAt: ago(700),
   preparedAt: null,
 };
-const facts = (stage: Parameters<typeof heightWords>[0]['explanation']['stage'], candidates = [candidate]) => ({
+const facts = (stage: Parameters<typeof describeHeight>[0]['explanation']['stage'], candidates = [candidate]) => ({
   explanation: { height: h(7), stage, view: asView(1), candidates },
   decided: null,
   head: h(6),
@@ -646,29 +649,30 @@ const facts = (stage: Parameters<typeof heightWords>[0]['explanation']['stage'],
 
 t.test('a height in words', async (t) => {
   t.equal(
-    heightWords(facts('pruned'), formatter),
+    describeHeight(facts('pruned'), formatter),
     'block 7 is decided, but no longer stored: the lowest stored block is 3',
   );
-  t.equal(heightWords(facts('unknown'), formatter), 'block 7 is not proposed in view 1: the last decided one is 6');
+  t.equal(describeHeight(facts('unknown'), formatter), 'block 7 is not proposed in view 1: the last decided one is 6');
   t.equal(
-    heightWords(facts('proposed'), formatter),
+    describeHeight(facts('proposed'), formatter),
     'block 7 is proposed, not decided: 2 of 4 prepares (north and south), 3 are needed, missing east and west for 700 ms',
   );
   t.equal(
-    heightWords(facts('proposed', [{ ...candidate, block: null as never, acceptedAt: null as never }]), formatter),
+    describeHeight(facts('proposed', [{ ...candidate, block: null as never, acceptedAt: null as never }]), formatter),
     'block 7 is proposed, not decided: the block itself is not here, 2 of 4 prepares (north and south), 3 are needed, missing east and west',
   );
   t.match(
-    heightWords(facts('proposed', [candidate, candidate]), formatter),
+    describeHeight(facts('proposed', [candidate, candidate]), formatter),
     /2 rival blocks were seen, a replica is faulty/,
   );
   const prepared = { ...candidate, prepares: ids(0, 1, 2), commits: ids(2), preparedAt: ago(90) as never };
   t.equal(
-    heightWords(facts('prepared', [prepared]), formatter),
+    describeHeight(facts('prepared', [prepared]), formatter),
     'block 7 is prepared, not decided: 1 of 4 commits (east), 3 are needed, missing north, south and west for 90 ms',
   );
   const accepted = { ...candidate, prepares: [], commits: ids(2), acceptedAt: null as never };
-  const trusted = (...args: Parameters<typeof facts>) => heightWords({ ...facts(...args), trusted: true }, formatter);
+  const trusted = (...args: Parameters<typeof facts>) =>
+    describeHeight({ ...facts(...args), trusted: true }, formatter);
   const acceptances = '1 of 4 acceptances (east), 3 are needed, missing north, south and west';
   t.equal(trusted('proposed', [accepted]), `block 7 is proposed, not decided: ${acceptances}`);
   t.equal(
@@ -677,7 +681,7 @@ t.test('a height in words', async (t) => {
     'two proposers met, and nobody is faulty',
   );
   t.match(trusted('committed'), /^block 7 is accepted by a majority, and is not decided here/);
-  t.match(heightWords(facts('committed'), formatter), /^block 7 has a commit certificate, and is not decided here/);
+  t.match(describeHeight(facts('committed'), formatter), /^block 7 has a commit certificate, and is not decided here/);
   const stuck = diagnose(
     report({
       waits: [
@@ -695,7 +699,7 @@ t.test('a height in words', async (t) => {
     }),
   );
   t.match(
-    heightWords({ ...facts('prepared', [prepared]), diagnosis: stuck }, formatter),
+    describeHeight({ ...facts('prepared', [prepared]), diagnosis: stuck }, formatter),
     /\. Why not yet: block 7 has 2 of 4 commits for 600 ms, .* \[votes-missing\]$/,
   );
   const decided = {
@@ -707,15 +711,15 @@ t.test('a height in words', async (t) => {
     certified: { height: h(7), view: 4, signers: ids(0, 1, 3) },
   };
   t.equal(
-    heightWords({ ...facts('decided'), decided }, formatter),
+    describeHeight({ ...facts('decided'), decided }, formatter),
     'block 7 is decided: north, south and west signed in view 4; 2 transactions in 1 bundle, proposed by south at 1970-01-01T00:00:00.000Z',
   );
   const later = { ...decided, certified: { ...decided.certified, height: h(9) } };
   t.match(
-    heightWords({ ...facts('decided'), decided: later }, formatter),
+    describeHeight({ ...facts('decided'), decided: later }, formatter),
     /^block 7 is decided, by the certificate of block 9: /,
   );
-  t.equal(heightWords(facts('decided'), formatter), 'block 7 is decided');
+  t.equal(describeHeight(facts('decided'), formatter), 'block 7 is decided');
 });
 
 t.test('a bundle in words', async (t) => {
@@ -728,7 +732,7 @@ t.test('a bundle in words', async (t) => {
     validUntil: h(900),
     forwardedAt: null,
   };
-  const base: Parameters<typeof bundleWords>[0] = {
+  const base: Parameters<typeof describeBundle>[0] = {
     stage: 'unknown',
     transaction: null,
     height: null,
@@ -740,7 +744,7 @@ t.test('a bundle in words', async (t) => {
     primary: asReplicaId(0),
     self: asReplicaId(1),
   };
-  const words = (change: Partial<typeof base>) => bundleWords({ ...base, ...change }, formatter);
+  const words = (change: Partial<typeof base>) => describeBundle({ ...base, ...change }, formatter);
   t.match(words({}), /^neither a bundle nor a transaction of this digest waits here/);
   t.equal(
     words({ stage: 'pooled', pool }),

@@ -7,7 +7,7 @@ import t from 'tap';
 import { compareBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { BlockBudget, DiskWatch } from '../../../daemon/node/disk.ts';
-import { actionWords, formatterOf, headline } from '../../../inspect/why/words.ts';
+import { describeAction, formatterOf, headline } from '../../../inspect/why/words.ts';
 import { LayoutReader } from '../../../protocol/base/layout.ts';
 import { protocols } from '../../../protocol/base/modes.ts';
 import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
@@ -180,7 +180,7 @@ t.test('WHY-11: one low disk is a warning, and f+1 are why nothing is ordered', 
     const words = () => {
       const [diagnosis, explanation] = [own(cluster, 0), cluster.nodes[0]!.core!.explain()];
       const formatter = formatterOf(explanation, ['a', 'b', 'c', 'd']);
-      return `${headline(diagnosis, explanation, formatter)}. ${actionWords(diagnosis.action!, formatter)}`;
+      return `${headline(diagnosis, explanation, formatter)}. ${describeAction(diagnosis.action!, formatter)}`;
     };
     t.same(after(2, true), ['idle', ['disk-low 2'], 1], protocol);
     t.match(words(), /^degraded: the disk of c is nearly full.* free some space on c:/);

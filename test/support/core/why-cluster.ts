@@ -3,7 +3,7 @@
 import { decodeReport, encodeReport, type SelfReport } from '../../../inspect/reports/self-report.ts';
 import { type Cause, diagnose } from '../../../inspect/why/diagnosis.ts';
 import { type Asked, diagnoseNetwork, networkFormatter } from '../../../inspect/why/network.ts';
-import { causeWords, formatterOf } from '../../../inspect/why/words.ts';
+import { describeCause, formatterOf } from '../../../inspect/why/words.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
@@ -55,7 +55,7 @@ export function network(cluster: Cluster) {
   return {
     ...diagnosis,
     codes: codesOf(diagnosis.causes.map(({ cause }) => cause)),
-    words: diagnosis.causes.map(({ cause }) => causeWords(cause, formatter)),
+    words: diagnosis.causes.map(({ cause }) => describeCause(cause, formatter)),
   };
 }
 
@@ -65,7 +65,7 @@ export function own(cluster: Cluster, id: number) {
   const explanation = core!.explain();
   const diagnosis = diagnose({ explanation, draining: false, writingMs });
   const formatter = formatterOf(explanation, namesOf(cluster));
-  return { ...diagnosis, words: diagnosis.causes.map((cause) => causeWords(cause, formatter)) };
+  return { ...diagnosis, words: diagnosis.causes.map((cause) => describeCause(cause, formatter)) };
 }
 
 /** Returns a report as a health checker decodes it. */
