@@ -1,25 +1,46 @@
-// Read this file first. It is the whole contract between a consensus protocol and the rest of the program. Terms: docs/reference/glossary.md.
+// Read this file first. It is the whole contract between a consensus protocol and the rest of the program.
+// docs/reference/glossary.md explains the terms, and tags such as EPO-12 name rules in docs/reference/spec.md.
 //
-// A core is one protocol (PBFT, Paxos or Raft) as a deterministic state machine. `step(inputs, now)` returns a `Ready`: the work that
-// the caller must do. A core has no sockets, files, clock, randomness or keys, so the same inputs give the same Readys, bit for bit.
-// That is why the daemon, the simulator, the flight recorder and `synod why` all run the same code.
+// A core is one protocol (PBFT, Paxos or Raft) as a deterministic state machine. `step(inputs, now)` returns a `Ready`:
+// the work that the caller must do. A core has no sockets, files, clock, randomness or keys, so the same inputs give
+// the same Readys, bit for bit. That is why the daemon, the simulator, the flight recorder and `synod why` all run the
+// same code.
 //
-// A pledge is a message that binds this replica, such as a vote. A replica that forgot a pledge in a crash could contradict itself.
-// So the vote guard, which signs pledges, first records them on disk. Tags such as EPO-12 name rules in docs/reference/spec.md.
+// Clients sign their transactions in bundles (batches). A bundle waits in the pool (mempool) until a block holds it. An
+// epoch is a stretch of the chain with fixed members and parameters, and each epoch has its own core.
+//
+// A pledge is a message that binds this replica, such as a vote. A replica that forgot a pledge in a crash could
+// contradict itself. So the vote guard (double-sign protection), which signs pledges, first records them on disk.
 //
 // The caller's duties for every Ready (loop/ does them for the daemon and the simulator):
 //   1. Send `send` and `resend` at any time. Nothing in `send` binds this replica, and `resend` is already durable.
-//   2. Write `records` to the log in one synced write. Make the guard record `pledges`, `lock`, `lead` and `readmit` durably.
-//   3. Only when both writes are durable: sign each pledge, send it, and return it to the core as an `own` input.
-//      The core counts its own vote only then. Also return `lead` as a `leading` input, and `readmit` as `readmitted`.
-//   4. Pass `deliver` to the application, in order. These blocks are decided and never change.
-//      In crash-fault mode they have no certificate. Before any other duty, add this replica's signature to `deliver` and
-//      `records` instead (engine/crash-proof.ts).
+//   2. Write `records` to the log in one synced write. Make the guard record `pledges`, `lock`, `lead` and `readmit`
+//      durably.
+//   3. Only when both writes are durable: sign each pledge, send it, and return it to the core as an `own` input. The
+//      core counts its own vote only then. Also return `lead` as a `leading` input, and `readmit` as `readmitted`.
+//   4. Pass `deliver` to the application, in order. These blocks are decided and never change. In crash-fault mode they
+//      have no certificate. Before any other duty, add this replica's signature to `deliver` and `records` instead
+//      (engine/crash-proof.ts).
 //   5. Call `step` again no later than `wakeAt`, even if nothing has arrived.
-//   6. If `ended` is set, this core is finished. Make its records durable, but sign none of its pledges.
-//      Start the core of the next epoch from `successor`, or from the log after a crash (EPO-12).
-//   7. If `step` throws, stop the process: an invariant is broken, and continuing could break agreement.
-//      A single faulty peer cannot make `step` throw.
+//   6. If `ended` is set, this core is finished. Make its records durable, but sign none of its pledges. Start the core
+//      of the next epoch from `successor`, or from the log after a crash (EPO-12).
+//   7. If `step` throws, stop the process: an invariant is broken, and continuing could break agreement. A single
+//      faulty peer cannot make `step` throw.
+//
+// Example: a PBFT backup receives a valid proposal. The Ready has the block in `records`, and a prepare in `pledges`.
+// The caller writes both, signs and sends the prepare, and passes it to a later step as `own`. If the process crashes
+// before the writes are durable, no peer has seen the vote, so the replica has nothing to contradict.
+//
+// The folders, each of which uses only those above it:
+//
+//   base/, chain/, wire/   basic types and quorums; blocks and bundles; the encoding of messages
+//   epoch/, verify/        reconfiguration; the checks of signatures, certificates and proofs
+//   engine/                the parts that all protocols share: pool, chain state, checkpoints, catch-up
+//   recording/             snapshots of a core, and the format of the flight recorder
+//   shell.ts               the base class of all cores, which joins the parts of engine/
+//   pbft/                  the Byzantine protocol; begin with pbft/pbft.ts
+//   crash/                 the base of the crash-fault protocols; begin with crash/core.ts
+//   paxos/, raft/          begin with paxos/basic.ts and raft/raft.ts
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Certificate } from './base/certificate.ts';

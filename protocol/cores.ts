@@ -1,4 +1,8 @@
-// Creates the core for an epoch's protocol. No other file knows all the cores.
+// Creates the core for the protocol that an epoch's document names. No other file knows all the cores.
+//
+// The daemon and the simulator call `makeCore` at each start, and at the start of each epoch. A replay of the flight
+// recorder calls `restoreCore`. A core from a snapshot must never vote, because the key may have signed more since the
+// snapshot was taken.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { InvariantViolation } from './base/assert.ts';

@@ -1,5 +1,27 @@
-// The part of a core that is the same in every protocol: the order of a step, the pool, checkpoints, catch-up and snapshots.
-// pbft/pbft.ts and crash/core.ts extend it with their rules.
+// The base class of every core. It fixes the order of a step, and handles the inputs that mean the same in every
+// protocol. pbft/pbft.ts and crash/core.ts extend it with the rules that choose blocks.
+//
+// A step has four parts:
+//   1. Account for this replica's own stalls, so that no timer blames a peer for them (STALL-1).
+//   2. Take all inputs in order. The shell handles bundles (batches of transactions), checkpoints and catch-up. The
+//      protocol gets the other inputs through `onInput`, `onMessage` and `onPledge`.
+//   3. Run the protocol's rules once (`runRules`). So the votes of one step cause only one search for a quorum.
+//   4. Turn the outbox into the Ready, and compute the time of the next step.
+//
+// After the last block of an epoch is decided, the shell takes no further input. A message of another epoch is no
+// offence, because its sender may only be ahead or behind.
+//
+// The parts in engine/ share the state of engine/state.ts. A bundle passes through them in this order:
+//
+//   pool.ts                 the pool (mempool) admits the bundle, or refuses it with a code
+//   forward.ts, bodies.ts   the bundle travels to the proposer, and to the other members if necessary
+//   pacing.ts               the proposer decides whether a small block leaves now
+//   chain-state.ts          the block is built and validated, with client-sessions.ts and grants.ts
+//   deliver.ts              the decided block goes to the log and the application, and the bundle leaves the pool
+//   checkpoints.ts          at intervals the replicas sign a digest of their state
+//   catch-up.ts             a replica that has missed blocks fetches them, or fetches a checkpoint
+//
+// engine/start.ts and engine/recover.ts start a core from its log. engine/observer.ts follows a chain without a core.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import { assert } from './base/assert.ts';
