@@ -1,6 +1,25 @@
-// Turns frames from peers into inputs of the core: queues them by peer and lane, decodes them, drops unwanted ones and verifies the rest.
-// Invalid frames are refused with a code, and frames of the next epoch are kept for it.
-// A vote waits here until it can complete a quorum (LOOP-1). This cuts the steps per block from six to three; unneeded votes cost no step.
+// Turns frames from peers into inputs of the core. Checking signatures is the largest cost of a message, so the inbox
+// checks as late and as seldom as it can. It also keeps a peer that floods from delaying the others.
+//
+// A frame passes these stages:
+//   1. `push` puts the frame into its sender's queue for votes, or into that for bulk data. A full queue drops the
+//      frame, and the peer retransmits it later.
+//   2. A vote or a status is decoded at once, to see whether it needs a turn of the loop. A vote waits until it can
+//      complete a quorum (LOOP-1). This cuts the steps for a block from six to three.
+//   3. `take` serves the queues for one turn, and drops each frame that the core does not want.
+//   4. The signatures of the remaining frames are verified. An invalid frame is refused with a code. A catch-up request
+//      goes to server.ts, and every other message becomes an input.
+//
+// Invariants:
+//   - The core receives only verified messages.
+//   - An unverified vote can cause a turn, but only verified votes can make the inbox drop another vote (LOOP-2). So
+//     forged votes cannot displace the real ones.
+//   - Each peer has its own queues and limits, so no peer can take the room of another.
+//   - Frames of the next epoch are kept for that epoch, within a limit. A frame of another epoch is no offence.
+//
+// Example: of four members, three are a quorum. A backup has counted the primary's prepare and its own. Two more
+// prepares arrive before the next turn. The first is verified and completes the quorum, and the second is dropped
+// without a check. Only at a few sampled heights does the core want all votes (engine/turnout.ts).
 
 import { equalBytes } from '../crypto/bytes.ts';
 import type { Epoch, Hash, ReplicaId } from '../protocol/base/types.ts';

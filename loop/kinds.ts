@@ -1,4 +1,8 @@
-// Classifies messages by kind, for the loop.
+// Classifies the messages between replicas by their kind, for the inbox and the transport.
+//
+// The main distinction is the lane. Two peers have one connection for votes and one for bulk data, so that a vote never
+// waits behind a block. Messages keep their order only within a lane. So a small message that must follow a large one
+// is bulk too.
 
 import type { Height } from '../protocol/base/types.ts';
 import type {

@@ -1,4 +1,7 @@
 // The bounds of the loop around the core (loop.ts).
+//
+// The limits on frames and requests apply to each peer separately, so a faulty peer can fill only its own queues. A
+// dropped frame costs time and never safety, because every protocol retransmits.
 
 /** Every queue of the loop has its bound. */
 export const LOOP_LIMITS = {

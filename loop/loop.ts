@@ -1,9 +1,35 @@
-// The loop around the core, without I/O. A turn takes all that has arrived, steps the core once, and does the caller's duties of
-// protocol/core.ts. The daemon drives the loop with real sockets and files, the simulator with simulated ones.
+// The event loop around a core, without any I/O of its own. It does the caller's duties of protocol/core.ts. The daemon
+// drives the loop with real sockets and files, and the simulator with simulated ones. So the simulator also tests the
+// order of writes and sends, on which safety depends.
+//
+// Inputs only queue up when they arrive. A *turn* takes what has arrived, and steps the core once:
 //
 //   frames, bundles ──▶ turn ──▶ core.step ──▶ deliver, then persister.ts: send at once ‖ persist, then sign and send
 //        ▲                                                                       │
 //        └────── own votes, once they are durable and signed ────────────────────┘
+//
+// The owner of the loop calls `turn` after the loop has called `wake`, and at `wakeAt` at the latest. Under load more
+// inputs share one turn, and more votes share one write, so the cost for each input falls.
+//
+// Invariants:
+//   - A turn never waits for the disk or the network.
+//   - A vote is signed and counted only after its write is durable.
+//   - Every queue has a bound (limits.ts). A bundle (a client's batch of transactions) beyond the bound is refused, and
+//     a frame beyond the bound is dropped.
+//   - After the epoch has ended, no turn runs. `leave` returns the waiting bundles and frames for the next epoch.
+//
+// Example: a PBFT backup among four members. The proposal causes the first turn, which starts a write. The replica's
+// own prepare comes back, and completes no quorum, so it waits. Another backup's prepare completes the quorum, and
+// causes the second turn, which pledges the commit. The third commit causes the third turn, which delivers the block.
+//
+// The other files:
+//
+//   inbox.ts, kinds.ts         queue, filter and verify the frames of peers
+//   shares.ts                  limits the time that one peer can take from this replica
+//   persister.ts, pending.ts   persist, then send; group commit
+//   server.ts, reading.ts      answer catch-up requests from the log, without the core
+//   uplink-watch.ts            paces those answers while the uplink is full
+//   role.ts                    decides whether a node runs this loop as a member, or only observes
 
 import { asHeight, asMillis, type Height, type Millis, type ReplicaId } from '../protocol/base/types.ts';
 import type { SignedBundle } from '../protocol/chain/bundle.ts';

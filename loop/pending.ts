@@ -1,4 +1,8 @@
-// Collects the durable parts of all Readys since the last write, for the next write (group commit).
+// Collects the durable parts of all Readys since the last write, so that they share the next write (group commit).
+// persister.ts owns the collection, and does the writing.
+//
+// Log records are never dropped. A waiting pledge may be dropped, for example if its height was decided while the disk
+// was slow. That is safe, because the pledge has not been signed, and so no peer has seen it.
 
 import type { Certificate } from '../protocol/base/certificate.ts';
 import type { View } from '../protocol/base/types.ts';

@@ -1,6 +1,22 @@
-// Persist, then send: duties 1 to 3 of protocol/core.ts, without I/O. Messages that bind nobody are sent at once. One write runs at a time,
-// to the log and the guard's file in parallel (ADR 4). Later Readys share the next write (group commit). The caller writes, and reports
-// each finished file. Only when both are durable are the pledges signed, sent and returned to the core.
+// Persist, then send: duties 1 to 3 of protocol/core.ts, without any I/O of its own.
+//
+// A replica that sent a vote and then forgot it in a crash could cast a conflicting vote. So a pledge, which is any
+// message that binds the replica, is signed only when two files are durable. The log holds the block, and the file of
+// the vote guard (double-sign protection) holds a mark for the pledge (ADR 4). Messages that bind nobody leave at once.
+//
+//   idle ──take──▶ pending ──begin──▶ writing ──stored('log'), stored('guard')──▶ sign, send, return to the core
+//
+// The caller does the writing. It calls `begin` when `due` says so, writes the two files in parallel, and calls
+// `stored` for each. Records without a pledge may wait briefly, to share a write with the next vote.
+//
+// Invariants:
+//   - One write runs at a time. The Readys that arrive meanwhile share the next write (group commit).
+//   - No pledge is signed before all files of its write are durable. So a crash may leave either file ahead of the
+//     other, and no peer has seen the difference.
+//   - A pledge that the guard refuses is never signed. The core gets it back as a `refused` input.
+//
+// Example: the prepare for height 7 is being written. Meanwhile the core pledges a prepare for height 8 and a commit
+// for height 6. When the write ends, the first prepare leaves, and the other two votes share one write.
 
 import type { Bytes } from '../crypto/bytes.ts';
 import type { GuardRefusal } from '../keys/errors.ts';

@@ -1,4 +1,8 @@
-// Lets the same code read from an asynchronous log and from a synchronous one.
+// Lets the same code read from an asynchronous log and from a synchronous one. server.ts needs that, because the
+// daemon's log returns promises, and the simulator must stay synchronous to be deterministic.
+//
+// An `async` function always returns a promise, so the code is written as a generator instead. `run` drives the
+// generator, and becomes asynchronous only at the first read that returns a promise.
 
 export type Eventually<T> = T | Promise<T>;
 

@@ -1,5 +1,10 @@
-// [EPO-35] Decides whether a node runs as a member, observes, or refuses to start.
-// The daemon (daemon/node/life.ts) and the simulator (sim/world/replica.ts) only gather the facts and carry out the role.
+// [EPO-35] Decides whether a node runs as a member, observes, or refuses to start. An observer follows the chain
+// without voting (engine/observer.ts). The daemon (daemon/node/life.ts) and the simulator (sim/world/replica.ts) only
+// gather the facts, and carry out the role. They ask at the start, and whenever a role or an epoch ends.
+//
+// The rule for safety: a key never votes in an epoch that its vote guard (double-sign protection) has left. The guard
+// has dropped the marks of that epoch, so it could not prevent a second vote. For example, a node with a log in epoch 2
+// and a guard in epoch 3 observes until its log has reached epoch 3.
 
 import type { Epoch } from '../protocol/base/types.ts';
 

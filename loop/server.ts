@@ -1,5 +1,15 @@
-// Answers catch-up requests from the log. The core is not needed, because every answer carries its proof.
-// The log may be asynchronous (in the daemon) or synchronous (in the simulator).
+// Answers catch-up requests from the log: blocks, the stable checkpoint, and the chunks of its state. It serves peers
+// (engine/catch-up.ts) and clients. The log may be asynchronous, as in the daemon, or synchronous, as in the simulator
+// (reading.ts).
+//
+// The core is not needed, because the receiver can verify every answer:
+//   - A range of blocks ends with a certified block. If no such block fits into the frame, the answer has a *tail*: the
+//     headers up to the next certified block, and its certificate.
+//   - A single block is requested by its hash.
+//   - A checkpoint has its certificate, and each chunk has a Merkle proof against the checkpoint's digest.
+//
+// A request for a checkpoint or a chunk also sets a retention pin, so that the log keeps that state during the
+// transfer.
 
 import { type Bytes, equalBytes } from '../crypto/bytes.ts';
 import { leafHash } from '../crypto/merkle.ts';

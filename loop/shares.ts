@@ -1,10 +1,24 @@
-// Each peer's share of the event loop, the disk and the uplink (SHARE-1 to SHARE-5, ADR 24).
+// Gives each peer a fair share of this replica's event loop, disk and uplink (SHARE-1 to SHARE-5, ADR 24). A faulty
+// member could otherwise slow the chain with valid messages that nobody needs. Crash-fault mode has no shares.
 //
-// Work that ordering needs is free, and the protocol limits how much of it a peer can cause. All other work is timed, and charged to the
-// peer that caused it. Time pays the debts. A peer that owes too much waits while this replica votes.
+// Each peer has two accounts of time, one for votes and one for bulk data. Work that ordering needs is free, and the
+// protocol limits how much of it a peer can cause. All other work is timed, and charged to the peer that caused it.
+// Passing time pays the debts, at the rate of the peer's share.
 //
-// Bodies are paid in advance, because nobody knows yet whether they will be ordered. A backup refunds a body when it is decided. The primary
-// chooses whose bodies are ordered, so it refunds nothing: it charges a sender only while another one competes.
+//   debt up to half of the credit   the peer's frames are taken as usual
+//   debt above half of the credit   the peer is in debt: its frames come last in each turn of the loop
+//   debt above the credit           the peer is throttled: its frames wait, and its connection is not read
+//
+// A peer is throttled only while there is contention, mainly for a second after each vote of this replica. So an idle
+// replica serves a peer's catch-up at full speed. A debt of one peer never throttles another.
+//
+// The bodies of bundles (batches of transactions) are paid in advance, because nobody knows yet whether they will be
+// ordered. A backup refunds a body when it is decided. The primary chooses whose bodies are ordered, so it refunds
+// nothing: it charges a sender only while another sender competes.
+//
+// Example: with f = 1, a backup floods this busy replica with useless requests. The backup spends its credit of 250 ms,
+// and is throttled. From then on its bulk account earns 150 ms in a second, and a part of the price of the bundles that
+// others want ordered. Its votes use the other account, so they still count.
 
 import { toHex } from '../crypto/bytes.ts';
 import { BoundedCache } from '../crypto/cache.ts';

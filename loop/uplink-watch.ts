@@ -1,4 +1,8 @@
-// Follows the core's report on its uplink over time. Tells whether the uplink stays full, and paces the answers to catch-up requests meanwhile.
+// Follows the core's report on its uplink over time, in the daemon and in the simulator. It has two uses.
+//
+// The diagnosis reports an uplink only if it stays full, because short bursts are normal. And while the uplink is full,
+// the answers to catch-up requests are paced. Those answers are outside the core's send window, so they would otherwise
+// fill the queue in which votes wait. The pace is a little above that of the chain, so a lagging peer still catches up.
 
 import type { ReplicaId } from '../protocol/base/types.ts';
 import type { Core } from '../protocol/core.ts';
