@@ -1,5 +1,9 @@
-// Finds the epoch in which a replica starts. An epoch begins from the same state with or without a crash (ADR 10). A single write stores
-// the last decision, the state and the document of the next epoch.
+// Finds the epoch in which a replica starts, and decides which waiting bundles (batches of transactions) may follow
+// into a new epoch. The daemon and the simulator call it before they create a core.
+//
+// One write stores an epoch's last decision together with the state and the document of the next epoch. So the log's
+// last checkpoint always names the current epoch, and an epoch begins from the same state with or without a crash
+// (ADR 10).
 
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { isByzantine, type Protocol } from '../base/modes.ts';

@@ -1,14 +1,40 @@
-// The bodies of undecided bundles, and their exchange between replicas (BODY-1 to BODY-5, ADR 29). Castro, Practical Byzantine Fault
-// Tolerance, 2001, section 5.1.5, calls this separate request transmission.
+// Stores the bodies of undecided bundles, and exchanges them between replicas (BODY-1 to BODY-5, ADR 29). This is batch
+// dissemination; Castro, Practical Byzantine Fault Tolerance, 2001, section 5.1.5, calls it separate request
+// transmission. forward.ts decides when a member sends its bundles, and this file is the exchange itself.
 //
-// A member sends its users' bundles in a `forward` to the primary, or in an `offer` to everybody (forward.ts). An offer carries bodies, or
-// only their references. The receiver answers with a `holding`, which says what it has and what it lacks. The primary gets a copy of each
-// holding, and so learns which bundles it can propose by reference.
+// A bundle is a client's signed batch of transactions. Its *body* is all its bytes, and its *reference* is a hash of 32
+// bytes. A primary that sent every body to every backup would be limited by its own uplink. So members can send their
+// bodies to each other, and a proposal then needs only the references. Three messages do this:
 //
-// The store is apart from the pool, so no quota of a client and no rival refuses a body. Each peer has its own share of the store, and its
-// own *lane*: the references of its unproposed bundles, in the order in which they came. A primary fills its blocks from the lanes.
+//   forward   member to primary    bodies; the primary does not answer
+//   offer     member to all        bodies or only references, and the number of the offer
+//   holding   answer to an offer   the references that the receiver holds, and those that it lacks
 //
-// Whatever a peer sends, it fills only its own share and its own lane, and gets answers only at its own rate.
+// A holding acknowledges the offer, and asks for the lacked bodies. The primary gets a copy, and so learns which
+// bundles it can propose by reference (pbft/propose.ts). The delays of the acknowledgements also measure the round
+// trips, and drive the send window (base/send-window.ts). A retransmission is only a reference, so a body travels again
+// only if the receiver says that it lacks the body.
+//
+// A peer's body goes through these states:
+//
+//   stored, in its sender's lane ──▶ in an accepted block ──▶ decided ──▶ dropped by a sweep
+//
+// A *lane* is the queue of one member's unproposed bundles, in the order of arrival. A primary fills its blocks from
+// the lanes. A sweep also drops a body that can no longer be ordered, or that was not offered for 20 T, where T is the
+// view timeout. In crash-fault mode only the leader gets offers, and it puts the bundles into its pool (mempool)
+// instead of a lane.
+//
+// Invariants:
+//   - The store is separate from the pool. The pool has quotas for clients, and refuses a second bundle with the same
+//     sequence number. The store must not, because a proposal may name any body.
+//   - Whatever a peer sends, it fills only its own share of the store and its own lane. It gets answers only at its own
+//     rate.
+//   - Agreement does not depend on this file, because a backup votes only for a block whose bodies it has. A false
+//     holding costs time, and never safety.
+//
+// Example: of four members, node-0 is the primary. node-2 offers a body of 100 KiB to the other three. node-1 and
+// node-3 each send a holding to node-2 and to node-0. Now node-0 knows that all members hold the body, and its proposal
+// names the bundle in 32 bytes. The 300 KiB have used the uplink of node-2, and not that of the primary.
 
 import { concat } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

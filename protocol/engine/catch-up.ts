@@ -1,5 +1,33 @@
-// Catch-up: a lagging replica fetches decided blocks or a checkpoint, and trusts nothing without a certificate. All protocols share this
-// code. Castro and Liskov, OSDI 1999, sections 4.4 and 6.2 (state transfer).
+// Catch-up (block sync and state sync): a lagging replica fetches decided blocks, or the state of a checkpoint. All
+// protocols share this code, and loop/server.ts answers its requests. See Castro and Liskov, OSDI 1999, sections 4.4
+// and 6.2 (state transfer). T is the view timeout.
+//
+// The core calls `tick` in every step, which compares this replica's height with the statuses of its peers:
+//
+//   level ──a peer is ahead──▶ behind ──▶ fetching ranges of blocks ──▶ level
+//                                            │              ▲
+//                    the next block is gone  ▼              │  installed
+//                            fetching a checkpoint ──▶ fetching its 257 chunks
+//
+// A replica that is only a little behind first waits for two heartbeats, because the votes are probably on their way.
+// Apart from all this, the protocol can `want` one block by its hash, such as the base of a new view.
+//
+// Invariants:
+//   - A peer's claim can cause a request, but never a decision. A fetched block needs a certificate that covers it, and
+//     must extend the head. A chunk needs a Merkle proof against the digest in the checkpoint's certificate.
+//   - A checkpoint leaves a gap in the log, so it is the last resort. The replica takes one only if an honest peer has
+//     pruned the next block, or if nobody delivers that block in time (PBFT-CU-7).
+//   - A peer that lies or stays silent is skipped for 4 T, and the request goes to another peer.
+//   - The ranges and chunks in flight are limited for each peer (base/requests.ts), so that the answers do not delay
+//     the peer's votes.
+//
+// A liar could also serve pruned blocks very slowly, and so keep the replica from ever taking a checkpoint. The
+// *shortfall* prevents that: it rises with time, and falls with each fetched block. At its limit the replica asks for a
+// checkpoint (PBFT-CU-6).
+//
+// Example: a replica returns at height 100. Its peers are at 5,000, and have pruned all blocks below 3,000. The replica
+// fetches the certificate of the checkpoint at 4,992, and then the chunks from all peers in parallel. It installs that
+// state, and fetches the blocks from 4,993 on.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';

@@ -1,5 +1,30 @@
-// The replicated state after the last decided block, and the only function that validates the next block. That function checks proposals,
-// fetched blocks and the replay at start. The code is pure, so all replicas reach the same verdicts.
+// The replicated state after the last decided block, and the rules that make the next block valid. This is the state of
+// the ordering alone, and an application's state is not part of it. It has four parts:
+//   - the head, which is the last decided block;
+//   - the frontier of the Merkle tree over all blocks, which gives each header its log root;
+//   - the client sessions, which order each bundle (batch of transactions) at most once (client-sessions.ts);
+//   - the grants, which are the allowlist of a permissioned network (grants.ts).
+//
+// Several blocks are undecided at a time, and a view change may discard them. So validation never changes the state. It
+// returns an `Extension`: the block, with the changes that the block would make. The caller keeps a `chain` of
+// extensions, and passes it to each method. Discarding blocks then needs no undo.
+//
+//   extend(chain, block)   validates a proposed, fetched or replayed block
+//   build(chain, bundles)  makes a block, and leaves out the bundles that would be invalid
+//   apply(extension)       makes a decided block the new head
+//   checkpoint()           forgets expired sessions, and hashes the state in 257 chunks
+//
+// Invariants:
+//   - A block's validity depends only on the blocks below it, so all replicas agree on it. The checks that need more
+//     happen elsewhere: signatures in verify/, and the block's time in wall-clock.ts.
+//   - `extend` and `build` run each bundle through the same function. So no client can make an honest proposer build an
+//     invalid block.
+//   - The result is the same however many of the lower blocks are already decided here.
+//   - A valid control transaction is alone in its block, and ends the epoch. No block of the epoch follows it.
+//
+// Example: the head is block 10, and a session's last bundle has sequence number 4. The undecided block 11 holds number
+// 5. On top of that block, `extend` accepts number 6, and refuses number 5. If block 11 is discarded, number 5 is valid
+// again.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { Frontier, leafHash, merkleRoot } from '../../crypto/merkle.ts';

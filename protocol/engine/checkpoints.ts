@@ -1,4 +1,20 @@
-// Checkpoints: Castro and Liskov, OSDI 1999, section 4.3. Shared by every protocol on this log.
+// Checkpoints: Castro and Liskov, OSDI 1999, section 4.3. Every protocol uses this file.
+//
+// A log cannot grow for ever, but a lagging replica may need what the others have deleted. So at regular heights each
+// replica hashes its chain state (chain-state.ts), and signs the digest. With a quorum of equal votes the checkpoint is
+// *stable*. Its certificate proves the state to any replica, which can then skip the blocks below (catch-up.ts).
+//
+//   taken ──state is durable──▶ voted for ──a quorum of equal votes──▶ stable
+//
+// Invariants:
+//   - A vote is a pledge, so it leaves only after the state's chunks are durable. An honest signer can therefore serve
+//     the state that it has signed.
+//   - If a quorum signs another state than this replica has computed, this replica is broken, and the step throws.
+//   - Each member has one vote at a height. A second, different vote is evidence (proof of equivocation).
+//   - The stable height never falls. Proposers stay within four intervals above it (PBFT-PP-7).
+//
+// Example: with an interval of 64, each of four replicas votes after it has decided block 128. When a replica has three
+// equal votes, it writes the certificate to its log, and forgets all votes up to that height.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

@@ -1,5 +1,22 @@
-// Client sessions make execution exactly-once and keep each client's order. Deduplication is replicated state, not a cache. The table is
-// the same on every replica at the same height, and is part of every checkpoint's digest.
+// The table of client sessions, which orders each bundle (batch of transactions) at most once, and keeps each client's
+// order. chain-state.ts applies the rules, and this file stores and encodes the table.
+//
+// A client that gets no answer sends its bundle again, perhaps to another member. So a bundle names a session, which is
+// the client's key and a number, and has a sequence number in that session. A block may hold only the session's next
+// sequence number. The table is replicated state, and no cache: it is the same on every replica, and part of every
+// checkpoint's digest.
+//
+// The table must not grow for ever. So each bundle also names the last height at which it is valid, and a session
+// expires with the latest of its bundles. A checkpoint then forgets the session. That is safe, because no block can
+// hold any of the session's old bundles again (SES-3).
+//
+// The table has 256 buckets of 4,096 sessions, and each bucket is one chunk of a checkpoint's state. A chunk is a list
+// of rows of fixed size, sorted by the session's name. So its bytes do not depend on the order of insertion, and a
+// checkpoint encodes only the rows that have changed.
+//
+// Example: bundle 1 of a session is valid until height 500, and is decided at height 100. Up to height 500 a copy is
+// refused, because the session expects number 2. Above that height a copy is refused because it has expired, so the
+// checkpoint at 512 can forget the session.
 
 import { type Bytes, compareBytes, concat, toHex } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

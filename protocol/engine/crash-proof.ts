@@ -1,5 +1,10 @@
-// [CFT-PR-1] In crash-fault mode, a block's proof is the serving replica's signed statement that a majority decided it. Cores have no key,
-// and the statement is no pledge, so the caller of the core adds it here, for all protocols.
+// [CFT-PR-1] Adds a proof to each decided block in crash-fault mode. Paxos and Raft produce no certificates, so the
+// proof is this replica's signed statement that a majority has decided the block. It convinces only a client that
+// trusts the members.
+//
+// A core has no key, so loop/loop.ts passes every Ready through `withProofs` before any other duty. The signature needs
+// no write before it, because a decided block never changes. The type `Proven` keeps a block without a proof from
+// reaching a client.
 
 import type { Certificate } from '../base/certificate.ts';
 import { asView, type Epoch, type Hash, type Height, type ReplicaId } from '../base/types.ts';

@@ -1,5 +1,9 @@
-// Delivers a decided block, for every protocol: updates the chain state, the log, the application and the pool. Also installs a state fetched
-// from peers, which is the only other way to a new head.
+// The two ways in which a running core gets a new head, in every protocol. `deliver` applies the next decided block,
+// and `adoptState` installs the state of a checkpoint from peers. Both change the chain state, and add the matching log
+// records to the same Ready.
+//
+// The functions do not check that a block is decided: the protocol or catch-up.ts has done that. If the block ends its
+// epoch, `endEpoch` adds the next epoch's state to the same write. So no crash can leave the log between two epochs.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { isFrontierKept } from '../../crypto/sparse-tree.ts';

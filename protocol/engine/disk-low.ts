@@ -1,4 +1,9 @@
-// When too many disks are nearly full, the chain takes no more load. Operators and issuers can still act, and every replica goes on voting.
+// Stops new load while too many disks are nearly full. Each status says whether its sender's disk is low, and every
+// core calls `heedDisks` in each step.
+//
+// Up to f members may fail without stopping the chain, so the limit is f+1 low disks. That also keeps f liars from
+// stopping the load. Control and grant transactions still pass, so that operators and issuers can act. Every replica
+// goes on voting, because a low disk makes no block invalid.
 
 import type { ReplicaId } from '../base/types.ts';
 import type { Explanation } from '../explanation.ts';

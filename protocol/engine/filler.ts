@@ -1,5 +1,12 @@
-// A quarantine ends (REC-4) and sessions expire (SES-3) only with new blocks, which a quiet or shut chain does not produce. So replicas act
-// as clients, and submit meaningless transactions until there are enough blocks. This file defines their content and timing.
+// Defines fillers (no-op transactions), and when a replica submits one. daemon/replica/filler.ts and the simulator do
+// the submitting.
+//
+// Two things happen only through new blocks: a quarantine (non-voting recovery) ends (REC-4), and client sessions
+// expire (SES-3). But a quiet chain makes no blocks, and a full session table admits no new client. PBFT has no empty
+// blocks, so a replica then acts as an ordinary client.
+//
+// A filler's bytes follow from its key, its height and its cause. So a member can sign fillers without a grant
+// (allowlist entry), and still cannot put any data into the chain that way.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { domainTag } from '../base/layout.ts';

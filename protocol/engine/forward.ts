@@ -1,18 +1,52 @@
-// Brings a member's pooled bundles to the proposer, and times them (REQ-1, REQ-2, REQ-5, REQ-6, LINK-2). Every protocol that has one
-// proposer at a time uses this file. The clock and the adoption matter only under PBFT.
+// Brings a member's pooled bundles to the proposer, and notices if the proposer leaves them out (REQ-1, REQ-2, REQ-5,
+// REQ-6, LINK-2). A bundle is a client's signed batch of transactions, and the pool is the mempool. Every protocol that
+// has one proposer at a time uses this file. T is the view timeout.
+//
+// HOW A BODY TRAVELS
 //
 //   pool ──▶ waiting ──▶ forwarded to the primary ──(not proposed in time)──┐
 //               │                                                           ▼
-//               └──(the primary or the window has no room)──────────▶ offered to all ──(still not proposed)──▶ overdue
+//               └──(offering mode, or no room in the window)──────▶ offered to all ──(still not proposed)──▶ overdue
 //
-// A forward is the short way: the primary passes the body on with its proposal. An offer uses this member's own uplink instead. The choice
-// is this member's alone, and depends only on what became of its own bundles.
+// A *forward* is the short way: the body goes to the primary, which passes it on with its proposal. An *offer* (batch
+// dissemination, bodies.ts) sends the body to all members over this member's own uplink. The proposal then needs only a
+// reference. An offer takes one more message delay, but it spares the primary's uplink.
 //
-// The bundles that have left and are undecided are this member's *lane*. The primary keeps the same lane, and takes from it in order. So
-// one clock is enough: that of the first bundle that could be ordered. Only the member itself knows that it has sent the bundle to
-// everybody, so only the member times it. A member that is left out cannot depose the primary alone. It calls its bundles overdue, and the
-// others *adopt* them: each sends them to the members that lack them, and then times them in its own lane. For a while, such a member
-// then calls its new bundles overdue at once. So being left out costs its users one round trip, and not a second allowance.
+// WHEN THE MODE CHANGES
+//
+// A member begins by forwarding. Under PBFT it offers all its bundles for the next 16 T (`offersUntil`) if:
+//   - a forwarded bundle is not proposed within T/8 and two round trips, or
+//   - its lane is overdue (see below), or
+//   - a bundle has to wait for room in the send window.
+//
+// Each such event starts the 16 T again, and afterwards the member tries forwarding again. A member also offers for as
+// long as it has been behind the others for more than 10 T. In either mode, a bundle is offered if the window has no
+// room for it, or could not hold the primary's copies of it. The choice depends only on what became of this member's
+// own bundles, because no backup could check a primary's claim about its uplink.
+//
+// In crash-fault mode both kinds of message go only to the leader, and there is no offering mode. The rest of this
+// comment matters only under PBFT.
+//
+// THE CLOCK OF THE LANE
+//
+// The bundles that have left and are undecided are this member's *lane*. The primary keeps the same lane, and takes
+// from it in order. So one clock is enough: that of the first bundle that the primary *owes*. A bundle is owed if a
+// block could hold it, and if it was forwarded or a quorum has acknowledged its offer. Only the decision of that first
+// bundle moves the clock on, so a primary gains nothing by ordering later ones. pbft/suspicion.ts compares the clock
+// with the *allowance*, the time that a bundle may wait.
+//
+// Only the member itself knows that it has sent a bundle to everybody, so at first only that member times the bundle.
+// But one member cannot depose the primary. So the member calls its late bundles *overdue*, and the others *adopt*
+// them. Each adopter sends the body to the members that may lack it, and then times the bundle in its own lane. So a
+// liar cannot make the others blame a primary for a body that the primary never got.
+//
+// For 16 T after its clock has exceeded the allowance, a member calls each new bundle overdue at once, unless its
+// uplink is full. So being left out costs its users one round trip, and not a second allowance.
+//
+// Example, with T = 0.5 s and near members: node-3 forwards a bundle, and the primary ignores it. After 0.1 s node-3
+// offers the bundle to all, and stays in offering mode for at least 8 s. After 0.2 s it calls the bundle overdue, and
+// node-1 and node-2 adopt it. Now three backups time the primary, which must order the bundle or lose its view
+// (docs/explain/progress.md).
 
 import { toHex } from '../../crypto/bytes.ts';
 import { isByzantine } from '../base/modes.ts';

@@ -1,4 +1,11 @@
-// The grants after a block, as an immutable value. Blocks that change no grant share one value, and giving up a block undoes nothing.
+// The grants after a block: the allowlist of a closed chain (permissioned network). chain-state.ts asks `accessProblem`
+// for each bundle of a block, and the pool asks at admission.
+//
+// The epoch's document names the issuers. Each issuer has its own list, which it changes with signed grant
+// transactions. A rising serial number prevents their replay. A client may submit while any list has a grant for it
+// that has not ended. The end is compared with the parent block's time, and never with a clock, so all replicas agree.
+//
+// The grants are an immutable value. Blocks that change no grant share one value, and discarding a block needs no undo.
 
 import { type Bytes, concat, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';

@@ -1,5 +1,9 @@
-// An observer turns decided blocks into log records, and does not vote. It runs the same chain state as every core, so a member's core can start
-// from its log. An observer follows the chain across epochs, regardless of their members.
+// An observer (non-voting node) turns certified blocks and checkpoints into log records. Nodes use it to follow a chain
+// before they join, or after they have missed the end of an epoch. Offline commands use it to find the head of a log.
+//
+// The caller fetches the blocks, verifies their certificates, and writes the records. The observer applies the blocks
+// to the same chain state as every core, so a member's core can start from an observer's log. A core ends with its
+// epoch, but an observer goes on across epochs, whoever their members are.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

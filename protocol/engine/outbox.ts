@@ -1,4 +1,9 @@
-// Collects the outputs of one step, in order, and builds its Ready.
+// Collects the outputs of one step, in order, and builds the step's Ready (protocol/core.ts). The rules write to
+// `s.out`, and shell.ts replaces the outbox after each step.
+//
+// `say` is for messages that may leave at once. `pledge` is for messages that bind this replica, which leave only after
+// a durable write. The types keep the two apart. In quarantine (non-voting recovery) the outbox drops every pledge, so
+// no rule can vote by mistake.
 
 import type { Certificate } from '../base/certificate.ts';
 import type { Height, Millis, ReplicaId, View } from '../base/types.ts';

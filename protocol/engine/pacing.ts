@@ -1,14 +1,17 @@
-// When a proposer makes a small block (PACE-3, PACE-4). Every protocol uses this file.
+// Decides when a proposer makes a small block (PACE-3, PACE-4). pbft/propose.ts and crash/propose.ts ask here. Pacing
+// affects only speed, and never the validity of a block.
 //
-// A block costs the same votes, writes and signatures however little it holds. So a small block waits while others are undecided, and
-// grows meanwhile. Between near members that costs a user almost nothing. Across an ocean it would cost him up to half a round.
+// A block costs the same votes, writes and signatures however little it holds. So a small block waits while others are
+// undecided, and grows meanwhile. Between near members that costs a user almost nothing. Across an ocean it would cost
+// up to half a round, which is the time from a proposal to its decision.
 //
-// So on long paths small blocks are *paced*: they leave evenly, one in each gap, and one place of the window stays free. Only distance
-// earns more blocks. Their number follows the round without queues, but the gap follows the real round. So if processors or links
-// fall behind, the rounds grow, and the blocks become fewer and larger.
+// So on long paths small blocks are *paced*: they leave evenly, one in each gap, and leave room for one more block in
+// the window. Only distance earns more blocks. Their number follows the round without queues, but the gap follows the
+// real round. So if processors or links fall behind, the rounds grow, and the blocks become fewer and larger.
 //
-// Example: four members, a window of 8, and a round of 210 ms. Seven blocks are undecided, and one leaves every 30 ms. A bundle waits
-// for 15 ms on average. If the proposer's event loop is 20 ms late, the gap is 80 ms.
+// Example: four members, a window of 8, and a round of 210 ms. Seven blocks are undecided, and one leaves every 30 ms.
+// A bundle (batch of transactions) waits for 15 ms on average. If the proposer's event loop is 20 ms late, the gap is
+// 80 ms.
 
 import { ROUND_TRIP_MS_MAX } from './bodies.ts';
 import type { SharedState } from './state.ts';

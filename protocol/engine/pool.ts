@@ -1,5 +1,26 @@
-// The pool (mempool): the undecided bundles of this member's users, and those that it has taken over from peers. It is bounded, and fair
-// between clients.
+// The pool (mempool): the undecided bundles for which this member is responsible. A bundle is a client's signed batch
+// of transactions. The pool holds the bundles of this member's own clients, and those that it has taken over from
+// peers. It is in memory only, and the pools of two members differ.
+//
+//   admit ──▶ pooled ──▶ decided (`settle`), or dropped with a code (`settle`, `sweep`, `sweepEarly`)
+//     └─────▶ refused with a code
+//
+// A bundle stays pooled while it is sent and proposed, so a failed primary or a view change loses nothing. forward.ts
+// takes new bundles from here to the proposer. A crash-fault proposer fills its blocks with `pick`. A PBFT primary uses
+// the lanes of bodies.ts instead.
+//
+// Invariants:
+//   - An admitted bundle never vanishes silently: it is decided, or its client gets a code (REQ-3).
+//   - The pool holds one bundle for each sequence number of a session. If a block decides a rival bundle with that
+//     number, the pooled one is dropped.
+//   - The number of bundles and their memory are limited, in total and for each client (REQ-4). Only adopted bundles
+//     may exceed the limits, and forward.ts bounds those.
+//   - A bundle is *early* if an earlier bundle of its session is missing. It may never be ordered, so early bundles get
+//     only a quarter of the room, for a limited time (LINK-40).
+//
+// Example: a session's last decided bundle is number 4, and number 6 arrives. The pool admits it as early. If number 5
+// arrives here, or is decided through another member, number 6 is sent again and ordered. If the session does not
+// advance for eight view timeouts, number 6 is dropped with `sequence-gap`.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

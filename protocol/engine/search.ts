@@ -1,4 +1,8 @@
-// Finds a transaction by its SHA-256 among bundles that no index covers. A stranger may ask for it, so the search is bounded.
+// Finds a transaction by its SHA-256 among undecided bundles (batches), for `synod explain`. No index covers those
+// bundles, so the search hashes each transaction.
+//
+// An unauthenticated client can cause a search, so the work is bounded. A transaction that is not found may therefore
+// still be waiting.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

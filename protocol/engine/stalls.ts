@@ -1,5 +1,8 @@
-// Records the time that this replica has lost in its event loop, including garbage collection, and on its disk. A replica blames itself
-// before others (STALL-1; docs/explain/adversary.md, A32), and `synod why` names the stall.
+// Records the time that this replica has lost in its event loop, including garbage collection, and on its disk. `synod
+// why` reports the record.
+//
+// A stalled replica reads its peers' messages late, and could mistake that for their silence. So shell.ts also extends
+// the protocol's timers by each stall: a replica blames itself before others (STALL-1; docs/explain/adversary.md, A32).
 
 import type { Millis } from '../base/types.ts';
 import type { Input, Stall } from '../core.ts';

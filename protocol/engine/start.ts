@@ -1,4 +1,9 @@
-// The arguments of a core's constructor: its place in the network, and the state that it starts from.
+// The arguments of a core's constructor. `CoreOptions` says which member of which epoch the core is, and `CoreRecovery`
+// holds what has survived from before.
+//
+// A core reads no files, so the caller passes the contents of two: the log, and the file of the vote guard (double-sign
+// protection). The two are written in parallel, so after a crash either may be ahead. Each protocol reconciles them in
+// its constructor.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';

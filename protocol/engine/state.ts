@@ -1,4 +1,8 @@
-// The part of its state that every core has.
+// The part of its state that every core has. The functions in this folder take it as `s`, and pbft/state.ts and
+// crash/state.ts extend it.
+//
+// The state is in memory only. A change survives a crash only if a rule also puts a record or a pledge into `out`. A
+// snapshot includes the fields by their names (recording/state-snapshot.ts).
 
 import type { Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';

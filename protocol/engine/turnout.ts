@@ -1,5 +1,14 @@
-// Counts which peers vote. Votes beyond a quorum are dropped unread (LOOP-2), so certificates cannot show this. The core therefore samples
-// some heights, called places, and accepts every vote for them, even a late one. Signatures are checked as usual.
+// Counts which peers vote under PBFT, so that `synod why` can name a member that is connected and does not vote. No
+// decision on a block depends on the count, but pbft/placement.ts moves the lead only to members that vote.
+//
+// Certificates cannot show who votes, because the votes beyond a quorum are dropped unread (LOOP-2). A far member would
+// always seem silent. So the core samples a few heights, and for those it verifies every vote, even a late one.
+//
+//   begun, above all known votes ──▶ decided ──half a view timeout for late votes──▶ counted
+//
+// A member has voted in a sample if both its prepare and its commit name the decided block. It counts as silent if it
+// has missed the last two samples, or if its status shows that it cannot vote. A sample is discarded if this replica
+// itself has missed the votes, for example during catch-up.
 
 import { type Height, type Hex, hexOf, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { TurnoutView } from '../explanation.ts';

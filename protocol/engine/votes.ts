@@ -1,4 +1,9 @@
-// The only code that counts votes. The protocols ask for a certificate; they never write `>= 2*f+1`.
+// Counts votes. `VoteBox` holds the prepares and commits of one PBFT view, and makes certificates from them. `Tally`
+// holds one value for each replica, for checkpoints, view-changes and Paxos acceptances.
+//
+// Both are keyed by replica, so no replica counts twice, however often its message arrives. In a `VoteBox` the first
+// vote stays, and a conflicting one is reported to the caller. In a `Tally` a later value replaces the earlier one. The
+// caller has verified the signatures, and base/quorum.ts gives the size of a quorum.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Certificate, VotePhase } from '../base/certificate.ts';

@@ -1,5 +1,20 @@
-// The time in blocks. A replica has two clocks: `Millis` drives timers and never jumps; `WallTime` dates blocks and may be wrong for a
-// while. So every status carries its sender's wall time, and a clock that differs from the others is ignored.
+// The time in blocks: which time a proposer writes, and which times a PBFT voter accepts.
+//
+// A replica has two clocks. `Millis` drives the timers and never jumps. `WallTime` dates blocks, and may be wrong for a
+// while. The chain's time never runs back, so one block dated next year would stop that time for a year. Yet one wrong
+// clock must not keep its replica from proposing or voting.
+//
+// So every status carries its sender's wall time. The *quorum's clock* is the latest time that a quorum of the known
+// clocks has reached. D is the allowed drift, `timeDriftMsMax`.
+//   - A proposer uses its own clock, unless that differs from the quorum's clock by more than D/4 (BLK-9).
+//   - A voter accepts a time within D of the clocks that it believes (BLK-4). It believes a time ahead of its own clock
+//     only from a quorum.
+//
+// So fewer than a quorum of wrong clocks cannot move the time ahead. A misdated block gets no vote for now, but it is
+// not invalid, and nobody is accused. Decided blocks are never checked against a clock.
+//
+// Example: of four clocks, one is an hour ahead. The quorum's clock is the third latest, which is a right one. The
+// member with the wrong clock sees the difference, and uses the quorum's clock to date and judge blocks.
 
 import type { Quorums } from '../base/quorum.ts';
 import { asWallTime, type Millis, type ReplicaId, type WallTime } from '../base/types.ts';
