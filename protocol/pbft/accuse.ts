@@ -1,5 +1,22 @@
-// Finds evidence: two conflicting statements signed with one key (verify/conflict.ts). Both go to the outbox as they were signed.
-// Each new message is compared with those that the replica holds anyway. A replica that sees only one proposal of two gets the other from a peer.
+// Finds evidence (proof of equivocation): two conflicting statements that one key has signed. verify/conflict.ts
+// defines a conflict. The other files of this folder call these functions for each vote, certificate and view-change.
+//
+// A replica keeps no history of all messages. It compares each new message with those that it still holds, which
+// include the primaries' prepares at the last 128 decided or abandoned heights:
+//   - a vote, alone or in a certificate, with its signer's counted vote at the same view and height;
+//   - a view-change with its sender's other view-change for that view, and with the sender's commits;
+//   - a new-view with the one that opened the view here.
+//
+// A faulty primary can send each backup only one of its two proposals. So if a member votes for another block, this
+// replica shows it the primary's signature (ACC-5). An honest voter holds the other signature, and completes the proof.
+// A replica with two conflicting votes sends them to the other members (ACC-6).
+//
+// Evidence always consists of two verified signatures of the culprit, so a liar cannot get an honest member accused.
+// Agreement does not depend on finding evidence. Evidence against the primary ends its view at once (view-change.ts).
+//
+// Example: the primary proposes block A to node-1, and block B to node-2, both at height 7. node-1 sees the prepare of
+// node-2 for B, and shows node-2 the primary's signature on A. Now node-2 holds both signatures, and sends them to the
+// others.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

@@ -1,4 +1,22 @@
-// The chain of accepted blocks above the decided head, and how they become decided. Every rule in this folder uses it.
+// The chain of accepted blocks above the decided head (`s.chain`), and how its blocks are added, decided and discarded.
+// The other rules of this folder say when, and this file does it.
+//
+//   decided head ◀── accepted ◀── accepted ◀── accepted (the tip)
+//
+// `accept` adds a block at the tip, and pledges a prepare for it. `decide` makes the lowest block the head.
+// `giveUpChain` discards all accepted blocks, at a view change or if the others have decided another chain.
+//
+// Invariants:
+//   - Each accepted block extends the one before it, and all were accepted in the current view. So this replica's
+//     prepares of one view lie on one chain.
+//   - A block's log record is in the same Ready as its prepare, so the vote leaves only when the block is durable. The
+//     signers of a certificate can therefore serve the block.
+//   - A block is decided only if a commit certificate covers it. The certificate may be that of a later block.
+//   - If the others have decided against an accepted block, this replica leaves the view before it votes again
+//     (PBFT-PP-9).
+//
+// Example: the head is block 4, and blocks 5 to 7 are accepted. A commit certificate for block 6 decides blocks 5 and
+// 6, even if the commits for block 5 never arrived.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

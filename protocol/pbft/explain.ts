@@ -1,5 +1,10 @@
-// Reports what a PBFT replica waits for, from which peers and since when. Used by `synod why`, /readyz, the dashboard and the metrics.
-// explain-subject.ts covers single heights and bundles.
+// Reports what a PBFT replica waits for, from which peers and since when. `synod why`, /readyz, the dashboard and the
+// metrics use the report, whose types are in protocol/explanation.ts. explain-place.ts covers single heights and
+// bundles.
+//
+// The waits are derived from the state on request, and nothing is changed. So asking cannot affect the protocol. A wait
+// is no fault: a healthy replica waits for votes on each undecided block, and inspect/why/ judges by the age of the
+// wait.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asHeight, asMillis, asView, type Height, type Millis, plus, type ReplicaId } from '../base/types.ts';

@@ -1,14 +1,18 @@
-// Predicts from round trips how long a receipt takes under each primary, and finds the better primaries (PLACE-2, PLACE-3).
-// The prediction is that of AWARE (Berger et al., IEEE TDSC 2022, section 4.3). placement.ts gathers the figures and acts on the result.
+// Predicts from round trips how long a receipt takes under each primary, and finds the better primaries (PLACE-2,
+// PLACE-3). The prediction is that of AWARE (Berger et al., IEEE TDSC 2022, section 4.3). placement.ts gathers the
+// figures, and acts on the result.
+//
+// A receipt takes four delays: to the primary, and then the proposal, the prepares and the commits. A member passes
+// each of the two phases of votes when the last vote of its nearest quorum arrives.
 //
 // A liar can make its own round trips longer, and can claim any load. So a better primary must pass two tests:
-//
 //   1. The mean receipt is clearly faster. Liars can bend this figure either way.
-//   2. The way from the users to the primary is shorter, even without the f members that gain most. The way on to the primary's quorum
-//      counts too, if it is certainly shorter. The test then holds for the honest members, because a liar can raise only its own term.
+//   2. The way from the users to the primary is shorter, even without the f members that gain most. The way on to the
+//      primary's quorum counts too, if it is certainly shorter. The test then holds for the honest members, because a
+//      liar can raise only its own term.
 //
-// So liars can prevent a move, but cannot cause one that shortens no way of the honest users. The price: the load of only f
-// members never attracts the lead, because it may be invented.
+// So liars can prevent a move, but cannot cause one that shortens no way of the honest users. The price: the load of
+// only f members never attracts the lead, because that load may be invented.
 
 /** The members, by id, as one replica knows them. */
 export interface Geography {

@@ -1,5 +1,24 @@
-// Entering a view: Castro and Liskov, OSDI 1999, section 4.4. Everyone computes the base from the view-changes alone; the new
-// primary chooses nothing.
+// Entering a view: Castro and Liskov, OSDI 1999, section 4.4. view-change.ts covers leaving the previous view.
+//
+// A new view must keep every block that any replica may have decided. A new-view holds a quorum of signed view-changes,
+// and the latest certificate in them names the view's *base*. Every replica computes the base itself. The new primary
+// chooses only which view-changes it sends, and any quorum of them covers all decided blocks (pbft.ts).
+//
+//   new-view arrives ──▶ active, with a base ──the blocks up to the base are here──▶ accepting proposals
+//
+// `reachBase` walks from the base down to the decided head, and fetches missing blocks from the certificate's signers.
+// If the base is only prepared, the replica votes for it again in the new view. That vote also covers the blocks below,
+// so they need no votes of their own. `reachDecided` uses the same walk for a commit certificate whose blocks are
+// missing.
+//
+// Invariants:
+//   - No proposal of the view is accepted until the chain has reached the base, or the base is dropped.
+//   - The base is dropped only if it is decided, or if a later view has decided against it. A conflict with an earlier
+//     decision means that more than f replicas are faulty, and the step throws.
+//
+// Example: the view-changes for view 3 show prepared certificates for height 9 in view 1, and for height 8 in view 2.
+// The later view wins, so the base is block 8. The block at height 9 cannot have been decided in view 1, because view 2
+// would then have started at or above it.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

@@ -1,5 +1,28 @@
-// The normal case: pre-prepare, prepare, commit. Castro and Liskov, OSDI 1999, section 4.2, over chained blocks. propose.ts has the primary's part.
-// The on… functions only record a message. The functions under "moving on" make all possible progress, and can be called at any time.
+// The normal case of PBFT: pre-prepare, prepare, commit. This is Castro and Liskov, OSDI 1999, section 4.2, over
+// chained blocks. pbft.ts gives the overview, and propose.ts has the primary's part.
+//
+//   1. Pre-prepare. The primary proposes a block. A backup accepts the block if it is valid and extends the last
+//      accepted block, and sends a prepare. The signature on the proposal counts as the primary's prepare.
+//   2. Prepare. With a quorum of prepares the block is *prepared*: no other block can be prepared at this height in
+//      this view. The replica stores that certificate as its lock, and sends a commit.
+//   3. Commit. With a quorum of commits the block and its ancestors are *decided*. Enough honest replicas now have the
+//      lock, so every later view keeps the block.
+//
+// Messages arrive in any order. So `onPrePrepare`, `onOutline` and `onVote` only check and record a message. The
+// functions under "moving on" then make all possible progress, and each step calls them.
+//
+// Invariants:
+//   - Votes count only in the active view. Messages of a later view are kept, within a limit, until that view begins.
+//   - A replica accepts one block at each height of a view. After a second proposal or an invalid block, the replica
+//     leaves the view.
+//   - Only a member's first prepare and first commit at a height count. This replica's own votes count once they are
+//     durable.
+//   - Proposals and votes more than four windows above the decided head are ignored. That bounds memory, and
+//     quarantine.ts relies on it.
+//
+// Example: of four replicas, node-0 proposes block 7 while node-3 is down. node-1 counts the proposal, its own prepare
+// and that of node-2. Three are a quorum, so node-1 sends its commit. With the commits of node-0 and node-2 it decides
+// the block, three message delays after the proposal.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

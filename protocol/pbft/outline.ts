@@ -1,8 +1,12 @@
-// A backup's side of a proposal that names bodies by reference (BODY-7, ADR 29). The backup rebuilds the block from its store, and then
-// treats it as any pre-prepare. So no rule of agreement depends on this file.
+// A backup's side of an outline (compact block): a proposal that names its bundles by their hashes (BODY-7, ADR 29).
+// The bodies of those bundles (batches of transactions) have usually arrived before, through engine/bodies.ts.
 //
-// Missing bodies are fetched from a voter of the block. Each backup picks another voter, so that no uplink carries all copies. A faulty voter
-// may not answer. The primary is asked next, and that voter is passed over from then on.
+// The backup rebuilds the block from its store, checks it against the signed header, and then treats it as any
+// pre-prepare. It votes only for a whole block, so no rule of agreement depends on this file.
+//
+// If bodies are still missing after a short wait, the backup asks a replica that has voted for the block. Each backup
+// picks another voter, so that no uplink carries all copies. A faulty voter may not answer. The backup then asks the
+// primary, and prefers other voters from then on. If that fails too, it fetches the whole block by its hash.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { transferMs } from '../base/send-window.ts';

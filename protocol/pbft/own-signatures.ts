@@ -1,5 +1,10 @@
-// Detects signatures of this replica's key that it does not remember. Either the whole disk was rolled back, so that log and marks are old
-// but consistent, or a second process has the key. Only messages from peers can reveal this.
+// Stops a replica that finds a signature of its own key which it does not remember. Either the whole disk was rolled
+// back, or a second process has the key. After a rollback the log and the vote guard (double-sign protection) are old
+// but consistent, so only messages from peers can reveal it.
+//
+// The replica keeps upper bounds on the views and heights that it may have signed. chain.ts and new-view.ts compare
+// certificates and view-changes with those bounds. The check is no guarantee: a certificate holds only a quorum of the
+// signatures, and the replica may vote before it sees one (ADR 6).
 
 import { assert } from '../base/assert.ts';
 import type { Certificate } from '../base/certificate.ts';

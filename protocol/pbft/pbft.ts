@@ -1,5 +1,54 @@
-// PBFT as a core: Castro and Liskov, OSDI 1999, over chained blocks (ADR 1). Dispatches each input to its rule in docs/reference/spec.md.
-// [GEN-2] All information comes through `step` and the constructor.
+// PBFT: Castro and Liskov, Practical Byzantine Fault Tolerance, OSDI 1999, over chained blocks (ADR 1). n replicas
+// agree on one chain, although up to f of them lie, if n is at least 3f+1. A quorum is more than (n+f)/2 replicas, so
+// two quorums share an honest one. Agreement needs no assumption about time. Progress needs messages that arrive in
+// time.
+//
+// This file passes each input to its rule, and runs the rules in a fixed order. [GEN-2] All information comes through
+// `step` and the constructor. protocol/core.ts says how to drive a core, and docs/reference/spec.md lists the rules.
+//
+// THE PROTOCOL
+//
+// Time is divided into views. In each view one replica, the primary, proposes blocks, and the others are backups.
+// Several blocks may be undecided at once, and each goes through these states:
+//
+//   proposed ──valid──▶ accepted ──quorum of prepares──▶ prepared ──quorum of commits──▶ decided
+//                       send a prepare                   send a commit                   deliver
+//
+// A quorum of equal votes is a certificate. Each block names its parent, so a vote for a block is also a vote for its
+// ancestors. A replica's *lock* is its latest prepared certificate, by view and then by height.
+//
+// If the primary fails, each replica stops voting, and sends a view-change with its lock. The next primary sends a
+// quorum of view-changes as a new-view. The latest certificate in them names the *base*, and the new view extends that
+// block. In the paper a view-change has a certificate for each open slot; with a chain, one is enough.
+//
+// WHY NO TWO REPLICAS DECIDE DIFFERENT BLOCKS
+//
+//   1. In one view an honest replica prepares the blocks of only one chain. Two quorums share an honest replica, so all
+//      prepared certificates of a view lie on one chain.
+//   2. If a block is decided, a quorum has committed to it. Each honest one among them has a lock at or above the
+//      block.
+//   3. Any quorum of view-changes for a later view includes one from such a replica. By induction, the base of every
+//      later view is that block or extends it.
+//   4. A vote is signed only when it is durable, with its block and lock. So a crash does not break steps 1 to 3.
+//
+// A theorem prover checks this argument on a model (docs/explain/proof.md).
+//
+// Example: of four replicas, node-1 alone gets three commits for block 7, and decides it. Then the primary crashes.
+// Three replicas have sent those commits, so at least one of any three view-changes shows a lock on block 7 or above.
+// The new view starts from that lock, and the other replicas decide the same block 7.
+//
+// THE FILES
+//
+//   state.ts, view.ts, chain.ts     the state, and how blocks are accepted and decided
+//   normal-case.ts, propose.ts      the three phases, and the primary's choice of a block
+//   view-change.ts, new-view.ts     leaving a view, and entering the next
+//   hard-state.ts, recover.ts       what survives a crash, and the restart
+//   suspicion.ts, timers.ts         when a primary is too slow; heartbeats and retransmission
+//   accuse.ts                       evidence (proof of equivocation)
+//   quarantine.ts                   non-voting recovery after amnesia; own-signatures.ts detects amnesia
+//   outline.ts, rounds.ts           compact blocks, and the limits on bodies that some member lacks
+//   placement.ts, geography.ts      moving the primary near the users
+//   wants.ts, explain.ts            which messages are worth verifying; what the replica waits for
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { equalBytes } from '../../crypto/bytes.ts';

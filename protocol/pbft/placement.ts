@@ -1,17 +1,22 @@
-// Moves the lead to a member that is near the users (PLACE-1 to PLACE-5). geography.ts has the arithmetic.
+// Moves the lead to a member that is near the users (PLACE-1 to PLACE-5). Every bundle (batch of transactions) travels
+// through the primary, so a far primary slows every receipt. geography.ts has the arithmetic. A move is an ordinary
+// view change, so agreement does not depend on this file.
 //
-// Every four seconds each member sends its `distances`: its round trips, its load, and a challenge. The peers send the challenge back in an
-// `echo`. Nobody can guess a challenge, so a liar cannot answer early. The longer of two reports counts, so a liar can only seem farther.
+// Every four seconds each member sends its `distances`: its round trips, its load, and a challenge. The peers send the
+// challenge back in an `echo`. Nobody can guess a challenge, so a liar cannot answer early. Both ends report each round
+// trip, and the longer report counts, so a liar can only seem farther.
 //
-// Every replica computes whether another member would be a better primary. If so, a *move* is due after 20 seconds. Only the primary acts
-// on that: it gives up its view. Views rise by one, so the lead passes the members in between. Each of those leads for one allowance, and
-// hands on only if its own figures ask for the move too.
+// Every replica computes whether another member would be a better primary. If so, a *move* is due after 20 seconds.
+// Only the primary acts on that: it gives up its view. Views rise by one, so the lead passes the members in between.
+// Each of those leads for one allowance (suspicion.ts), and gives up its view only if its own figures ask for the move
+// too.
 //
-// A member that has lost or given up the lead is *barred*: no move goes to it or past it. The bar doubles each time, so neither a faulty
-// member nor a changing load can make the lead swing for long.
+// A member that has lost or given up the lead is *barred*: no move goes to it or past it. The bar doubles each time, so
+// neither a faulty member nor a changing load can make the lead swing for long.
 //
-// Example: the members are in Frankfurt, Singapore, London and Paris. Frankfurt restarts, so Singapore leads, and Frankfurt is barred for
-// 30 s. All replicas find London better. After 20 s Singapore gives up its view, and London leads.
+// Example: the members are in Frankfurt, Singapore, London and Paris. Frankfurt restarts, so Singapore leads, and
+// Frankfurt is barred for 30 s. All replicas find London better. After 20 s Singapore gives up its view, and London
+// leads.
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { asReplicaId, asView, type Millis, next, type ReplicaId, type View } from '../base/types.ts';

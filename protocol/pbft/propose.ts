@@ -1,17 +1,30 @@
-// The primary: which bundles go into the next block, and how each of them travels (PBFT-PP-2, BODY-6, BODY-8, PACE-3).
+// The primary's part: which bundles (batches of transactions) go into the next block, and how each of them travels
+// (PBFT-PP-2, BODY-6, BODY-8, PACE-3). `propose` is the last rule of each step.
 //
-// Each member has a lane (engine/bodies.ts). The first lane fills the block as far as it can, then the next one, and so on. The first lane
-// that was served then goes to the end. So each member gets at least one block in n, whatever the others send.
+// A primary proposes only after its vote guard (double-sign protection) has recorded that it leads the view. After a
+// restart it never leads that view again. So a proposal can leave at once, without waiting for a write, and still never
+// has a rival.
 //
-// There is one way to send a block. Each bundle is in the proposal either as its body or as its reference:
+// Each member has a lane: the queue of the bundles that it has sent (engine/bodies.ts). The first lane fills the block
+// as far as it can, then the next one, and so on. The first lane that was served then goes to the end. So each member
+// gets at least one block in n, whatever the others send. Each bundle is tried against the chain state, so the block is
+// always valid.
+//
+// Each bundle is in the proposal either as its body or as its reference, which is a hash. The first row that applies
+// decides:
 //
 //   all live members hold it          reference
 //   the primary's uplink has room     body: the short way, with four delays from a member's user to the decision
 //   a quorum holds it                 reference, at the risk of the member that sent it
+//   otherwise                         the bundle waits
 //
-// In the last case some honest members may have to fetch the body, and the chain waits for them. Only a faulty sender can cause that. So a
-// block takes such bundles from one sender only, and that sender pays for the time that the block loses. No member's word about another
-// member counts here: a backup that falsely says that it lacks a body makes no block slow.
+// A proposal with a reference is an outline (compact block), which has room for only a few small bodies. A large body
+// that its sender has offered to all is never sent again by the proposal.
+//
+// For a bundle *at risk*, some honest members may have to fetch the body, and the chain waits for them. Only a faulty
+// sender can cause that. So a block takes such bundles from one sender only, and that sender pays for the time that the
+// block loses (rounds.ts). No member's statement about another member counts here: a backup that falsely says that it
+// lacks a body makes no block slow.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { type Hex, plus, type ReplicaId } from '../base/types.ts';

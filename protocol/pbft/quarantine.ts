@@ -1,6 +1,28 @@
-// A replica that has forgotten its votes follows the chain without voting, until those votes can no longer matter. Castro and Liskov,
-// "Proactive recovery in a Byzantine-fault-tolerant system" (OSDI 2000), section 4, estimate a recovering replica's highest sequence number
-// in the same way. docs/explain/adr/0006-amnesia.md explains why the bounds hold.
+// Quarantine (non-voting recovery after amnesia): a replica that has forgotten its votes follows the chain without
+// voting, until those votes can no longer matter. Otherwise it could sign a conflicting vote, or leave its lock out of
+// a view-change. Castro and Liskov estimate a recovering replica's highest sequence number in the same way ("Proactive
+// recovery in a Byzantine-fault-tolerant system", OSDI 2000, section 4).
+//
+//   1. Asking. The replica sends a fresh nonce, and a quorum of other replicas answers with their highest certificates.
+//      No honest replica votes more than four windows above a decided block. So the highest proved height plus four
+//      windows is a *bound* on all forgotten votes (REC-2, REC-3).
+//   2. Following. The replica waits until it has decided a block above the bound, and has seen one prepared there. The
+//      bound and the view of that decision are the *terms* of its return (REC-4).
+//   3. Waiting for a view. The replica's status asks for a view above the terms, and the others change the view for it.
+//      The replica sends no view-change itself, because it may have sent a different one before (REC-5).
+//   4. Readmission. The vote guard (double-sign protection) records the terms, and takes the prepared certificate as
+//      the lock. Then the replica votes again.
+//
+// Invariants:
+//   - In quarantine the outbox drops every pledge, and the replica counts among the f faulty ones.
+//   - Every height comes from a certificate, so a liar cannot raise the bound. A liar can show too little, but an
+//     honest answer makes up for that.
+//   - Each new vote has a higher view and a greater height than every forgotten vote, so the two cannot conflict.
+//
+// ADR 6 has the whole argument, and a theorem prover checks it (docs/explain/proof.md).
+//
+// Example: the window is 8, and the answers prove height 100, so the bound is 132. The others decide block 133 in
+// view 2. They then change to view 3, and the replica votes there.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

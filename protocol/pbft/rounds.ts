@@ -1,4 +1,22 @@
-// What a primary learns from the rounds of its own blocks: whether the members are near, and who has held up the chain (propose.ts).
+// Measures the rounds of a primary's own blocks, from proposal to decision. propose.ts uses two results: whether the
+// members are near each other, and how many bundles (batches of transactions) it may propose at risk. Both affect only
+// speed. T is the view timeout.
+//
+// A bundle is *at risk* if it is proposed by reference although some live member may lack its body. A faulty sender can
+// give a body to only a quorum, and the chain may then wait while the others fetch it. Waiting for all members would
+// give each of them a veto. So the primary takes the risk, and limits it for each sender:
+//   - A sender has a rate for its bundles at risk. The rate begins at 5 Mbit/s, and doubles every 2 T while it is used
+//     up (BODY-9).
+//   - If a backup asks for such a body and the block is slow, the sender pauses for 6 f times the lost time (BODY-8).
+//     So f senders together delay the chain for at most a sixth of the time.
+//   - If the lost time exceeds the allowance (suspicion.ts), the sender's rate begins again.
+//
+// A pause stops only the sender's bundles at risk. A backup's false request alone causes no pause, because the block is
+// not slow.
+//
+// Example: with f = 1, a member withholds a body from one backup whose vote is needed. The block is decided 100 ms
+// later than usual. For the next 600 ms the primary proposes that member's bundles only if all live members hold them,
+// or if it can send the bodies itself.
 
 import { THINNEST_BYTES_PER_MS, transferMs } from '../base/send-window.ts';
 import type { Height, Hex, ReplicaId } from '../base/types.ts';

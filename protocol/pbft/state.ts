@@ -1,5 +1,11 @@
-// The state of a PBFT replica: one object, changed only by the rules in this folder. It is not durable.
-// Only the hard state (hard-state.ts), the log's records and the guard's marks survive a crash.
+// The state of a PBFT replica: one object, which the rules of this folder take as `s`. It extends the state that all
+// protocols share (engine/state.ts). view.ts holds the fields that end with a view.
+//
+// The state is not durable. Only the log's records, among them the hard state (hard-state.ts), and the file of the vote
+// guard (double-sign protection) survive a crash.
+//
+// Three heights are easily confused. `chainState.height` is the last decided block, and `tip` is the last accepted one.
+// `headCertificate` is the highest block known to be decided anywhere, which may be missing here.
 
 import { horizonAbove } from '../base/bounds.ts';
 import type { Certificate } from '../base/certificate.ts';

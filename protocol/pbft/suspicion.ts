@@ -1,19 +1,29 @@
-// When a view changes (docs/explain/progress.md). All reasons that depend on time are in this file.
+// Decides when a replica gives up on its primary (docs/explain/progress.md). All reasons that depend on time are in
+// this file, and view-change.ts acts on them. A mistake here can cost progress, but never agreement. T is the view
+// timeout.
 //
-// A replica first *suspects* the primary. It says so in its status, and goes on voting. A suspicion binds nobody, and ends when its reason
-// ends. A replica that hears f+1 suspicions joins them, because one is honest. It leaves the view when a quorum suspects. Then f+1 honest
-// replicas suspect, so all others join and leave too. So faulty backups can neither end a view, nor lure a replica out of it alone.
-// This is Bracha's amplification, as in Prime (Amir et al., IEEE TDSC 2011, section 4.2.3).
+// Nobody can prove that a primary is slow. So a replica first only *suspects* the primary: it says so in its status,
+// and goes on voting. A suspicion binds nobody, and ends soon after its reason.
 //
-// A primary is *late* while something has waited for longer than the allowance: the first bundle of this replica's lane
-// (engine/forward.ts), or an undecided block. One account adds up the late time, and subtracts half of the other time. A full account is a
-// suspicion. So no bundle waits longer than the allowance and the account together, and a primary is on time for two thirds of its reign.
+//   content ──own reason, or f+1 peers suspect──▶ suspecting ──a quorum suspects──▶ asking for the next view
 //
-// The allowance follows from the round trips to the other backups, and from this replica's own processor. The primary can at most make it
-// follow a farther backup. The account belongs to the primary and not to the epoch, so a new epoch does not clear it.
+// A replica that hears f+1 suspicions joins them, because one is honest. If a quorum suspects, f+1 honest replicas do,
+// so all others join and leave too. So faulty backups can neither end a view, nor lure a replica out of it alone. This
+// is Bracha's amplification, as in Prime (Amir et al., IEEE TDSC 2011, section 4.2.3).
 //
-// Example, with T = 0.5 s and near members: the allowance is 0.3 s, and the account holds 7.2 s. A primary leaves out one member's bundle. That
-// member calls it overdue, and the others adopt it. After 0.3 s they are late, after another 7.2 s they suspect, and the view changes.
+// A replica's own reasons are mainly these: the primary is silent, proposes nothing, does not open its view, or is late
+// too often. A primary is *late* while something has waited for longer than the *allowance*. That is either an
+// undecided block, or the first bundle (batch of transactions) that this replica has sent (engine/forward.ts). One
+// account adds up the late time, and subtracts half of the other time. A full account is a suspicion. So no bundle
+// waits longer than the allowance and the account together, and a primary is on time for two thirds of its reign.
+//
+// The allowance follows from the round trips to the other backups, and from this replica's own processor. The primary
+// can at most make it follow a farther backup. The account belongs to the primary and not to the epoch, so a new epoch
+// does not clear it. A replica counts neither its own stalls, nor time in which it sees no quorum.
+//
+// Example, with T = 0.5 s and near members: the allowance is 0.3 s, and the account holds 7.2 s. A primary leaves out
+// one member's bundle. That member calls it overdue, and the others adopt it. After 0.3 s the primary is late, after
+// another 7.2 s the backups suspect it, and the view changes.
 
 import type { Millis, ReplicaId } from '../base/types.ts';
 import { forgetShortestTrips, neededTripMs, roundTrips } from '../engine/bodies.ts';

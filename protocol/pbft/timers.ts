@@ -1,4 +1,9 @@
-// Heartbeats and retransmission. All times are against `s.now`; nothing here reads a clock. suspicion.ts has the timers that end a view.
+// The periodic work of a PBFT replica: heartbeats, retransmission, and the time of the next step. The file also
+// transfers leadership, by giving up the view. suspicion.ts has the timers that end a view against the primary's will.
+//
+// A timer is only a time in the state, which each step compares with `s.now`. The heartbeat is a `status` message, from
+// which peers learn that they have missed blocks or a view. A connection may lose messages, so a replica without
+// progress sends its votes again. Those are the messages that it has already signed, so they need no new write.
 
 import { asView, type Millis, next, plus, type ReplicaId } from '../base/types.ts';
 import { connectedPeers, offer } from '../engine/bodies.ts';

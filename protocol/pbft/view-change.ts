@@ -1,4 +1,28 @@
-// Leaving a view: Castro and Liskov, OSDI 1999, section 4.4, with one prepared certificate instead of a set of slots (ADR 1).
+// Leaving a view: Castro and Liskov, OSDI 1999, section 4.4, with one prepared certificate instead of a set of slots
+// (ADR 1). new-view.ts covers entering the next view.
+//
+//   active in view v ──▶ changing to view v+1 ──new-view──▶ active in view v+1
+//                               └──a quorum has asked, and no new-view comes──▶ changing to view v+2
+//
+// A view-change is a promise to vote in no lower view. It shows the sender's highest prepared certificate and its
+// highest commit certificate. The primary of the requested view collects a quorum of view-changes, and sends them as
+// its new-view.
+//
+// A replica cannot take that promise back, so it leaves a view only for one of these reasons
+// (docs/explain/progress.md):
+//   - A quorum suspects the primary (suspicion.ts).
+//   - The primary has provably broken a rule, or has given up its view.
+//   - f+1 replicas ask for later views, so an honest one does.
+//   - This replica cannot vote in the view any more.
+//
+// Invariants:
+//   - Views never go back, and a changing replica sends no prepare and no commit. So its view-change covers every
+//     commit that it will ever sign in a lower view.
+//   - No honest replica asks for a view more than one above a view that a quorum has asked for (PBFT-VC-4). So an
+//     isolated replica does not run ahead, and quarantine.ts can bound the forgotten view-changes.
+//
+// Example: of four replicas, the primary node-0 crashes. After a view timeout the other three suspect it, and each
+// sends a view-change for view 1. node-1, the primary of view 1, sends the three as its new-view.
 
 import { assert } from '../base/assert.ts';
 import { asView, next, type ReplicaId, type View } from '../base/types.ts';

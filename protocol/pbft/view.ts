@@ -1,4 +1,8 @@
-// All that a PBFT replica knows of one view. The next view gets a new object, so no field can survive by mistake.
+// All that a PBFT replica knows of one view. A view has one of two modes. In an `active` view the replica votes. In a
+// `changing` view it has asked for the view, and waits for the new-view.
+//
+// Each change of view or mode replaces the whole object (`replaceView` in view-change.ts). So no vote, proposal or flag
+// can survive into another view by mistake. Data that must outlive a view, such as the lock, is in state.ts.
 
 import type { Certificate } from '../base/certificate.ts';
 import type { Quorums } from '../base/quorum.ts';

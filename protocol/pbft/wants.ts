@@ -1,4 +1,11 @@
-// Decides, before any signature is checked, which messages are worth verifying and which need a step at once (LOOP-1, LOOP-2).
+// Answers three questions of the loop about a PBFT message, and changes nothing (LOOP-1, LOOP-2):
+//   - Is the message worth verifying? If not, loop/inbox.ts drops it (`wantsVote`, `wantsProposal`).
+//   - Does it need a step now? If not, it waits for the next step (`mayComplete`, `tellsNews`).
+//   - Does ordering need it? If not, loop/shares.ts charges its sender for the time (`isNeeded`).
+//
+// The first two are asked before any signature is checked. A wrong answer can cost time, but never agreement, because
+// the protocol tolerates late and lost messages. A vote that contradicts a counted vote is always wanted, because it is
+// evidence (proof of equivocation).
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { ReplicaId } from '../base/types.ts';
