@@ -1,5 +1,34 @@
-// The base class of the crash-fault protocols. It handles decided blocks, the pool, checkpoints, catch-up and heartbeats with the same code
-// as PBFT. Each protocol defines how the next slot's value is chosen. Slots are heights (ADR 9).
+// The base class of the crash-fault protocols: the four variants of Paxos, and Raft (ADR 9). In this mode a replica may
+// crash, restart or be cut off, but it never lies. So 2f+1 replicas tolerate f faults, and a majority is a quorum.
+//
+// The protocols differ only in how they choose one *value* for each *slot*. A slot is a height, and a value is a block
+// that is not yet linked to its parent (value.ts). This class does the rest, mostly with the same code as PBFT
+// (engine/):
+//
+//   bundles in the pool ──▶ proposed value ──(the protocol)──▶ chosen ──all lower slots are decided──▶ decided block
+//
+// A bundle is a client's batch of transactions, and the pool is the mempool. A subclass implements the abstract members
+// below, and calls `decideValue` for each chosen value, in the order of the slots. After the inputs of a step, the
+// rules run in a fixed order: catch up, decide, check the timers, forward bundles, propose, and answer reads.
+//
+// Invariants:
+//   - A block follows from its value and the blocks below it. So replicas that agree on the values have the same chain.
+//   - `s.chain` is only a prediction of the blocks that the proposed values will become. It keeps a proposer from
+//     picking a bundle twice, and is dropped if another value is chosen.
+//   - A block from a peer's log is decided, because peers do not lie. So catch-up needs no votes.
+//   - A replica that has lost its promises or votes cannot start with the same key (CFT-R-1).
+//
+// Example: two leaders in a row propose the same bundle, for slots 7 and 8, and both values are chosen. Block 7 holds
+// the bundle. Every replica leaves the bundle out of block 8, because its sequence number is used.
+//
+// The other files:
+//
+//   state.ts, value.ts        the shared state; values, and how they become blocks
+//   election.ts               when a replica may start an election
+//   leadership-transfer.ts    how a leader steps down in favour of a successor
+//   propose.ts, feed.ts       which bundles a value holds, and how many bytes may be in flight
+//   reads.ts, lease.ts        linearizable reads
+//   explain.ts                what the replica waits for
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert, unreachable } from '../base/assert.ts';

@@ -1,5 +1,19 @@
-// Tracks the leader, and when this replica may start an election. Shared by the crash-fault protocols that have a leader.
-// Time is an input and nothing is random, because a core is deterministic (GEN-2).
+// Tracks the leader, and says when this replica may start an election. Raft and the Paxos variants with a leader share
+// this file. It only avoids needless elections: safety comes from each protocol's ballots or terms. T is the view
+// timeout.
+//
+// Two things can keep a cluster without a leader:
+//   - Candidates that start together split the votes. Raft's paper uses random timeouts, but a core is deterministic
+//     (GEN-2). So each replica has a *rank*, its position after the last leader, and waits T/2 longer for each rank.
+//     After a failed election the ranks change, and that wait doubles.
+//   - A replica that was cut off returns with a high ballot or term, and deposes a working leader. So a replica starts
+//     an election only if a majority reports in its statuses that it has no leader. This is Raft's pre-vote, without
+//     extra messages.
+//
+//   following ──T without the leader──▶ leaderless ──its rank is due, and a majority agrees──▶ candidate ──▶ leader
+//
+// Example: of three replicas, the leader node-0 crashes. After T the other two report that they have no leader. node-1
+// has rank 0, and starts an election after 1.25 T. node-2 would start after 1.75 T, but by then it follows node-1.
 
 import { asMillis, asView, type Millis, type ReplicaId, type View } from '../base/types.ts';
 import type { CrashState } from './state.ts';

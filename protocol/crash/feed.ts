@@ -1,5 +1,15 @@
-// Fits a proposer's values to its uplink, in every crash-fault protocol: how many bytes are in flight, how large a block is, who gets it,
-// and how long its transfer may take. A value is in flight until its slot is decided.
+// Fits a proposer's values to its uplink, in every crash-fault protocol. A proposer sends each value to every follower.
+// On a thin link its heartbeats would wait behind those bytes, and the followers would elect another leader.
+//
+// So a value stays in a send window (base/send-window.ts) until its slot is decided. The window shrinks if values wait
+// behind each other, and grows otherwise. The window gives three answers:
+//   - `blockBytes`: how large a block should be, so that about three blocks fill the window.
+//   - `flightMs`: how long the values in flight may still need. The protocols add that time to their timeouts, so that
+//     a slow transfer does not look like a failure.
+//   - `loadOf`: whether the uplink is full, so that the APIs slow their clients down.
+//
+// Also, a follower that is far behind gets no new values (`recipients`), and catches up from any peer. All of this
+// affects only speed, and never which value is chosen.
 
 import { hasLeader, mainsOf } from '../base/modes.ts';
 import { QUEUE_MS, SendWindow, transferMs } from '../base/send-window.ts';

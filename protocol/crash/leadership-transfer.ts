@@ -1,7 +1,13 @@
-// Leadership transfer: Ongaro's dissertation (2014), section 3.10. The leader stops proposing, waits until its successor holds all
-// proposals, and tells the successor to start an election.
-// One difference: the leader then steps down and reports that in its status, so followers answer the successor like any candidate. If the
-// message is lost, an election follows without the usual timeout.
+// Leadership transfer: Ongaro's dissertation (2014), section 3.10. It spares the cluster an election timeout before a
+// planned stop, or on the operator's command. Each protocol with a leader supplies its part as a `Lead`.
+//
+// The leader stops proposing, waits until its successor holds all proposals, and tells the successor to start an
+// election. If that takes longer than a view timeout, the leader goes on as before. The election follows the usual
+// rules, so a transfer cannot break safety.
+//
+// One thing differs from the dissertation. The leader steps down and reports that in its status, so followers answer
+// the successor like any candidate. If the message to the successor is lost, an election follows without the usual
+// timeout.
 
 import { asReplicaId, type Millis, type ReplicaId } from '../base/types.ts';
 import { trailingBlocksMax } from '../engine/pacing.ts';

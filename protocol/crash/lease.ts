@@ -1,9 +1,14 @@
-// The acceptor's side of a leader lease: Gray and Cheriton, Leases (SOSP 1989); Chandra, Griesemer and Redstone, Paxos Made Live (PODC
-// 2007), section 5.2. During a lease no other proposer gets a promise, so the holder knows that nobody else leads (crash/reads.ts).
+// The acceptor's side of a leader lease: Gray and Cheriton, Leases (SOSP 1989); Chandra, Griesemer and Redstone, Paxos
+// Made Live (PODC 2007), section 5.2. During a lease no other proposer gets this acceptor's promise. So a leader with
+// leases from a majority knows that nobody else leads, and answers reads without asking (crash/reads.ts). Only
+// Multi-Paxos has leases, and they are off by default.
 //
-// Safety depends on monotonic clocks that keep running while the process is paused. No clock may run more than a ninth faster than another.
-// The holder counts nine tenths of the lease from sending its request; the acceptor counts all of it from receipt. An acceptor forgets its
-// grants in a restart.
+// The holder counts nine tenths of the lease from sending its request, and the acceptor counts all of it from receipt.
+// So the holder's lease ends first, if no clock runs more than a ninth faster than another. The clocks must be
+// monotonic, and must keep running while the process is paused. Otherwise a read may be stale, but the log stays safe.
+//
+// Leases are not written to disk. After a restart an acceptor therefore assumes that it has just granted a lease to an
+// unknown holder.
 
 import { type Millis, plus, type ReplicaId } from '../base/types.ts';
 

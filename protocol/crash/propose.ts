@@ -1,4 +1,9 @@
-// Picks the bundles for the next slot, in every crash-fault protocol.
+// Picks the bundles (batches of transactions) for the next slot, in every crash-fault protocol. `bundlesFor` returns
+// null while a proposer must wait, for example for room in a window, or until a small block is due (engine/pacing.ts).
+//
+// Several slots are undecided at a time, and their bundles are still in the pool (mempool). So `extendChain` predicts
+// the blocks of those slots, and the pool picks on top of the prediction. A wrong prediction is harmless, because
+// value.ts leaves out every bundle that is invalid when its slot is decided.
 
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';
 import { asHeight, type Height } from '../base/types.ts';

@@ -1,10 +1,25 @@
-// A read point is a height that covers everything acknowledged before the read began. This is read-index: Ongaro, Consensus: Bridging
-// Theory and Practice (2014), section 6.4. The leader knows a height above which nothing is decided (`top`). After a read arrives, a
-// majority confirms that it has promised nothing to another leader. A follower asks the leader, then waits until it has decided that height
-// itself. In Multi-Paxos a lease can replace the query.
+// Linearizable reads in crash-fault mode, without a write to the log. This is read-index: Ongaro, Consensus: Bridging
+// Theory and Practice (2014), section 6.4. Each protocol supplies its part as a `ReadContext`.
 //
-// A read that arrives during a query waits for the next query, because the replies must be newer than the read. A query is identified by
-// its time, so replies to earlier queries never match, even after a restart.
+// A *read point* is a height that covers everything that was acknowledged before the read began. A leader knows a
+// height above which nothing is decided (`top`), but it may have been replaced without knowing. So each read goes
+// through these states:
+//
+//   waiting ──▶ in a query ──confirmed──▶ has its read point ──that height is decided here──▶ answered
+//
+// A leader's query goes to all peers, and a majority must confirm that it has promised nothing to a later leader. A
+// later leader needs a majority too, so there was none when the read began. A follower's query goes to the leader,
+// which answers after a query of its own. In Multi-Paxos a lease can replace the leader's query (lease.ts).
+//
+// Invariants:
+//   - The replies must be newer than the read. So a read that arrives during a query waits for the next query, and one
+//     query serves all reads before it.
+//   - A query is identified by its time, so replies to earlier queries never match, even after a restart.
+//   - After a change of leader all reads begin again. A read that has no answer after four view timeouts is refused.
+//
+// Example: a client's write is acknowledged at height 9, and the client then reads at a follower that is at height 8.
+// The follower asks the leader, which gets a majority's confirmation and replies with 9. The follower answers when it
+// has decided block 9.
 
 import { asReplicaId, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Parameters } from '../chain/genesis.ts';

@@ -1,5 +1,8 @@
-// The state that all crash-fault protocols share, mostly about decided blocks. It is not durable.
-// Each protocol tracks its own undecided slots and its leader.
+// The state that all crash-fault protocols share, mostly about decided blocks. It extends engine/state.ts, and
+// crash/core.ts owns it as `s`. Each protocol keeps its undecided slots and its leader in fields of its own.
+//
+// The state is not durable: a restart rebuilds it from the log. Under PBFT `chain` holds blocks that the replica has
+// voted for. Here `chain` is only a prediction, which binds nobody and may be dropped at any time.
 
 import { horizonAbove } from '../base/bounds.ts';
 import { checkpointQuorum, quorumsOf } from '../base/modes.ts';
