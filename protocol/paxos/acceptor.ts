@@ -1,5 +1,24 @@
-// The acceptor: Lamport, Paxos Made Simple (2001), section 2.2, and section 2.5 for its durable state. It only promises and accepts.
+// The acceptor of all Paxos variants: Lamport, Paxos Made Simple (2001), section 2.2, and section 2.5 for its durable
+// state. The acceptors are the protocol's memory. basic.ts explains how their two rules keep a chosen value from
+// changing:
+//
+//   prepare(ballot)         promise to accept nothing lower, and report the accepted value of each open slot
+//   accept(ballot, value)   accept the value, unless a higher ballot was promised
+//
 // One promise covers all slots (section 3), so a leader needs phase 1 only once.
+//
+// Invariants:
+//   - The promised ballot only rises, even across restarts. Accepting a value also promises its ballot.
+//   - A slot keeps only its highest-numbered acceptance, until the slot is decided.
+//   - Promises and acceptances are pledges, in the same Ready as their log records. So they leave only when they are
+//     durable.
+//   - A promise reports the decided height in place of the forgotten slots. A proposer proposes nothing up to that
+//     height, so it cannot mistake a forgotten slot for an empty one.
+//
+// Example: an acceptor has accepted A for slot 7 in ballot 3. It answers a prepare for ballot 5 with a promise that
+// reports A and ballot 3. A late proposal of ballot 4 is then refused.
+//
+// Fast Paxos adds a fast round to each ballot (`Numbering`), and Cheap Paxos adds the working set (`configure`).
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

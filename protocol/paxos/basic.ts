@@ -1,7 +1,49 @@
-// Basic Paxos: Lamport, Paxos Made Simple (2001), section 2. One instance runs at a time, for the next slot. Any replica with something to
-// order runs both phases. There is no leader, so proposers may duel (section 2.4); the loser backs off for a growing, pseudo-random time.
+// Basic Paxos: Lamport, Paxos Made Simple (2001), section 2. 2f+1 replicas choose one value for each slot of the log,
+// although up to f of them crash. Read this variant first. protocol/core.ts says how to drive a core, and crash/core.ts
+// turns chosen values into blocks.
 //
-// Read this variant first. This file chooses who proposes and when; acceptor.ts, proposer.ts and learner.ts decide.
+// THE PROTOCOL
+//
+// Every replica is a proposer, an acceptor and a learner, and nobody leads. A replica with something to order starts a
+// *ballot* for the next slot. Ballot b belongs to member b mod n, so no two proposers use the same number.
+//
+//   1a  paxos-prepare   the proposer announces a ballot above all that it has seen
+//   1b  promise         an acceptor promises to accept nothing lower, and reports what it has accepted
+//   2a  accept          with promises from a majority, the proposer sends a value: the reported one with the highest
+//                       ballot, or its own if none was reported
+//   2b  accepted        an acceptor accepts unless it has promised a higher ballot, and tells all learners
+//
+// A value is *chosen* when a majority has accepted it in one ballot. The proposer goes through these states:
+//
+//   idle ──▶ preparing ──a majority has promised──▶ proposing ──the slot is decided──▶ idle
+//                └──────────a higher ballot, or no answer──┴──▶ idle, and backing off
+//
+// WHY ONLY ONE VALUE IS CHOSEN
+//
+//   1. Suppose that a majority accepts the value v in ballot b. The proposer of any higher ballot needs promises from a
+//      majority, and the two majorities share an acceptor.
+//   2. That acceptor accepted v before it promised, because it would have refused afterwards. So it reports ballot b or
+//      a higher one, or says that the slot is decided.
+//   3. By induction all ballots between the two have proposed v. So the highest reported value is v, and the proposer
+//      proposes v again.
+//   4. Promises and acceptances are pledges, which leave only when they are durable. So a crash does not break step 2.
+//
+// Progress is not guaranteed: two proposers can preempt each other for ever (section 2.4). So the loser backs off for a
+// growing, pseudo-random time.
+//
+// Example: node-0 gets the value A accepted by itself and node-1 in ballot 3, and crashes. A is chosen, but no learner
+// knows that yet. node-2 starts ballot 5 for its value B. The promise of node-1 reports A, so node-2 proposes A. B
+// waits for the next slot.
+//
+// THE FILES
+//
+// acceptor.ts, proposer.ts and learner.ts are the three roles, and hold the rules for safety. hard-state.ts encodes the
+// promise, and retransmit.ts repeats lost proposals. Each variant adds who proposes, and when:
+//
+//   basic.ts   any replica, with both phases for each slot, one slot at a time
+//   multi.ts   a leader, which runs phase 1 once for all slots
+//   cheap.ts   Multi-Paxos in which f replicas work only after a failure
+//   fast.ts    Multi-Paxos in which any replica may send a value straight to the acceptors
 
 import { assert } from '../base/assert.ts';
 import { PROPOSED_INTERVALS } from '../base/bounds.ts';

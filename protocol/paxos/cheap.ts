@@ -1,8 +1,28 @@
-// Cheap Paxos: Lamport and Massa (2004). Of 2f+1 acceptors, f+1 mains do all the work. The f auxiliaries help only after a main fails, and
-// then forget their values.
-// Only the quorums differ from Multi-Paxos. While a working set of mains is in force, all its members must accept, and no auxiliary is
-// asked. If a member fails, the leader starts a new ballot and completes the open slots with any majority. It then records a working set
-// without that member.
+// Cheap Paxos: Lamport and Massa (2004). It extends Multi-Paxos (multi.ts), and mainly changes the quorums.
+//
+// Tolerating f crashes takes 2f+1 acceptors, but while nothing fails, f+1 are enough. So f+1 *mains* do all the work,
+// and keep the log. The f *auxiliaries* can be small machines: they help only after a main fails, and then forget their
+// values.
+//
+// The leader orders new values with a *working set* of healthy mains. All members of the set must accept each value,
+// and no auxiliary is asked. Each ballot goes through these stages:
+//   1. Phase 1. The leader needs promises from a majority, and from one member of the latest working set that they
+//      report.
+//   2. The leader completes the open slots with any majority, auxiliaries included.
+//   3. The leader announces a new working set. The set's *floor* is the leader's decided height. Each member records
+//      the set when it has decided up to the floor. Then the others record it, and the auxiliaries forget their values.
+//   4. When all its members and a majority have recorded the set, it is *in force*, and new values are proposed.
+//
+// If a member fails, or a main returns, the leader starts a new ballot.
+//
+// A working set may be smaller than a majority, and this is still safe. A majority has recorded the set before it
+// chooses anything, so the promises to any later leader report that set or a newer one. The later leader then needs the
+// promise of a member, and every member holds all that the set has chosen. The price: if the set has shrunk to one main
+// and that main fails, the chain waits for it.
+//
+// Example: node-0 and node-1 are mains, and node-2 is the auxiliary. node-1 crashes while slot 7 is open. node-0 starts
+// a new ballot, and completes slot 7 with node-2. Both record a working set of node-0 alone, with the floor 7. node-2
+// forgets slot 7, and node-0 goes on alone.
 
 import { mainsOf } from '../base/modes.ts';
 import { asHeight, type Hash, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';

@@ -1,4 +1,9 @@
-// Reports the waits of the Paxos variants that have a leader (crash/explain.ts). [WHY-1] Read-only.
+// Reports the waits of the Paxos variants that have a leader, in the terms of crash/explain.ts. [WHY-1] It only reads
+// the state.
+//
+// A candidate waits for promises, and a replica without a leader waits for a majority that has none either. A follower
+// waits for its leader to propose its pooled bundles. A leader waits for the acceptances of each proposed slot. Any
+// replica may also wait for a value that it is fetching.
 
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';
 import type { Election } from '../crash/election.ts';

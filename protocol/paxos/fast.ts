@@ -1,7 +1,27 @@
-// Fast Paxos: Lamport (2006). Once the leader opens its ballot, every replica sends values directly to the acceptors. This saves one
-// message delay over Multi-Paxos, but needs a larger, fast quorum. If two values collide in a slot, the leader settles it in the ballot's
-// classic round (coordinated recovery, section 3.2). If collisions are frequent or too few answer, the leader starts a new ballot and
-// proposes alone for a while.
+// Fast Paxos: Lamport (2006). It extends Multi-Paxos (multi.ts), in which a follower's bundle (batch of transactions)
+// must first travel to the leader. Here the leader can *open* its ballot. Every replica then sends its values directly
+// to the acceptors, which saves one message delay.
+//
+// Each ballot has two rounds. In the *fast* round an acceptor accepts the first value that arrives for a slot. So two
+// values can collide, and a value needs a *fast quorum* of three quarters. In the *classic* round only the leader
+// proposes, and a majority is enough.
+//
+//   closed: the leader proposes ──a fast quorum is alive──▶ open: every replica proposes
+//      ▲                                                      │
+//      └── a new ballot, after frequent collisions, too few answers, or no progress
+//
+// If a slot of an open ballot gets no fast quorum, the leader settles it in the classic round (coordinated recovery,
+// section 3.2). No round lies between the two, so the fast acceptances serve as promises, and no phase 1 is needed.
+// After closing a ballot, the leader proposes alone for a time that doubles with each closing.
+//
+// The danger is that the leader sees only a majority of the acceptances, while a value may already be chosen. But any
+// two fast quorums and a majority share an acceptor. So among a majority's reports at most one value can have had a
+// fast quorum, and that value has the most votes. The leader proposes the value with the most votes (`pick`), and so
+// does any later leader.
+//
+// Example: of five replicas, four are a fast quorum. The leader sees two acceptances of A and one of B for slot 7. With
+// the two unseen acceptors A may have four, but B has three at most. So the leader proposes A. The bundles of B stay in
+// their replica's pool (mempool), and go into a later slot.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

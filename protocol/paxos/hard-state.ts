@@ -1,4 +1,9 @@
-// An acceptor's durable state: Paxos Made Simple, section 2.5. Accepted values are in the log's `accepted` records.
+// An acceptor's durable state, and its encoding: Lamport, Paxos Made Simple (2001), section 2.5. The record holds the
+// highest promised ballot, and in Cheap Paxos the latest working set. The accepted values are the log's `accepted`
+// records.
+//
+// acceptor.ts writes the record whenever one of the two changes, in the same write as the pledge that announces the
+// change. An acceptor that forgot its promise could accept a lower ballot, and two values could then be chosen.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';

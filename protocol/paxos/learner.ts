@@ -1,5 +1,11 @@
-// The learner: Lamport, Paxos Made Simple (2001), section 2.3. Acceptors tell every learner what they accept, so a value is learned one message
-// delay after it was accepted. If messages are lost, catch-up fetches the block (engine/catch-up.ts).
+// The learner of all Paxos variants: Lamport, Paxos Made Simple (2001), section 2.3. It counts the acceptances of each
+// open slot, and finds the chosen value. The variant says what a quorum is.
+//
+// Only acceptances of the same ballot count together. A majority that has accepted one value in different ballots has
+// not chosen it, because a later ballot can still replace it.
+//
+// Acceptors tell every learner, so a value is learned one message delay after it was accepted. The learner stores
+// nothing on disk. If it misses acceptances, catch-up fetches the block (engine/catch-up.ts).
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

@@ -1,7 +1,39 @@
-// Multi-Paxos: Lamport, Paxos Made Simple (2001), section 3; The Part-Time Parliament (1998), section 3. To the synod of section 2 it adds a leader:
-// one replica runs phase 1 once, for all open slots, and from then on phase 2 alone, many slots at a time.
+// Multi-Paxos: Lamport, Paxos Made Simple (2001), section 3, and The Part-Time Parliament (1998), section 3. basic.ts
+// explains the two phases, and why only one value is chosen for a slot. acceptor.ts, proposer.ts and learner.ts hold
+// those rules, and this file chooses who proposes and when.
 //
-// This file chooses who proposes and when; acceptor.ts, proposer.ts and learner.ts decide.
+// Basic Paxos needs both phases for each slot, and its proposers preempt each other. But phase 1 does not depend on the
+// value. So one replica, the leader, runs phase 1 once for all open slots. From then on it needs only phase 2, for many
+// slots at a time. The other replicas forward their bundles (batches of transactions) to the leader.
+//
+//   follower ──a majority has no leader──▶ preparing ──a majority has promised──▶ leading: bound, then free
+//      ▲                                       │                                     │
+//      └───────────────────────────────────────┴─────────────────────────────────────┘
+//                       a higher ballot, or no majority answers in time
+//
+// A new leader is *bound* by the promises. It treats each slot in one of four ways:
+//
+//   decided at a promising acceptor    it proposes nothing, and fetches the block
+//   reported in a promise              it proposes the reported value with the highest ballot
+//   empty, below a reported slot       it proposes a no-op, because slots are decided in order
+//   above all of those                 it is *free* to propose new bundles, once it has done the rest
+//
+// Invariants:
+//   - A ballot has one proposer, which proposes one value in each slot. A replica's own promise is durable before its
+//     prepare leaves, so it never uses a ballot again after a restart.
+//   - Safety does not depend on there being one leader. If two replicas believe that they lead, a majority has promised
+//     the higher ballot, and rejects the other.
+//   - While a replica hears its leader, it promises nothing to another proposer. So a returning replica disrupts no
+//     leader (crash/election.ts).
+//   - Slots may be chosen in any order, but become blocks in the order of their numbers.
+//
+// Example: the leader crashes while slots 7 to 9 are open. The promises to the next leader report values for 7 and 9,
+// and none for 8. So nothing was chosen for slot 8. The new leader proposes the two values and a no-op, and puts new
+// bundles into slot 10.
+//
+// Promises name values by their hashes, so a leader may first have to fetch a value. Acceptances go to all replicas, so
+// a follower learns of a choice as early as the leader. cheap.ts and fast.ts override the methods under "what the
+// variants change".
 
 import { assert } from '../base/assert.ts';
 import type { Hash, Height, Millis, ReplicaId, View } from '../base/types.ts';

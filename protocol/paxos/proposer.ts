@@ -1,5 +1,14 @@
-// The proposer: Lamport, Paxos Made Simple (2001), section 2.2. It collects promises from a majority and proposes the values that they
-// require. Then it may propose any value. It stores nothing on disk, and takes a new number after a restart (section 2.5).
+// The proposer of all Paxos variants: Lamport, Paxos Made Simple (2001), section 2.2. It holds the state of one ballot,
+// and the variant sends the messages.
+//
+//   idle ──begin──▶ preparing ──a quorum of promises──▶ proposing ──resign──▶ idle
+//
+// The promises *bind* the proposer. If any promise reports a value for a slot, that value may be chosen already. So the
+// proposer must propose the reported value with the highest ballot (`boundsOf`). Only in a slot without a report may it
+// propose a value of its own. basic.ts explains why that is enough.
+//
+// The proposer stores nothing on disk. After a restart it takes a ballot above its own acceptor's promise, and so never
+// uses a ballot twice (section 2.5).
 
 import { asHeight, asView, type Epoch, type Hash, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';

@@ -1,5 +1,9 @@
-// [LINK-11] Sends a value once, and from then on its hash. The hash follows the value on the same connection, so a receiver that lacks the
-// value has lost it, and asks for it.
+// [LINK-11] Sends and retransmits Paxos proposals. On a thin link a value may only be slow, and a second copy would
+// make the queue longer. So a value is sent once, and a retransmission is only its hash (`accept-again`).
+//
+// The hash follows the value on the same connection. So a receiver that has the hash and lacks the value has lost the
+// value, and asks for it (`value-missing`). A peer gets at most one copy for each round of hashes, and all open
+// proposals when it connects anew.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { hexOf, type ReplicaId } from '../base/types.ts';
