@@ -1,6 +1,9 @@
-// Raft's "persistent state", without the entries: Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm (2014), figure
-// 2.
-// It includes the end of the log, because truncated entries may remain in the store.
+// Raft's "persistent state" without the entries, and its encoding: Ongaro and Ousterhout, In Search of an
+// Understandable Consensus Algorithm (2014), figure 2. raft.ts writes the record in the same write as the votes and
+// acknowledgements that depend on it. The entries are the log's `accepted` records.
+//
+// Unlike in the paper, the record includes the end of the log. Truncated entries may remain in the store, and would
+// otherwise return after a restart.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { LayoutReader, LayoutWriter } from '../base/layout.ts';

@@ -1,5 +1,19 @@
-// The undecided part of a Raft log: Ongaro and Ousterhout (2014), section 5.3. Decided entries are blocks, which are the same on all
-// servers. So logs always match there, and only undecided entries keep their terms.
+// The undecided part of a Raft log: Ongaro and Ousterhout (2014), section 5.3. An entry's index is its height.
+//
+//   decided blocks, without terms │ entry ─ entry ─ entry
+//                        `decided`                   `last`
+//
+// A decided entry becomes a block, and leaves this log. Blocks do not record their terms, so two rules differ from the
+// paper:
+//   - Decided blocks are the same on all servers. So a log always matches the leader's at a decided index (`matches`).
+//   - A voter compares decided heights first, and compares terms only between undecided entries (`isUpToDate`). If the
+//     voter cannot tell, it refuses. That only delays an election, until catch-up has brought both to the same height.
+//
+// The entries have no gaps, and a decided entry is never replaced. Each stored entry also goes into the step's log
+// records, so it is durable before the server acknowledges it.
+//
+// Example: a follower has decided up to 4, and holds entries 5 and 6 of term 1. The leader of term 2 sends its own
+// entry 5. Index 4 is decided and so matches, and `put` replaces both old entries by the new one.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

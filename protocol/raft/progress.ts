@@ -1,4 +1,9 @@
-// A Raft leader's knowledge of the other logs: Ongaro and Ousterhout (2014), figure 2, nextIndex and matchIndex.
+// A Raft leader's knowledge of all logs: nextIndex and matchIndex in Ongaro and Ousterhout (2014), figure 2. It begins
+// anew in each term, and is not durable.
+//
+// The next index is a guess. It moves on as soon as an entry is sent, and moves back after a rejection. The match index
+// is a fact: it rises only with an acknowledgement, and only the match index counts towards a commit. The leader has a
+// match index too, because it sends an entry before its own write is durable.
 
 import { asHeight, type Height, type Millis, next, type ReplicaId } from '../base/types.ts';
 

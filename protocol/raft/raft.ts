@@ -1,6 +1,51 @@
-// Raft: Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm (extended version, 2014), sections 5 and 6; pre-vote and check-quorum as in
-// Ongaro's dissertation, sections 6.2 and 9.6. Differences: delivered entries become blocks, so the log holds only undecided ones (log.ts).
-// Snapshots are the checkpoints that all protocols share. A server that is far behind fetches blocks from any peer (engine/catch-up.ts).
+// Raft: Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm (extended version, 2014), sections 5
+// and 6. Pre-vote and check-quorum are as in Ongaro's dissertation, sections 6.2 and 9.6. 2f+1 servers agree on one
+// log, although up to f of them crash. protocol/core.ts says how to drive a core, and crash/core.ts turns committed
+// entries into blocks.
+//
+// THE PROTOCOL
+//
+// Time is divided into terms, and each term has at most one leader. A server that sees a higher term becomes a
+// follower.
+//
+//   follower ──a majority has no leader──▶ candidate ──votes of a majority──▶ leader
+//      ▲                                       │                                │
+//      └───────────────────────────────────────┴────────────────────────────────┘
+//                       a higher term, or no majority answers in time
+//
+//   request-vote, vote   a candidate shows the end of its log, and gets a vote if that log is up to date
+//   append-entries       the leader sends one entry or none, the index and term before it, and its commit index
+//   appended             the follower's log durably matches the leader's up to an index
+//   raft-reject          the logs do not match there, or the sender's term is over
+//   timeout-now          the leader transfers leadership
+//
+// When a majority holds an entry of the leader's own term, that entry and all before it are *committed*. A committed
+// entry is *decided* when this server has made it a block.
+//
+// WHY A COMMITTED ENTRY IS NEVER LOST
+//
+//   1. A server votes once in a term, and two majorities share a server. So a term has one leader.
+//   2. A follower appends an entry only after one that matches the leader's. So two logs with the same entry agree on
+//      all entries before it.
+//   3. A server votes only for a log that is at least as up to date as its own. The voters include a holder of each
+//      committed entry, so every later leader has that entry.
+//   4. Step 3 compares terms first, so an old entry can be replaced although a majority holds it (figure 8). A leader
+//      therefore counts replicas only for entries of its own term, and begins its term with an empty entry.
+//   5. `vote` and `appended` are pledges, which leave only when the term, the vote and the entries are durable.
+//
+// Example: of three servers, node-0 leads term 1, and commits entry 7 together with node-1. Then node-0 crashes. node-2
+// lacks the entry, so node-1 would refuse it a vote. node-1 wins term 2, keeps entry 7, and appends an empty entry 8.
+//
+// DIFFERENCES FROM THE PAPER
+//
+//   - The log holds only undecided entries, and a decided block has no term (log.ts).
+//   - A server that is far behind fetches blocks from any peer, and snapshots are the checkpoints of all protocols
+//     (engine/catch-up.ts). RAFT-L-5 says what then becomes of its own entries.
+//   - Election timeouts are not random, and the statuses serve as heartbeats and as the pre-vote (crash/election.ts).
+//   - Members change only between epochs, so there is no joint consensus.
+//
+// state.ts has the term and the role, and hard-state.ts their durable form. progress.ts has the leader's nextIndex and
+// matchIndex, and crash/reads.ts has read-index.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';

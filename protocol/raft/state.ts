@@ -1,5 +1,8 @@
-// A Raft server's state in memory: Ongaro and Ousterhout (2014), figure 2.
-// See also log.ts (entries), crash/state.ts (decided blocks) and crash/election.ts (the leader).
+// A Raft server's state in memory: Ongaro and Ousterhout (2014), figure 2. Only raft.ts changes it. The entries are in
+// log.ts, the decided blocks in crash/state.ts, and the leader and its timers in crash/election.ts.
+//
+// All that belongs to one term is in one object, which a new term replaces. So no vote or acknowledgement of an old
+// term can count in a new one. hard-state.ts holds the part that survives a crash.
 
 import { asHeight, asView, type Height, type ReplicaId, type View } from '../base/types.ts';
 import type { Appended, Verified } from '../wire/replica-messages.ts';
