@@ -1,5 +1,5 @@
 // Reports what a PBFT replica waits for, from which peers and since when. `synod why`, /readyz, the dashboard and the
-// metrics use the report, whose types are in protocol/explanation.ts. explain-place.ts covers single heights and
+// metrics use the report, whose types are in protocol/explanation.ts. explain-subject.ts has single heights and
 // bundles.
 //
 // The waits are derived from the state on request, and nothing is changed. So asking cannot affect the protocol. A wait
