@@ -32,13 +32,7 @@ export function explainOf(s: CrashState, { ballot, primary, active, elections, w
     view: ballot,
     primary,
     self: s.self,
-    phase: s.catchUp.active
-      ? 'catching-up'
-      : !active
-        ? 'view-change'
-        : undecided > 0 || s.pool.bundles > 0
-          ? 'ordering'
-          : 'idle',
+    phase: phaseOf(s, active, undecided),
     height: s.chainState.height,
     hash: s.chainState.head.hash,
     stable: s.checkpoints.stableHeight,
@@ -69,6 +63,12 @@ export function explainOf(s: CrashState, { ballot, primary, active, elections, w
         votes: null,
       })),
   };
+}
+
+function phaseOf(s: CrashState, active: boolean, undecided: number): Explanation['phase'] {
+  if (s.catchUp.active) return 'catching-up';
+  if (!active) return 'view-change';
+  return undecided > 0 || s.pool.bundles > 0 ? 'ordering' : 'idle';
 }
 
 /** Returns a wait for `need` replicas, by default a quorum. Without `have`, the wait is for any one of `missing`. */
@@ -137,17 +137,14 @@ export function explainHeight(
         : { proposer: header.proposer, bundles: header.bundleCount, transactions: header.transactionCount };
     return { hash, accepted: block !== null, block, prepares: [], commits: by, acceptedAt: null, preparedAt: null };
   });
-  const stage =
-    height < s.lowest
-      ? 'pruned'
-      : height <= s.chainState.height
-        ? 'decided'
-        : candidates.some(({ commits }) => commits.length >= s.quorums.quorum)
-          ? 'committed'
-          : candidates.length > 0
-            ? 'proposed'
-            : 'unknown';
-  return { height, stage, view: ballot, candidates };
+  return { height, stage: stageOf(s, height, candidates), view: ballot, candidates };
+}
+
+function stageOf(s: CrashState, height: Height, candidates: readonly Candidate[]): HeightExplanation['stage'] {
+  if (height < s.lowest) return 'pruned';
+  if (height <= s.chainState.height) return 'decided';
+  if (candidates.some(({ commits }) => commits.length >= s.quorums.quorum)) return 'committed';
+  return candidates.length > 0 ? 'proposed' : 'unknown';
 }
 
 export function explainBundle(s: CrashState, digest: Hash): BundleExplanation {

@@ -546,11 +546,16 @@ export class CatchUp {
     const asked = [this.#request?.peer, ...(transfer === null ? this.#blockRequests : this.#chunkRequests).peers()];
     return {
       since: this.#gainedAt,
-      what: transfer !== null ? 'state' : this.#request !== null ? 'checkpoint' : 'blocks',
+      what: this.#fetching,
       asked: [...new Set(asked)].filter((peer) => peer !== undefined),
       passedOver: [...this.#passedOver.keys()].filter((peer) => this.#isPassedOver(host, peer)),
       chunks: transfer === null ? null : { have: transfer.chunks.size, need: STATE_CHUNKS },
     };
+  }
+
+  get #fetching(): CatchUpView['what'] {
+    if (this.#transfer !== null) return 'state';
+    return this.#request === null ? 'blocks' : 'checkpoint';
   }
 
   /** Returns the blocks that are requested by hash. */

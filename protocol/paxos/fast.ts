@@ -242,22 +242,23 @@ export class FastPaxos extends MultiPaxos {
       return;
     }
     if (s.now - this.#openedAt > 16 * timeout) this.#closings = 0;
-    // [FST-C-2]
     if (this.acceptor.open === 0) this.#busySince = s.now;
-    const stuck = s.now - Math.max(s.decidedAt, this.#busySince) > timeout + flightMs(s);
-    const why = !enough
-      ? 'too few answer for a fast quorum'
-      : stuck
-        ? 'nothing is chosen in the fast round'
-        : this.#collisions >= COLLISIONS_MAX
-          ? 'values collide too often'
-          : null;
+    const why = this.#reasonToClose(enough);
     if (why !== null) {
       this.#closings += 1;
       this.#closedUntil = plus.millis(s.now, timeout * 2 ** Math.min(this.#closings, DOUBLINGS_MAX));
       return this.campaign(why);
     }
     if (s.now - this.#saidOpenAt >= heartbeatMs) this.#sayOpen('all');
+  }
+
+  /** [FST-C-2] Returns why the leader must close its open ballot, or null. `enough`: a fast quorum is alive. */
+  #reasonToClose(enough: boolean): string | null {
+    const { s } = this;
+    if (!enough) return 'too few answer for a fast quorum';
+    const waitedMs = s.now - Math.max(s.decidedAt, this.#busySince);
+    if (waitedMs > s.parameters.viewTimeoutMs + flightMs(s)) return 'nothing is chosen in the fast round';
+    return this.#collisions >= COLLISIONS_MAX ? 'values collide too often' : null;
   }
 
   /** [FST-A-1] Sends the "any" message for all slots above the leader's proposals. */

@@ -37,8 +37,9 @@ function candidatesAt(s: PbftState, height: Height): Candidate[] {
     if (hash !== undefined && !hashes.some((other) => equalBytes(other, hash))) hashes.push(hash);
   return hashes.map((hash) => {
     const isAccepted = accepted !== undefined && equalBytes(accepted.hash, hash);
-    const isProposed = proposed !== undefined && equalBytes(proposed.hash, hash);
-    const block = isAccepted ? accepted : isProposed ? proposed : s.known.get(hexOf(hash))?.block;
+    const block =
+      [accepted, proposed].find((each) => each !== undefined && equalBytes(each.hash, hash)) ??
+      s.known.get(hexOf(hash))?.block;
     const phases = isAccepted ? s.view.phases.get(height) : undefined;
     return {
       hash,

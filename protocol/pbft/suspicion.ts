@@ -167,23 +167,26 @@ export function suspecting(s: PbftState): number {
   return count;
 }
 
+/** Returns why this replica wants another view although it sees no fault of the primary, or null. */
+function reasonWithoutFault(s: PbftState, primary: ReplicaId): string | null {
+  const { view, suspicion, quorums } = s;
+  const isBarred =
+    view.isBarred || (suspicion.isPassing && [...suspicion.deposed.keys()].slice(-quorums.f).includes(primary));
+  if (isBarred) return 'its primary was deposed before';
+  if (isReadmissionDue(s)) return 'a member needs a later view to vote again';
+  const others = suspecting(s);
+  return others >= quorums.oneHonest ? `${others} replicas suspect the primary` : null;
+}
+
 /** [PBFT-VC-1] [PBFT-VC-7] Updates this replica's suspicion. */
 export function judgePrimary(s: PbftState): void {
-  const { view, suspicion, quorums, now } = s;
+  const { view, suspicion, now } = s;
   if (now >= s.heartbeatAt || suspicion.allowedMs === 0) suspicion.allowedMs = allowanceOf(s);
   suspicion.since = waitingSince(s);
   if (s.quarantine !== null) return; // REC-1
   if (!seesQuorum(s)) return restTimers(s);
   const primary = primaryOf(s, view.number);
-  const fault = faultOf(s);
-  const isBarred =
-    view.isBarred || (suspicion.isPassing && [...suspicion.deposed.keys()].slice(-quorums.f).includes(primary));
-  const others = suspecting(s);
-  const reason =
-    fault ??
-    (isBarred ? 'its primary was deposed before' : null) ??
-    (isReadmissionDue(s) ? 'a member needs a later view to vote again' : null) ??
-    (others >= quorums.oneHonest ? `${others} replicas suspect the primary` : null);
+  const reason = faultOf(s) ?? reasonWithoutFault(s, primary);
   if (reason === null && view.mode === 'active') {
     suspicion.isPassing = false;
     suspicion.deposed.delete(primary);
