@@ -91,6 +91,9 @@ const mayWait: Partial<Record<string, true>> = { prepare: true, commit: true, st
 
 const nobody: ReadonlySet<ReplicaId> = new Set();
 
+/** [SHARE-3] A turn serves the queues with the lowest number first. */
+const PRIORITY = { usual: 0, afterVotes: 1, inDebt: 2 } as const;
+
 interface Queued<Frame> extends Arrived<Frame> {
   readonly at: number;
   /** Counts the frames of all peers. */
@@ -248,8 +251,14 @@ export class PeerInbox<Frame> {
     const { from, lane, frames, servedAt } = queue;
     const [next] = frames;
     if (next === undefined || this.#parts.shares?.holds(from, lane)) return void ranks.delete(queue);
-    const group = this.#owes(queue) ? 2 : Number(this.#isBehind && lane === 'bulk');
-    ranks.set(queue, group * (this.#pushed + 1) + (this.#isBehind ? servedAt : next.number));
+    // No count of frames exceeds `#pushed`, so the priority always decides first.
+    const order = this.#isBehind ? servedAt : next.number;
+    ranks.set(queue, this.#priorityOf(queue) * (this.#pushed + 1) + order);
+  }
+
+  #priorityOf(queue: Queue<Frame>): number {
+    if (this.#owes(queue)) return PRIORITY.inDebt;
+    return this.#isBehind && queue.lane === 'bulk' ? PRIORITY.afterVotes : PRIORITY.usual;
   }
 
   /** Notes a verified vote or proposal. Returns false if this turn has already had one of that sender for the same place. */

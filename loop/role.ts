@@ -69,7 +69,8 @@ export function goalWithoutFiles({ mayObserve, last }: Course): Goal | null {
 /** True if an observer whose log is in the epoch `own` has reached its goal. */
 export function hasArrived(goal: Goal, own: Listing, latest: Epoch): boolean {
   if (own.epoch < latest) return false;
-  return goal === 'member' ? own.isMember : goal === 'latest' || own.epoch >= goal;
+  if (goal === 'member') return own.isMember;
+  return goal === 'latest' || own.epoch >= goal;
 }
 
 /** [EPO-32] True if an observer with this goal gives up when no blocks arrive. */

@@ -43,6 +43,8 @@ import { type Eventually, now, type Reading, run } from './reading.ts';
 
 /** Blocks in one answer; the frame is the tighter bound for all but tiny ones. */
 const BLOCKS_PER_ANSWER_MAX = 256;
+/** The space reserved for the header of the list of blocks. */
+const LIST_HEADER_BYTES = 16;
 /** The space reserved for a tail's headers and certificate. */
 const TAIL_BYTES_MAX = 32 << 10;
 
@@ -106,7 +108,7 @@ export class FetchServer {
     const last = asHeight(Math.min(to, from + BLOCKS_PER_ANSWER_MAX - 1));
     const range = yield* now(this.#log.readDecidedRange({ from, to: last, bytesMax, toCertificate: true }));
     const blocks: CertifiedBlock[] = [];
-    let bytes = 16; // the list's own header
+    let bytes = LIST_HEADER_BYTES;
     for (const stored of range.blocks) {
       const certificate = stored.certificate === null ? null : decodeCertificate(stored.certificate);
       if (certificate !== null && isRefusal(certificate))

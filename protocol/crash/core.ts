@@ -138,7 +138,7 @@ export abstract class CrashCore extends Shell implements Core {
 
   protected runRules(): void {
     heedDisks(this.s);
-    for (const go of this.#course) if (!this.isOver) go();
+    for (const rule of this.#rules) if (!this.isOver) rule();
   }
 
   protected endStep(): Millis {
@@ -147,7 +147,7 @@ export abstract class CrashCore extends Shell implements Core {
   }
 
   /** The rules that every step runs, in order. */
-  readonly #course: readonly (() => void)[] = [
+  readonly #rules: readonly (() => void)[] = [
     () => this.keepsLog && this.s.catchUp.tick(this.s),
     () => this.advance(),
     () => this.#heartbeat(),

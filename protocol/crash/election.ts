@@ -18,6 +18,9 @@
 import { asMillis, asView, type Millis, type ReplicaId, type View } from '../base/types.ts';
 import type { CrashState } from './state.ts';
 
+/** The wait for each rank doubles with each failed election, at most this many times. */
+const DOUBLINGS_MAX = 4;
+
 export class Election {
   /** The view of the current leader; 0 if there is none. */
   #leader: View = asView(0);
@@ -125,7 +128,7 @@ export class Election {
     last: { readonly rank: number; readonly round: number; readonly first: boolean },
   ): Millis {
     const timeout = parameters.viewTimeoutMs;
-    const backoff = 2 ** Math.min(this.#failed, 4);
+    const backoff = 2 ** Math.min(this.#failed, DOUBLINGS_MAX);
     const { first, round } = last;
     const rank = this.#failed === 0 ? last.rank : (self + round) % members.length;
     // [LINK-13] The candidate's victory is known only after a round trip.

@@ -40,6 +40,10 @@ export interface ProposerFeed {
 const MEMORY = 7 / 8;
 /** A transfer is in time if the uplink keeps this share of its measured rate. */
 const RATE_SHARE = 1 / 4;
+/** The window holds at least this many blocks, so that the uplink works while acknowledgements travel. */
+const WINDOW_BLOCKS = 3;
+/** The bytes that a value has on the wire besides its payloads: for each bundle's signature, and for the header. */
+const OVERHEAD_BYTES = { bundle: 64, value: 512 } as const;
 
 export function newFeed(document: EpochDocument, self: ReplicaId, now: Millis): ProposerFeed {
   return {
@@ -57,13 +61,14 @@ export const payloadBytes = (bundles: readonly SignedBundle[]): number =>
 
 /** [LINK-10] Returns the payload bytes at which a block is full. The window holds three blocks, and more if the round trip is long. */
 export function blockBytes({ feed: { window, followers }, parameters, chainState }: CrashState): number {
-  const blocks = Math.min(hasLeader(chainState.document) ? parameters.window : 1, 3 + (window.baseMs ?? 0) / QUEUE_MS);
+  const undecidedMax = hasLeader(chainState.document) ? parameters.window : 1;
+  const blocks = Math.min(undecidedMax, WINDOW_BLOCKS + (window.baseMs ?? 0) / QUEUE_MS);
   return Math.min(parameters.blockBytesMax, Math.floor(window.bytesMax / blocks / followers.length));
 }
 
 /** Notes a value that leaves now. A value from an earlier round may be chosen at any moment, so it is not timed. */
 export function noteSent({ feed, now }: CrashState, { header, bundles }: Block, isNew = true): void {
-  const bytes = payloadBytes(bundles) + bundles.length * 64 + 512; // with the signatures and the header
+  const bytes = payloadBytes(bundles) + bundles.length * OVERHEAD_BYTES.bundle + OVERHEAD_BYTES.value;
   feed.window.forget(header.height);
   feed.window.forget(-header.height);
   feed.window.sent(isNew ? header.height : -header.height, bytes * feed.followers.length, now);

@@ -57,6 +57,18 @@ const UNACKNOWLEDGED_BYTES_MIN = 1 << 20;
 /** The longest round trip between honest members that the bounds of progress assume. */
 export const ROUND_TRIP_MS_MAX = 350;
 
+const REFERENCE_BYTES = 32;
+/** [LINK-3] A peer's round trip is the least of this many measurements. */
+const DELAY_SAMPLES = 3;
+/** [LINK-1] In crash-fault mode an unacknowledged offer counts as lost after this many T. */
+const CRASH_LOST_TIMEOUTS = 2;
+/** [REQ-6] All members are told of one overdue body at most once in this many T. */
+const ANNOUNCE_TIMEOUTS = 2;
+/** [BODY-4] The answers to f peers get the uplink divided by this. Each answer costs at least `bytesMin`. */
+const ANSWERS = { uplinkDivisor: 3, bytesMin: 1_024 } as const;
+/** [LINK-1] A lagging connection can idle the uplink for one T in this many. */
+const PAUSE_PERIOD_TIMEOUTS = 6;
+
 export interface KeptBody {
   readonly bundle: SignedBundle;
   /** The peer whose share holds the body. Null if the bundle is pooled here, or decided. */
@@ -190,6 +202,7 @@ export function roundTrips(s: SharedState, counts = (_: ReplicaId) => true): { q
     Math.min(exchangeWith(s, peer).baseMs + 2 * QUEUE_MS, ...exchangeWith(s, peer).delays);
   const others = peers.filter(counts).map(msTo);
   const sorted = peers.map(msTo).sort((a, b) => a - b);
+  // This replica is one member of the quorum, and the list counts from 0.
   const quorumMs = sorted[s.quorums.quorum - 2];
   if (quorumMs === undefined) return { quorumMs: ROUND_TRIP_MS_MAX, farthestMs: ROUND_TRIP_MS_MAX };
   // The (f+1)th longest round trip is no longer than that to some honest peer.
@@ -227,7 +240,9 @@ export function keep(s: SharedState, bundle: SignedBundle, offeredBy: ReplicaId 
   const body = s.bodies.kept.get(reference) ?? { bundle, offeredBy: null, at: s.now, announcedAt: null };
   s.bodies.kept.set(reference, body);
   count(s, body, -1);
-  count(s, Object.assign(body, { offeredBy, at: s.now }), 1);
+  body.offeredBy = offeredBy;
+  body.at = s.now;
+  count(s, body, 1);
   return body;
 }
 
@@ -255,7 +270,8 @@ export function leaveLanes({ bodies }: SharedState, reference: Hex): void {
 
 /** Frees the shares of decided bodies. The bodies stay until a sweep, because a member that lacks one may still ask for it. */
 export function releaseDecided(s: SharedState, bundles: readonly SignedBundle[]): void {
-  for (const bundle of s.bodies.kept.size > 0 ? bundles : []) {
+  if (s.bodies.kept.size === 0) return;
+  for (const bundle of bundles) {
     const reference = referenceOf(s.sha256, bundle);
     leaveLanes(s, reference);
     if (s.bodies.kept.has(reference)) keep(s, bundle);
@@ -279,12 +295,19 @@ export function sweepBodies(s: SharedState): void {
     leaveLanes(s, reference);
     for (const { held } of exchanges) held.delete(reference);
   }
-  for (const exchange of exchanges)
+  forgetLostOffers(s);
+}
+
+/** Stops waiting for the acknowledgements of old offers, and takes those offers out of the send window. */
+function forgetLostOffers(s: SharedState): void {
+  const { bodies, now } = s;
+  const { viewTimeoutMs } = s.parameters;
+  for (const exchange of bodies.exchanges.values())
     exchange.unacknowledged = exchange.unacknowledged.filter(
       ({ sentAt }) => now - sentAt <= KEPT_TIMEOUTS * viewTimeoutMs,
     );
   // [LINK-1] A long queue must not look like a loss, or the window would feed it. Under PBFT the answer to a probe clears a lost offer.
-  const lostMs = (isByzantine(s.chainState.document.protocol) ? KEPT_TIMEOUTS : 2) * viewTimeoutMs;
+  const lostMs = (isByzantine(s.chainState.document.protocol) ? KEPT_TIMEOUTS : CRASH_LOST_TIMEOUTS) * viewTimeoutMs;
   for (const number of bodies.awaited.keys()) {
     const { sentAt = now, load = 0 } = s.uplink.flights.get(number) ?? {};
     if (now - sentAt <= lostMs + transferMs(load)) continue;
@@ -317,16 +340,17 @@ export function onOffer(s: SharedState, offer: Offer, sender: ReplicaId, primary
   expectHoldings(s);
   // [BODY-4] References cost their sender as little as the answer costs here, so the sender pays for that answer.
   const named = exchange.namedAt - s.now > s.parameters.viewTimeoutMs ? [] : offer.references;
-  exchange.namedAt = Math.max(exchange.namedAt, s.now) + priceOf(s, 32 * named.length);
+  exchange.namedAt = Math.max(exchange.namedAt, s.now) + priceOf(s, REFERENCE_BYTES * named.length);
   const known = named.flatMap((reference) => s.bodies.kept.get(reference)?.bundle ?? []);
   for (const bundle of [...known, ...offer.bundles]) takeFrom(s, sender, bundle, true);
   const all = [...named, ...offer.bundles.map((bundle) => referenceOf(s.sha256, bundle))];
+  // `takeFrom` has stamped each body that it kept with the current time.
   const held = all.filter((reference) => s.bodies.kept.get(reference)?.at === s.now);
   noteHeld(s, exchange, held);
   const to = new Set([sender, held.length > 0 ? (primary ?? sender) : sender]);
   for (const reference of offer.isOverdue ? held : []) {
     const body = s.bodies.kept.get(reference)!; // it is held
-    if (body.announcedAt === null || s.now - body.announcedAt >= 2 * s.parameters.viewTimeoutMs) {
+    if (body.announcedAt === null || s.now - body.announcedAt >= ANNOUNCE_TIMEOUTS * s.parameters.viewTimeoutMs) {
       for (const peer of s.peers.keys()) to.add(peer);
       body.announcedAt = s.now;
     }
@@ -394,6 +418,7 @@ function acknowledge(s: SharedState, exchange: BodyExchange, seen: number): void
   for (const { number, sentAt } of arrived) {
     if (number === seen) measure(s, exchange, s.now - sentAt);
     const missing = awaited.get(number) ?? 0;
+    // The offer is delivered with the last acknowledgement that it needs. Only the newest offer's delay is known.
     if (missing > 1) awaited.set(number, missing - 1);
     if (missing !== 1) continue;
     awaited.delete(number);
@@ -404,8 +429,9 @@ function acknowledge(s: SharedState, exchange: BodyExchange, seen: number): void
 
 function measure(s: SharedState, exchange: BodyExchange, ms: number): void {
   const { uplink } = s;
-  exchange.delays = [...exchange.delays, ms].slice(-3);
+  exchange.delays = [...exchange.delays, ms].slice(-DELAY_SAMPLES);
   exchange.baseMs = Math.min(ms, exchange.baseMs);
+  // If even the smallest window shows a delay, the route has grown longer, so the base moves towards the new delay.
   if (uplink.isPathLonger && uplink.bytes <= 2 * uplink.bytesMax) exchange.baseMs += (ms - exchange.baseMs) / 4;
   // [LINK-5] Answers to catch-up requests are outside the window, and can fill the uplink alone.
   if (2 * uplink.bytes < uplink.bytesMax && queueMs(s) > QUEUE_MS + uplink.slackMs) s.forwarder.blockedAt = s.now;
@@ -414,12 +440,11 @@ function measure(s: SharedState, exchange: BodyExchange, ms: number): void {
 /** [LINK-1] Returns the queue on the uplink, in ms. Each peer shows one, and f peers can make the (f+1)th shortest neither short nor long. */
 function queueMs(s: SharedState): number {
   const measured = [...s.bodies.exchanges.values()].filter(({ delays }) => delays.length > 0);
-  const queues = measured
-    .map(
-      ({ delays, baseMs, unacknowledged }) =>
-        Math.max(delays.at(-1)!, s.now - (unacknowledged[0]?.sentAt ?? s.now)) - baseMs,
-    ) // it has a delay
-    .sort((a, b) => a - b);
+  const queueOf = ({ delays, baseMs, unacknowledged }: BodyExchange) => {
+    const waitingMs = s.now - (unacknowledged[0]?.sentAt ?? s.now);
+    return Math.max(delays.at(-1)!, waitingMs) - baseMs; // a measured peer has a delay
+  };
+  const queues = measured.map(queueOf).sort((a, b) => a - b);
   return queues[s.quorums.oneHonest - 1] ?? 0;
 }
 
@@ -494,7 +519,7 @@ export function offer(
 export const uplinkRate = ({ uplink }: SharedState): number => Math.max(THINNEST_BYTES_PER_MS, uplink.shownBytesPerMs);
 
 /** [BODY-4] Returns the price of an answer, in ms. The answers to f peers get a third of the uplink together. */
-const priceOf = (s: SharedState, bytes: number): number => (3 * s.quorums.f * bytes) / uplinkRate(s);
+const priceOf = (s: SharedState, bytes: number): number => (ANSWERS.uplinkDivisor * s.quorums.f * bytes) / uplinkRate(s);
 
 const isStalled = (s: SharedState): boolean =>
   s.chain.length > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs / 2;
@@ -519,7 +544,7 @@ export function pausesForLag(s: SharedState): boolean {
     unacknowledged.some(({ bundles }) => bundles.length > 0);
   if (!livePeers(s).some((peer) => lags(exchangeWith(s, peer)))) return false;
   if (now >= bodies.pause.nextAt)
-    bodies.pause = { until: now + queuedMs + viewTimeoutMs, nextAt: now + queuedMs + 6 * viewTimeoutMs };
+    bodies.pause = { until: now + queuedMs + viewTimeoutMs, nextAt: now + queuedMs + PAUSE_PERIOD_TIMEOUTS * viewTimeoutMs };
   return true;
 }
 
@@ -540,7 +565,7 @@ export function answerRequests(s: SharedState): void {
       exchange.asked.delete(reference);
     }
     // An empty answer has a price too, because finding nothing takes time.
-    exchange.answerAt = Math.max(exchange.answerAt, s.now) + priceOf(s, Math.max(1_024, bytesOf(batch.bundles)));
+    exchange.answerAt = Math.max(exchange.answerAt, s.now) + priceOf(s, Math.max(ANSWERS.bytesMin, bytesOf(batch.bundles)));
     if (batch.bundles.length > 0) exchange.answered = offer(s, batch.bundles, { to: [peer], withBodies: [peer] });
   }
 }

@@ -138,8 +138,16 @@ const BLOCK_BYTES_GUESS = 8 << 10;
 const CHUNK_OVERHEAD_BYTES = 512;
 /** [PBFT-CU-6] After a transfer, a replica that fetches this many times as fast as the chain grows needs no further checkpoint. */
 const GAIN_FACTOR = 9 / 8;
+/** [PBFT-CU-6] At this shortfall the replica asks for a checkpoint instead of blocks. */
 const SHORTFALL_MAX = 8;
+/** [PBFT-CU-6] A full answer takes this much off the shortfall. */
 const REQUESTS_PER_FULL_ANSWER = 4;
+/** A peer that has lied or stayed silent is skipped for this many view timeouts. */
+const SKIP_TIMEOUTS = 4;
+/** [LINK-21] A replica that is only a little behind waits this many heartbeats for the votes, before it asks. */
+const VOTES_HEARTBEATS = 2;
+/** A request for blocks aims at this part of a frame, because the size of the blocks is only a guess. */
+const FRAME_PART = 3 / 4;
 /** [PBFT-CU-7] In view timeouts: long enough to ask a skipped peer again. Each faulty peer can waste one more. */
 const DELIVERY_TIMEOUTS = 8;
 
@@ -237,18 +245,23 @@ export class CatchUp {
     const goal = this.#goal(host);
     if (goal <= height) return this.#caughtUp(host);
     this.#gainedAt ??= host.now;
-    if (this.#request !== null) {
-      if (host.now - this.#request.at < host.parameters.viewTimeoutMs) return;
-      this.#passOver(host, this.#request.peer);
-      this.#request = null;
-    }
+    if (this.#awaitsCheckpoint(host)) return;
     if (this.#behind === null || (this.#behind.at < height && !this.#announced))
       this.#behind = { since: host.now, at: height };
     // [LINK-21] Votes usually arrive shortly after the status, and large blocks some time later, so wait for them.
     const near = goal <= horizonAbove(height, host.parameters) && !this.#announced;
-    const isSoon = host.now - this.#behind.since < 2 * host.parameters.heartbeatMs + transitMs(host);
+    const isSoon = host.now - this.#behind.since < VOTES_HEARTBEATS * host.parameters.heartbeatMs + transitMs(host);
     if (near && (isSoon || awaitsBodies)) return;
     this.#ask(host, goal);
+  }
+
+  /** True while a request for a checkpoint is open. After a view timeout, ends the request and skips its peer. */
+  #awaitsCheckpoint(host: CatchUpHost): boolean {
+    if (this.#request === null) return false;
+    if (host.now - this.#request.at < host.parameters.viewTimeoutMs) return true;
+    this.#passOver(host, this.#request.peer);
+    this.#request = null;
+    return false;
   }
 
   /** The highest height that a certificate proves or a peer claims. A liar's claim costs one unanswered request at a time. */
@@ -284,11 +297,7 @@ export class CatchUp {
 
   /** Fetches the certificate of a checkpoint that this replica passed during catch-up, because the window depends on it. */
   #learnStable(host: CatchUpHost): void {
-    if (this.#request !== null) {
-      if (host.now - this.#request.at < host.parameters.viewTimeoutMs) return;
-      this.#passOver(host, this.#request.peer);
-      this.#request = null;
-    }
+    if (this.#awaitsCheckpoint(host)) return;
     for (const [replica, { status, connected }] of host.peers) {
       if (!connected || status === null || this.#isPassedOver(host, replica)) continue;
       if (status.stable <= host.checkpoints.stableHeight || status.stable > host.chainState.height) continue;
@@ -310,6 +319,7 @@ export class CatchUp {
       this.#announced = true;
       host.out.events.push({ type: 'catching-up', from, to: believed });
     }
+    // [PBFT-CU-6] The next block is scarce if an honest peer has pruned it, or if nothing has arrived for a long time.
     const isScarce = honestClaim(host, 'lowest') > from || isOverdue(host, this.#gainedAt ?? host.now);
     if (!isScarce) this.#shortfall = 0;
     const isAsked = this.#rangeAt(from) !== undefined;
@@ -364,7 +374,7 @@ export class CatchUp {
       const serving = this.#having(host, from).filter((peer) => serves(host, peer, from));
       const source = this.#blockRequests.withRoom(rotated(serving, this.#turn));
       if (source === undefined) break;
-      const bytes = Math.min(source.bytesMax / 2, (3 / 4) * PAYLOAD_BYTES_MAX);
+      const bytes = Math.min(source.bytesMax / 2, FRAME_PART * PAYLOAD_BYTES_MAX);
       const count = Math.max(1, Math.min(BLOCKS_PER_REQUEST, Math.floor(bytes / blockBytes)));
       // The newest few blocks come with the answer before them.
       if (from > next && goal - from + 1 < Math.min(count, host.parameters.window)) break;
@@ -594,7 +604,7 @@ export class CatchUp {
   }
 
   #passOver(host: CatchUpHost, peer: ReplicaId): void {
-    this.#passedOver.set(peer, plus.millis(host.now, 4 * host.parameters.viewTimeoutMs));
+    this.#passedOver.set(peer, plus.millis(host.now, SKIP_TIMEOUTS * host.parameters.viewTimeoutMs));
   }
 
   #isPassedOver(host: CatchUpHost, peer: ReplicaId): boolean {

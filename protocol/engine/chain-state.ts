@@ -560,12 +560,16 @@ export class ChainState {
 
 /** Precedes the grants. MessagePack never uses this byte, so no document begins with it. */
 const GRANTS_MARK = 0xc1;
+/** The size of the tree, and the number of hashes in its frontier. */
+const FRONTIER_PREFIX_BYTES = 8 + 4;
+/** The mark, and the length of the grants. */
+const GRANTS_PREFIX_BYTES = 1 + 4;
 
 function encodeLogChunk(frontier: Frontier, grants: Grants, document: EpochDocument): Bytes {
   const { size, hashes } = frontier.state();
-  const parts = [new LayoutWriter(12).u64(size).u32(hashes.length).done(), ...hashes];
+  const parts = [new LayoutWriter(FRONTIER_PREFIX_BYTES).u64(size).u32(hashes.length).done(), ...hashes];
   const lists = encodeGrants(grants); // GRANT-8
-  if (lists.length > 0) parts.push(new LayoutWriter(5).u8(GRANTS_MARK).u32(lists.length).done(), lists);
+  if (lists.length > 0) parts.push(new LayoutWriter(GRANTS_PREFIX_BYTES).u8(GRANTS_MARK).u32(lists.length).done(), lists);
   // [EPO-10] The state includes its epoch document, except in epoch 0, which the genesis document defines.
   if (document.epoch > 0) parts.push(encodeEpoch(document));
   return concat(...parts);
@@ -575,14 +579,14 @@ function partsOf(chunk: Bytes) {
   const reader = new LayoutReader(chunk);
   const size = reader.u64();
   const hashes = Array.from({ length: reader.u32() }, () => reader.bytes(32));
-  const rest = chunk.subarray(12 + 32 * hashes.length);
-  const end = rest[0] === GRANTS_MARK ? 5 + new LayoutReader(rest.subarray(1)).u32() : 0;
-  return { size, hashes, grants: rest.subarray(5, end), document: rest.subarray(end) };
+  const rest = chunk.subarray(FRONTIER_PREFIX_BYTES + 32 * hashes.length);
+  const end = rest[0] === GRANTS_MARK ? GRANTS_PREFIX_BYTES + new LayoutReader(rest.subarray(1)).u32() : 0;
+  return { size, hashes, grants: rest.subarray(GRANTS_PREFIX_BYTES, end), document: rest.subarray(end) };
 }
 
 /** Decodes the chunk of this epoch and height. The chunk must be certified or written by this replica. */
 function decodeLogChunk(sha256: Sha256, chunk: Bytes | undefined, epoch: EpochDocument, height: Height) {
-  assert(chunk !== undefined && chunk.length >= 12, 'a certified state has its log chunk');
+  assert(chunk !== undefined && chunk.length >= FRONTIER_PREFIX_BYTES, 'a certified state has its log chunk');
   const { size, hashes, grants } = partsOf(chunk);
   const frontier = Frontier.restore(sha256, { size, hashes });
   assert(frontier !== undefined && size === height, 'a certified log chunk is well formed');

@@ -22,8 +22,9 @@ interface DiskHost {
 
 /** [DISK-2] While f+1 members report low disks, the pool admits and offers only control and grant transactions. */
 export function heedDisks(s: DiskHost): void {
-  if (s.pool.controlOnly === lowDisks(s).length > s.quorums.f) return;
-  s.pool.controlOnly = !s.pool.controlOnly;
+  const areTooManyLow = lowDisks(s).length > s.quorums.f;
+  if (s.pool.controlOnly === areTooManyLow) return;
+  s.pool.controlOnly = areTooManyLow;
   // Forward the bundles that were held back again.
   s.forwarder.to = null;
   s.mayPropose = true;

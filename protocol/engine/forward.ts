@@ -58,6 +58,7 @@ import type { UplinkLoad } from '../explanation.ts';
 import { FORWARD_BUNDLES_MAX } from '../wire/limits.ts';
 import {
   answerRequests,
+  type BodyExchange,
   BundleBatch,
   bytesOf,
   connectedPeers,
@@ -95,6 +96,21 @@ const BLOCK_SHARE_MIN = 1 / 128;
 
 /** The flight of an adopted bundle. No offer has this number, so the bundle's clock waits for no acknowledgement. */
 const ADOPTED = 0;
+
+/** [BODY-2] The part of its share in a peer's store that the lane may fill, by the kind of the next bundle. */
+const STORE_PART = { early: 1 / 4, usual: 1 / 2, urgent: 3 / 4, adopted: 3 / 4 } as const;
+/** [REQ-5] The lanes of all members together hold this many windows of blocks. A lane may always hold two blocks. */
+const LANE_SIZE = { windowsOfAll: 4, blocksMin: 2 } as const;
+/** [BODY-2] The references of the lane are offered again after this many T, so that the peers keep the bodies. */
+const REPEAT_TIMEOUTS = 4;
+/** [LINK-2] This many offers may always be in flight, so that the uplink works while an acknowledgement travels. */
+const OFFERS_IN_FLIGHT = 2;
+/** [LINK-4] A message and its acknowledgement wait for this many turns of busy event loops. */
+const TURNS_PER_ROUND_TRIP = 4;
+/** [REQ-5] A body that a backup lacks is owed only after this many times its transfer time to all members. */
+const LACKED_FACTOR = 1.5;
+/** [REQ-6] All adoptions together get the uplink divided by this: a third, or an eighth while the uplink is full. */
+const ADOPTION_DIVISOR = { usual: 3, blocked: 8 } as const;
 
 /** A bundle in this member's lane. */
 interface SentBundle {
@@ -153,7 +169,12 @@ export class Forwarder {
 }
 
 /** A message and its acknowledgement wait for several turns of busy event loops. Returns that time, in ms. */
-export const busyMs = ({ forwarder }: SharedState): number => 4 * forwarder.lagMs;
+export const busyMs = ({ forwarder }: SharedState): number => TURNS_PER_ROUND_TRIP * forwarder.lagMs;
+
+const isPbft = (s: SharedState): boolean => isByzantine(s.chainState.document.protocol);
+
+/** Returns how often a body must be sent: to every other member under PBFT, and otherwise only to the leader. */
+const copiesOf = (s: SharedState): number => (isPbft(s) ? s.members.length - 1 : 1);
 
 /** [REQ-1] Sends new bundles, answers requests for bodies, and repeats late bundles. `primary` is null if no bundles can leave now. */
 export function handOn(s: SharedState, primary: ReplicaId | null, allowedMs: number, mayAdopt = false): void {
@@ -168,18 +189,19 @@ export function handOn(s: SharedState, primary: ReplicaId | null, allowedMs: num
   for (const bundle of isNew ? s.pool.waiting() : fresh) enqueue(s, bundle);
   if (s.now >= forwarder.checkAt) checkLane(s, allowedMs);
   const isSaturated = forwarder.waitingBytes * (s.members.length - 1) > uplinkRate(s) * s.parameters.viewTimeoutMs;
+  // [LINK-1] [BODY-4] New bundles wait while a connection lags, or while the chain waits for a body from here.
   if (isSaturated && isBlocked(s) && pausesForLag(s)) forwarder.blockedAt = s.now;
   else if (forwarder.lane.size === 0 || !isRepairing(s)) sendWaiting(s, primary, allowedMs);
   if (mayAdopt) for (const peer of s.peers.keys()) adoptFrom(s, peer, allowedMs);
 }
 
 const audienceOf = (s: SharedState): ReplicaId[] =>
-  connectedPeers(s).filter((peer) => isByzantine(s.chainState.document.protocol) || peer === s.forwarder.to);
+  connectedPeers(s).filter((peer) => isPbft(s) || peer === s.forwarder.to);
 
 /** [PBFT-NV-6] Begins again with another proposer. The offered bodies are with all members, so their references are enough. */
 function sendAgain(s: SharedState, primary: ReplicaId | null): void {
   const { forwarder } = s;
-  const isShared = primary !== null && isByzantine(s.chainState.document.protocol);
+  const isShared = primary !== null && isPbft(s);
   const offered = [...forwarder.lane.values()].filter(({ isOffered }) => isOffered && isShared);
   for (const reference of forwarder.lane.keys()) forget(s, reference);
   Object.assign(forwarder, {
@@ -207,7 +229,7 @@ function inParts(sent: readonly SentBundle[]): SignedBundle[][] {
  */
 export function offerLaneTo(s: SharedState, peer: ReplicaId): void {
   const parts = inParts([...s.forwarder.lane.values()].filter(({ isOffered }) => isOffered));
-  if (parts.length === 0 && isByzantine(s.chainState.document.protocol)) parts.push([]);
+  if (parts.length === 0 && isPbft(s)) parts.push([]);
   if (audienceOf(s).includes(peer)) for (const part of parts) offer(s, part, { to: [peer] });
 }
 
@@ -223,13 +245,17 @@ function enqueue(s: SharedState, bundle: SignedBundle): void {
   if (isSelfAuthorised(bundle) && bundle.sequence === 1) return void urgent.push(bundle);
   waiting.set(digest, bundle);
   s.forwarder.waitingBytes += bundle.payload.length;
-  if (clients.get(client)?.push(digest) === undefined) clients.set(client, [digest]);
+  const queue = clients.get(client);
+  if (queue === undefined) clients.set(client, [digest]);
+  else queue.push(digest);
 }
 
 /** [REQ-4] Returns the next bundle to leave. The oldest bundle and the clients in turn alternate, so that neither can starve the other. */
 function peek({ urgent, waiting, clients, isOldestsTurn }: Forwarder): SignedBundle | undefined {
   if (urgent.length > 0 || waiting.size === 0) return urgent[0];
-  return isOldestsTurn ? waiting.values().next().value : waiting.get(clients.values().next().value![0]!); // a bundle waits
+  if (isOldestsTurn) return waiting.values().next().value;
+  const queue = clients.values().next().value!; // a bundle waits, so some client has a queue
+  return waiting.get(queue[0]!); // an empty queue is deleted
 }
 
 /** Takes the bundle that `peek` has returned. It is the first one of its client. */
@@ -248,7 +274,8 @@ function take(forwarder: Forwarder, bundle: SignedBundle): void {
 function isLaneShort(s: SharedState, allowedMs: number): boolean {
   const { viewTimeoutMs, window } = s.parameters;
   const owedBlocks = (LANE_TIMEOUTS * viewTimeoutMs) / blockMsOf(s, allowedMs);
-  return s.forwarder.blocks < Math.max(2, Math.min(owedBlocks, window * Math.min(1, 4 / s.members.length)));
+  const fairBlocks = window * Math.min(1, LANE_SIZE.windowsOfAll / s.members.length);
+  return s.forwarder.blocks < Math.max(LANE_SIZE.blocksMin, Math.min(owedBlocks, fairBlocks));
 }
 
 function hasOwn({ lane }: Forwarder): boolean {
@@ -256,34 +283,40 @@ function hasOwn({ lane }: Forwarder): boolean {
   return false;
 }
 
+/** True if the lane may take the next waiting bundle. */
+function laneHasRoom(s: SharedState, allowedMs: number): boolean {
+  const { forwarder } = s;
+  if (forwarder.urgent.length > 0) return isWithinShare(s, forwarder.used, STORE_PART.urgent);
+  // Adopted bundles must not keep out all of this member's own.
+  return (isLaneShort(s, allowedMs) || !hasOwn(forwarder)) && isWithinShare(s, forwarder.used, STORE_PART.usual);
+}
+
 /** [LINK-2] Sends waiting bundles, as far as the lane and the send window have room. */
 function sendWaiting(s: SharedState, primary: ReplicaId, allowedMs: number): void {
   const { forwarder, uplink, pool, parameters } = s;
-  const copies = isByzantine(s.chainState.document.protocol) ? s.members.length - 1 : 1;
-  // Adopted bundles must not keep out all of this member's own.
-  const hasRoom = () =>
-    forwarder.urgent.length > 0
-      ? isWithinShare(s, forwarder.used, 3 / 4)
-      : (isLaneShort(s, allowedMs) || !hasOwn(forwarder)) && isWithinShare(s, forwarder.used, 1 / 2);
+  const copies = copiesOf(s);
+  const hasRoom = () => laneHasRoom(s, allowedMs);
   for (let first = peek(forwarder); first !== undefined && hasRoom(); first = peek(forwarder)) {
     const { length } = first.payload;
+    // A forward needs room for one copy here. The primary's window is probably like this one, and must hold all copies.
     const isForward = s.now >= forwarder.offersUntil && length <= uplink.room && length * copies <= uplink.bytesMax;
     if (!isForward && !mayOffer(s)) {
       forwarder.blockedAt = s.now;
       if (copies > 1) keepOffering(s);
       return;
     }
+    // An offer has a fixed cost, so a small one waits for more bundles if another offer has just left.
     const isSoon = s.bodies.awaited.size > 0 && s.now - forwarder.offeredAt < QUEUE_MS / 2;
     if (!isForward && isSoon && forwarder.urgent.length === 0 && forwarder.waitingBytes < WORTHWHILE_BYTES) return;
     const batch = new BundleBatch(
       parameters,
       isForward ? Math.min(uplink.room, uplink.bytesMax / copies) : bundleBytesFor(s, copies),
     );
-    const flight = s.bodies.number + 1;
+    const flight = s.bodies.number + 1; // the number that the message will get
     for (let next = peek(forwarder); next !== undefined && hasRoom() && batch.fits(next); next = peek(forwarder)) {
       take(forwarder, next);
       // [LINK-40] Early bundles may never be ordered, so they must leave room for the others. The pool reports them again.
-      const mustWait = pool.isEarly(next.digest) && !isWithinShare(s, forwarder.used, 1 / 4);
+      const mustWait = pool.isEarly(next.digest) && !isWithinShare(s, forwarder.used, STORE_PART.early);
       if (pool.has(next.digest) && !mustWait && batch.add(next)) noteSent(s, next, flight, !isForward);
     }
     if (batch.bundles.length === 0) continue;
@@ -297,7 +330,7 @@ function keepOffering({ forwarder, now, parameters }: SharedState): void {
 }
 
 /** [LINK-2] True if another offer may leave. Two may always be in flight, so that the uplink works while an acknowledgement travels. */
-const mayOffer = ({ uplink, bodies }: SharedState): boolean => uplink.room > 0 || bodies.awaited.size < 2;
+const mayOffer = ({ uplink, bodies }: SharedState): boolean => uplink.room > 0 || bodies.awaited.size < OFFERS_IN_FLIGHT;
 
 const bundleBytesFor = (s: SharedState, copies: number): number =>
   Math.max(WORTHWHILE_BYTES, Math.floor((s.uplink.bytesPerMs * QUEUE_MS) / 2 / copies));
@@ -393,7 +426,7 @@ const blockMsOf = ({ members, parameters }: SharedState, allowedMs: number): num
 
 /** [REQ-5] A primary limits the bodies that a backup may lack (BODY-9). Of those the lane is owed two thirds of what its own uplink can offer. */
 const lackedMsOf = (s: SharedState, { bundle, isLacked }: SentBundle): number =>
-  isLacked ? (1.5 * bundle.payload.length * (s.members.length - 1)) / uplinkRate(s) : 0;
+  isLacked ? (LACKED_FACTOR * bundle.payload.length * (s.members.length - 1)) / uplinkRate(s) : 0;
 
 /** [REQ-5] Returns when this bundle's turn has come. */
 function turnOf(s: SharedState, sent: SentBundle, allowedMs: number): number {
@@ -422,7 +455,8 @@ export function owedSince(s: SharedState, allowedMs: number): number | null {
 export function noteDecided(s: SharedState, bundles: readonly SignedBundle[], allowedMs: number): void {
   const { forwarder } = s;
   releaseDecided(s, bundles);
-  for (const bundle of forwarder.lane.size > 0 ? bundles : []) {
+  if (forwarder.lane.size === 0) return;
+  for (const bundle of bundles) {
     const reference = referenceOf(s.sha256, bundle);
     const sent = forwarder.lane.get(reference);
     if (sent === undefined) continue;
@@ -439,55 +473,92 @@ export function noteDecided(s: SharedState, bundles: readonly SignedBundle[], al
 
 /** Finds the bundles that are stuck or gone, offers the forwarded ones that are late, and calls late offered ones overdue. */
 function checkLane(s: SharedState, allowedMs: number): void {
-  const { forwarder, chainState, pool } = s;
+  const { forwarder, pool } = s;
   const { heartbeatMs, viewTimeoutMs } = s.parameters;
   forwarder.checkAt = s.now + heartbeatMs / 2;
-  // A replica that is behind cannot know which of its bundles are decided, so it judges as of an earlier time.
-  const others = { height: s.catchUp.believed(s), at: s.now };
-  for (const { height, at } of [forwarder.others, others])
-    if (height <= chainState.height) Object.assign(forwarder, { knownUntil: at, others });
-  const now = forwarder.knownUntil;
-  // Faulty members can keep it behind. It then leaves the timing to the adopters, and an old bundle no longer holds up new ones.
-  const isOld = (at: number) => s.now - at > LANE_TIMEOUTS * viewTimeoutMs;
-  const isPbft = isByzantine(chainState.document.protocol);
-  const isBehind = isPbft && isOld(now);
+  updateKnownUntil(s);
+  // Faulty members can keep this replica behind. It then leaves the timing to the adopters.
+  const isBehind = isPbft(s) && isOld(s, forwarder.knownUntil);
   if (isBehind) Object.assign(forwarder, { offersUntil: s.now + viewTimeoutMs, overdueUntil: s.now + viewTimeoutMs });
+  // Drop the first waiting bundles if they have left the pool.
   for (let next = peek(forwarder); next !== undefined && !pool.has(next.digest); next = peek(forwarder))
     take(forwarder, next);
   if (forwarder.lane.size === 0) return;
+  reviewLane(s, allowedMs, isBehind);
+  resendLate(s, allowedMs);
+}
+
+/** True if this time is longer ago than a whole lane may take. */
+const isOld = ({ now, parameters }: SharedState, at: number): boolean =>
+  now - at > LANE_TIMEOUTS * parameters.viewTimeoutMs;
+
+/**
+ * [REQ-2] Moves `knownUntil` to the latest noted time at which the others had decided no more than this replica has now.
+ * A replica that is behind cannot know which of its bundles are decided, so it judges its lane as of that time.
+ */
+function updateKnownUntil(s: SharedState): void {
+  const { forwarder, chainState } = s;
+  const others = { height: s.catchUp.believed(s), at: s.now };
+  for (const { height, at } of [forwarder.others, others])
+    if (height <= chainState.height) Object.assign(forwarder, { knownUntil: at, others });
+}
+
+/** Finds the bundles of the lane that are lacked or stuck, removes those that have left the pool, and counts the rest. */
+function reviewLane(s: SharedState, allowedMs: number, isBehind: boolean): void {
+  const { forwarder, chainState, pool } = s;
   const tryNext = chainState.draft([], { isOneBlock: false });
   const backups = livePeers(s).flatMap((peer) => (peer === forwarder.to ? [] : exchangeWith(s, peer)));
   forwarder.blocks = 0;
   for (const [reference, sent] of forwarder.lane) {
     sent.isLacked = sent.isOffered && backups.some((backup) => !holds(s, backup, reference));
     sent.isStuck = !pool.has(sent.bundle.digest) || pool.holdsBack(sent.bundle) || tryNext(sent.bundle) !== null;
+    // The primary does not owe such a bundle yet, so its clock starts again.
     if (sent.isStuck || s.bodies.awaited.has(sent.flight)) sent.at = Math.max(sent.at, s.now);
-    if (!sent.isStuck && !(isBehind && isOld(sent.sentAt)))
+    // If this replica is behind, an old bundle is probably decided, and must not keep new ones out of the lane.
+    if (!sent.isStuck && !(isBehind && isOld(s, sent.sentAt)))
       forwarder.blocks += Math.max(blockShareOf(s, sent.bundle), lackedMsOf(s, sent) / blockMsOf(s, allowedMs));
+    // The height was decided without this bundle.
     if (sent.height !== null && sent.height <= chainState.height) sent.height = null;
     if (!pool.has(sent.bundle.digest)) forget(s, reference);
   }
-  const proposedMs = isPbft ? viewTimeoutMs / 8 + 2 * neededTripMs(s) + busyMs(s) : viewTimeoutMs / 2;
-  const lane = [...forwarder.lane.values()];
-  const late = lane.filter(
-    ({ isOffered, height, at }) => isPbft && !isOffered && height === null && now - at > proposedMs,
+}
+
+/** [LINK-2] [REQ-6] Acts on late bundles: switches to offering, offers the forwarded ones, and repeats references. */
+function resendLate(s: SharedState, allowedMs: number): void {
+  const { forwarder } = s;
+  const { viewTimeoutMs } = s.parameters;
+  const now = forwarder.knownUntil;
+  // The time within which a bundle should be in a proposal.
+  const proposedMs = isPbft(s) ? viewTimeoutMs / 8 + 2 * neededTripMs(s) + busyMs(s) : viewTimeoutMs / 2;
+  const lateForwards = [...forwarder.lane.values()].filter(
+    ({ isOffered, height, at }) => isPbft(s) && !isOffered && height === null && now - at > proposedMs,
   );
   const unproposed = firstOwed(s, true);
   const isTooLate = now > (owedSince(s, allowedMs) ?? now) + allowedMs;
   const isOverdue = isTooLate || (unproposed !== undefined && now > turnOf(s, unproposed, allowedMs) + proposedMs);
-  if (isPbft && (isOverdue || late.length > 0)) keepOffering(s);
-  if (isPbft && isTooLate) forwarder.overdueUntil = forwarder.offersUntil;
-  for (const { bundle } of late) forget(s, referenceOf(s.sha256, bundle));
-  forwarder.urgent.push(...late.map(({ bundle }) => bundle));
-  // [BODY-2] A reference also repairs a lost offer, and keeps the body in the peers' stores.
+  if (isPbft(s) && (isOverdue || lateForwards.length > 0)) keepOffering(s);
+  if (isPbft(s) && isTooLate) forwarder.overdueUntil = forwarder.offersUntil;
+  // The late forwards leave the lane, and are the next bundles to be offered.
+  for (const { bundle } of lateForwards) forget(s, referenceOf(s.sha256, bundle));
+  forwarder.urgent.push(...lateForwards.map(({ bundle }) => bundle));
+  repeatReferences(s, isOverdue, proposedMs);
+}
+
+/**
+ * [BODY-2] Offers references of the lane again: once as soon as a bundle is stuck or overdue, and otherwise at intervals.
+ * A reference also repairs a lost offer, and keeps the body in the peers' stores.
+ */
+function repeatReferences(s: SharedState, isOverdue: boolean, proposedMs: number): void {
+  const { lane, knownUntil: now } = s.forwarder;
+  const repeatMs = REPEAT_TIMEOUTS * s.parameters.viewTimeoutMs;
   const isDue = ({ sentAt, at, isStuck, repeatedAt, flight }: SentBundle) => {
     const isFirst = repeatedAt === null && (isStuck || (isOverdue && now - at > proposedMs));
-    return !s.bodies.awaited.has(flight) && (isFirst || now - (repeatedAt ?? sentAt) > 4 * viewTimeoutMs);
+    return !s.bodies.awaited.has(flight) && (isFirst || now - (repeatedAt ?? sentAt) > repeatMs);
   };
-  const repeated = [...forwarder.lane.values()].filter(isDue).slice(0, REPEATED_MAX);
+  const repeated = [...lane.values()].filter(isDue).slice(0, REPEATED_MAX);
   for (const sent of repeated) sent.repeatedAt = s.now;
   const bundles = repeated.map(({ bundle }) => bundle);
-  if (bundles.length > 0) offer(s, bundles, { to: audienceOf(s), isOverdue: isOverdue && isPbft });
+  if (bundles.length > 0) offer(s, bundles, { to: audienceOf(s), isOverdue: isOverdue && isPbft(s) });
 }
 
 /**
@@ -497,7 +568,7 @@ function checkLane(s: SharedState, allowedMs: number): void {
  */
 function adoptFrom(s: SharedState, peer: ReplicaId, allowedMs: number): void {
   const exchange = exchangeWith(s, peer);
-  if (exchange.overdue.size === 0 || s.now < exchange.adoptAt || !isWithinShare(s, s.forwarder.used, 3 / 4)) return;
+  if (exchange.overdue.size === 0 || s.now < exchange.adoptAt || !isWithinShare(s, s.forwarder.used, STORE_PART.adopted)) return;
   // More adoptions do not help while the earlier ones are undecided.
   const bytesMax = ((QUEUE_MS + neededTripMs(s)) * uplinkRate(s)) / s.quorums.f;
   const { cost } = s.pool.usedBy(peer);
@@ -508,27 +579,39 @@ function adoptFrom(s: SharedState, peer: ReplicaId, allowedMs: number): void {
   const lacking = new Set<ReplicaId>();
   for (const [reference, at] of exchange.overdue) {
     const body = s.bodies.kept.get(reference);
-    const others = livePeers(s).filter((id) => !holds(s, exchangeWith(s, id), reference));
+    const unconfirmed = livePeers(s).filter((id) => !holds(s, exchangeWith(s, id), reference));
     const isWaiting = body !== undefined && s.bodies.lanes.get(peer)?.has(reference) === true;
     // The other backups get the time to say that they hold the body.
-    const isHeard = others.every((id) => id === s.forwarder.to) || s.now > at + neededTripMs(s);
-    const isHeld = isHeard && livePeers(s).length - others.length >= s.quorums.quorum - 1;
+    const isHeard = unconfirmed.every((id) => id === s.forwarder.to) || s.now > at + neededTripMs(s);
+    const isHeld = isHeard && livePeers(s).length - unconfirmed.length >= s.quorums.quorum - 1;
     if (isWaiting && !(isHeld && batch.fits(body.bundle))) break;
     exchange.overdue.delete(reference);
     if (!isWaiting || s.pool.admit(body.bundle, s, peer, true) !== 'pooled') continue;
     batch.add(body.bundle);
-    for (const id of others) lacking.add(id);
+    for (const id of unconfirmed) lacking.add(id);
   }
-  if (batch.bundles.length === 0) return;
+  if (batch.bundles.length > 0) sendAdopted(s, exchange, batch.bundles, lacking);
+}
+
+/** [REQ-6] Offers bundles that were just adopted from one peer, and makes that peer's next adoption wait for the uplink. */
+function sendAdopted(
+  s: SharedState,
+  exchange: BodyExchange,
+  bundles: readonly SignedBundle[],
+  lacking: ReadonlySet<ReplicaId>,
+): void {
   const withBodies = connectedPeers(s).filter((id) => lacking.has(id) || (lacking.size > 0 && id === s.forwarder.to));
-  const bytes = bytesOf(batch.bundles) * withBodies.length;
+  const bytes = bytesOf(bundles) * withBodies.length;
   const sources = 1 + [...s.bodies.exchanges.values()].filter(({ adoptAt }) => adoptAt > s.now).length;
-  exchange.adoptAt = s.now + ((isBlocked(s) ? 8 : 3) * sources * (bytes + OFFER_BYTES * s.peers.size)) / uplinkRate(s);
+  const divisor = isBlocked(s) ? ADOPTION_DIVISOR.blocked : ADOPTION_DIVISOR.usual;
+  exchange.adoptAt = s.now + (divisor * sources * (bytes + OFFER_BYTES * s.peers.size)) / uplinkRate(s);
   // The members that get references acknowledge while the bodies still travel. So the clock starts when the bodies must have left.
   const at = s.now + s.uplink.bytes / uplinkRate(s) + transferMs(bytes);
-  sendOffer(s, batch.bundles, withBodies);
-  for (const bundle of batch.bundles)
-    Object.assign(s.forwarder.lane.get(referenceOf(s.sha256, bundle))!, { at, flight: ADOPTED, repeatedAt: s.now }); // just sent
+  sendOffer(s, bundles, withBodies);
+  for (const bundle of bundles) {
+    const sent = s.forwarder.lane.get(referenceOf(s.sha256, bundle))!; // just sent
+    Object.assign(sent, { at, flight: ADOPTED, repeatedAt: s.now });
+  }
 }
 
 /** Returns when `handOn` next has something to do without an input. Infinity if the next heartbeat is early enough. */
@@ -547,7 +630,7 @@ const isBlocked = ({ forwarder: { blockedAt }, now, parameters }: SharedState): 
 /** [LINK-5] */
 export function uplinkLoad(s: SharedState): UplinkLoad {
   const { offersUntil, waitingBytes } = s.forwarder;
-  const copies = isByzantine(s.chainState.document.protocol) ? s.members.length - 1 : 1;
+  const copies = copiesOf(s);
   return {
     isFull: isBlocked(s),
     isOffering: s.now < offersUntil,

@@ -97,7 +97,8 @@ export class Observer {
    * @param recovered [REC-24] the next epoch, if a recovery has ended this one at this block
    */
   take(block: Block, certificate: Certificate | null, recovered: EpochDocument | null = null): LogRecord[] {
-    const { height, hash } = { height: block.header.height, hash: block.hash };
+    const { hash } = block;
+    const { height } = block.header;
     this.#apply(block);
     const records: LogRecord[] = [
       { type: 'block', height, hash, bytes: { header: block.headerBytes, body: bodyOf(block.bundles) } },

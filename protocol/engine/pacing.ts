@@ -21,6 +21,9 @@ const GAP_MS_PER_MEMBER = 2.5;
 /** An event loop is often this late although its processor has time. Beyond that, each ms of delay makes the gap this many ms. */
 const LAG = { usualMs: 10, factor: 8 } as const;
 
+/** The usual voting time is a moving average, which each block moves by its difference divided by this. */
+const VOTING_SMOOTHING = 4;
+
 export interface Pace {
   /** With fewer undecided blocks than this, a small block waits only for a busy processor. */
   readonly eagerDepth: number;
@@ -56,7 +59,7 @@ export function resumeProposing(s: SharedState): void {
 
 /** [PACE-1] [PACE-4] Notes how long a block took from its acceptance here to its decision. */
 export function noteVotingTime({ bodies }: SharedState, ms: number): void {
-  bodies.votingMs += (ms - bodies.votingMs) / 4;
+  bodies.votingMs += (ms - bodies.votingMs) / VOTING_SMOOTHING;
 }
 
 /**

@@ -64,8 +64,11 @@ import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { Learner } from './learner.ts';
-import { Proposer } from './proposer.ts';
+import { ownBallotAbove, Proposer } from './proposer.ts';
 import { proposalIn, proposeAgain, sayProposal, supply } from './retransmit.ts';
+
+/** [PXS-B-3] A proposer backs off for up to this many heartbeats, doubled with each failure at most so many times. */
+const BACK_OFF = { heartbeats: 4, doublingsMax: 6 } as const;
 
 export class BasicPaxos extends CrashCore {
   readonly #acceptor = new Acceptor();
@@ -141,11 +144,9 @@ export class BasicPaxos extends CrashCore {
     const { s } = this;
     if (this.#proposer.phase !== 'idle' || s.now < this.#restsUntil || !this.active) return;
     if (this.#slot > s.checkpoints.anchorHeight + PROPOSED_INTERVALS * s.parameters.checkpointInterval) return;
-    const left = this.#acceptor.open > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs;
-    if (!left && s.pool.pick([], s.chainState, s.parameters).length === 0) return;
-    const n = this.members;
-    const above = Math.max(this.#seen, this.#acceptor.promised) + 1;
-    const ballot = asView(above + ((((s.self - above) % n) + n) % n)); // PXS-P-1
+    const isAbandoned = this.#acceptor.open > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs;
+    if (!isAbandoned && s.pool.pick([], s.chainState, s.parameters).length === 0) return;
+    const ballot = ownBallotAbove(Math.max(this.#seen, this.#acceptor.promised), s.self, this.members); // PXS-P-1
     this.#seen = ballot;
     this.#begunAt = s.now;
     this.#begun += 1;
@@ -183,8 +184,8 @@ export class BasicPaxos extends CrashCore {
     this.#proposer.resign();
     this.#failed += 1;
     const drawn = s.sha256(new LayoutWriter(16).u64(ballot).u64(s.self).done());
-    const share = ((drawn[0]! << 8) | drawn[1]!) / 0x1_0000;
-    const longest = 4 * s.parameters.heartbeatMs * 2 ** Math.min(this.#failed, 6);
+    const share = ((drawn[0]! << 8) | drawn[1]!) / 0x1_0000; // from 0 to just below 1
+    const longest = BACK_OFF.heartbeats * s.parameters.heartbeatMs * 2 ** Math.min(this.#failed, BACK_OFF.doublingsMax);
     this.#restsUntil = plus.millis(s.now, Math.ceil(share * longest));
   }
 

@@ -51,6 +51,10 @@ const isFast = (round: View): boolean => round % 2 === 0;
 const COLLISIONS_MAX = 3;
 /** The leader proposes alone for 2 T at first. The period doubles each time, up to this exponent. */
 const DOUBLINGS_MAX = 6;
+/** A ballot that has stayed open for this many T resets the doubling. */
+const CALM_TIMEOUTS = 16;
+/** Each block that needs no classic round takes this off the score of collisions. */
+const COLLISION_DECAY = 1 / 4;
 
 export class FastPaxos extends MultiPaxos {
   readonly #quorum: number;
@@ -101,8 +105,10 @@ export class FastPaxos extends MultiPaxos {
       const name = toHex(report.hash);
       found.set(name, [...(found.get(name) ?? []), report]);
     }
+    // Most votes first. The hash breaks a tie, so that the order of the reports does not matter.
     const byVotes = [...found].sort(([a, x], [b, y]) => y.length - x.length || (a < b ? -1 : 1));
     const votes = byVotes[0]![1];
+    // The votes that a value needs among these acceptors to have a fast quorum with all the others.
     const mayBeChosen = asked + this.#quorum - this.members;
     assert((byVotes[1]?.[1].length ?? 0) < mayBeChosen, 'of one slot and fast round one value at most may be chosen');
     return { ballot: last.ballot, hash: votes[0]!.hash, holders: votes.map(({ by }) => by) };
@@ -218,6 +224,7 @@ export class FastPaxos extends MultiPaxos {
       const since = this.#patience.get(slot) ?? s.now;
       this.#patience.set(slot, since);
       const bound = this.pick(reports, reports.length);
+      // No value can reach a fast quorum any more, even with all acceptors that have not answered.
       const collided = bound.holders.length + this.members - reports.length < this.#quorum;
       if (!collided && s.now - since <= s.parameters.viewTimeoutMs / 4) continue;
       const value = this.valueOf(bound.hash);
@@ -241,7 +248,7 @@ export class FastPaxos extends MultiPaxos {
       if (enough && this.isFree && s.now >= this.#closedUntil) this.#openRound();
       return;
     }
-    if (s.now - this.#openedAt > 16 * timeout) this.#closings = 0;
+    if (s.now - this.#openedAt > CALM_TIMEOUTS * timeout) this.#closings = 0;
     if (this.acceptor.open === 0) this.#busySince = s.now;
     const why = this.#reasonToClose(enough);
     if (why !== null) {
@@ -329,7 +336,7 @@ export class FastPaxos extends MultiPaxos {
   }
 
   protected override forget(height: Height): void {
-    if (!this.proposer.proposals.has(height)) this.#collisions = Math.max(0, this.#collisions - 1 / 4);
+    if (!this.proposer.proposals.has(height)) this.#collisions = Math.max(0, this.#collisions - COLLISION_DECAY);
     super.forget(height);
     for (const slot of this.#patience.keys()) if (slot <= height) this.#patience.delete(slot);
   }

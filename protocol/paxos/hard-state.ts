@@ -21,10 +21,13 @@ export interface PaxosHardState {
 
 /** Different from that of every other protocol, so that no protocol reads another one's. */
 const VERSION = 0x21;
+/** The version, the epoch and the promised ballot. */
 const PLAIN_BYTES = 1 + 8 + 8;
+/** A working set's ballot and floor. One byte for each member follows. */
+const WORKING_BYTES = 8 + 8;
 
 export function encodeHardState({ epoch, promised, working }: PaxosHardState): Bytes {
-  const size = PLAIN_BYTES + (working === null ? 0 : 16 + working.members.length);
+  const size = PLAIN_BYTES + (working === null ? 0 : WORKING_BYTES + working.members.length);
   const writer = new LayoutWriter(size).u8(VERSION).u64(epoch).u64(promised);
   if (working === null) return writer.done();
   writer.u64(working.ballot).u64(working.floor);
@@ -34,13 +37,13 @@ export function encodeHardState({ epoch, promised, working }: PaxosHardState): B
 
 /** Decodes trusted bytes from the log. Returns undefined if a newer version or another protocol wrote them. */
 export function decodeHardState(bytes: Bytes): PaxosHardState | undefined {
-  if (bytes.length !== PLAIN_BYTES && bytes.length <= PLAIN_BYTES + 16) return undefined;
+  if (bytes.length !== PLAIN_BYTES && bytes.length <= PLAIN_BYTES + WORKING_BYTES) return undefined;
   const reader = new LayoutReader(bytes);
   if (reader.u8() !== VERSION) return undefined;
   const epoch = asEpoch(reader.u64());
   const promised = asView(reader.u64());
   if (bytes.length === PLAIN_BYTES) return { epoch, promised, working: null };
   const [ballot, floor] = [asView(reader.u64()), asHeight(reader.u64())];
-  const members = Array.from({ length: bytes.length - PLAIN_BYTES - 16 }, () => asReplicaId(reader.u8()));
+  const members = Array.from({ length: bytes.length - PLAIN_BYTES - WORKING_BYTES }, () => asReplicaId(reader.u8()));
   return { epoch, promised, working: { ballot, floor, members } };
 }

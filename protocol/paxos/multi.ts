@@ -54,8 +54,11 @@ import { Acceptor } from './acceptor.ts';
 import { waitForAcceptance, waitsOf } from './explain.ts';
 import { decodeHardState } from './hard-state.ts';
 import { type Cast, type IsQuorum, Learner } from './learner.ts';
-import { type Bound, highest, type PromisedValue, type Promises, Proposer } from './proposer.ts';
+import { type Bound, highest, ownBallotAbove, type PromisedValue, type Promises, Proposer } from './proposer.ts';
 import { type PaxosProposal, proposalIn, proposeAgain, sayProposal, supply } from './retransmit.ts';
+
+/** [PXS-M-7] A new leader has this many view timeouts to fetch the values and blocks that the promises report. */
+const FETCH_TIMEOUTS = 4;
 
 export class MultiPaxos extends CrashCore {
   protected readonly acceptor = this.makeAcceptor();
@@ -193,9 +196,7 @@ export class MultiPaxos extends CrashCore {
   /** [PXS-P-1] Starts this replica's next ballot above all that it has seen. [PXS-P-3] The prepare is sent once its own promise is durable. */
   protected campaign(reason: string): void {
     if (this.#lease.binds(this.s.self, this.s.now)) return; // PXS-R-2: a lease also forbids a promise to itself
-    const above = Math.max(this.#seen, this.acceptor.promised);
-    const n = this.members;
-    const ballot = asView(above + 1 + ((((this.s.self - (above + 1)) % n) + n) % n));
+    const ballot = ownBallotAbove(Math.max(this.#seen, this.acceptor.promised), this.s.self, this.members);
     this.#seen = ballot;
     this.election.begin(this.s);
     this.dropChain();
@@ -448,7 +449,7 @@ export class MultiPaxos extends CrashCore {
     const unanswered = this.proposer.phase === 'preparing' && this.election.isOverdue(s);
     // [PXS-M-7] A required value or a decided block cannot be fetched. The next ballot's acceptors may have it.
     const bound =
-      this.proposer.bounds !== null && !this.isFree && s.now - this.election.since > 4 * timeout + flightMs(s);
+      this.proposer.bounds !== null && !this.isFree && s.now - this.election.since > FETCH_TIMEOUTS * timeout + flightMs(s);
     if (cutOff || unanswered || bound) this.giveUp();
   }
 

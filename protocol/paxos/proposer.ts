@@ -47,6 +47,13 @@ const attempt = (ballot: View, phase: Attempt['phase']): Attempt => ({
   bounds: null,
 });
 
+/** [PXS-P-1] Returns the lowest ballot above `seen` that belongs to `self`. Ballot b belongs to member b mod n. */
+export function ownBallotAbove(seen: number, self: ReplicaId, n: number): View {
+  const lowest = seen + 1;
+  const distance = (((self - lowest) % n) + n) % n; // `%` alone can give a negative number
+  return asView(lowest + distance);
+}
+
 export class Proposer {
   #attempt = attempt(asView(0), 'idle');
 

@@ -47,6 +47,7 @@ export function accuse(s: PbftState, first: Verified<PbftMessage>, second: Verif
   s.accused.add(culprit);
   // If this replica's own key is used elsewhere, the operator must act.
   if (culprit !== s.self) s.out.refuse(culprit, second.message.kind, 'equivocation');
+  // Two votes are small enough to be shown to the other members.
   const [one, other] = [first, second].map((each) => (each.kind === 'pre-prepare' ? voteOfProposal(each) : each));
   if ((one?.kind !== 'prepare' && one?.kind !== 'commit') || other?.kind !== one.kind) return;
   const { kind: phase, epoch, view, height } = one.message;
@@ -175,7 +176,9 @@ export function compareViewChange(s: PbftState, signed: Verified<ViewChange>): v
   const before = s.viewChanges.get(sender);
   if (before !== undefined && before.message.view === message.view && !equalBytes(before.payload, payload))
     accuse(s, before, signed);
-  for (const height of message.view > s.view.number ? s.view.votes.heights() : []) {
+  // A view-change must cover its sender's commits in lower views.
+  const heights = message.view > s.view.number ? s.view.votes.heights() : [];
+  for (const height of heights) {
     const commit = countedVote(s, 'commit', height, sender);
     if (commit === undefined || !denies(message, commit.message)) continue;
     accuse(s, commit, signed);

@@ -23,11 +23,14 @@ export interface PbftHardState {
 }
 
 const VERSION = 2;
+const SIGNATURE_BYTES = 64;
+/** The version, the epoch, the view, the mode, two lengths, and the new-view's sender and signature. */
+const FIXED_BYTES = 1 + 8 + 8 + 1 + 4 + 4 + 4 + SIGNATURE_BYTES;
 
 export function encodeHardState(state: PbftHardState): Bytes {
   const viewChange = state.viewChange ?? new Uint8Array(0);
   const newView = state.newView?.payload ?? new Uint8Array(0);
-  return new LayoutWriter(1 + 8 + 8 + 1 + 4 + viewChange.length + 4 + newView.length + 4 + 64)
+  return new LayoutWriter(FIXED_BYTES + viewChange.length + newView.length)
     .u8(VERSION)
     .u64(state.epoch)
     .u64(state.view)
@@ -37,7 +40,7 @@ export function encodeHardState(state: PbftHardState): Bytes {
     .u32(newView.length)
     .bytes(newView, newView.length)
     .u32(state.newView?.sender ?? 0)
-    .bytes(state.newView?.signature ?? new Uint8Array(64), 64)
+    .bytes(state.newView?.signature ?? new Uint8Array(SIGNATURE_BYTES), SIGNATURE_BYTES)
     .done();
 }
 
@@ -51,7 +54,7 @@ export function decodeHardState(bytes: Bytes): PbftHardState | undefined {
   const viewChange = reader.bytes(reader.u32());
   const newView = reader.bytes(reader.u32());
   const sender = asReplicaId(reader.u32());
-  const signature = reader.bytes(64);
+  const signature = reader.bytes(SIGNATURE_BYTES);
   return {
     epoch,
     view,

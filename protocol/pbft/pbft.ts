@@ -145,7 +145,7 @@ export class Pbft extends Shell implements Core {
 
   protected runRules(): void {
     const { s } = this;
-    for (const go of [
+    for (const rule of [
       heedDisks,
       leaveGuiltyPrimary,
       tick,
@@ -159,7 +159,7 @@ export class Pbft extends Shell implements Core {
       sendBundles,
       propose,
     ])
-      if (s.chainState.ended === null) go(s); // EPO-12
+      if (s.chainState.ended === null) rule(s); // EPO-12
   }
 
   protected endStep(): Millis {
@@ -238,7 +238,9 @@ export class Pbft extends Shell implements Core {
       case 'new-view': {
         const before = s.view.number;
         onNewView(s, signed);
-        return s.view.number !== before || s.view.newView?.message === message ? this.#replayEarly() : undefined;
+        const hasEntered = s.view.number !== before || s.view.newView?.message === message;
+        if (hasEntered) this.#replayEarly();
+        return;
       }
       case 'status':
         s.turnout.status(sender, message, s.view.number, {

@@ -31,6 +31,8 @@ import { isPrimary, type PbftState, primaryOf } from './state.ts';
 
 /** The time between two reports, and the least such time, which applies after a new connection. */
 const REPORT = { everyMs: 4_000, soonestMs: 1_000 } as const;
+/** A member's report counts for this many intervals between reports. */
+const FRESH_REPORTS = 3;
 /** A move is due when another member has been better for this long. */
 const STEADY_MS = 20_000;
 /** The first bar, and the longest. A member that stays without a new bar for the longest time begins again. */
@@ -116,7 +118,7 @@ function report(s: PbftState, secret: Bytes): void {
 
 function freshReportOf({ placement, now }: PbftState, member: ReplicaId) {
   const known = placement.reports.get(member);
-  return known !== undefined && now - known.at <= 3 * REPORT.everyMs ? known : undefined;
+  return known !== undefined && now - known.at <= FRESH_REPORTS * REPORT.everyMs ? known : undefined;
 }
 
 function geographyOf(s: PbftState): Geography {
@@ -177,6 +179,7 @@ export function tendPlacement(s: PbftState): ReplicaId | null {
   const { move } = placement;
   if (move === null || !isPrimary(s) || !isMoving(s) || !isFit(s, primaryOf(s, next.view(view.number)), now))
     return null;
+  // The first primary of a move waits until the figures are steady. Each later one leads for one allowance.
   const isDue =
     view.number === move.from ? isReviewed && now - move.since >= STEADY_MS : now - view.since >= s.suspicion.allowedMs;
   return isDue ? primaryOf(s, move.to) : null;

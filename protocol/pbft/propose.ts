@@ -51,6 +51,9 @@ import { type PbftState, tip } from './state.ts';
 /** A block with this many bytes of bodies is worth its votes at any depth. */
 const WORTHWHILE_BYTES = 48 << 10;
 
+/** A round is three messages: the proposal, the prepares and the commits. */
+const TRIPS_PER_ROUND = 1.5;
+
 /** The bundles of the next block. */
 interface Choice {
   readonly batch: BundleBatch;
@@ -76,6 +79,7 @@ export function propose(s: PbftState): void {
     s.mayPropose = first !== null && (isWorthwhile(s, choice) || isSmallBlockDue(s, paceOf(s, choice)));
     if (!s.mayPropose || first === null) return;
     const extension = s.chainState.build(s.chain, { bundles: batch.bundles, time: blockClock(s), proposer: s.self })!; // all are valid
+    // The lane that was served first goes to the end.
     const lane = lanes.get(first)!; // it was served
     lanes.delete(first);
     lanes.set(first, lane);
@@ -105,7 +109,7 @@ function isWorthwhile(s: PbftState, { batch: { bundles }, carried, hasRival }: C
 /** [PACE-4] A round is three delays. Bundles travel by reference if some uplink is full, and more votes would then only take their room. */
 function paceOf(s: PbftState, { batch, carried }: Choice): Pace {
   const hasRoom = !wasFull(s) && 2 * bytesOf(carried) >= bytesOf(batch.bundles);
-  return { eagerDepth: eagerDepth(s), bareRoundMs: hasRoom ? 1.5 * bareTripMs(s) : 0 };
+  return { eagerDepth: eagerDepth(s), bareRoundMs: hasRoom ? TRIPS_PER_ROUND * bareTripMs(s) : 0 };
 }
 
 /** [BODY-6] Fills a block from the lanes. */
@@ -115,11 +119,13 @@ function choose(s: PbftState): Choice {
   const choice: Choice = { batch, carried: [], risk: null, hasRival: false, first: null };
   const tryNext = chainState.draft(s.chain);
   const holders = livePeers(s).map((peer) => exchangeWith(s, peer));
+  // The bytes of bodies that the uplink can now take to every backup.
   const room = (Math.max(carrying.bytesMax, uplink.bytesMax) - carrying.bytes - uplink.bytes) / (s.members.length - 1);
   let carriedBytes = 0;
   /** Bundles that came before their predecessors, by session and sequence number. A client may spread its session over the members. */
   const early = new Map<string, Parameters<typeof take>>();
 
+  /** True if the proposal can carry this body. An outline takes a few small ones, and a whole block any forwarded ones. */
   const mayCarry = ({ payload }: SignedBundle, isOffered: boolean): boolean => {
     const bytes = carriedBytes + payload.length;
     if (bytes > room) return false;
@@ -130,12 +136,15 @@ function choose(s: PbftState): Choice {
   /** Adds the bundle if it is ready and valid. Returns false if the rest of its lane must wait for another block. */
   function take(sender: ReplicaId, reference: Hex, isOffered: boolean): boolean {
     const { bundle } = bodies.kept.get(reference)!; // a reference leaves the lanes with its body
+    // First, how would the bundle travel? The table at the top of this file has the cases.
     const held = holders.filter((each) => holds(s, each, reference)).length;
     const isHeld = held >= s.quorums.quorum - 1;
     const isCarried = !(isHeld && held === holders.length) && mayCarry(bundle, isOffered);
     if (!isCarried && !isHeld) return true;
     const isRisk = !isCarried && held < holders.length;
+    // With more bodies than an outline can carry, the block must travel whole, and can take no reference.
     const isWhole = carriedBytes > OUTLINE_BODY_BYTES_MAX || choice.carried.length > OUTLINE_BODIES_MAX;
+    // Second, has the block room for the bundle, and for its risk?
     const { length } = bundle.payload;
     const none = { sender, bytes: 0, largest: 0 };
     const risk = choice.risk ?? none;
@@ -143,6 +152,7 @@ function choose(s: PbftState): Choice {
     choice.hasRival ||= isRisk && risk.sender !== sender && mayRisk?.(none, length) === true;
     if (isRisk && (risk.sender !== sender || !mayRisk?.(risk, length))) return false;
     if (!batch.fits(bundle) || (!isCarried && isWhole)) return false;
+    // Third, is the bundle valid here? `tryNext` takes a valid bundle into the draft, so this check comes last.
     const problem = s.pool.holdsBack(bundle) ? 'disk-low' : tryNext(bundle);
     if (problem === 'block-control') leaveLanes(s, reference); // its check is expensive, and an honest sender offers it again
     if (problem === 'block-bundle-out-of-sequence')
@@ -150,8 +160,10 @@ function choose(s: PbftState): Choice {
     if (problem !== null) return true;
     batch.add(bundle);
     choice.first ??= sender;
-    if (isCarried) carriedBytes += length;
-    if (isCarried) choice.carried.push(bundle);
+    if (isCarried) {
+      carriedBytes += length;
+      choice.carried.push(bundle);
+    }
     if (isRisk) choice.risk = { sender, bytes: risk.bytes + length, largest: Math.max(risk.largest, length) };
     const successor = early.size === 0 ? undefined : early.get(`${sessionKey(bundle)}:${bundle.sequence + 1}`);
     if (successor !== undefined) take(...successor);

@@ -81,7 +81,7 @@ export function tracesIn({ hardState, accepted }: RecoveredLog, epoch: Epoch): R
   const hard = hardState === null ? undefined : decodeHardState(hardState);
   // Views restart in each epoch.
   if (hard?.epoch !== epoch) return { view: asView(0), height: accepted.at(-1)?.height ?? asHeight(0) };
-  return { view: hard?.view ?? asView(0), height: accepted.at(-1)?.height ?? asHeight(0) };
+  return { view: hard.view, height: accepted.at(-1)?.height ?? asHeight(0) };
 }
 
 /** [REC-3] Returns a height above which no vote of this key exists anywhere. Null if too few peers have answered. */

@@ -29,6 +29,12 @@ const NEAR = { rounds: 64, roundMs: 20 } as const;
 
 /** An uplink that was full counts as full for this many T. */
 const FULL_TIMEOUTS = 20;
+/** [BODY-8] The round trips of a usual round, which is three messages. The queues of full uplinks can double that. */
+const ROUND_TRIPS = { usual: 1.5, full: 3 } as const;
+/** [BODY-8] A sender that has delayed the chain pauses for this many times f times the delay. */
+const PAUSE_FACTOR = 6;
+/** [BODY-9] A rate that is used up doubles after this many T. */
+const BOOST_TIMEOUTS = 2;
 
 /** [PACE-3] With fewer undecided blocks, a small block need not wait. Near members save votes by waiting; far ones would lose a round. */
 export const eagerDepth = ({ view }: PbftState): number => (view.nearRounds >= NEAR.rounds ? 1 : 2);
@@ -67,11 +73,12 @@ export function riskLimit(s: PbftState): (risk: Risk, size: number) => boolean {
   const isLarge = (sender: ReplicaId, size: number) =>
     s.quorums.f * size > riskRate(s, sender) * s.parameters.viewTimeoutMs;
   const hasLarge = s.now < s.view.largeAt || risks.some(({ sender, largest }) => isLarge(sender, largest));
-  return (risk, size) =>
-    !isSlow &&
-    !(isLarge(risk.sender, size) && (hasLarge || isLarge(risk.sender, risk.largest))) &&
-    atRisk + risk.bytes < riskRate(s, risk.sender) * roundMs &&
-    (risk.sender === s.self || paidUntil(s, risk.sender) + riskMs(s, risk) <= s.now);
+  return (risk, size) => {
+    if (isSlow) return false;
+    if (isLarge(risk.sender, size) && (hasLarge || isLarge(risk.sender, risk.largest))) return false;
+    const fitsInRound = atRisk + risk.bytes < riskRate(s, risk.sender) * roundMs;
+    return fitsInRound && (risk.sender === s.self || paidUntil(s, risk.sender) + riskMs(s, risk) <= s.now);
+  };
 }
 
 /** A sender can save up for one allowance, so that a burst of its users does not wait. */
@@ -85,23 +92,21 @@ export function noteRisk(s: PbftState, height: Height, risk: Risk): void {
   const isUsedUp = exchange.pausedUntil > now - s.suspicion.allowedMs;
   s.view.risks.set(height, { ...risk, isAsked: false });
   exchange.pausedUntil = paidUntil(s, risk.sender) + riskMs(s, risk);
-  if (isUsedUp && exchange.pausedUntil > now && now - exchange.boost.at > 2 * s.parameters.viewTimeoutMs)
+  if (isUsedUp && exchange.pausedUntil > now && now - exchange.boost.at > BOOST_TIMEOUTS * s.parameters.viewTimeoutMs)
     exchange.boost = { factor: (2 * riskRate(s, risk.sender)) / THINNEST_BYTES_PER_MS, at: now };
 }
 
 /** [BODY-8] Notes that a backup lacks these bodies. Only a block with such a body can be slow because of its sender. */
 export function noteLacked(s: PbftState, lacked: readonly Hex[]): void {
+  if (lacked.length === 0) return;
   const references = new Set(lacked);
-  for (const { block } of lacked.length > 0 ? s.chain : []) {
+  for (const { block } of s.chain) {
     const risk = s.view.risks.get(block.header.height);
     if (risk) risk.isAsked ||= block.bundles.some((bundle) => references.has(referenceOf(s.sha256, bundle)));
   }
 }
 
-/**
- * [BODY-8] [PACE-3] Measures the round of a block that this primary has proposed, and that is now decided. If the block has held up the chain
- * while a backup lacked a body, its sender pauses for 6 f times as long, up to the time of a fetch. So f senders together hold up the chain for a sixth of the time at most.
- */
+/** [BODY-8] [PACE-3] Measures the round of a block that this primary has proposed, and that is now decided. */
 export function noteRound(s: PbftState, height: Height): void {
   const { view, now } = s;
   const acceptedAt = view.phases.get(height)?.acceptedAt;
@@ -109,19 +114,27 @@ export function noteRound(s: PbftState, height: Height): void {
   const isNear = now - acceptedAt <= Math.min(NEAR.roundMs, s.parameters.heartbeatMs / 5);
   view.nearRounds = Math.max(0, Math.min(2 * NEAR.rounds, view.nearRounds + (isNear ? 1 : -1)));
   const risk = view.risks.get(height);
-  if (risk?.isAsked !== true || risk.sender === s.self) return;
+  if (risk?.isAsked === true && risk.sender !== s.self) chargeForDelay(s, risk, acceptedAt);
+}
+
+/**
+ * [BODY-8] Pauses the sender of a body that a backup has lacked, if the block was slow. The pause is 6 f times the lost
+ * time, which counts up to the time of one fetch. So f senders together delay the chain for a sixth of the time at most.
+ */
+function chargeForDelay(s: PbftState, risk: Risk, acceptedAt: number): void {
+  const { view, now } = s;
   // Faulty members that withhold their votes make a far member's vote necessary. That is not the sender's doing.
   const { farthestMs } = roundTrips(
     s,
     (peer) => s.headCertificate?.signatures.some(({ replica }) => replica === peer) ?? true,
   );
-  // A round is three messages. On full uplinks their queues can double its time, and a backup's false request must not blame the sender.
-  const usualMs = (wasFull(s) ? 3 : 1.5) * farthestMs;
+  // Only the time beyond a usual round counts, so that a backup's false request does not blame the sender.
+  const usualMs = (wasFull(s) ? ROUND_TRIPS.full : ROUND_TRIPS.usual) * farthestMs;
   const lostMs = now - Math.max(acceptedAt + usualMs + busyMs(s), s.decidedAt);
   const fetchMs = s.parameters.viewTimeoutMs / 4 + farthestMs + 2 * s.quorums.f * transferMs(risk.bytes);
   const exchange = exchangeWith(s, risk.sender);
   if (lostMs <= 0) return;
-  exchange.pausedUntil = Math.max(now, exchange.pausedUntil) + 6 * s.quorums.f * Math.min(lostMs, fetchMs);
+  exchange.pausedUntil = Math.max(now, exchange.pausedUntil) + PAUSE_FACTOR * s.quorums.f * Math.min(lostMs, fetchMs);
   if (lostMs <= s.suspicion.allowedMs) return;
   exchange.boost = { factor: 1, at: exchange.pausedUntil };
   // Each of f senders can cause one such stall before it pauses. Stalls without a gap would fill the backups' accounts.
