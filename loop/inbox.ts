@@ -189,7 +189,10 @@ export class PeerInbox<Frame> {
     return this.#parts.shares?.isInDebt(from, lane) === true;
   }
 
-  /** [LOOP-1] Whether a turn is due for a message that waits, or for this replica's own pledge. */
+  /**
+   * [LOOP-1] True if this waiting message, or this replica's own pledge, needs a turn now. Also notes a vote as
+   * waiting.
+   */
   presses(message: ReplicaMessage, sender: ReplicaId): boolean {
     const { core } = this.#parts;
     if (core.presses === undefined) return true;
@@ -244,8 +247,9 @@ export class PeerInbox<Frame> {
   }
 
   /**
-   * [SHARE-3] Sets the queue's place in this turn; the lowest goes first. Frames are taken in order of arrival while time suffices.
-   * Otherwise votes come first, and peers take turns. A peer in debt always comes last.
+   * [SHARE-3] Sets the queue's rank in this turn; the lowest goes first. While time suffices, frames are taken in their
+   * order of arrival. Otherwise votes come first, and the peers are served in rotation. A peer in debt always comes
+   * last.
    */
   #rank(queue: Queue<Frame>, ranks: Map<Queue<Frame>, number>): void {
     const { from, lane, frames, servedAt } = queue;
@@ -261,7 +265,10 @@ export class PeerInbox<Frame> {
     return this.#isBehind && queue.lane === 'bulk' ? PRIORITY.afterVotes : PRIORITY.usual;
   }
 
-  /** Notes a verified vote or proposal. Returns false if this turn has already had one of that sender for the same place. */
+  /**
+   * Notes a verified vote or proposal. Returns false if this turn already has one from that sender at the same
+   * position.
+   */
   #note({ message, sender }: SignedMessage<ReplicaMessage>): boolean {
     if (isVote(message)) return this.#votes.add(message, sender);
     return (message.kind !== 'pre-prepare' && message.kind !== 'outline') || this.#votes.proposed(message, sender);
@@ -284,6 +291,7 @@ export class PeerInbox<Frame> {
     return [...[...this.#early.values()].flatMap(({ frames }) => frames), ...waiting];
   }
 
+  /** Decodes and verifies a frame. Returns null if the frame is refused, unwanted, or of another epoch. */
   #open(arrived: Arrived<Frame>): Verified<ReplicaMessage> | null {
     const { from, frame, key } = arrived;
     const { opener } = this.#parts;
@@ -298,6 +306,7 @@ export class PeerInbox<Frame> {
     return this.#check(arrived, signed);
   }
 
+  /** Verifies a decoded message if the core wants it. Returns null if the message is unwanted or refused. */
   #check(arrived: Arrived<Frame>, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null {
     const { core, opener } = this.#parts;
     const { from } = arrived;
@@ -323,6 +332,7 @@ export class PeerInbox<Frame> {
     return isKept ? this.#keep(arrived) : null;
   }
 
+  /** Keeps a frame for the next epoch, if its sender's share has room. Returns null, because there is no input now. */
   #keep(arrived: Arrived<Frame>): null {
     const { from, frame } = arrived;
     const bytes = this.#parts.opener.sizeOf(frame);
@@ -363,7 +373,10 @@ class CastVotes {
     return true;
   }
 
-  /** The core may take the proposal for its sender's prepare (PBFT-PP-5), or refuse it: so no prepare of that sender is sure to count. */
+  /**
+   * Notes a proposal, and returns true if it is the first at its position. The core may count the proposal as its
+   * sender's prepare (PBFT-PP-5), or refuse it. So no prepare of that sender is sure to count.
+   */
   proposed(proposal: PrePrepare | Outline, sender: ReplicaId): boolean {
     const { height } = (proposal.kind === 'outline' ? proposal : proposal.block).header;
     return this.add({ kind: 'prepare', view: proposal.view, height, hash: null }, sender);

@@ -98,6 +98,7 @@ export class Loop<Frame> {
 
   // ---- what comes in ----------------------------------------------------------------------------------------------
 
+  /** Queues a peer's frame, and asks for a turn if the frame cannot wait. */
   frame(arrived: Arrived<Frame>): void {
     if (this.#parts.inbox.push(arrived)) this.#parts.wake();
   }
@@ -107,7 +108,7 @@ export class Loop<Frame> {
     this.#parts.wake();
   }
 
-  /** Returns false if there is no room. */
+  /** Queues a client's bundle for the next turn. Returns false if the queue is full. */
   submit(bundle: SignedBundle): boolean {
     const { bundlesMax, bundleBytesMax } = LOOP_LIMITS;
     if (this.#bundles >= bundlesMax || this.#bundleBytes >= bundleBytesMax) return false;
@@ -123,7 +124,7 @@ export class Loop<Frame> {
     if (inputs.some((input) => this.#isDue(input))) this.#parts.wake();
   }
 
-  /** [LOOP-1] */
+  /** [LOOP-1] True if the input needs a turn now. An own vote that completes no quorum can wait. */
   #isDue(input: Input): boolean {
     return input.type !== 'own' || this.#parts.inbox.presses(input.signed.message, this.#parts.self);
   }

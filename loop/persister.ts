@@ -150,6 +150,9 @@ export class Persister {
     return { records, guard };
   }
 
+  /**
+   * Has the guard record the pledges, the lock, the lead and the readmission in memory. Returns what it has allowed.
+   */
   #remember({ pledges, lock, lead, readmit }: Pending): Pick<Batch, 'pledges' | 'kept' | 'led'> {
     const { log, voice } = this.#parts;
     const { rules } = this.#parts.guard;
@@ -206,7 +209,7 @@ export class Persister {
     return this.#lag.writingMs(this.#parts.now());
   }
 
-  /** [STALL-1] Whole milliseconds that writes have held this replica up, since the last call. */
+  /** [STALL-1] Returns the whole milliseconds for which slow writes have stalled this replica since the last call. */
   takeStallMs(): number {
     return this.#lag.take(this.#parts.now());
   }

@@ -43,6 +43,7 @@ export interface Situation extends Course {
   readonly marks: Epoch | null;
 }
 
+/** Returns the node's next role. The first case that applies decides. */
 export function nextRole(situation: Situation): Role {
   const { last, own, latest, marks } = situation;
   const goal = goalWithoutFiles(situation);
@@ -53,7 +54,7 @@ export function nextRole(situation: Situation): Role {
   // [REC-10] The guard has dropped the marks of the log's epoch, so the key could vote twice there.
   if (marks !== null && marks > own.epoch) return { kind: 'observer', until: marks };
   // [EPO-32] If no node serves the end of the epoch, its members may still have to decide it.
-  // [EPO-14] A member whose peers have led it out of one epoch lets them lead it through the next.
+  // [EPO-14] A member that has just decided the end of one epoch goes on as a member of the next.
   if (isOver && last !== 'gave-up' && last !== 'epoch-ended') return { kind: 'observer', until: latest.epoch };
   return { kind: 'member' };
 }
@@ -62,7 +63,7 @@ export function nextRole(situation: Situation): Role {
 export function goalWithoutFiles({ mayObserve, last }: Course): Goal | null {
   // [EPO-19] The peers no longer accept this member's old identity.
   if (last === 'behind') return mayObserve ? 'member' : 'latest';
-  // [EPO-17]
+  // [EPO-17] With `--observe`, a node starts by following the chain until an epoch lists it.
   return last === 'none' && mayObserve ? 'member' : null;
 }
 

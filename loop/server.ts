@@ -82,12 +82,18 @@ export class FetchServer {
     this.#wire = wire;
   }
 
-  /** The answer; null if this replica does not have what is asked for. Rejects only if the log does. [LOG-20] The log holds a checkpoint for `asker`. */
+  /**
+   * Returns the answer, or null if this replica lacks the data. Rejects only if the log does. [LOG-20] The log pins a
+   * requested checkpoint for `asker`.
+   */
   answer(request: FetchRequest, asker?: Asker, bytesMax?: number): Eventually<FetchAnswer | null> {
     return run(this.reading(request, asker, bytesMax));
   }
 
-  /** The same, for a caller that runs the steps itself. `bytesMax` shortens a range of blocks. */
+  /**
+   * Computes the same answer as `answer`, for a caller that runs the steps itself. `bytesMax` shortens a range of
+   * blocks.
+   */
   *reading(request: FetchRequest, asker?: Asker, bytesMax = PAYLOAD_BYTES_MAX): Reading<FetchAnswer | null> {
     switch (request.kind) {
       case 'fetch-blocks':
@@ -104,6 +110,9 @@ export class FetchServer {
     }
   }
 
+  /**
+   * Returns the first blocks of the range that fit into a frame, are of one epoch, and are covered by a certificate.
+   */
   *#blocks({ from, to }: FetchBlocks, bytesMax: number): Reading<Blocks> {
     const last = asHeight(Math.min(to, from + BLOCKS_PER_ANSWER_MAX - 1));
     const range = yield* now(this.#log.readDecidedRange({ from, to: last, bytesMax, toCertificate: true }));

@@ -105,7 +105,7 @@ export class PeerShares {
     return () => measured * elapsed() + frame + byteIn * bytes;
   }
 
-  /** A negative charge is a refund. */
+  /** Adds `ms` to the debt of the peer's account for this lane. A negative charge is a refund. */
   charge(peer: ReplicaId, lane: Lane, ms: number): void {
     const { chargeMsMax, creditMs } = SHARE_LIMITS;
     const account = this.#account(peer, lane);
@@ -201,6 +201,7 @@ export class PeerShares {
   }
 }
 
+/** Returns the estimated time to order these bundles, in ms. */
 function priceOf(bundles: readonly SignedBundle[]): number {
   const { bundle, transaction, session, byteOut } = SHARE_PRICES;
   let ms = 0;

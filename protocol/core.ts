@@ -136,7 +136,7 @@ export type Input =
   | { readonly type: 'disk'; readonly isLow: boolean }
   /** `Ready.lead` is durable. This replica may propose in `view` until it restarts. */
   | { readonly type: 'leading'; readonly view: View }
-  /** The operator asks for it, or will soon stop this replica. If the replica leads, it transfers leadership (CFT-H-1, STALL-2). */
+  /** If this replica leads, it transfers leadership: on command, or before a planned stop (CFT-H-1, STALL-2). */
   | { readonly type: 'transfer-leadership' }
   /** `Ready.readmit` is durable, so the quarantine is over. */
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height }
@@ -183,7 +183,7 @@ export interface Ready {
   readonly resend: readonly { readonly to: Audience; readonly signed: Verified<ReplicaMessage> }[];
   /** Newly decided blocks, in ascending height without gaps. */
   readonly deliver: readonly Decided[];
-  /** The verdict on each submitted bundle, and on each pooled bundle that can no longer be ordered. */
+  /** The answer to each submitted bundle, and to each pooled bundle that can no longer be ordered. */
   readonly admissions: readonly Admission[];
   /** Answers to `read` inputs. If the epoch ends before a read is answered, the caller must ask the next core. */
   readonly reads: readonly ReadAnswer[];

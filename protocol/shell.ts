@@ -83,6 +83,7 @@ export abstract class Shell {
   /** Accounts for the time since the last step, before any input. */
   protected beginStep(): void {}
 
+  /** Called after the shell has handled a `holding`, so that the protocol can react to the lacked bodies. */
   protected afterHolding(_message: Holding): void {}
 
   /** True if this replica keeps decided blocks and admits bundles. An auxiliary does neither (CHP-6). */
@@ -150,8 +151,9 @@ export abstract class Shell {
   }
 
   /**
-   * [EPO-15] After an own change the members and limits are the same. So all bundles stay where they are, with their clocks. Otherwise one
-   * operator could restart every transfer and every clock as often as it liked.
+   * [EPO-15] Takes over the pool and the transfers of bundles from the previous core, if the epoch began with an own
+   * change (a change by one member's operator). Members and limits are then the same, so all bundles stay where they
+   * are, with their clocks. Otherwise one operator could restart every transfer and every clock as often as it liked.
    */
   takeOver(before: Core): void {
     if (!(before instanceof Shell) || this.s.chainState.document.ownChanges === undefined) return;
@@ -204,6 +206,7 @@ export abstract class Shell {
     }
   }
 
+  /** Notes that the sender is alive, and passes its message to the part that handles the kind. */
   protected receive(signed: Verified<ReplicaMessage>): void {
     const { s } = this;
     const { kind, sender, message } = signed;

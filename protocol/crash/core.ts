@@ -98,6 +98,7 @@ export abstract class CrashCore extends Shell implements Core {
   protected abstract get stuck(): boolean;
   /** Extends the timers by the length of this replica's own stall. */
   protected abstract forgive(lateMs: number): void;
+  /** Returns the next time at which the protocol's own timers need a step. */
   protected abstract deadline(): Millis;
   protected abstract waits(): Wait[];
   protected abstract get elections(): number;
@@ -169,6 +170,7 @@ export abstract class CrashCore extends Shell implements Core {
     this.forgive(ms);
   }
 
+  /** Returns a time moved on by a stall, but not beyond now. */
   protected later(at: Millis, lateMs: number): Millis {
     return plus.millis(at, Math.min(lateMs, this.s.now - at));
   }
@@ -207,7 +209,7 @@ export abstract class CrashCore extends Shell implements Core {
 
   // ---- decided ------------------------------------------------------------------------------------------------------
 
-  /** [CFT-V-2] The value that was chosen for the next slot becomes its block, and is decided. */
+  /** [CFT-V-2] Makes the block from the value that was chosen for the next slot, and decides that block. */
   protected decideValue(value: Block): void {
     const { s } = this;
     assert(value.header.height === s.chainState.height + 1, 'slots are decided in order');
@@ -266,6 +268,7 @@ export abstract class CrashCore extends Shell implements Core {
     this.forget(height);
   }
 
+  /** Discards the predicted blocks, so that their bundles can be picked again. */
   protected dropChain(): void {
     this.s.chain = [];
     this.s.chainOf = [];
@@ -283,6 +286,7 @@ export abstract class CrashCore extends Shell implements Core {
     return this.s.known.get(hexOf(hash))?.block;
   }
 
+  /** Keeps a value in memory until its slot is decided, so that `valueOf` finds it by its hash. */
   protected hold(value: Block): void {
     const key = hexOf(value.hash);
     if (!this.s.known.has(key)) this.s.known.set(key, { block: value, stored: false });
@@ -295,7 +299,7 @@ export abstract class CrashCore extends Shell implements Core {
 
   // ---- time ---------------------------------------------------------------------------------------------------------
 
-  /** [PBFT-HB-1] */
+  /** [PBFT-HB-1] If a heartbeat is due, sends this replica's status to all. */
   #heartbeat(): void {
     const { s } = this;
     if (s.now < s.heartbeatAt) return;

@@ -69,6 +69,7 @@ export class Election {
     return s.now - this.#since > patienceMs(s, this.#failed);
   }
 
+  /** True if this replica follows a leader, and has heard from it within the last view timeout. */
   hears({ now, parameters }: CrashState): boolean {
     return this.#leader !== 0 && now - this.#heardAt <= parameters.viewTimeoutMs;
   }
@@ -84,6 +85,7 @@ export class Election {
     this.#failed = 0;
   }
 
+  /** Notes that this replica has no leader any more, or has stopped leading. */
   lost(s: CrashState): void {
     if (this.#leads) this.#heardAt = s.now;
     this.#leads = false;

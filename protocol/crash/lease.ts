@@ -33,7 +33,9 @@ export class Lease {
     this.#until = plus.millis(now, leaseMs);
   }
 
-  /** [PXS-R-2] Returns false if another proposer may still hold a lease. */
+  /**
+   * [PXS-R-2] Grants or renews the lease. Returns false, and grants nothing, if another proposer may still hold one.
+   */
   grant(to: ReplicaId, now: Millis, leaseMs: number): boolean {
     if (this.binds(to, now)) return false;
     this.#holder = to;

@@ -14,11 +14,14 @@ import { blockBytes, payloadBytes } from './feed.ts';
 import type { CrashState } from './state.ts';
 import { chained } from './value.ts';
 
-/** With this many blocks undecided, a small block waits for its turn (engine/pacing.ts). */
+/** With this many blocks undecided, a small block waits until it is due (engine/pacing.ts). */
 const EAGER_DEPTH = 2;
 const WORTHWHILE_BYTES = 48 << 10;
 
-/** The bundles for `slot`, which is above all of `s.chain`; null: none now. */
+/**
+ * Returns the bundles for `slot`, which is above all of `s.chain`. Null if the proposer must wait, or has nothing to
+ * propose.
+ */
 export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[] | null {
   const { window, checkpointInterval } = s.parameters;
   if (!s.mayPropose || s.chain.length >= window) return null;

@@ -83,7 +83,9 @@ export class Reads {
     return leaseMs === 0 && this.#own.length === 0 && this.#others.size === 0 && this.#asked === null;
   }
 
-  /** [CFT-RP-4] */
+  /**
+   * [CFT-RP-4] Queues a local client's read. Refuses it at once if this replica serves no reads, or if too many wait.
+   */
   ask(s: CrashState, id: number, reading: ReadContext | null): void {
     if (reading === null) s.out.reads.push({ id, refused: 'reads-unsupported' });
     else if (this.#own.length >= READS_PENDING_MAX) s.out.reads.push({ id, refused: 'reads-full' });
@@ -96,6 +98,7 @@ export class Reads {
     else this.#onReply(s, message, from);
   }
 
+  /** Confirms a leader's query, or queues a follower's query. The owner of the ballot is the leader. */
   #onQuery(s: CrashState, { ballot, round }: ReadQuery, from: ReplicaId, reading: ReadContext): void {
     if (ballot % s.members.length === from) {
       if (!reading.back(ballot)) return;
@@ -158,7 +161,7 @@ export class Reads {
     this.#tell(s, reading.top, () => true);
   }
 
-  /** [PXS-R-2] The lease counts from the time of the request. */
+  /** [PXS-R-2] True if this leader's lease is still valid. The lease counts from the time of the request. */
   #holdsLease({ now, parameters }: CrashState, ballot: View): boolean {
     const { leaseMs } = parameters;
     return this.#confirmed?.ballot === ballot && now - this.#confirmed.round < countedMs(leaseMs);

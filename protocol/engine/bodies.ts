@@ -95,14 +95,17 @@ export interface BodyExchange {
   readonly share: { bundles: number; cost: number };
   /** [SHARE-1] How many more holdings of the peer are free. */
   holdingsDue: number;
-  /** [BODY-4] When the peer has paid for the references that it has named, and for the bodies that it got. The number of the last answer. */
+  /** [BODY-4] A rate limit: the time at which the peer will have paid for the references that it has offered. */
   namedAt: number;
+  /** [BODY-4] The same limit for the bodies that the peer has asked for. */
   answerAt: number;
+  /** The number of the last offer that answered a request of the peer. */
   answered: number;
   /** [BODY-7] How often the peer has not sent the bodies of a block that it has voted for. */
   failures: number;
-  /** [REQ-6] The bundles that the peer calls overdue, each with its time, and when the peer has paid for those that this replica took over. */
+  /** [REQ-6] By reference: when the peer called the bundle overdue. */
   readonly overdue: Map<Hex, Millis>;
+  /** [REQ-6] The earliest time of the next adoption from this peer. */
   adoptAt: number;
   /** [BODY-8] Until then, this replica proposes none of the peer's bodies that some member may lack. */
   pausedUntil: number;
@@ -113,7 +116,7 @@ export interface BodyExchange {
 export class Bodies {
   /** By reference. */
   kept = new Map<Hex, KeptBody>();
-  /** By the member that sent them, in the order of the members' turns: the unproposed references, and whether each was offered to all. */
+  /** By sender, as a fair queue: the unproposed references, and whether each was offered to all. */
   lanes = new Map<ReplicaId, Map<Hex, boolean>>();
   exchanges = new Map<ReplicaId, BodyExchange>();
   /** The last key of the send window. An offer's key is its number. */
@@ -141,6 +144,7 @@ export function referenceOf(sha256: Sha256, bundle: SignedBundle): Hex {
   return reference;
 }
 
+/** Returns the exchange with this peer, and creates it at the first use. */
 export function exchangeWith({ bodies }: SharedState, peer: ReplicaId): BodyExchange {
   const known = bodies.exchanges.get(peer);
   if (known !== undefined) return known;
@@ -177,7 +181,10 @@ export const livePeers = (s: SharedState): ReplicaId[] =>
 export const holds = ({ now, parameters }: SharedState, { held }: BodyExchange, reference: Hex): boolean =>
   now - (held.get(reference) ?? Number.NEGATIVE_INFINITY) <= (KEPT_TIMEOUTS / 2) * parameters.viewTimeoutMs;
 
-/** Called when a connection opens or closes. Frames may be lost, the peer may have restarted, and the path may be another. */
+/**
+ * Forgets what the peer holds, awaits and has shown about the path. Call it when a connection opens or closes: frames
+ * may be lost, the peer may have restarted, and the path may be another.
+ */
 export function resetExchange(s: SharedState, peer: ReplicaId): void {
   const exchange = exchangeWith(s, peer);
   acknowledge(s, exchange, Number.POSITIVE_INFINITY);
@@ -186,7 +193,10 @@ export function resetExchange(s: SharedState, peer: ReplicaId): void {
   Object.assign(exchange, { delays: [], baseMs: Number.POSITIVE_INFINITY });
 }
 
-/** [LINK-3] A route can grow longer while its connection stays open. The shortest round trip would then make the new one look like a queue. */
+/**
+ * [LINK-3] Resets each peer's shortest round trip to the least of its latest ones. A route can grow longer while its
+ * connection stays open, and the old value would make the new route look like a queue.
+ */
 export function forgetShortestTrips({ bodies }: SharedState): void {
   for (const exchange of bodies.exchanges.values()) exchange.baseMs = Math.min(...exchange.delays);
 }
@@ -231,6 +241,7 @@ export function neededTripMs(s: SharedState): number {
 export const isWithinShare = ({ members }: SharedState, used: BodyExchange['share'], part = 1): boolean =>
   used.bundles * (members.length - 1) < part * STORE.bundles && used.cost * (members.length - 1) < part * STORE.cost;
 
+/** [BODY-2] True if the sender's share of the store has room for another body. */
 export const hasShare = (s: SharedState, sender: ReplicaId): boolean =>
   isWithinShare(s, s.bodies.exchanges.get(sender)?.share ?? { bundles: 0, cost: 0 });
 
@@ -246,6 +257,7 @@ export function keep(s: SharedState, bundle: SignedBundle, offeredBy: ReplicaId 
   return body;
 }
 
+/** Adds the body to its sender's share of the store, or subtracts it. */
 function count(s: SharedState, { bundle, offeredBy }: KeptBody, sign: 1 | -1): void {
   if (offeredBy === null) return;
   const { share } = exchangeWith(s, offeredBy);
@@ -364,6 +376,7 @@ export function onOffer(s: SharedState, offer: Offer, sender: ReplicaId, primary
   });
 }
 
+/** Sends a `holding`, which also acknowledges the offers of `offeredBy` so far. */
 export function sayHolding(
   s: SharedState,
   to: readonly ReplicaId[],
@@ -372,7 +385,7 @@ export function sayHolding(
   s.out.say(to, { kind: 'holding', epoch: s.epoch, seen: exchangeWith(s, fields.offeredBy).seen, ...fields });
 }
 
-/** [SHARE-1] Each offer explains one holding of each peer. */
+/** [SHARE-1] Allows each peer one more holding without a charge, because an offer causes one. */
 function expectHoldings(s: SharedState): void {
   for (const peer of s.peers.keys()) {
     const exchange = exchangeWith(s, peer);
@@ -427,6 +440,7 @@ function acknowledge(s: SharedState, exchange: BodyExchange, seen: number): void
   }
 }
 
+/** [LINK-3] Notes the time from an offer to its acknowledgement by this peer. */
 function measure(s: SharedState, exchange: BodyExchange, ms: number): void {
   const { uplink } = s;
   exchange.delays = [...exchange.delays, ms].slice(-DELAY_SAMPLES);
@@ -484,6 +498,7 @@ export class BundleBatch {
   }
 }
 
+/** [BODY-5] True if the peer has so many bytes unacknowledged that it gets only references. */
 function isClogged(s: SharedState, { unacknowledged }: BodyExchange): boolean {
   const bytes = unacknowledged.reduce((sum, { bundles }) => sum + bytesOf(bundles), 0);
   return bytes >= Math.max(UNACKNOWLEDGED_BYTES_MIN, (2 * s.uplink.bytesMax) / (s.members.length - 1));
@@ -521,6 +536,7 @@ export const uplinkRate = ({ uplink }: SharedState): number => Math.max(THINNEST
 /** [BODY-4] Returns the price of an answer, in ms. The answers to f peers get a third of the uplink together. */
 const priceOf = (s: SharedState, bytes: number): number => (ANSWERS.uplinkDivisor * s.quorums.f * bytes) / uplinkRate(s);
 
+/** True if a block is undecided, and none has been decided for T/2. */
 const isStalled = (s: SharedState): boolean =>
   s.chain.length > 0 && s.now - s.decidedAt > s.parameters.viewTimeoutMs / 2;
 const awaitsAnswer = ({ unacknowledged, answered }: BodyExchange): boolean =>

@@ -278,6 +278,7 @@ export class CatchUp {
     return asHeight(Math.max(host.headCertificate?.height ?? 0, honestClaim(host, 'height')));
   }
 
+  /** Ends the catch-up, because no usable peer is ahead. */
   #caughtUp(host: CatchUpHost): void {
     if (this.#announced) host.out.events.push({ type: 'caught-up', height: host.chainState.height });
     this.#announced = false;
@@ -309,6 +310,7 @@ export class CatchUp {
     }
   }
 
+  /** Asks for the next blocks, or for a checkpoint if no peer serves those blocks fast enough. */
   #ask(host: CatchUpHost, goal: Height): void {
     const from = plus.height(host.chainState.height, 1);
     const ahead = this.#having(host, from);
@@ -352,7 +354,10 @@ export class CatchUp {
     );
   }
 
-  /** [PBFT-CU-6] */
+  /**
+   * [PBFT-CU-6] Adds 1 to the shortfall, at most once in a view timeout. Clears it instead if this replica has gained
+   * on the chain since its last checkpoint.
+   */
   #noteShortfall(host: CatchUpHost, believed: Height): void {
     if (this.#shortfallAt !== null && host.now - this.#shortfallAt < host.parameters.viewTimeoutMs) return;
     this.#shortfallAt = host.now;
@@ -403,7 +408,10 @@ export class CatchUp {
     host.out.send.push({ to: peer, message: { kind: 'fetch-checkpoint' } });
   }
 
-  /** [PBFT-CU-2] Consecutive blocks whose hash links and certificates have been checked (verify/verify.ts). */
+  /**
+   * [PBFT-CU-2] Takes an answer with consecutive blocks, and decides those that follow the head. The caller has checked
+   * their hash links and certificates (verify/verify.ts).
+   */
   onBlocks(host: CatchUpHost, { sender: peer, message, payload }: Verified<Blocks>): void {
     const { blocks, tail } = message;
     const owed = this.#blockRequests.owed(peer);
@@ -454,6 +462,10 @@ export class CatchUp {
     }
   }
 
+  /**
+   * Takes a peer's stable checkpoint. If it is above the head and this replica may skip to it, begins to fetch its
+   * state.
+   */
   onCheckpointProof(host: CatchUpHost, signed: Verified<CheckpointProof>): void {
     if (this.#request?.peer !== signed.sender) return;
     this.#request = null;
@@ -489,7 +501,7 @@ export class CatchUp {
     this.#askForChunks(host, this.#transfer);
   }
 
-  /** [PBFT-CU-3] Keeps several requests in flight, spread over the peers. */
+  /** [PBFT-CU-3] Requests the missing chunks of the state, several at a time and spread over the peers. */
   #askForChunks(host: CatchUpHost, transfer: Transfer): void {
     for (const peer of this.#chunkRequests.expire(host.now, host.parameters.viewTimeoutMs)) {
       transfer.silent.add(peer);
@@ -521,6 +533,7 @@ export class CatchUp {
     }
   }
 
+  /** Verifies a chunk against the checkpoint's digest, and installs the state when all chunks are here. */
   onStateChunk(host: CatchUpHost, signed: Verified<StateChunk>): void {
     const transfer = this.#transfer;
     const { height, chunk, bytes, proof } = signed.message;
@@ -573,6 +586,7 @@ export class CatchUp {
     return [...this.#wants.values()];
   }
 
+  /** Requests each block that is wanted by hash, and asks another holder if the answer is late. */
   #askForWants(host: CatchUpHost): void {
     // [LINK-21] Ranges will bring these blocks, or the lower ones that they need.
     const isFetching = this.#ranges.size > 0 && honestClaim(host, 'height') > host.chainState.height;
@@ -596,7 +610,7 @@ export class CatchUp {
     }
   }
 
-  /** [LIVE-1] Returns the holder with the fewest unanswered requests. Holders with equally many take turns. */
+  /** [LIVE-1] Returns the holder with the fewest unanswered requests. Holders with equally many rotate. */
   #holderOf(want: Want): ReplicaId {
     const inTurn = rotated(want.holders, want.turn++);
     const unanswered = (peer: ReplicaId): number => this.#unanswered.get(peer) ?? 0;

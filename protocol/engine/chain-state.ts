@@ -109,7 +109,7 @@ export const STATE_CHUNKS = 1 + SESSION_BUCKETS;
 class Execution {
   readonly sessions = new Map<SessionKey, BucketedSession>();
   readonly opened = new Map<number, number>();
-  /** The sessions whose first bundle was ordered without a place. */
+  /** The sessions whose first bundle was ordered without an entry in the table. */
   readonly unplaced = new Set<SessionKey>();
   /** The size of each bucket. Null until a new session meets a bucket that may be full. */
   sizes: number[] | null = null;
@@ -122,7 +122,7 @@ export class ChainState {
   readonly #sha256: Sha256;
   readonly #genesis: Genesis;
   #sessions = new SessionTable();
-  /** The height of the last checkpoint that this object has taken. It spares work, and changes no verdict. */
+  /** The height of the last checkpoint that this object has taken. It spares work, and changes no result. */
   #forgottenAt = 0;
   #chunkLeaves: Bytes[];
   /** [BLK-6] [CFT-V-3] True in crash-fault mode, which decides a slot before it is known which of its bundles are still valid. */
@@ -206,7 +206,7 @@ export class ChainState {
     return (this.session(chain, bundle, height)?.lastSequence ?? 0) + 1;
   }
 
-  /** [SES-5] True if the decided blocks leave no place for the session that this bundle would open at `height`. */
+  /** [SES-5] True if the decided blocks leave no room for the session that this bundle would open at `height`. */
   isSessionTableFull(bundle: SignedBundle, height: Height): boolean {
     return this.#sessions.isFull && !isSelfAuthorised(bundle) && !this.#isLastChance(bundle, height);
   }
@@ -221,7 +221,7 @@ export class ChainState {
     return this.#sessions.isFull;
   }
 
-  /** [SES-5] Takes a place for a new session, and returns its bucket. Null if every bucket is full. */
+  /** [SES-5] Reserves an entry for a new session, and returns its bucket. Null if every bucket is full. */
   #position(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): number | null {
     const interval = this.document.parameters.checkpointInterval;
     // The start of an epoch is a checkpoint, regardless of the interval (EPO-10).

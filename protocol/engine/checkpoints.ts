@@ -139,6 +139,7 @@ export class Checkpoints {
     if (position !== undefined) host.out.pledge({ kind: 'checkpoint', ...position });
   }
 
+  /** Counts a checkpoint vote, this replica's own included. A second, different vote of the sender is evidence. */
   onVote(host: CheckpointHost, signed: Verified<CheckpointVote>): void {
     const { message, sender } = signed;
     if (message.height <= this.stableHeight) return;

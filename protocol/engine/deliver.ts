@@ -31,7 +31,10 @@ export interface DeliveryHost {
   readonly out: { readonly records: LogRecord[]; readonly deliver: Decided[]; readonly admissions: Admission[] };
 }
 
-/** The block's bytes must be in the log or among the records. If a checkpoint is due, the caller takes it. */
+/**
+ * Makes a decided block the head, records and delivers it, and removes its bundles from the pool. The block's bytes
+ * must be in the log or among the records. If a checkpoint is due, the caller takes it.
+ */
 export function deliver(s: DeliveryHost, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
   const endsGrant = endsBetween(s.chainState.grants(), s.chainState.head.header.time, block.header.time);

@@ -25,7 +25,7 @@ export function heedDisks(s: DiskHost): void {
   const areTooManyLow = lowDisks(s).length > s.quorums.f;
   if (s.pool.controlOnly === areTooManyLow) return;
   s.pool.controlOnly = areTooManyLow;
-  // Forward the bundles that were held back again.
+  // Send the whole pool again, because the paused bundles may now be ordered.
   s.forwarder.to = null;
   s.mayPropose = true;
 }

@@ -22,7 +22,7 @@ export const isFiller = (transaction: Bytes): boolean => equalBytes(transaction,
 
 export const fillerTransaction = (): Bytes => tag.slice();
 
-/** For how many blocks a filler is valid. A filler for a full table expires with the next block, so that it needs no place (SES-10). */
+/** For how many blocks a filler is valid. A filler for a full table expires with the next block, so that it needs no entry in it (SES-10). */
 const VALID_BLOCKS = { quarantine: 16, 'full-table': 1 } as const;
 
 export type FillerCause = keyof typeof VALID_BLOCKS;

@@ -136,9 +136,10 @@ interface SentBundle {
 export class Forwarder {
   /** The proposer to which the lane was sent. Null makes the lane go out again. */
   to: ReplicaId | null = null;
-  /** Unsent bundles by digest, oldest first. The same digests by client, in the order of the clients' turns. */
+  /** Unsent bundles by digest, oldest first. `clients` has the same digests as a fair queue of the clients. */
   waiting = new Map<Hex, SignedBundle>();
   clients = new Map<string, Hex[]>();
+  /** [REQ-4] True if the oldest bundle leaves next, and false if the next client's does. */
   isOldestsTurn = true;
   waitingBytes = 0;
   /** Bundles that leave before all others: signed changes, grants, and those that have left once already. */
@@ -152,6 +153,7 @@ export class Forwarder {
   servedUntil = 0;
   /** [PACE-2] When the last bundle was decided, if that was late. */
   lateAt: Millis | null = null;
+  /** [LINK-2] Until then, this member is in offering mode: it offers all its bundles, and forwards none. */
   offersUntil = 0;
   /** [REQ-6] Until then, this member calls each bundle overdue as soon as it leaves. */
   overdueUntil = 0;
@@ -168,7 +170,7 @@ export class Forwarder {
   lagMs = 0;
 }
 
-/** A message and its acknowledgement wait for several turns of busy event loops. Returns that time, in ms. */
+/** [LINK-4] Returns the time that busy event loops add to a round trip, in ms. */
 export const busyMs = ({ forwarder }: SharedState): number => TURNS_PER_ROUND_TRIP * forwarder.lagMs;
 
 const isPbft = (s: SharedState): boolean => isByzantine(s.chainState.document.protocol);
@@ -195,6 +197,7 @@ export function handOn(s: SharedState, primary: ReplicaId | null, allowedMs: num
   if (mayAdopt) for (const peer of s.peers.keys()) adoptFrom(s, peer, allowedMs);
 }
 
+/** Returns the peers that get offers: all connected ones under PBFT, and otherwise only the leader. */
 const audienceOf = (s: SharedState): ReplicaId[] =>
   connectedPeers(s).filter((peer) => isPbft(s) || peer === s.forwarder.to);
 
@@ -235,6 +238,7 @@ export function offerLaneTo(s: SharedState, peer: ReplicaId): void {
 
 // ---- from the pool into the lane ------------------------------------------------------------------------------------
 
+/** Queues a pooled bundle for sending, unless it already waits or is in the lane. */
 function enqueue(s: SharedState, bundle: SignedBundle): void {
   const { lane, waiting, clients, urgent } = s.forwarder;
   const [digest, client] = [hexOf(bundle.digest), toHex(bundle.client)];
@@ -250,7 +254,10 @@ function enqueue(s: SharedState, bundle: SignedBundle): void {
   else queue.push(digest);
 }
 
-/** [REQ-4] Returns the next bundle to leave. The oldest bundle and the clients in turn alternate, so that neither can starve the other. */
+/**
+ * [REQ-4] Returns the next bundle to leave; urgent ones come first. Otherwise the oldest bundle alternates with a fair
+ * queue of the clients, so that neither can starve the other.
+ */
 function peek({ urgent, waiting, clients, isOldestsTurn }: Forwarder): SignedBundle | undefined {
   if (urgent.length > 0 || waiting.size === 0) return urgent[0];
   if (isOldestsTurn) return waiting.values().next().value;
@@ -278,6 +285,7 @@ function isLaneShort(s: SharedState, allowedMs: number): boolean {
   return s.forwarder.blocks < Math.max(LANE_SIZE.blocksMin, Math.min(owedBlocks, fairBlocks));
 }
 
+/** True if the lane holds a bundle that is neither adopted nor stuck. */
 function hasOwn({ lane }: Forwarder): boolean {
   for (const { flight, isStuck } of lane.values()) if (flight !== ADOPTED && !isStuck) return true;
   return false;
@@ -325,17 +333,22 @@ function sendWaiting(s: SharedState, primary: ReplicaId, allowedMs: number): voi
   }
 }
 
+/** [LINK-2] Switches to offering mode, or extends it. */
 function keepOffering({ forwarder, now, parameters }: SharedState): void {
   forwarder.offersUntil = now + OFFERING_TIMEOUTS * parameters.viewTimeoutMs;
 }
 
-/** [LINK-2] True if another offer may leave. Two may always be in flight, so that the uplink works while an acknowledgement travels. */
+/** [LINK-2] True if another offer may leave: the window has room, or few offers are in flight. */
 const mayOffer = ({ uplink, bodies }: SharedState): boolean => uplink.room > 0 || bodies.awaited.size < OFFERS_IN_FLIGHT;
 
+/** Returns the payload bytes of one offer: its copies take half of the queue that the send window aims at. */
 const bundleBytesFor = (s: SharedState, copies: number): number =>
   Math.max(WORTHWHILE_BYTES, Math.floor((s.uplink.bytesPerMs * QUEUE_MS) / 2 / copies));
 
-/** A forward gets no acknowledgement. It leaves the window when one of its bundles is proposed, or is late. */
+/**
+ * Sends bodies to the primary. A forward gets no acknowledgement, so it leaves the window when one of its bundles is
+ * proposed, or is late.
+ */
 function sendForward(s: SharedState, bundles: readonly SignedBundle[], primary: ReplicaId): void {
   const flight = ++s.bodies.number;
   if (primary === s.self) return;
@@ -359,6 +372,9 @@ function sendOffer(
   for (const bundle of bundles) noteSent(s, bundle, flight, true);
 }
 
+/**
+ * Puts a bundle at the end of the lane, and stores its body for peers that ask. A primary also queues it for a block.
+ */
 function noteSent(s: SharedState, bundle: SignedBundle, flight: number, isOffered: boolean): void {
   const { forwarder } = s;
   const reference = referenceOf(s.sha256, bundle);
@@ -384,6 +400,7 @@ function noteSent(s: SharedState, bundle: SignedBundle, flight: number, isOffere
   if (forwarder.to === s.self) enterLane(s, s.self, bundle, isOffered);
 }
 
+/** Takes a bundle out of the lane. The pool keeps the bundle. */
 function forget(s: SharedState, reference: Hex): void {
   const { forwarder } = s;
   const sent = forwarder.lane.get(reference);
@@ -424,17 +441,27 @@ function blockShareOf({ parameters }: SharedState, { payload, transactions, sequ
 const blockMsOf = ({ members, parameters }: SharedState, allowedMs: number): number =>
   allowedMs * Math.max(2, (2 * members.length) / parameters.window);
 
-/** [REQ-5] A primary limits the bodies that a backup may lack (BODY-9). Of those the lane is owed two thirds of what its own uplink can offer. */
+/**
+ * [REQ-5] Returns the extra time that the primary gets for a body that a backup lacks, in ms. A primary limits the rate
+ * of such bodies (BODY-9). So it owes only two thirds of the rate at which this member's uplink can offer them.
+ */
 const lackedMsOf = (s: SharedState, { bundle, isLacked }: SentBundle): number =>
   isLacked ? (LACKED_FACTOR * bundle.payload.length * (s.members.length - 1)) / uplinkRate(s) : 0;
 
-/** [REQ-5] Returns when this bundle's turn has come. */
+/**
+ * [REQ-5] Returns when this bundle's clock starts: a gap after the previous bundle was served, and not before this one
+ * is owed. The gap grows with the bundle's size, so a long lane does not make an honest primary late.
+ */
 function turnOf(s: SharedState, sent: SentBundle, allowedMs: number): number {
   const shareMs = Math.min(allowedMs * 2, blockMsOf(s, allowedMs) * blockShareOf(s, sent.bundle));
   return Math.max(sent.at, s.forwarder.servedUntil + Math.max(lackedMsOf(s, sent), sent.isQueued ? shareMs : 0));
 }
 
-/** [REQ-2] Returns the first bundle of the lane that the primary owes: it has arrived, could be ordered, and is not known to be decided. */
+/**
+ * [REQ-2] Returns the first bundle of the lane that the primary owes: it has arrived, could be ordered, and is not
+ * known to be decided. With `isUnproposed`, skips proposed bundles. Also moves the clocks on for the bundles that are
+ * unacknowledged or certified.
+ */
 function firstOwed(s: SharedState, isUnproposed = false): SentBundle | undefined {
   const certified = s.headCertificate?.height ?? 0;
   for (const sent of s.forwarder.lane.values()) {
@@ -451,7 +478,10 @@ export function owedSince(s: SharedState, allowedMs: number): number | null {
   return sent === undefined ? null : turnOf(s, sent, allowedMs);
 }
 
-/** [REQ-5] Takes decided bundles out of the lane. Only the first one pays for the primary, so that no bundle can be passed over. */
+/**
+ * [REQ-5] Takes decided bundles out of the lane. Only the first owed bundle moves the clock on, so the primary cannot
+ * skip one.
+ */
 export function noteDecided(s: SharedState, bundles: readonly SignedBundle[], allowedMs: number): void {
   const { forwarder } = s;
   releaseDecided(s, bundles);
@@ -471,7 +501,7 @@ export function noteDecided(s: SharedState, bundles: readonly SignedBundle[], al
   }
 }
 
-/** Finds the bundles that are stuck or gone, offers the forwarded ones that are late, and calls late offered ones overdue. */
+/** Checks the lane, twice in a heartbeat: updates the state of each bundle, and acts on the late ones. */
 function checkLane(s: SharedState, allowedMs: number): void {
   const { forwarder, pool } = s;
   const { heartbeatMs, viewTimeoutMs } = s.parameters;
@@ -562,9 +592,8 @@ function repeatReferences(s: SharedState, isOverdue: boolean, proposedMs: number
 }
 
 /**
- * [REQ-6] Adopts the bundles that the peer calls overdue, if a quorum holds them. The members that may lack them get the bodies. So does the
- * primary, which therefore cannot propose them before the others have them. All adoptions together get a third of the uplink,
- * or an eighth while this member's own users need it.
+ * [REQ-6] Adopts the bundles that the peer calls overdue, if a quorum holds them. The members that may lack them get
+ * the bodies. The primary then gets them too, and so cannot propose them before the others have them.
  */
 function adoptFrom(s: SharedState, peer: ReplicaId, allowedMs: number): void {
   const exchange = exchangeWith(s, peer);
@@ -624,10 +653,11 @@ export function handOnAt({ forwarder, bodies, now }: SharedState): number {
   return Math.ceil(at);
 }
 
+/** [LINK-5] True if the uplink is full: a bundle has had to wait for room within the last T. */
 const isBlocked = ({ forwarder: { blockedAt }, now, parameters }: SharedState): boolean =>
   blockedAt !== null && now - blockedAt < parameters.viewTimeoutMs;
 
-/** [LINK-5] */
+/** [LINK-5] Returns the load of this member's uplink, by which the APIs size and delay new bundles. */
 export function uplinkLoad(s: SharedState): UplinkLoad {
   const { offersUntil, waitingBytes } = s.forwarder;
   const copies = copiesOf(s);

@@ -81,6 +81,7 @@ export function accessProblem(
   return isSelfAuthorised(bundle) || isMemberFiller(bundle, document, parent.height) ? null : 'not-granted';
 }
 
+/** True if the issuer exists, the serial is new, and the issuer's list has room for the change. */
 function mayChange(lists: Grants, { issuer, serial, client, share }: GrantChange, time: number): boolean {
   const list = listOf(lists, issuer);
   if (list === undefined || serial <= list.serial) return false;
@@ -109,7 +110,7 @@ export function encodeGrants(lists: Grants): Bytes {
   return concat(...parts);
 }
 
-/** The bytes must be certified, or written by this replica. */
+/** Decodes the issuers' lists. The bytes must be certified, or written by this replica. */
 export function decodeGrants({ issuers = [] }: EpochDocument, bytes: Bytes): Grants {
   const reader = new LayoutReader(new Uint8Array(bytes));
   return issuers.map((issuer) => {

@@ -62,7 +62,11 @@ export interface PoolClient {
 
 const hex = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 bytes is what Hex means
 
-/** [GRANT-7] A backup may decide a grant before the primary does. So the primary must not refuse a client that its accepted blocks allow. */
+/**
+ * [GRANT-7] Returns why the grants forbid the bundle, if they do so both at the head and after the accepted blocks. A
+ * backup may decide a grant before the primary does, so the primary must not refuse a client that its accepted blocks
+ * allow.
+ */
 const forbidden = (chainState: ChainState, chain: readonly Extension[], bundle: SignedBundle) =>
   chainState.accessProblem([], bundle) && chainState.accessProblem(chain, bundle);
 
@@ -78,7 +82,7 @@ interface PoolHost {
 }
 
 export class Pool {
-  /** [DISK-2] While true, all but control and grant transactions are refused. Waiting ones are held back, and no primary is blamed for them. */
+  /** [DISK-2] While true, all but control and grant transactions are refused. Waiting ones are paused, and no primary is blamed for them. */
   controlOnly = false;
   readonly #entries = new Map<Hex, PoolEntry>();
   /** In round-robin order: a client that was served moves to the end. */
@@ -221,7 +225,7 @@ export class Pool {
     return 'pooled';
   }
 
-  /** [REQ-4] In crash-fault mode, returns bundles for the next block on top of `chain`: clients in turn, each session in order, within the block's limits. */
+  /** [REQ-4] In crash-fault mode, returns bundles for the next block on top of `chain`: clients in rotation, each session in order, within the block's limits. */
   pick(chain: readonly Extension[], chainState: ChainState, parameters: Parameters): SignedBundle[] {
     const height = plus.height(chainState.height, chain.length + 1);
     const picked: SignedBundle[] = [];
@@ -232,7 +236,7 @@ export class Pool {
     let openings = 0;
     /** The first client whose new session found no room. */
     let postponed: PoolClient | undefined;
-    /** [GRANT-7] The last picked serial of each issuer. Copies of a grant would take the places of others, and the block would have room. */
+    /** [GRANT-7] The last picked serial of each issuer. Copies of a grant would take the room of others, and the block would have room. */
     const serials = new Map<string, number>();
     const mayStand = ({ bundle, client }: PoolEntry): boolean => {
       if (bundle.validUntil < height || this.holdsBack(bundle)) return false;
@@ -268,7 +272,7 @@ export class Pool {
         const change = grantIn(entry.bundle);
         if (change !== null) serials.set(toHex(change.issuer), change.serial);
         if (entry.bundle.sequence === 1) openings += 1;
-        // Sessions take turns too, so that one session of a client never starves another.
+        // Sessions rotate too, so that one session of a client never starves another.
         client.sessions.delete(entry.session.key);
         client.sessions.set(entry.session.key, entry.session);
         bytes += entry.bundle.payload.length;
@@ -282,6 +286,7 @@ export class Pool {
     return picked;
   }
 
+  /** Returns the client's next bundle that the block may take, from the first of its sessions that has one. */
   #nextOf(
     client: PoolClient,
     nextOf: Map<SessionKey, number>,
@@ -394,7 +399,7 @@ export class Pool {
     return fresh.map(({ bundle }) => bundle);
   }
 
-  /** Lists entries by arrival, clients and sessions in turn order, and fresh entries by index. `load` recomputes the totals. */
+  /** Lists entries by arrival, clients and sessions in the order of their rotation, and fresh entries by index. `load` recomputes the totals. */
   dump() {
     const entries = [...this.#entries.values()];
     const positions = new Map(entries.map((entry, at) => [entry, at]));

@@ -97,7 +97,7 @@ function knownClocks({ wallAheadMs, peers, quorums }: Clocks): readonly number[]
 
 /**
  * [BLK-4] Returns 0 if a block's time is acceptable. Otherwise returns its distance from the clocks in ms, negative if too old. A chain
- * that is ahead keeps its own time until the clocks catch up. No other chain's time can be held back.
+ * that is ahead keeps its own time until the clocks catch up. Otherwise a block's time must keep up with the clocks.
  */
 export function timeProblem(
   clocks: Clocks,
@@ -112,7 +112,7 @@ export function timeProblem(
   return time > latest + drift && time > parent ? time - latest : 0;
 }
 
-/** @param head the time of the last block that is accepted here */
+/** Returns the state of the clocks for `synod why`. `head` is the time of the last block that is accepted here. */
 export function explainClock(clocks: Clocks, head: WallTime, misdated: ClockView['misdated'] = null): ClockView {
   const driftMsMax = clocks.parameters.timeDriftMsMax;
   const aheadMs = head - blockClock(clocks);

@@ -84,7 +84,7 @@ export class CheapPaxos extends MultiPaxos {
 
   // ---- an auxiliary ---------------------------------------------------------------------------------------------------
 
-  /** [CHP-1] */
+  /** [CHP-1] True for a main that is not excluded at the moment. An auxiliary has no log, so it never leads. */
   protected override mayLead(replica: ReplicaId): boolean {
     return this.#mains.includes(replica) && this.s.now >= (this.#dropped.get(replica)?.until ?? 0);
   }
@@ -180,6 +180,7 @@ export class CheapPaxos extends MultiPaxos {
     for (const id of to) s.out.say(id, { kind: 'configure', epoch: s.epoch, ballot, floor, members });
   }
 
+  /** [CHP-3] Counts a confirmation of the working set. The set is in force with all its members and a majority. */
   #onNoted(ballot: View, from: ReplicaId): void {
     const asked = this.#asked;
     if (asked?.ballot !== ballot || asked.noted.has(from)) return;
@@ -194,6 +195,7 @@ export class CheapPaxos extends MultiPaxos {
     this.s.mayPropose = true;
   }
 
+  /** [CHP-3] Records the leader's working set. An auxiliary then forgets its values up to the floor. */
   #onConfigure(message: Configure, sender: ReplicaId): void {
     const { s, acceptor } = this;
     this.sawBallot(message.ballot);
@@ -325,6 +327,7 @@ export class CheapPaxos extends MultiPaxos {
     return { ...explained, phase: explained.phase === 'ordering' ? 'idle' : explained.phase, highestSeen: asHeight(0) };
   }
 
+  /** Runs a step, and removes the auxiliaries from the recipients of the messages that they do not need. */
   override step(inputs: readonly Input[], now: Millis): Ready {
     const ready = super.step(inputs, now);
     const { pledges, send, resend } = ready;

@@ -90,7 +90,7 @@ export class MultiPaxos extends CrashCore {
     return true;
   }
 
-  /** Whether these promises are enough to propose. */
+  /** True if these promises are enough to propose. */
   protected isPromised(promises: Promises): boolean {
     return promises.size >= this.s.quorums.quorum;
   }
@@ -100,6 +100,7 @@ export class MultiPaxos extends CrashCore {
     return highest(reports, asked);
   }
 
+  /** True if the acceptances of these voters choose the value. */
   protected chooses(voters: readonly ReplicaId[], _slot: Height, _cast: Cast): boolean {
     return voters.length >= this.s.quorums.quorum;
   }
@@ -334,6 +335,7 @@ export class MultiPaxos extends CrashCore {
     this.sayStatusSoon();
   }
 
+  /** [PXS-A-2] Phase 2b: has the acceptor accept the value, or tells the proposer of the higher promise. */
   protected onProposal({ kind, ballot, value }: PaxosProposal, sender: ReplicaId): void {
     const slot = value.header.height;
     if (kind !== 'accept' || !this.takes(slot)) return;

@@ -147,7 +147,7 @@ export function boundsOf(promises: Promises, pick: Pick = highest): SlotBindings
   return { decided: asHeight(decided), top: asHeight(top), slots };
 }
 
-/** In one classic ballot one value is proposed in a slot. */
+/** Picks the reported value with the highest ballot. A classic ballot has one value in a slot, so there is no tie. */
 export const highest: Pick = (reports) => {
   const ballot = asView(Math.max(...reports.map((report) => report.ballot)));
   const found = reports.filter((report) => report.ballot === ballot);

@@ -70,7 +70,7 @@ export function show(s: PbftState, peers: readonly ReplicaId[], shown: ShownVote
   if (able.length > 0) s.out.say(able, shown);
 }
 
-/** Returns the primary's prepare at this place, if this replica still has it. */
+/** Returns the primary's prepare at this view and height, if this replica still has it. */
 function proposalAt(s: PbftState, view: View, height: Height): ShownVotes | undefined {
   const signer = primaryOf(s, view);
   const cast = view === s.view.number ? s.view.votes.of('prepare', height, signer) : undefined;
@@ -118,6 +118,7 @@ export function proofIn(s: PbftState, { signer, phase, view, height, votes }: Sh
   return one && other && !equalBytes(one.hash, other.hash) && lacksProof(s, signer, view) ? [one, other] : null;
 }
 
+/** [ACC-6] Accuses the signer if the shown votes complete a proof. */
 export function onShownVotes(s: PbftState, shown: ShownVotes): void {
   const { phase: kind, epoch, view, height, signer } = shown;
   const [one, other] = (proofIn(s, shown) ?? []).map(({ hash, signature }) =>
@@ -126,7 +127,7 @@ export function onShownVotes(s: PbftState, shown: ShownVotes): void {
   if (one && other) accuse(s, other, one);
 }
 
-/** Returns a replica's counted vote in this view, as it was signed. The payload can be rebuilt from the place. */
+/** Returns a replica's counted vote in this view, as it was signed. The payload can be rebuilt from the vote's position. */
 export function countedVote(
   s: PbftState,
   phase: VotePhase,

@@ -115,6 +115,7 @@ const endsQuarantine = ({ quarantine, quorums }: PbftState, end: Height): boolea
   quarantine.answered.size >= quorums.quorum &&
   end > Math.max(quarantine.proven, quarantine.signedHeight);
 
+/** Forgets the votes, proposals and blocks up to a height that is now decided. */
 export function forgetUndecided(s: PbftState, height: Height): void {
   keepProposals(s, height);
   s.view.votes.forgetUpTo(height);
@@ -144,8 +145,9 @@ export function decideFetched(s: PbftState, block: Block, certificate: Certifica
 }
 
 /**
- * [PBFT-NV-6] The accepted blocks leave the chain, and stay known. Their bundles go into the lane of their proposer, so that a later primary
- * can propose them again. No member sends them anew unless they are its own: a faulty proposer may have padded its blocks.
+ * [PBFT-NV-6] Discards the accepted chain; its blocks stay known. Their bundles go into the lane of their proposer, so
+ * that a later primary can propose them again. A member sends only its own bundles anew, because a faulty proposer may
+ * have padded its blocks.
  */
 export function giveUpChain(s: PbftState): void {
   for (const { header, bundles } of s.chain.map(({ block }) => block)) {

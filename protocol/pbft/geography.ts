@@ -60,7 +60,7 @@ export function betterPrimary(
 ): number | null {
   const { trips, weights, quorum, f } = geography;
   const isNearer = (candidate: number) => {
-    // f liars can push the primary's quorum out by f places, and can bring the candidate's no nearer.
+    // f liars can push the primary's quorum out by f positions, and can bring the candidate's no nearer.
     const quorumGain = ascending(trips[primary]!)[quorum - 1 - f]! - ascending(trips[candidate]!)[quorum - 1]!;
     const commonGain = Math.max(0, quorumGain) - noiseMs;
     const gains = trips.map((row, member) => weights[member]! * (row[primary]! - row[candidate]! + commonGain));

@@ -48,7 +48,10 @@ export function baseOf(newView: NewView): ViewBase | null {
   return base;
 }
 
-/** Signatures, senders, the number of view-changes and every certificate have been checked (verify.ts). */
+/**
+ * Enters the view of a new-view, unless that view has begun here or is over. The caller has checked the signatures, the
+ * senders, the number of view-changes and every certificate (verify.ts).
+ */
 export function onNewView(s: PbftState, signed: Verified<NewView>): void {
   const { message, sender } = signed;
   compareNewView(s, signed);
@@ -57,6 +60,7 @@ export function onNewView(s: PbftState, signed: Verified<NewView>): void {
   enterView(s, signed);
 }
 
+/** Makes the view active, computes its base, and stores the new-view. This replica may skip views to get there. */
 export function enterView(s: PbftState, signed: Verified<NewView>): void {
   const { view } = signed.message;
   assert(view >= s.view.number, 'views never go back');

@@ -42,6 +42,10 @@ import { awaitsBodies } from './outline.ts';
 import { acceptedAt, hexOf, horizonOf, isWaiting, type PbftState, parentOf, primaryOf, tip } from './state.ts';
 import { startViewChange } from './view-change.ts';
 
+/**
+ * Records a proposal of this view's primary, and counts it as that primary's prepare. `acceptProposals` validates the
+ * block.
+ */
 export function onPrePrepare(s: PbftState, signed: Verified<PrePrepare>): void {
   const { message, sender } = signed;
   const { header, hash } = message.block;
@@ -85,6 +89,9 @@ export function onOutline(s: PbftState, signed: Verified<Outline>): void {
   noteProposed(s, message.references, height);
 }
 
+/**
+ * Counts a prepare or commit of the active view. Keeps one of a later view, and checks an old one only for evidence.
+ */
 export function onVote(s: PbftState, signed: Verified<Vote>): void {
   const { message, sender, signature } = signed;
   if (message.view === s.view.number) s.turnout.heard(message, sender, s.now); // WHY-8: also a late one
@@ -95,7 +102,7 @@ export function onVote(s: PbftState, signed: Verified<Vote>): void {
   count(s, signed);
 }
 
-/** Counts a vote of this view, and compares it with the others at its place. */
+/** Counts a vote of this view, and compares it with the others at its position. */
 function count(s: PbftState, signed: Verified<Vote>): void {
   const { message, sender, signature } = signed;
   const { kind: phase, height, hash } = message;
@@ -239,7 +246,7 @@ export function decideCovered(s: PbftState): void {
   }
 }
 
-/** [WHY-8] Samples one place at a time, for which every vote is wanted. The place is above all known ones, so no vote was dropped yet. */
+/** [WHY-8] Samples one height at a time, for which every vote is wanted. The height is above all known ones, so no vote was dropped yet. */
 export function countTurnout(s: PbftState): void {
   const { turnout, chainState, now, quorums, parameters } = s;
   turnout.decided(chainState.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view.number) });

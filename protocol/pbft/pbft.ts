@@ -143,6 +143,7 @@ export class Pbft extends Shell implements Core {
     forgive(this.s, ms);
   }
 
+  /** Runs each rule once. The reasons to leave a view at once come before `advance`, which votes. */
   protected runRules(): void {
     const { s } = this;
     for (const rule of [
@@ -265,7 +266,10 @@ export class Pbft extends Shell implements Core {
     }
   }
 
-  /** This replica's own pledge: durable and signed, so it counts from now on. */
+  /**
+   * Takes this replica's own pledge, which is now durable and signed, and so counts. Ignores one for a view that is
+   * over.
+   */
   protected onPledge(signed: Verified<ReplicaPledge>): void {
     const { s } = this;
     const { kind, message } = signed;
@@ -341,7 +345,10 @@ export class Pbft extends Shell implements Core {
     return primaryOf(this.s, this.s.view.number);
   }
 
-  /** [LOOP-1] */
+  /**
+   * [LOOP-1] True if the message needs a step now. A vote that completes no quorum can wait, and so can a status
+   * without news.
+   */
   presses(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean {
     const { s } = this;
     switch (message.kind) {

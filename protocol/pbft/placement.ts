@@ -66,7 +66,10 @@ export class Placement {
 
 // ---- measuring ------------------------------------------------------------------------------------------------------
 
-/** [PLACE-1] Call it when a connection opens, because the path may be another one. */
+/**
+ * [PLACE-1] Forgets the round trip to a peer, and measures it again soon. Call it when a connection opens, because the
+ * path may be another one.
+ */
 export function remeasure({ placement }: PbftState, peer: ReplicaId, secret: Bytes | undefined): void {
   placement.shortestMs.delete(peer);
   placement.secret = secret ?? placement.secret;
@@ -80,6 +83,7 @@ export function wantsDistance({ placement, now }: PbftState, message: Distances 
   return probe !== null && !probe.answered.has(sender) && equalBytes(message.challenge, probe.challenge);
 }
 
+/** [PLACE-1] Stores a peer's report and echoes its challenge, or measures the round trip by a peer's echo. */
 export function onDistance(s: PbftState, message: Distances | Echo, sender: ReplicaId): void {
   const { placement, now } = s;
   if (!wantsDistance(s, message, sender)) return;

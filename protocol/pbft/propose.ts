@@ -106,7 +106,10 @@ function isWorthwhile(s: PbftState, { batch: { bundles }, carried, hasRival }: C
   );
 }
 
-/** [PACE-4] A round is three delays. Bundles travel by reference if some uplink is full, and more votes would then only take their room. */
+/**
+ * [PACE-4] Returns the pace for a small block. Pacing is off if some uplink is full, which shows in bundles that travel
+ * by reference. More blocks would then only take the room of the bodies.
+ */
 function paceOf(s: PbftState, { batch, carried }: Choice): Pace {
   const hasRoom = !wasFull(s) && 2 * bytesOf(carried) >= bytesOf(batch.bundles);
   return { eagerDepth: eagerDepth(s), bareRoundMs: hasRoom ? TRIPS_PER_ROUND * bareTripMs(s) : 0 };

@@ -60,6 +60,7 @@ export interface Readmission {
   readonly height: Height;
 }
 
+/** [REC-1] Starts the quarantine. From now on the outbox drops every pledge. */
 export function beginQuarantine(s: PbftState, { nonce, abstained }: QuarantineStart): void {
   s.quarantine = {
     nonce,
@@ -118,6 +119,10 @@ function termsOf(s: PbftState, quarantine: Quarantine): Readmission | null {
   return { view: asView(Math.max(certificate.view, quarantine.viewFrom - 1)), height: bound };
 }
 
+/**
+ * [REC-2] [REC-3] Takes a peer's answer with its highest certificates. Only the first quorum of answers to this nonce
+ * counts.
+ */
 export function onStanding(s: PbftState, signed: Verified<StandingMessage>): void {
   const { quarantine } = s;
   const { message, sender } = signed;

@@ -31,6 +31,7 @@ import { hexOf, isPrimary, type PbftState, peerOf } from './state.ts';
 import { activeView, changingView } from './view.ts';
 import { startViewChange } from './view-change.ts';
 
+/** Fills a new state from the log and the guard, and pledges again what this replica may have sent before. */
 export function recover(
   s: PbftState,
   { log, inherited = null, connected, guard, quarantine = null }: CoreRecovery,
@@ -58,6 +59,7 @@ export function recover(
   if (s.view.number === 0 && s.view.mode === 'active' && isPrimary(s)) s.out.lead = s.view.number; // PBFT-PP-6
 }
 
+/** Marks the peers whose connections have stayed open across an epoch change as connected. */
 function goOnWith(s: PbftState, connected: readonly ReplicaId[]): void {
   for (const id of connected) Object.assign(peerOf(s, id), { connected: true, heardAt: s.now, heard: 'handshake' });
   s.heartbeatAt = plus.millis(s.now, s.parameters.heartbeatMs);

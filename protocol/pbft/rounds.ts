@@ -36,7 +36,10 @@ const PAUSE_FACTOR = 6;
 /** [BODY-9] A rate that is used up doubles after this many T. */
 const BOOST_TIMEOUTS = 2;
 
-/** [PACE-3] With fewer undecided blocks, a small block need not wait. Near members save votes by waiting; far ones would lose a round. */
+/**
+ * [PACE-3] Returns the number of undecided blocks from which a small block waits. Near members save votes by waiting,
+ * and far ones would lose a round.
+ */
 export const eagerDepth = ({ view }: PbftState): number => (view.nearRounds >= NEAR.rounds ? 1 : 2);
 
 /** The bundles of a block that some live member may lack: the member that sent them, their bytes, and the bytes of the largest. */
@@ -81,11 +84,14 @@ export function riskLimit(s: PbftState): (risk: Risk, size: number) => boolean {
   };
 }
 
-/** A sender can save up for one allowance, so that a burst of its users does not wait. */
+/**
+ * Returns the time up to which the sender has used its rate. It can save up for one allowance, so that a burst does not
+ * wait.
+ */
 const paidUntil = (s: PbftState, sender: ReplicaId): number =>
   Math.max(s.now - s.suspicion.allowedMs, exchangeWith(s, sender).pausedUntil);
 
-/** [BODY-9] Notes a proposal. A rate that its sender uses up doubles every 2 T. */
+/** [BODY-9] Charges the sender's rate for a proposal with bundles at risk. A rate that is used up doubles every 2 T. */
 export function noteRisk(s: PbftState, height: Height, risk: Risk): void {
   const { now } = s;
   const exchange = exchangeWith(s, risk.sender);

@@ -45,7 +45,7 @@ export interface PbftState extends SharedState {
   // ---- undecided
   /** Accepted in this view, by rising height from the decided head + 1, each extending the one before. The pool reads it here, in every protocol. */
   chain: Extension[];
-  /** [ACC-5] The primaries' prepares at the latest places that were decided or left, oldest first. */
+  /** [ACC-5] The primaries' prepares at the latest positions that were decided or left, oldest first. */
   proposedBefore: readonly ShownVotes[];
   /** The highest prepared certificate ever held, by view, then height. The guard's file holds it. Never goes back. */
   prepared: Certificate | null;
@@ -59,7 +59,7 @@ export interface PbftState extends SharedState {
   viewChangeCount: number;
   /** Members accused since the start. More evidence against them is not worth verifying a large message. */
   readonly accused: Set<ReplicaId>;
-  /** [ACC-6] Two votes of each member that has cast both at one place. */
+  /** [ACC-6] Two votes of each member that has cast both at one position. */
   readonly proofs: Map<ReplicaId, ShownVotes>;
   /** Messages of views this replica has not entered yet, by sender. */
   readonly early: Map<ReplicaId, Verified<PbftMessage>[]>;
@@ -70,7 +70,7 @@ export interface PbftState extends SharedState {
   /** [BODY-6] The send window of the bodies in this replica's proposals, by height. */
   readonly carrying: SendWindow;
   readonly peers: Map<ReplicaId, PbftPeer>;
-  /** Which peers vote. Only explain.ts uses the result. */
+  /** Which peers vote, for explain.ts and placement.ts. */
   readonly turnout: Turnout;
   /** When this replica last lost its quorum, and until when a proposal from then may still come. */
   cutOff: { readonly since: Millis; readonly until: Millis } | null;

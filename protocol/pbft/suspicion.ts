@@ -55,7 +55,7 @@ export class Suspicion {
   failed = 0;
   /** When each member was last deposed, the latest last. */
   deposed = new Map<ReplicaId, Millis>();
-  /** [PBFT-VC-8] True while views change for another reason than a fault, so that deposed members are passed over. */
+  /** [PBFT-VC-8] True while views change for another reason than a fault, so that deposed members are skipped. */
   isPassing = false;
   /** [PBFT-VC-6] Since when a member has waited for a later view, and the earliest time of the next view change for such a member. */
   waitingSince: Millis | null = null;
@@ -95,8 +95,9 @@ export function keepAccount(s: PbftState): void {
   const passed = now - suspicion.keptTo;
   const lateTimeouts = (now - (forwarder.lateAt ?? Number.NEGATIVE_INFINITY)) / viewTimeoutMs;
   const overMs = Math.max(0, Math.min(passed, now - (suspicion.since ?? now) - suspicion.allowedMs));
-  // The verdict on a bundle stands until the next decision. Otherwise the primary could be a little late with every bundle.
+  // A late bundle keeps the primary late until the next decision. Otherwise it could be a little late with every bundle.
   const late = lateTimeouts < STANDS_TIMEOUTS ? passed : overMs;
+  // After a late bundle, an empty lane earns nothing. Otherwise pauses between bundles would clear the account.
   const earned = lateTimeouts < MEMORY_TIMEOUTS && forwarder.lane.size === 0 ? 0 : (passed - late) / 2;
   suspicion.lateMs = Math.max(0, Math.min(PATIENCE_TIMEOUTS * timeoutOf(s), suspicion.lateMs + late - earned));
   suspicion.keptTo = now;
@@ -222,7 +223,9 @@ export function noteProgress({ view, suspicion }: PbftState): void {
   if (view.mode === 'active' && view.suspected === null) suspicion.failed >>= 1;
 }
 
-/** This replica is cut off from a quorum, so no peer is to blame. */
+/**
+ * Restarts the timers that blame the primary, because this replica is cut off from a quorum and no peer is to blame.
+ */
 function restTimers(s: PbftState): void {
   forgive(s, s.now);
   const since = s.cutOff !== null && s.now <= s.cutOff.until ? s.cutOff.since : s.now;

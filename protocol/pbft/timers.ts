@@ -26,14 +26,17 @@ export function onTime(s: PbftState): void {
   sweep(s);
 }
 
-/** [REQ-1] Bundles also leave between views. A replica that waits for a view alone must still reach the others' primary. */
+/**
+ * [REQ-1] Sends pooled bundles to the primary, also between views. A replica that waits for a view alone must still
+ * reach the others' primary.
+ */
 export function sendBundles(s: PbftState): void {
   const { since, allowedMs } = s.suspicion;
   // [REQ-6] An adoption serves to make this replica time the primary. That is needless while the primary is late here.
   handOn(s, primaryOf(s, s.view.number), allowedMs, s.now - (since ?? s.now) <= allowedMs);
 }
 
-/** [PBFT-HB-1] */
+/** [PBFT-HB-1] If a heartbeat is due, sends this replica's status to all, and does the other periodic work. */
 function heartbeat(s: PbftState): void {
   if (s.now < s.heartbeatAt) return;
   const { heartbeatMs, viewTimeoutMs } = s.parameters;
@@ -69,6 +72,7 @@ function isViewWorking(s: PbftState): boolean {
   return entered.length + 1 >= s.quorums.quorum;
 }
 
+/** Returns the heartbeat message: this replica's view and heights, and whether it votes and suspects the primary. */
 export function statusOf(s: PbftState) {
   const awaited = s.quarantine?.terms?.view ?? -1;
   const isAlone = s.view.mode === 'changing' && s.view.quorumAskedAt === null;
@@ -117,6 +121,9 @@ function sayAgain(s: PbftState): void {
   sayAgainTo(s, 'all');
 }
 
+/**
+ * Retransmits what a peer may lack of this view: the view-change or new-view, proposals, votes and checkpoint votes.
+ */
 export function sayAgainTo(s: PbftState, to: ReplicaId | 'all'): void {
   if (s.view.mode === 'changing') {
     if (s.view.ownViewChange !== null) s.out.resend.push({ to, signed: s.view.ownViewChange });
@@ -132,7 +139,7 @@ export function sayAgainTo(s: PbftState, to: ReplicaId | 'all'): void {
   for (const signed of s.checkpoints.ownVotes(s.self)) s.out.resend.push({ to, signed });
 }
 
-/** The next moment at which a rule may have something to do. */
+/** Returns the next time at which a rule may have something to do. */
 export function wakeAt(s: PbftState): Millis {
   const deadlines = [s.primaryHeardAt + timeoutOf(s) + 1, ...[...s.view.outlines.values()].map(({ askAt }) => askAt)];
   return Math.min(s.heartbeatAt, handOnAt(s), ...deadlines.filter((at) => at > s.now)) as Millis; // the least of some times

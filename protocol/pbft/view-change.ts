@@ -97,6 +97,7 @@ export function onRefusedPledge(s: PbftState, pledge: ReplicaPledge): void {
   startViewChange(s, next.view(s.view.number), 'the guard refused a vote of this view');
 }
 
+/** Keeps each sender's highest view-change for a view that has not begun. `followViewChanges` acts on them. */
 export function onViewChange(s: PbftState, signed: Verified<ViewChange>): void {
   const { message, sender } = signed;
   compareViewChange(s, signed);
@@ -143,7 +144,7 @@ export function showNewView(s: PbftState, to: ReplicaId, status: Status): void {
   resendNewView(s, to);
 }
 
-/** Sends at most once in two heartbeats: a new-view is large, and the peer may be faulty. */
+/** Sends the current new-view, at most once in two heartbeats: a new-view is large, and the peer may be faulty. */
 function resendNewView(s: PbftState, to: ReplicaId): void {
   const peer = peerOf(s, to);
   if (s.view.newView === null) return;

@@ -31,7 +31,10 @@ export function wantsVote(
 
 type Cast = Pick<Vote, 'kind' | 'height' | 'hash'>;
 
-/** [WHY-9] True for a member's first prepare if it is for another block than the prepared one: no commit of it is waited for then. */
+/**
+ * [WHY-9] True for a member's first prepare, if it names another block than the prepared one. The diagnosis then
+ * expects no commit from that member.
+ */
 function tellsOfAnother(s: PbftState, { kind, height, hash }: Cast, sender: ReplicaId): boolean {
   if (kind !== 'prepare' || height <= s.chainState.height || s.view.votes.of(kind, height, sender) !== undefined)
     return false;
@@ -39,7 +42,7 @@ function tellsOfAnother(s: PbftState, { kind, height, hash }: Cast, sender: Repl
   return prepared !== undefined && !equalBytes(prepared, hash);
 }
 
-/** True if a quorum of this vote is still of use and not complete with those of `others`. */
+/** True if this vote still lacks a quorum, even with the votes of `others`, and a quorum would still be of use. */
 function isShort(s: PbftState, { kind, height, hash }: Cast, others: ReadonlySet<ReplicaId>): boolean {
   if (height <= s.chainState.height || (kind === 'prepare' && s.view.commitPledged.has(height))) return false;
   return s.view.votes.count(kind, height, hash, others) < s.quorums.quorum;

@@ -73,12 +73,12 @@ export class EntryLog {
     return { decided: this.#decided, last: this.last, lastTerm: this.#entries.at(-1)?.term ?? asView(0) };
   }
 
-  /** An undecided entry. */
+  /** Returns the entry at this index. Undefined if the index is decided, or beyond the end. */
   at(height: number): RaftEntry | undefined {
     return this.#entries[height - this.#decided - 1];
   }
 
-  /** Returns 0 if the term is unknown or the entry does not exist. */
+  /** Returns the term of the entry at this index. 0 if the term is unknown, or if there is no such entry. */
   termAt(height: number): View {
     if (height === this.#decided) return this.#decidedTerm ?? asView(0);
     return this.at(height)?.term ?? asView(0);

@@ -62,7 +62,10 @@ export class Progress {
     return by.sort((a, b) => a - b);
   }
 
-  /** True if entries after `last` must be retransmitted. Every pipelined entry causes a rejection, so this happens only once in `pauseMs`. */
+  /**
+   * Moves the follower's next index back after a rejection, and returns true if entries must be retransmitted. Every
+   * pipelined entry causes a rejection, so the same move happens only once in `pauseMs`.
+   */
   backUp(
     replica: ReplicaId,
     last: Height,

@@ -151,7 +151,10 @@ export class Raft extends CrashCore {
     this.sayStatusSoon();
   }
 
-  /** [RAFT-E-4] Pre-vote: a majority must report that it has no leader. Every status carries this, so it costs no extra message. */
+  /**
+   * [RAFT-E-4] Starts an election if it is due, and if a majority reports that it has no leader (pre-vote). Every
+   * status carries that report, so it costs no extra message.
+   */
   #runForLeader(): void {
     if (this.#election.hears(this.s) || this.s.now < this.#electionAt() || this.#r.unsure > this.#log.decided) return;
     if (isLeaderless(this.s)) this.#campaign('no leader is heard');
@@ -185,7 +188,10 @@ export class Raft extends CrashCore {
     if (this.#term.votes.size >= this.s.quorums.quorum) this.#lead();
   }
 
-  /** [RAFT-L-3] A leader first appends an entry of its own term, because it may commit no other by counting (section 5.4.2, figure 8). */
+  /**
+   * [RAFT-L-3] Becomes the leader, and appends an empty entry. A leader may commit only an entry of its own term by
+   * counting (section 5.4.2, figure 8).
+   */
   #lead(): void {
     const { s } = this;
     this.#term.role = 'leader';
@@ -199,7 +205,7 @@ export class Raft extends CrashCore {
     this.sayStatusSoon();
   }
 
-  /** [RAFT-E-6] Normal replication brings the successor up to date. */
+  /** [RAFT-E-6] Returns Raft's part of a leadership transfer. Normal replication brings the successor up to date. */
   protected override get lead(): Lead | null {
     if (!this.leads) return null;
     return {
@@ -296,6 +302,10 @@ export class Raft extends CrashCore {
     s.out.pledge({ kind: 'vote', epoch: s.epoch, term, candidate: sender }, { to: sender });
   }
 
+  /**
+   * [RAFT-L-1] [RAFT-L-2] Section 5.3: stores the leader's entry if the log matches before it, and takes the leader's
+   * commit index. `flush` acknowledges all appends of a step together.
+   */
   #onAppend({ message, sender }: Verified<AppendEntries>): void {
     const { s } = this;
     const { term, prev, prevTerm, entry } = message;
@@ -363,7 +373,7 @@ export class Raft extends CrashCore {
     return { s: this.s, r: this.#r, log: this.#log, progress: this.#progress };
   }
 
-  /** [RAFT-L-3] An entry of this term that a majority holds is committed, and with it all before it. */
+  /** [RAFT-L-3] Notes how far a log matches. Commits the highest entry that a majority holds, if it is of this term. */
   #matches(replica: ReplicaId, match: Height): void {
     if (!this.#progress.matched(replica, match)) return;
     const held = this.#progress.heldBy(this.s.quorums.quorum);
