@@ -22,13 +22,11 @@ t.test('PXS-M-1 CFT-V-3: a free slot below a bound one becomes a no-op, which is
   const leader = leaderOf(cluster);
   const [helper, third] = [0, 1, 2].filter((id) => id !== leader) as [number, number];
   // Slot 2 reaches nobody, slot 3 one acceptor; then the leader is gone for ever.
-  cluster.tamper = (from, to, message) =>
-    from === leader &&
-    ((message.kind === 'accept' && (message.value.header.height === 2 || to !== helper)) || message.kind === 'blocks')
-      ? null
-      : message.kind === 'accepted' && from === helper
-        ? null
-        : message;
+  cluster.tamper = (from, to, message) => {
+    const isLostAccept = message.kind === 'accept' && (message.value.header.height === 2 || to !== helper);
+    if (from === leader && (isLostAccept || message.kind === 'blocks')) return null;
+    return message.kind === 'accepted' && from === helper ? null : message;
+  };
   const [lost, kept] = [client.bundle([text('lost')]), new SimClient(cluster.genesis, 'bob').bundle([text('kept')])];
   cluster.submit(leader, lost);
   cluster.run(3);

@@ -283,7 +283,8 @@ t.test('A8 a new-view that leaves out, cherry-picks or invents is refused, and t
         if (from === 0) return null;
         if (from !== 1) return message;
         // The liar lies whenever it can, and sends nothing else.
-        return message.kind === 'new-view' ? forge(message) : message.kind === 'view-change' ? message : null;
+        if (message.kind === 'new-view') return forge(message);
+        return message.kind === 'view-change' ? message : null;
       };
       const ids = others(cluster, 0, 1);
       cluster.run(T + 3 * heartbeat);

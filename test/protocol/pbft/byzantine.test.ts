@@ -552,16 +552,14 @@ function outlives(seed: number): Outcome {
   const isOne = cluster.until(() => new Set(honest.map((id) => cluster.height(id))).size === 1, 10_000);
   const isFramed = cluster.evidence.some(({ culprit }) => !members.includes(culprit));
   const twice = said.end();
+  const problem = () => {
+    if (isFramed) return 'evidence against an honest one';
+    if (twice.length > 0) return `an honest one contradicts itself: ${twice.join('; ')}`;
+    if (!isDone) return 'a transaction was never ordered';
+    return isOne ? '' : 'the heights stay apart';
+  };
   return {
-    problem: isFramed
-      ? 'evidence against an honest one'
-      : twice.length > 0
-        ? `an honest one contradicts itself: ${twice.join('; ')}`
-        : !isDone
-          ? 'a transaction was never ordered'
-          : !isOne
-            ? 'the heights stay apart'
-            : '',
+    problem: problem(),
     height: cluster.height(honest[0]!),
     views: honest.map((id) => explain(cluster, id).view),
     divided: conspiracy.divided,

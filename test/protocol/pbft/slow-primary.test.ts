@@ -324,7 +324,8 @@ function honestLife(seed: number, n: number): { readonly cluster: Cluster; reado
     const look = () => {
       for (const digest of [...open])
         if (cluster.positionOf(digest) !== undefined) open.splice(open.indexOf(digest), 1);
-      const count = bursts ? (open.length === 0 && random.chance(0.05) ? 4 * load.ahead : 0) : load.ahead - open.length;
+      const nextBurst = () => (open.length === 0 && random.chance(0.05) ? 4 * load.ahead : 0);
+      const count = bursts ? nextBurst() : load.ahead - open.length;
       for (let k = 0; k < count; k++) {
         const bundle = client.bundle([Buffer.alloc(load.bytes, i)], { validUntil: 4_000 });
         open.push(toHex(bundle.digest));
