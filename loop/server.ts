@@ -169,9 +169,9 @@ export class FetchServer {
     if (chunk >= STATE_CHUNKS) return null;
     const checkpoint = yield* now(this.#log.readCheckpoint(height));
     if (checkpoint?.certificate == null) return null;
-    const position = decodeCheckpointContent(checkpoint.content);
-    if (isRefusal(position)) throw new Error(`the log holds a malformed checkpoint at ${height}`);
-    const tree = yield* now(this.#treeAt(height, position.stateDigest));
+    const content = decodeCheckpointContent(checkpoint.content);
+    if (isRefusal(content)) throw new Error(`the log holds a malformed checkpoint at ${height}`);
+    const tree = yield* now(this.#treeAt(height, content.stateDigest));
     const bytes = yield* this.#bytes(height, chunk);
     if (tree === null || !equalBytes(leafHash(this.#sha256, bytes), tree.leaf(chunk))) return null; // chunk < STATE_CHUNKS
     return { kind: 'state-chunk', height, chunk, bytes, proof: tree.inclusionProof(chunk) };

@@ -48,20 +48,20 @@ interface StableHost {
 /** Votes for checkpoints are kept for this many intervals above the stable one. */
 const INTERVALS_MAX = 16;
 
-const keyOf = (position: CheckpointContent): string =>
+const keyOf = (content: CheckpointContent): string =>
   [
-    position.epoch,
-    position.height,
-    toHex(position.hash),
-    toHex(position.logRoot),
-    toHex(position.memberSetHash),
-    toHex(position.stateDigest),
+    content.epoch,
+    content.height,
+    toHex(content.hash),
+    toHex(content.logRoot),
+    toHex(content.memberSetHash),
+    toHex(content.stateDigest),
   ].join(':');
 
 /** Returns the records of an unsigned checkpoint at the head. [EPO-10] At the start of an epoch, the new members sign it in their epoch. */
 export function checkpointOf(chainState: ChainState): LogRecord[] {
   const { changed } = chainState.checkpoint();
-  return recordsOf(positionOf(chainState), changed);
+  return recordsOf(checkpointContentOf(chainState), changed);
 }
 
 /** [LOG-15] Returns the record that the log needs to prove that a block belongs to an ended epoch (verify/inclusion.ts). */
@@ -69,17 +69,17 @@ export function logTreeOf({ height, logFrontier }: ChainState): LogRecord {
   return { type: 'log-tree', height, hashes: logFrontier };
 }
 
-/** Returns the place of the checkpoint at the head, which must have just been taken or restored. */
-export function positionOf({ document, height, head, logRoot, stateDigest }: ChainState): CheckpointContent {
+/** Returns what a checkpoint vote signs. The checkpoint at the head must have just been taken or restored. */
+export function checkpointContentOf({ document, height, head, logRoot, stateDigest }: ChainState): CheckpointContent {
   const { epoch, hash: memberSetHash } = document;
   return { epoch, height, hash: head.hash, logRoot, memberSetHash, stateDigest };
 }
 
-function recordsOf(position: CheckpointContent, changed: ReturnType<ChainState['checkpoint']>['changed']): LogRecord[] {
-  const { height } = position;
+function recordsOf(content: CheckpointContent, changed: ReturnType<ChainState['checkpoint']>['changed']): LogRecord[] {
+  const { height } = content;
   return [
     ...changed.map(({ chunk, bytes }) => ({ type: 'state-chunk', height, chunk, bytes }) as const),
-    { type: 'checkpoint', height, content: encodeCheckpointContent(position), certificate: null },
+    { type: 'checkpoint', height, content: encodeCheckpointContent(content), certificate: null },
   ];
 }
 
@@ -118,25 +118,25 @@ export class Checkpoints {
   take(host: CheckpointHost, block: Block): void {
     const { changed } = host.chainState.checkpoint();
     const { height } = block.header;
-    const position = positionOf(host.chainState);
-    host.out.records.push(...recordsOf(position, changed));
+    const content = checkpointContentOf(host.chainState);
+    host.out.records.push(...recordsOf(content, changed));
     if (height <= this.stableHeight) return;
-    this.#own.set(height, position);
-    host.out.pledge({ kind: 'checkpoint', ...position });
+    this.#own.set(height, content);
+    host.out.pledge({ kind: 'checkpoint', ...content });
     this.#settle(host, height);
   }
 
   /** Schedules the vote for a stored checkpoint that is not yet stable, after a restart or at the start of an epoch. */
-  resume(position: CheckpointContent): void {
-    this.#own.set(position.height, position);
-    this.#resumed = position.height;
+  resume(content: CheckpointContent): void {
+    this.#own.set(content.height, content);
+    this.#resumed = content.height;
   }
 
   /** Casts the scheduled vote. Called at the first heartbeat, or after the first block, so that the vote does not delay that block. */
   sayResumed(host: CheckpointHost): void {
-    const position = this.#resumed === null ? undefined : this.#own.get(this.#resumed);
+    const content = this.#resumed === null ? undefined : this.#own.get(this.#resumed);
     this.#resumed = null;
-    if (position !== undefined) host.out.pledge({ kind: 'checkpoint', ...position });
+    if (content !== undefined) host.out.pledge({ kind: 'checkpoint', ...content });
   }
 
   /** Counts a checkpoint vote, this replica's own included. A second, different vote of the sender is evidence. */

@@ -24,7 +24,7 @@ import {
   isRefusal,
 } from '../wire/codec.ts';
 import type { ChainState } from './chain-state.ts';
-import { type CheckpointHost, type Checkpoints, positionOf } from './checkpoints.ts';
+import { type CheckpointHost, type Checkpoints, checkpointContentOf } from './checkpoints.ts';
 
 export interface RestartHost extends CheckpointHost {
   readonly sha256: Sha256;
@@ -44,7 +44,7 @@ export interface Inheritance {
 /** [EPO-12] Gives the same state as reading the log, without any read. The simulator compares the two at the end of each epoch. */
 export function inherit(s: RestartHost, { chainState, lowest }: Inheritance): void {
   assert(s.chainState === chainState, 'the chain state of this epoch');
-  s.checkpoints.resume(positionOf(chainState));
+  s.checkpoints.resume(checkpointContentOf(chainState));
   s.lowest = lowest;
 }
 
@@ -64,12 +64,12 @@ export function recoverChainState(
     const header = decodeHeader(log.checkpoint.header);
     assert(header !== undefined, 'a stored header is well formed');
     s.chainState.restore(header, blockHash(s.sha256, log.checkpoint.header), log.checkpoint.chunks);
-    const position = known(decodeCheckpointContent(log.checkpoint.content));
+    const content = known(decodeCheckpointContent(log.checkpoint.content));
     assert(
-      equalBytes(position.stateDigest, s.chainState.stateDigest),
+      equalBytes(content.stateDigest, s.chainState.stateDigest),
       'the stored state has the digest of its checkpoint',
     );
-    if (log.checkpoint.height > s.checkpoints.stableHeight) s.checkpoints.resume(position);
+    if (log.checkpoint.height > s.checkpoints.stableHeight) s.checkpoints.resume(content);
   }
   for (const stored of log.decided) {
     const extension = s.chainState.extend([], decoded(stored.bytes, s));

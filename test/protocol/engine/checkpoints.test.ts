@@ -41,7 +41,7 @@ function atCheckpoint(options: ConstructorParameters<typeof Solo>[0] = {}): {
   return { solo, own: solo.pledgesOf('checkpoint')[0]!, out };
 }
 
-const certified = (position: CheckpointContent) => ({ ...position, signatures });
+const certified = (content: CheckpointContent) => ({ ...content, signatures });
 
 t.test('PBFT-CP-1: at each interval, over the whole state, once its chunks are written', async (t) => {
   const { solo, own, out } = atCheckpoint();
@@ -88,16 +88,16 @@ t.test('PBFT-CP-1, EPO-10: votes are kept for the start of the epoch and for the
 
 t.test('PBFT-CP-1: after a restart the vote for a checkpoint is cast again, unless it is stable', async (t) => {
   const before = new Host();
-  const position = before.take();
+  const content = before.take();
   const chunks = new Map(
     before.out.records.flatMap((each) => (each.type === 'state-chunk' ? [[each.chunk, each.bytes] as const] : [])),
   );
   const header = encodeHeader(before.chainState.head.header);
-  const pledged = [null, encodeCheckpointCertificate(certified(position))].map((certificate) => {
+  const pledged = [null, encodeCheckpointCertificate(certified(content))].map((certificate) => {
     const host = new Host();
     const checkpoint = {
-      height: position.height,
-      content: encodeCheckpointContent(position),
+      height: content.height,
+      content: encodeCheckpointContent(content),
       certificate,
       header,
       chunks,
@@ -132,11 +132,11 @@ t.test('PBFT-CP-2: a quorum of equal votes makes it stable; f wrong ones do noth
 t.test('PBFT-CP-2: a checkpoint is awaited until a quorum has signed the same', async (t) => {
   const host = new Host();
   t.equal(host.checkpoints.awaited(), null);
-  const position = host.take();
+  const content = host.take();
   host.hear(checkpointAt(4), 3);
-  host.hear(position, 0, 1);
+  host.hear(content, 0, 1);
   t.same(host.checkpoints.awaited(), { height: 4, voters: [0, 1] });
-  host.hear(position, 2);
+  host.hear(content, 2);
   t.same([host.checkpoints.stableHeight, host.checkpoints.awaited(), host.kept], [4, null, []]);
 });
 
@@ -150,8 +150,8 @@ t.test('PBFT-CP-2: early votes count as soon as the checkpoint is taken', async 
 
 t.test("PBFT-CP-2: a peer's certificate counts once, and only for a checkpoint that was taken here", async (t) => {
   const host = new Host();
-  const position = host.take();
-  for (const each of [checkpointAt(3), checkpointAt(8), position, position])
+  const content = host.take();
+  for (const each of [checkpointAt(3), checkpointAt(8), content, content])
     host.checkpoints.learn(host, certified(each));
   t.same(host.out.events, [{ type: 'checkpoint-stable', height: 4 }]);
 });

@@ -46,7 +46,7 @@ t.setTimeout(0);
 
 /** The state at a checkpoint, as a peer serves it. */
 class Snapshot {
-  readonly position: CheckpointContent;
+  readonly content: CheckpointContent;
   readonly block: Block;
   /** The chunks that this checkpoint changed. */
   readonly changed: readonly { readonly chunk: number; readonly bytes: Bytes }[];
@@ -57,7 +57,7 @@ class Snapshot {
     const { stateDigest, logRoot, changed } = source.checkpoint();
     const { height } = block.header;
     this.block = block;
-    this.position = { epoch, height, hash: block.hash, logRoot, memberSetHash: source.memberSetHash, stateDigest };
+    this.content = { epoch, height, hash: block.hash, logRoot, memberSetHash: source.memberSetHash, stateDigest };
     this.changed = changed;
     this.#chunks = new Map([
       ...(before === undefined ? [] : before.#chunks),
@@ -72,14 +72,14 @@ class Snapshot {
 
   answer(chunk: number, bytes = this.bytesOf(chunk)): StateChunk {
     const proof = inclusionProof(native.sha256, this.#leaves, chunk);
-    return { kind: 'state-chunk', height: this.position.height, chunk, bytes, proof };
+    return { kind: 'state-chunk', height: this.content.height, chunk, bytes, proof };
   }
 
   proof(): CheckpointProof {
     const signatures = [0, 1, 2, 3, 4].map((id) => ({ replica: asReplicaId(id), signature: signatureOf(id) }));
     return {
       kind: 'checkpoint-proof',
-      checkpoint: { ...this.position, signatures },
+      checkpoint: { ...this.content, signatures },
       headerBytes: this.block.headerBytes,
     };
   }
@@ -145,7 +145,7 @@ t.test('PBFT-CU-3, A16: a checkpoint, chunk by chunk, past peers that withhold o
   t.ok(requested.size >= 2, 'from several peers');
   t.equal(lies, 1, 'a liar wastes one chunk, and is passed over with all that it was asked for');
   const { height, hash, stable } = solo.core.explain();
-  t.strictSame([height, toHex(hash), stable], [8, toHex(snapshot.position.hash), 8]);
+  t.strictSame([height, toHex(hash), stable], [8, toHex(snapshot.content.hash), 8]);
   const reset = solo.disk.recover();
   t.equal(reset.checkpoint?.height, 8, 'and it starts from there after a restart');
   solo.decide(solo.block());
@@ -237,7 +237,7 @@ t.test('PBFT-CU-5: a checkpoint is refused if honest peers have deleted its stat
     const snapshot = snapshotsOf(solo, history(solo, 12))[index]!;
     solo.wait(T, { ahead: { height: asHeight(12), stable: asHeight(12), lowest: asHeight(13) } });
     const out = solo.hear(Number(solo.asked.get('fetch-checkpoint')), snapshot.proof());
-    t.equal(fetchesOf(out).length > 0, isFetched, `height ${snapshot.position.height} of 12`);
+    t.equal(fetchesOf(out).length > 0, isFetched, `height ${snapshot.content.height} of 12`);
   }
 });
 
@@ -316,7 +316,7 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
   };
   /** Returns the served chunks. Each must have a valid proof and the bytes that it had at that height. */
   const served = async (snapshot: Snapshot): Promise<number[]> => {
-    const { height, stateDigest: root } = snapshot.position;
+    const { height, stateDigest: root } = snapshot.content;
     const given: number[] = [];
     for (let chunk = 0; chunk < STATE_CHUNKS; chunk++) {
       const answer = await fetch(height, chunk);
@@ -330,8 +330,8 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
     return given;
   };
   const all = Array.from({ length: STATE_CHUNKS }, (_, chunk) => chunk);
-  const write = async (snapshot: Snapshot, position = snapshot.position): Promise<void> => {
-    const { height } = position;
+  const write = async (snapshot: Snapshot, content = snapshot.content): Promise<void> => {
+    const { height } = content;
     const records: LogRecord[] = [];
     for (const block of blocks.slice(height - 4, height)) {
       const { hash, bundles, headerBytes } = block;
@@ -341,16 +341,16 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
       records.push({ type: 'decided', height: at, hash, certificate, bundles: bundles.map(({ digest }) => digest) });
     }
     for (const { chunk, bytes } of snapshot.changed) records.push({ type: 'state-chunk', height, chunk, bytes });
-    records.push({ type: 'checkpoint', height, content: encodeCheckpointContent(position), certificate: null });
+    records.push({ type: 'checkpoint', height, content: encodeCheckpointContent(content), certificate: null });
     await log.write(records);
   };
-  const stabilise = async (snapshot: Snapshot, position = snapshot.position): Promise<void> => {
+  const stabilise = async (snapshot: Snapshot, content = snapshot.content): Promise<void> => {
     const { checkpoint } = snapshot.proof();
-    const certificate = encodeCheckpointCertificate({ ...checkpoint, ...position });
+    const certificate = encodeCheckpointCertificate({ ...checkpoint, ...content });
     const record = {
       type: 'checkpoint',
-      height: position.height,
-      content: encodeCheckpointContent(position),
+      height: content.height,
+      content: encodeCheckpointContent(content),
       certificate,
     } as const;
     await log.write([record]);
@@ -385,7 +385,7 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
   t.strictSame([await served(second), await served(third)], [all, all]);
 
   // The state differs from the signed one: this replica's disk or memory is corrupt, so it serves nothing.
-  const forged = { ...fourth.position, stateDigest: third.position.stateDigest };
+  const forged = { ...fourth.content, stateDigest: third.content.stateDigest };
   await write(fourth, forged);
   await stabilise(fourth, forged);
   t.strictSame(await served(fourth), []);

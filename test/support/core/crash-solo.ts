@@ -12,7 +12,7 @@ import { makeCore } from '../../../protocol/cores.ts';
 import { type CrashState, newState } from '../../../protocol/crash/state.ts';
 import { chained, makeValue } from '../../../protocol/crash/value.ts';
 import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
-import { positionOf } from '../../../protocol/engine/checkpoints.ts';
+import { checkpointContentOf } from '../../../protocol/engine/checkpoints.ts';
 import type { CoreOptions, CoreRecovery } from '../../../protocol/engine/start.ts';
 import type { SharedPeer } from '../../../protocol/engine/state.ts';
 import { encodePayload } from '../../../protocol/wire/codec.ts';
@@ -217,7 +217,7 @@ export class CrashSolo {
     const signatures = [0, 1].map((id) => ({ replica: asReplicaId(id), signature: new Uint8Array(64) }));
     this.take(connected(1), status(1, { height: asHeight(100), lowest: asHeight(100) }));
     this.take(
-      heard(1, { kind: 'checkpoint-proof', checkpoint: { ...positionOf(this.#chainState), signatures }, headerBytes }),
+      heard(1, { kind: 'checkpoint-proof', checkpoint: { ...checkpointContentOf(this.#chainState), signatures }, headerBytes }),
       ...chunks
         .map((bytes, chunk) =>
           heard(1, { kind: 'state-chunk', height: header.height, chunk, bytes, proof: tree.inclusionProof(chunk) }),

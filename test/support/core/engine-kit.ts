@@ -3,7 +3,7 @@
 import { byzantineQuorums } from '../../../protocol/base/quorum.ts';
 import { asHeight, asReplicaId, asWallTime } from '../../../protocol/base/types.ts';
 import { ChainState } from '../../../protocol/engine/chain-state.ts';
-import { Checkpoints, positionOf } from '../../../protocol/engine/checkpoints.ts';
+import { Checkpoints, checkpointContentOf } from '../../../protocol/engine/checkpoints.ts';
 import { CoreOutbox } from '../../../protocol/engine/outbox.ts';
 import type { CheckpointContent, CheckpointVote } from '../../../protocol/wire/replica-messages.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
@@ -41,7 +41,7 @@ export class Host {
   take(): CheckpointContent {
     for (let i = 0; i < 3; i++) this.decide();
     this.checkpoints.take(this, this.decide());
-    return positionOf(this.chainState);
+    return checkpointContentOf(this.chainState);
   }
 
   hear(position: CheckpointContent, ...senders: number[]): void {

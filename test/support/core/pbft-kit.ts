@@ -7,7 +7,7 @@ import type { Certificate, VotePhase } from '../../../protocol/base/certificate.
 import { asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';
 import { ChainState, STATE_CHUNKS } from '../../../protocol/engine/chain-state.ts';
-import { positionOf } from '../../../protocol/engine/checkpoints.ts';
+import { checkpointContentOf } from '../../../protocol/engine/checkpoints.ts';
 import type { CoreRecovery, QuarantineStart } from '../../../protocol/engine/start.ts';
 import type {
   PbftMessage,
@@ -183,7 +183,7 @@ export function install(solo: Solo, blocks: readonly Block[]): Out {
   for (const { chunk, bytes } of chainState.checkpoint().changed) chunks[chunk] = bytes;
   const levels = levelsOver(chunks.map((bytes) => leafHash(native.sha256, bytes)));
   const last = blocks.at(-1)!;
-  const checkpoint = { ...positionOf(chainState), signatures: solo.certificate('commit', last).signatures };
+  const checkpoint = { ...checkpointContentOf(chainState), signatures: solo.certificate('commit', last).signatures };
   const pruned = solo.status({ height: asHeight(100), lowest: asHeight(100) });
   solo.all(...solo.others.map((id) => heard(id, pruned)));
   const server = Number(solo.asked.get('fetch-checkpoint'));
