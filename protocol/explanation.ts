@@ -163,7 +163,7 @@ export interface PeerView {
 
 /** [WHY-8] How many of a member's votes reach this replica (engine/turnout.ts). */
 export interface TurnoutView {
-  /** For how many of the last `of` sampled places the member's prepare and commit arrived, even if late. */
+  /** For how many of the last `of` sampled heights the member's prepare and commit arrived, even if late. */
   readonly heard: number;
   readonly of: number;
   /** Since when the member has not voted, or reports that it cannot. Null if it seems to vote. */

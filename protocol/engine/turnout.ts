@@ -14,13 +14,13 @@ import { type Height, type Hex, hexOf, type Millis, plus, type ReplicaId, type V
 import type { TurnoutView } from '../explanation.ts';
 import type { Status, Vote } from '../wire/replica-messages.ts';
 
-/** The number of places that are remembered. */
-const POSITIONS_MAX = 16;
-/** The least time between two places, as a share of the view timeout. This keeps the extra signature checks few at full load. */
+/** The number of samples that are remembered. */
+const SAMPLES_MAX = 16;
+/** The least time between two samples, as a share of the view timeout. This keeps the extra signature checks few at full load. */
 const SPACING = 1 / 8;
 /** A vote may come later than the decision by this share of the view timeout. */
 const LATE = 1 / 2;
-/** A member that missed only one place may just have stalled. */
+/** A member that missed only one sample may just have stalled. */
 const MISSED_MIN = 2;
 
 interface HeightTurnout {
@@ -42,8 +42,8 @@ interface Member {
   readonly height: Height;
 }
 
-/** The position of this replica. */
-interface Position {
+/** How far this replica has come. */
+interface OwnProgress {
   readonly now: Millis;
   readonly height: Height;
   /** By how many blocks a member that keeps up may trail. */
@@ -52,47 +52,47 @@ interface Position {
 
 export class Turnout {
   /** By rising height. Only the last one may be undecided. */
-  positions: HeightTurnout[] = [];
+  samples: HeightTurnout[] = [];
   readonly members = new Map<ReplicaId, Member>();
 
   /** [WHY-8] True if the count needs this vote: its height is sampled, and no such vote has been received from the sender. */
   wants(kind: Vote['kind'], height: Height, sender: ReplicaId): boolean {
-    const position = this.#at(height);
-    return position !== undefined && !position[kind].has(sender);
+    const sample = this.#at(height);
+    return sample !== undefined && !sample[kind].has(sender);
   }
 
   /** Records a verified vote of the current view. */
   heard({ kind, height, hash }: Vote, sender: ReplicaId, now: Millis): void {
-    const position = this.#at(height);
-    if (position === undefined || position[kind].has(sender)) return;
-    position.begunAt ??= now;
-    position[kind].set(sender, hexOf(hash));
+    const sample = this.#at(height);
+    if (sample === undefined || sample[kind].has(sender)) return;
+    sample.begunAt ??= now;
+    sample[kind].set(sender, hexOf(hash));
   }
 
   #at(height: Height): HeightTurnout | undefined {
-    const last = this.positions.at(-1);
+    const last = this.samples.at(-1);
     return last === undefined || height > last.height
       ? undefined
-      : this.positions.findLast((position) => position.height === height);
+      : this.samples.findLast((sample) => sample.height === height);
   }
 
   /** Records whether a member could vote. On a quiet chain there are no votes, so only statuses show this. */
-  status(sender: ReplicaId, status: Status, ownView: View, { now, height, window }: Position): void {
+  status(sender: ReplicaId, status: Status, ownView: View, { now, height, window }: OwnProgress): void {
     const before = this.members.get(sender);
     const keepsUp = status.height + window >= (before?.height ?? height);
     const able = status.voting && status.active && status.view === ownView && keepsUp;
     this.members.set(sender, { able, since: before?.able === able ? before.since : now, height });
   }
 
-  /** Marks a place as decided. Discards the place if no quorum of commits was received, because then this replica missed the votes. */
+  /** Marks a sample as decided. Discards the sample if no quorum of commits was received, because then this replica missed the votes. */
   decided(height: Height, now: Millis, { quorum, primary }: { quorum: number; primary: ReplicaId }): void {
-    const last = this.positions.at(-1);
+    const last = this.samples.at(-1);
     if (last === undefined || last.decidedAt !== null || last.height > height) return;
     const votes = [...last.commit.values()];
     // This replica's own vote is not in the list.
     const hash = votes.find((vote) => votes.filter((each) => each === vote).length >= quorum - 1);
     if (hash === undefined) {
-      this.positions.pop();
+      this.samples.pop();
       return;
     }
     last.prepare.set(primary, hash); // PBFT-PP-5
@@ -100,41 +100,41 @@ export class Turnout {
     last.decidedAt = now;
   }
 
-  /** True if it is time for another place. */
+  /** True if it is time for another sample. */
   isDue(now: Millis, viewTimeoutMs: number): boolean {
-    const last = this.positions.at(-1);
+    const last = this.samples.at(-1);
     if (last === undefined) return true;
     return last.decidedAt !== null && now - (last.begunAt ?? last.decidedAt) >= SPACING * viewTimeoutMs;
   }
 
-  /** Starts a place. `height` must be above every vote so far, or some of its votes may already have been dropped. */
+  /** Starts a sample. `height` must be above every vote so far, or some of its votes may already have been dropped. */
   begin(height: Height): void {
-    this.positions.push({ height, begunAt: null, decidedAt: null, hash: null, prepare: new Map(), commit: new Map() });
-    if (this.positions.length > POSITIONS_MAX) this.positions.shift();
+    this.samples.push({ height, begunAt: null, decidedAt: null, hash: null, prepare: new Map(), commit: new Map() });
+    if (this.samples.length > SAMPLES_MAX) this.samples.shift();
   }
 
-  /** Discards unfinished places, because late votes of the previous view are no longer accepted. */
+  /** Discards unfinished samples, because late votes of the previous view are no longer accepted. */
   beginView(now: Millis, viewTimeoutMs: number): void {
-    this.positions = this.positions.filter((position) => isOver(position, now, viewTimeoutMs));
+    this.samples = this.samples.filter((sample) => isOver(sample, now, viewTimeoutMs));
   }
 
-  /** Discards the place of the epoch's last block, because the core has ended before its late votes came. */
+  /** Discards the sample of the epoch's last block, because the core has ended before its late votes came. */
   beginEpoch(start: Height): void {
-    this.positions = this.positions.filter(({ height, decidedAt }) => decidedAt !== null && height < start);
+    this.samples = this.samples.filter(({ height, decidedAt }) => decidedAt !== null && height < start);
   }
 
   of(member: ReplicaId, now: Millis, viewTimeoutMs: number): TurnoutView {
     const status = this.members.get(member);
     if (status === undefined) return { heard: 0, of: 0, silentSince: null };
     const { able, since } = status;
-    const positions = this.positions.filter(
-      (position) => isOver(position, now, viewTimeoutMs) && (position.begunAt ?? since) >= since && able,
+    const samples = this.samples.filter(
+      (sample) => isOver(sample, now, viewTimeoutMs) && (sample.begunAt ?? since) >= since && able,
     );
     const hasVoted = ({ hash, prepare, commit }: HeightTurnout) =>
       prepare.get(member) === hash && commit.get(member) === hash;
-    const missed = positions.slice(positions.findLastIndex(hasVoted) + 1);
+    const missed = samples.slice(samples.findLastIndex(hasVoted) + 1);
     const silentSince = missed.length >= MISSED_MIN ? (missed[0]?.begunAt ?? since) : null;
-    return { heard: positions.filter(hasVoted).length, of: positions.length, silentSince: able ? silentSince : since };
+    return { heard: samples.filter(hasVoted).length, of: samples.length, silentSince: able ? silentSince : since };
   }
 }
 

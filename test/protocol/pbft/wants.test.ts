@@ -146,7 +146,7 @@ t.test('WHY-8: every vote of the view is wanted at the next height that nobody h
   t.match(solo.core.explain().peers[2]?.votes, { heard: 0, of: 0 });
 });
 
-t.test('WHY-8: between views no place is held against a member', async (t) => {
+t.test('WHY-8: between views no sample is held against a member', async (t) => {
   const solo = replica();
   const block = solo.block();
   leave(solo);
