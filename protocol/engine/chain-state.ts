@@ -110,7 +110,7 @@ class Execution {
   readonly sessions = new Map<SessionKey, BucketedSession>();
   readonly opened = new Map<number, number>();
   /** The sessions whose first bundle was ordered without an entry in the table. */
-  readonly unplaced = new Set<SessionKey>();
+  readonly sessionless = new Set<SessionKey>();
   /** The size of each bucket. Null until a new session meets a bucket that may be full. */
   sizes: number[] | null = null;
   grants: Grants | null = null;
@@ -190,12 +190,12 @@ export class ChainState {
 
   /** Returns the session after the undecided blocks in `chain`. Undefined if it is new, or has expired at `height`. */
   session(chain: readonly Extension[], bundle: SignedBundle, height: Height): ClientSession | undefined {
-    const found = this.#placed(chain, sessionKey(bundle))?.session;
+    const found = this.#entryOf(chain, sessionKey(bundle))?.session;
     return found !== undefined && found.expires >= height ? found : undefined;
   }
 
   /** Returns the newest record of a session, even if it has expired. */
-  #placed(chain: readonly Extension[], key: SessionKey): BucketedSession | undefined {
+  #entryOf(chain: readonly Extension[], key: SessionKey): BucketedSession | undefined {
     let found: BucketedSession | undefined;
     for (let i = chain.length - 1; i >= 0 && found === undefined; i--) found = chain[i]!.sessions.get(key);
     return found ?? this.#sessions.get(key);
@@ -222,12 +222,12 @@ export class ChainState {
   }
 
   /** [SES-5] Reserves an entry for a new session, and returns its bucket. Null if every bucket is full. */
-  #position(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): number | null {
+  #reserve(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): number | null {
     const interval = this.document.parameters.checkpointInterval;
     // The start of an epoch is a checkpoint, regardless of the interval (EPO-10).
     const regular = Math.floor((height - 1) / interval) * interval;
     const checkpoint = asHeight(Math.max(this.document.start.height, regular));
-    const expired = this.#placed(chain, sessionKey(bundle));
+    const expired = this.#entryOf(chain, sessionKey(bundle));
     if (expired !== undefined && expired.session.expires >= checkpoint) return expired.bucket;
     const home = bucketOf(this.#sha256, bundle);
     // The upper bound is nearly always enough to decide.
@@ -245,10 +245,10 @@ export class ChainState {
   /** Returns the size of each bucket after these undecided blocks. The result is the same whether or not `checkpoint` has been taken here. */
   #sizes(blocks: readonly Pick<Extension, 'sessions'>[], checkpoint: Height): number[] {
     const sizes = this.#sessions.sizesAt(checkpoint <= this.#forgottenAt ? asHeight(0) : checkpoint);
-    for (const [key, placed] of new Map(blocks.flatMap(({ sessions }) => [...sessions]))) {
+    for (const [key, entry] of new Map(blocks.flatMap(({ sessions }) => [...sessions]))) {
       const old = this.#sessions.get(key);
       if (old !== undefined && old.session.expires >= checkpoint) sizes[old.bucket]! -= 1;
-      if (placed.session.expires >= checkpoint) sizes[placed.bucket]! += 1;
+      if (entry.session.expires >= checkpoint) sizes[entry.bucket]! += 1;
     }
     return sizes;
   }
@@ -328,8 +328,8 @@ export class ChainState {
     const horizon = validBlocksMax(bundle.sequence, this.document.parameters);
     if (bundle.validUntil < height || bundle.validUntil > height + horizon) return 'block-bundle-out-of-date';
     const key = sessionKey(bundle);
-    const placed = running.sessions.get(key) ?? this.#placed(chain, key);
-    const live = placed !== undefined && placed.session.expires >= height ? placed : undefined;
+    const entry = running.sessions.get(key) ?? this.#entryOf(chain, key);
+    const live = entry !== undefined && entry.session.expires >= height ? entry : undefined;
     const before = live?.session;
     if (bundle.sequence !== (before?.lastSequence ?? 0) + 1) return 'block-bundle-out-of-sequence';
     if (before === undefined && running.openings >= BLOCK_OPENINGS_MAX) return 'block-sessions-full'; // SES-7
@@ -339,12 +339,12 @@ export class ChainState {
     const grants = (change === null ? null : running.grants) ?? this.grants(chain);
     const forbidden = accessProblem(grants, this.document, parent, bundle);
     if (forbidden !== null) return `block-${forbidden}`;
-    const bucket = live?.bucket ?? this.#position(chain, bundle, height, running);
+    const bucket = live?.bucket ?? this.#reserve(chain, bundle, height, running);
     // [SES-8] A control transaction runs at most once, so it needs no session.
     if (bucket === null && !isSelfAuthorised(bundle)) {
       if (!this.#isLastChance(bundle, height)) return 'block-sessions-full';
-      if (running.unplaced.has(key)) return 'block-bundle-out-of-sequence';
-      running.unplaced.add(key);
+      if (running.sessionless.has(key)) return 'block-bundle-out-of-sequence';
+      running.sessionless.add(key);
     }
     if (change !== null) running.grants = withChange(grants, change, parent.time);
     const firstTransaction = running.transactions;
@@ -457,7 +457,7 @@ export class ChainState {
   apply(extension: Extension): void {
     const { block } = extension;
     assert(equalBytes(block.header.parent, this.#head.hash), 'a decided block follows the head');
-    for (const [key, placed] of extension.sessions) this.#sessions.set(key, placed);
+    for (const [key, entry] of extension.sessions) this.#sessions.set(key, entry);
     this.#frontier = extension.frontier;
     this.#grants = extension.grants ?? this.#grants;
     this.#head = { header: block.header, hash: block.hash };

@@ -100,19 +100,19 @@ export class SessionTable {
     return this.#all.get(key);
   }
 
-  set(key: SessionKey, placed: BucketedSession): void {
+  set(key: SessionKey, entry: BucketedSession): void {
     const old = this.#all.get(key);
-    if (old === undefined) this.#watch(key, placed.session);
-    else if (old.bucket !== placed.bucket) this.#remove(key, old);
-    this.#all.set(key, placed);
-    this.#buckets[placed.bucket]!.set(key, placed.session);
-    this.#changed(key, placed);
+    if (old === undefined) this.#watch(key, entry.session);
+    else if (old.bucket !== entry.bucket) this.#remove(key, old);
+    this.#all.set(key, entry);
+    this.#buckets[entry.bucket]!.set(key, entry.session);
+    this.#changed(key, entry);
   }
 
-  #remove(key: SessionKey, placed: BucketedSession): void {
-    this.#buckets[placed.bucket]!.delete(key);
+  #remove(key: SessionKey, entry: BucketedSession): void {
+    this.#buckets[entry.bucket]!.delete(key);
     this.#all.delete(key);
-    this.#changed(key, placed);
+    this.#changed(key, entry);
   }
 
   #changed(key: SessionKey, { bucket, session }: BucketedSession): void {
@@ -130,8 +130,8 @@ export class SessionTable {
     // After a restore, two spans may name one session.
     const due = new Set([...this.#expiring].flatMap(([span, keys]) => (span < height ? [...keys] : [])));
     for (const key of due) {
-      const placed = this.#all.get(key);
-      if (placed !== undefined && placed.session.expires < height) sizes[placed.bucket]! -= 1;
+      const entry = this.#all.get(key);
+      if (entry !== undefined && entry.session.expires < height) sizes[entry.bucket]! -= 1;
     }
     return sizes;
   }
@@ -149,13 +149,13 @@ export class SessionTable {
     const due = [...this.#expiring].filter(([span]) => span < height);
     for (const [span] of due) this.#expiring.delete(span);
     for (const key of due.flatMap(([, keys]) => [...keys])) {
-      const placed = this.#all.get(key);
-      if (placed === undefined) continue;
-      if (placed.session.expires >= height) {
-        this.#watch(key, placed.session);
+      const entry = this.#all.get(key);
+      if (entry === undefined) continue;
+      if (entry.session.expires >= height) {
+        this.#watch(key, entry.session);
         continue;
       }
-      this.#remove(key, placed);
+      this.#remove(key, entry);
     }
   }
 

@@ -239,9 +239,9 @@ t.test('SES-3, SES-5: the table keeps no trace of a forgotten session', async (t
   const table = new SessionTable();
   table.set(...entry(0, 1, 5));
   table.forget(asHeight(8));
-  const [key, placed] = entry(0, 1, 500);
-  table.set(key, placed);
-  const looks = t.intercept(placed.session, 'expires', { value: 500 });
+  const [key, bucketed] = entry(0, 1, 500);
+  table.set(key, bucketed);
+  const looks = t.intercept(bucketed.session, 'expires', { value: 500 });
   table.forget(asHeight(12));
   t.equal(looks().length, 0, 'a new session of that name is not looked at before its own time');
 });
@@ -382,7 +382,7 @@ t.test('SES-4: a session that opens again in another bucket leaves the same chun
   t.same([forgotten, kept], Array(2).fill([0, 72]));
 });
 
-t.test('SES-5: the last place of the table is taken once, also before its block is decided', async (t) => {
+t.test('SES-5: the last entry of the table is taken once, also before its block is decided', async (t) => {
   const world = new World();
   const [first, second] = [world.bundle('x'), world.bundle('y')];
   world.crowd(first, 1);
@@ -402,7 +402,7 @@ t.test('SES-5: the last place of the table is taken once, also before its block 
   t.ok(world.build([{ ...first, sequence: 2 }]), 'a session that is there goes on');
 });
 
-t.test('SES-5: a session in an undecided block holds its place until a checkpoint would forget it', async (t) => {
+t.test('SES-5: a session in an undecided block keeps its entry until a checkpoint would forget it', async (t) => {
   const world = new World();
   const first = world.bundle('x');
   const second = neighbourOf(first);
@@ -412,7 +412,7 @@ t.test('SES-5: a session in an undecided block holds its place until a checkpoin
   t.same([hasRoom(3, 4), hasRoom(3, 5), hasRoom(4, 5)], [false, true, false]);
 });
 
-t.test('SES-5: a session that expires and opens again holds one place', async (t) => {
+t.test('SES-5: a session that expires and opens again has one entry', async (t) => {
   const world = new World();
   const first = world.bundle('x');
   world.crowd(first, 2);
@@ -420,7 +420,7 @@ t.test('SES-5: a session that expires and opens again holds one place', async (t
   t.ok(world.isAtHome(neighbourOf(first), 4, [world.build([first])!]));
 });
 
-t.test('SES-5: a session that an undecided block renews takes one place, whenever it would have expired', async (t) => {
+t.test('SES-5: a session that an undecided block renews takes one entry, whenever it would have expired', async (t) => {
   for (const expires of [3, 4])
     for (const free of [0, 1]) {
       const world = new World();
@@ -475,7 +475,7 @@ t.test('SES-8: a control transaction is ordered although the table is full', asy
   t.equal(world.build([control])?.next?.epoch, 1);
 });
 
-t.test('SES-8: a control transaction takes no place in a full table', async (t) => {
+t.test('SES-8: a control transaction takes no entry in a full table', async (t) => {
   const world = new World();
   const bundle = world.bundle('x');
   world.crowd(bundle, 0);
@@ -485,8 +485,8 @@ t.test('SES-8: a control transaction takes no place in a full table', async (t) 
 
 t.test('a restored bucket forgets the sessions that it held before', async (t) => {
   const table = new SessionTable();
-  const [key, placed] = entry(0, 1, 5);
-  table.set(key, placed);
+  const [key, bucketed] = entry(0, 1, 5);
+  table.set(key, bucketed);
   table.restore(0, new Uint8Array(0));
   t.strictSame([table.get(key), table.sizesAt(asHeight(8))[0]], [undefined, 0]);
 });

@@ -19,7 +19,7 @@ const POSITIONS = 6;
 const VALID_BLOCKS = 60;
 const parameters = { window: 2, checkpointInterval: 8 };
 
-// Only the first bucket has places, and only a few.
+// Only the first bucket has room, and only for a few sessions.
 const { sizeOf } = SessionTable.prototype;
 SessionTable.prototype.sizeOf = function (bucket) {
   return BUCKET_SESSIONS_MAX + (bucket === 0 ? sizeOf.call(this, bucket) - POSITIONS : 0);
@@ -78,7 +78,7 @@ t.test('SES-11: a primary that omits the fillers is replaced', async (t) => {
   t.ok(isServed());
 });
 
-t.test('SES-10: only in its last block does a bundle need no place, and only once', async (t) => {
+t.test('SES-10: only in its last block does a bundle need no entry, and only once', async (t) => {
   const w = new EpochWorld().idle(POSITIONS);
   const next = w.height + 1;
   const [last, twin, later] = [firstOf(w, 1, next), firstOf(w, 1, next, text('y')), firstOf(w, 2, next + 1)];

@@ -378,7 +378,7 @@ t.test('GRANT-10: a client keeps its share while others flood from the same addr
 });
 
 t.test('GRANT-10: a granted key has a few protected connections, while its grant lasts', async (t) => {
-  const positions = new ClientSlots({ clientsMax: 20, connectionsPerAddressMax: 2, regularAfterMs: 10 });
+  const slots = new ClientSlots({ clientsMax: 20, connectionsPerAddressMax: 2, regularAfterMs: 10 });
   let isRevoked = false;
   const from = (key: string) => ({
     host: 'a',
@@ -387,12 +387,12 @@ t.test('GRANT-10: a granted key has a few protected connections, while its grant
     merit: () => 0,
     grant: { key, isValid: () => key !== 'calm' || !isRevoked },
   });
-  const flood = () => Array.from({ length: 30 }, () => positions.add(from('flooder')));
+  const flood = () => Array.from({ length: 30 }, () => slots.add(from('flooder')));
   const calm = from('calm');
-  positions.add(calm);
-  t.same([flood().includes(calm), positions.all.size], [false, 1 + 4 + 2]);
+  slots.add(calm);
+  t.same([flood().includes(calm), slots.all.size], [false, 1 + 4 + 2]);
   isRevoked = true;
-  positions.promote(0);
+  slots.promote(0);
   t.ok(flood().includes(calm));
 });
 

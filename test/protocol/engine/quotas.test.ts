@@ -79,7 +79,7 @@ t.test('SES-7: a flood of new sessions delays no newcomer, and no primary is bla
   );
 });
 
-t.test('SES-8: operators need no place in the table', async (t) => {
+t.test('SES-8: operators need no entry in the table', async (t) => {
   const { cluster, client } = begin({ operators: true });
   const { chainState, build } = chainStateOf(cluster);
   const [change, template] = [changeOf(cluster), client.bundle([text('x')])];
@@ -177,15 +177,15 @@ t.test('WHY-11: one low disk is a warning, and f+1 are why nothing is ordered', 
       for (const each of cluster.live()) t.same(codesOf(own(cluster, each).causes), codes);
       return [state, codes, action?.count];
     };
-    const words = () => {
+    const report = () => {
       const [diagnosis, explanation] = [own(cluster, 0), cluster.nodes[0]!.core!.explain()];
       const formatter = formatterOf(explanation, ['a', 'b', 'c', 'd']);
       return `${headline(diagnosis, explanation, formatter)}. ${describeAction(diagnosis.action!, formatter)}`;
     };
     t.same(after(2, true), ['idle', ['disk-low 2'], 1], protocol);
-    t.match(words(), /^degraded: the disk of c is nearly full.* free some space on c:/);
+    t.match(report(), /^degraded: the disk of c is nearly full.* free some space on c:/);
     t.same(after(1, true), ['stopped', ['disk-low 1,2'], 1]);
-    t.match(words(), /^nothing is ordered: the disks of b and c are nearly full, so .* free some space on b or c:/);
+    t.match(report(), /^nothing is ordered: the disks of b and c are nearly full, so .* free some space on b or c:/);
     t.ok(own(cluster, 0).ready, 'reads and operators are still served');
     after(1, false);
     t.same(after(2, false), ['idle', [], undefined]);

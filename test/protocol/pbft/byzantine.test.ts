@@ -271,7 +271,7 @@ t.test('REQ-5, SES-5: no client breaks a primary by filling the session table', 
     submitTo(cluster, [0], ...room.slice(from, from + 1_024));
     cluster.until(() => cluster.checks.executed.size === Math.min(from + 1_024, room.length), 3_000);
   }
-  t.equal(cluster.checks.executed.size, room.length, 'one place is left');
+  t.equal(cluster.checks.executed.size, room.length, 'one entry is left');
   for (let round = 0; round < 3; round++) {
     submitTo(cluster, cluster.live(), ...bundles.slice(-3));
     cluster.run(4 * T);
