@@ -33,8 +33,8 @@ export interface LeadershipTransfer {
 export function beginTransfer(s: CrashState, lead: Lead | null): void {
   if (lead === null || s.transfer !== null) return;
   const n = s.members.length;
-  for (let position = 1; position < n; position++) {
-    const to = asReplicaId((s.self + position) % n);
+  for (let distance = 1; distance < n; distance++) {
+    const to = asReplicaId((s.self + distance) % n);
     if (!isWell(s, to) || !lead.mayLead(to)) continue;
     s.transfer = { to, since: s.now };
     s.out.events.push({ type: 'handing-over', to });

@@ -138,8 +138,8 @@ export function boundsOf(promises: Promises, pick: Pick = highest): SlotBindings
   let decided = 0;
   for (const [replica, promise] of [...promises].sort(([a], [b]) => a - b)) {
     decided = Math.max(decided, promise.decided);
-    for (const position of promise.accepted)
-      reports.set(position.slot, [...(reports.get(position.slot) ?? []), { ...position, by: replica }]);
+    for (const report of promise.accepted)
+      reports.set(report.slot, [...(reports.get(report.slot) ?? []), { ...report, by: replica }]);
   }
   const slots = new Map<Height, Bound>();
   for (const [slot, found] of reports) if (slot > decided) slots.set(slot, pick(found, promises.size));

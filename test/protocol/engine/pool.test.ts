@@ -79,7 +79,7 @@ t.test('REQ-3: a bundle that is not admitted is refused with a reason', async (t
   t.equal(pool.bundles, 3);
 });
 
-t.test('REQ-3: a bundle whose place another one took is given back', async (t) => {
+t.test('REQ-3: a bundle whose sequence number another one took is given back', async (t) => {
   const { admit, decide, pool } = world();
   const loser = bundle(1, { body: 'a' });
   admit(loser);

@@ -100,7 +100,7 @@ t.test(
   },
 );
 
-t.test('PXS-M-2: the first election waits T/2 for each place, and for a majority without a leader', async (t) => {
+t.test('PXS-M-2: the first election waits T/2 for each rank, and for a majority without a leader', async (t) => {
   const r = multi({ self: 1 });
   r.alive([2]);
   t.equal(r.until(/prepare 1/), T / 2);
@@ -215,8 +215,8 @@ t.test('PXS-M-7: a leader resigns if it cannot fetch a block that a promise repo
   t.equal(r.until(isLeaderless(r)), 4 * T + HEARTBEAT);
 });
 
-t.test('CFT-E-1: after a promise a replica waits again, by its place after that proposer', async (t) => {
-  for (const [proposer, position] of [
+t.test('CFT-E-1: after a promise a replica waits again, by its rank after that proposer', async (t) => {
+  for (const [proposer, rank] of [
     [1, 0],
     [0, 1],
   ] as const) {
@@ -224,6 +224,6 @@ t.test('CFT-E-1: after a promise a replica waits again, by its place after that 
     r.alive();
     r.wait(HEARTBEAT);
     r.hear(proposer, `prepare ${3 + proposer}`);
-    t.equal(r.until(/prepare 5/), T + T / 4 + (position * T) / 2);
+    t.equal(r.until(/prepare 5/), T + T / 4 + (rank * T) / 2);
   }
 });

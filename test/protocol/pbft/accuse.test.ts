@@ -208,7 +208,7 @@ t.test('ACC-1: a vote inside a certificate is compared with the counted vote of 
 });
 
 t.test(
-  'ACC-1: a proposal of the view that was left is compared with prepares of its own place and primary',
+  'ACC-1: a proposal of the view that was left is compared with prepares of its own position and primary',
   async (t) => {
     const solo = replica();
     enter(solo, 1);
@@ -495,7 +495,7 @@ t.test(
     await book.settle();
     t.strictSame([...new Set(book.pieces.map(({ culprit }) => Number(culprit)))], [0]);
     t.equal(counts.get('synod_evidence_total node-0'), 2 * seen.length, 'every sighting is counted');
-    t.equal(counts.get('synod_evidence_kept node-0'), book.pieces.length, 'each place is kept once');
+    t.equal(counts.get('synod_evidence_kept node-0'), book.pieces.length, 'each position is kept once');
     t.equal(lines.length, book.pieces.length, 'and logged once');
     t.match(lines[0], /^error a replica signed two blocks for height 1 in view 0/);
 

@@ -355,7 +355,7 @@ t.test(
   async (t) => {
     for (const seed of seeds(Number(process.env.SEEDS ?? 12))) {
       const life = simulate(seed, { n: seed % 3 === 0 ? 7 : 4, quarantine: true });
-      t.strictSame(life.doubles, [], `seed ${seed}: says one thing at a place`);
+      t.strictSame(life.doubles, [], `seed ${seed}: says one thing at a position`);
       t.ok(life.readmitted, `seed ${seed}: readmitted, at height ${life.height}`);
     }
   },

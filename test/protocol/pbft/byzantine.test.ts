@@ -582,6 +582,6 @@ t.test('PBFT-C-3, PBFT-Q-1, ACC-3: f colluding liars cause no fork and stop no r
       t.fail(`seed ${seed}: ${error instanceof Error ? error.stack : String(error)}`);
     }
   }
-  if (seeds.length > 1) t.ok(divided > 0, `${divided} times honest ones voted for two blocks at one place`);
+  if (seeds.length > 1) t.ok(divided > 0, `${divided} times honest ones voted for two blocks at one position`);
   if (seeds.length > 1) t.ok(evidence > 0, `${evidence} pieces of evidence, all against liars`);
 });

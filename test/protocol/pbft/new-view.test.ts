@@ -238,7 +238,7 @@ t.test('PBFT-NV-2: an earlier commit certificate does not replace a later prepar
   }
 });
 
-t.test('PBFT-NV-2: of two certificates for one place, the commit certificate is the base, in any order', async (t) => {
+t.test('PBFT-NV-2: of two certificates for one position, the commit certificate is the base, in any order', async (t) => {
   const solo = new Solo();
   const block = solo.block();
   const prepared = solo.certificate('prepare', block);

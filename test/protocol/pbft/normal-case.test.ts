@@ -691,7 +691,7 @@ t.test('PBFT-P-1, PBFT-C-1, PBFT-VC-2, PBFT-CP-1, PBFT-PP-6: nothing is sent bef
   t.ok(['prepare', 'commit', 'view-change', 'pre-prepare', 'checkpoint'].every((kind) => seen.has(kind)));
 });
 
-t.test('PBFT-P-2: a quorum for one place, and not one less', async (t) => {
+t.test('PBFT-P-2: a quorum for one position, and not one less', async (t) => {
   for (const n of [4, 5, 6, 7, 10]) {
     const solo = new Solo({ n, self: n - 1 }).connect();
     const block = solo.block();
@@ -711,7 +711,7 @@ t.test('PBFT-P-2: a quorum for one place, and not one less', async (t) => {
   solo.hear(2, { ...vote('prepare', block), epoch: asEpoch(1) });
   solo.hear(2, vote('commit', block));
   solo.hear(2, { ...vote('prepare', block), height: asHeight(2) });
-  t.strictSame(solo.commits(), [], 'another hash, view, epoch, phase or height is another place');
+  t.strictSame(solo.commits(), [], 'another hash, view, epoch, phase or height is another position');
   solo.hear(2, vote('prepare', block));
   t.strictSame(solo.commits(), ['0/1']);
 });

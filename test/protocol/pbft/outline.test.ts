@@ -39,7 +39,7 @@ t.test("[BODY-7] an outline is the primary's prepare at once, and a proposal whe
 });
 
 t.test('[BODY-7] references that do not match the header end the view', async (t) => {
-  for (const positions of [
+  for (const indexes of [
     [1, 0],
     [0, 0],
     [0, 2],
@@ -48,8 +48,8 @@ t.test('[BODY-7] references that do not match the header end the view', async (t
     const block = blockOf(solo, 1, 1);
     const bodies = [...block.bundles, sized(solo)];
     solo.hear(1, offer(bodies));
-    solo.hear(0, { ...outline(block), references: referencesOf(positions.map((at) => bodies[at]!)) });
-    t.strictSame([solo.prepares(), solo.view], [[], '1?'], `${positions}`);
+    solo.hear(0, { ...outline(block), references: referencesOf(indexes.map((at) => bodies[at]!)) });
+    t.strictSame([solo.prepares(), solo.view], [[], '1?'], `${indexes}`);
   }
 });
 

@@ -113,7 +113,7 @@ t.test('REQ-3, SES-6: every bundle gets a verdict, and a last one if it can neve
   t.strictSame(verdict(solo.client.bundle([text('a')], { sequence: 2 })), ['pooled']);
   t.strictSame(verdict(rival), ['sequence-taken']);
   const passed = solo.decide(solo.block({ bundles: [rival] })).admissions.map(({ code }) => code);
-  t.strictSame(passed, ['sequence-passed'], 'another one took its place');
+  t.strictSame(passed, ['sequence-passed'], 'another one took its sequence number');
 
   const bob = new SimClient(solo.genesis, 'bob');
   const short = bob.bundle([text('s')], { validUntil: 3 });

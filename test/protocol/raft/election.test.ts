@@ -336,7 +336,7 @@ t.test('RAFT-E-5: a leader without a majority steps down', async (t) => {
   );
 });
 
-t.test('CFT-E-1: a replica waits half of T for each place after the last leader', async (t) => {
+t.test('CFT-E-1: a replica waits half of T for each rank after the last leader', async (t) => {
   const after = (input: Step) => {
     const solo = new CrashSolo(usual);
     solo.wait(30);
@@ -344,7 +344,7 @@ t.test('CFT-E-1: a replica waits half of T for each place after the last leader'
     return solo.electionAt();
   };
   t.equal(new CrashSolo(usual, 0).electionAt(), 0, 'in a new chain node 0 does not wait');
-  t.equal(after(status(0)), T, 'node 2 has two places before it');
+  t.equal(after(status(0)), T, 'node 2 has two ranks before it');
   t.equal(after(append(1, 1)), 30 + T + T / 4);
   t.equal(after(append(0, 1)), 30 + T + T / 4 + T / 2);
   t.equal(after(requestVote(0, 1)), 30 + T + T / 4 + T, 'a vote gives the candidate T, and begins the wait anew');
@@ -360,10 +360,10 @@ t.test('CFT-E-1: a failed candidate waits according to its own number, so ties d
   const elections = [0, 1, 2].map(() => new Election(asMillis(0)));
   const dueAt = (round: number) => elections.map((one, id) => one.dueAt(state(id), { rank: 0, round, first: false }));
   const { viewTimeoutMs } = genesis.initial.parameters;
-  const waits = (...positions: readonly number[]) => positions.map((position) => viewTimeoutMs * (position + 1 / 4));
+  const waits = (...ranks: readonly number[]) => ranks.map((rank) => viewTimeoutMs * (rank + 1 / 4));
   t.same(dueAt(0), waits(0, 0, 0), 'each is the first after the leader that it knows of');
   for (const [id, one] of elections.entries()) one.failed(state(id));
-  t.same(dueAt(3), waits(0, 1, 2), 'half of T for each place, twice as much after a failure');
+  t.same(dueAt(3), waits(0, 1, 2), 'half of T for each rank, twice as much after a failure');
   t.same(dueAt(4), waits(1, 2, 0), 'nobody is always the last');
   // node-0 and node-5 (now member 3) know different leaders. node-1 is asked so often that it never starts an election.
   t.equal(

@@ -97,7 +97,7 @@ t.test('RAFT-L-1: after a rejection a leader retransmits from there, once in a h
   const both = ['0: entry 1', '0: entry 2'];
   t.same(solo.take(reject(0, 1, 0)), [], 'a rejection of an earlier term');
   t.same(solo.take(reject(0, 2, 1)), ['0: entry 2']);
-  t.same(solo.take(reject(0, 2, 0)), both, 'another place needs no pause');
+  t.same(solo.take(reject(0, 2, 0)), both, 'another position needs no pause');
   solo.wait(HEARTBEAT - 1);
   t.same(solo.take(reject(0, 2, 2), reject(0, 2, 0)), []);
   solo.wait(1);
@@ -486,7 +486,7 @@ t.test('PBFT-HB-2: a follower retransmits only a confirmation that it has, to a 
 });
 
 t.test(
-  'GEN-1, CFT-V-1: an entry of another index, of a later term, or with a place in a chain is refused',
+  'GEN-1, CFT-V-1: an entry of another index, of a later term, or with a position in a chain is refused',
   async (t) => {
     const solo = follower();
     const value = solo.value(1);
