@@ -38,7 +38,7 @@ import { noteProgress } from './suspicion.ts';
 export function accept(s: PbftState, extension: Extension, { broadcast }: { broadcast: boolean }): void {
   append(s, extension);
   const { height } = extension.block.header;
-  s.ownWords.height = Math.max(s.ownWords.height, height);
+  s.ownSignatures.height = Math.max(s.ownSignatures.height, height);
   s.view.phases.set(height, { acceptedAt: s.now, preparedAt: null });
   if (s.headCertificate !== null && height <= s.headCertificate.height) return;
   s.out.pledge(

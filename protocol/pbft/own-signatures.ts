@@ -11,7 +11,7 @@ import type { Certificate } from '../base/certificate.ts';
 import type { PbftState } from './state.ts';
 
 /** Upper bounds on what this key has signed, as far as this replica knows. They only rise. */
-export interface OwnWords {
+export interface OwnSignatures {
   /** Up to this view, votes may be forgotten and nothing more is signed (GRD-7, GRD-12). -1 if there is no such view. */
   givenUp: number;
   /** The highest view of any mark at the start. The current view bounds all later pledges. */
@@ -22,18 +22,18 @@ export interface OwnWords {
 
 /** [REC-9] Throws if a verified certificate holds a vote of this key that the replica does not remember. */
 export function noticeOwnVote(s: PbftState, { view, height, signatures }: Certificate): void {
-  if (s.quarantine !== null || view <= s.ownWords.givenUp) return;
+  if (s.quarantine !== null || view <= s.ownSignatures.givenUp) return;
   if (!signatures.some((by) => by.replica === s.self)) return;
-  assertKnown(view <= knownView(s) && height <= s.ownWords.height);
+  assertKnown(view <= knownView(s) && height <= s.ownSignatures.height);
 }
 
 /** [REC-9] The same check for a verified view-change of this key that a peer has relayed. */
 export function noticeOwnViewChange(s: PbftState, view: number): void {
-  if (s.quarantine !== null || view <= s.ownWords.givenUp) return;
+  if (s.quarantine !== null || view <= s.ownSignatures.givenUp) return;
   assertKnown(view <= knownView(s));
 }
 
-const knownView = (s: PbftState): number => Math.max(s.view.number, s.ownWords.view);
+const knownView = (s: PbftState): number => Math.max(s.view.number, s.ownSignatures.view);
 
 /** Stops the replica, because its next signature could contradict a forgotten one. */
 function assertKnown(known: boolean): void {

@@ -434,7 +434,7 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     proposedBefore: [],
     prepared: null,
     quarantine: null,
-    ownWords: { givenUp: -1, view: 0, height: 0 },
+    ownSignatures: { givenUp: -1, view: 0, height: 0 },
     viewChanges: new Tally(),
     viewChangeCount: 0,
     accused: new Set(),

@@ -164,8 +164,8 @@ export function onFetchStanding(s: PbftState, { message, sender }: Verified<Fetc
 /** [REC-5] Ends the quarantine once the guard has recorded the terms. The replica then votes normally in its current view. */
 export function onReadmitted(s: PbftState, { view, height }: Readmission): void {
   s.quarantine = null;
-  s.ownWords.givenUp = Math.max(s.ownWords.givenUp, view);
-  s.ownWords.view = Math.max(s.ownWords.view, view + 1);
+  s.ownSignatures.givenUp = Math.max(s.ownSignatures.givenUp, view);
+  s.ownSignatures.view = Math.max(s.ownSignatures.view, view + 1);
   s.out.muted = false;
   s.out.events.push({ type: 'readmitted', view, height });
   s.out.lock = s.prepared; // it may have risen during the write

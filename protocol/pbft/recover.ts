@@ -39,7 +39,7 @@ export function recover(
   const context: WireContext = { sha256: s.sha256, parameters: s.parameters };
   if (connected !== undefined) goOnWith(s, connected);
   if (quarantine !== null) beginQuarantine(s, quarantine);
-  rememberOwnWords(s, log, guard);
+  rememberOwnSignatures(s, log, guard);
   if (inherited !== null) inherit(s, inherited);
   if (log !== null) recoverChainState(s, log, (certificate) => noteCommitCertificate(s, certificate));
   if (quarantine !== null) return; // REC-1: peers will send the view, and recovered blocks get no vote
@@ -66,12 +66,12 @@ function goOnWith(s: PbftState, connected: readonly ReplicaId[]): void {
 }
 
 /** [REC-9] Must run first, because this key's votes in the log are checked against these bounds. */
-function rememberOwnWords(s: PbftState, log: RecoveredLog | null, guard: CoreRecovery['guard']): void {
-  s.ownWords.givenUp = Math.max(guard.led ?? -1, guard.abstained ?? -1);
-  s.ownWords.view = guard.view;
+function rememberOwnSignatures(s: PbftState, log: RecoveredLog | null, guard: CoreRecovery['guard']): void {
+  s.ownSignatures.givenUp = Math.max(guard.led ?? -1, guard.abstained ?? -1);
+  s.ownSignatures.view = guard.view;
   const accepted = log?.accepted.findLast(({ bytes }) => !isOfOtherEpoch(s, bytes));
   const heights = [log?.checkpoint, log?.decided.at(-1), accepted, guard.lock].map((at) => at?.height ?? 0);
-  s.ownWords.height = Math.max(s.chainState.height, ...heights, guard.height ?? 0);
+  s.ownSignatures.height = Math.max(s.chainState.height, ...heights, guard.height ?? 0);
 }
 /** Recovers the highest view in the log or the guard. A pledge that the log lacks was never signed, because signing waits for both writes. */
 function recoverView(

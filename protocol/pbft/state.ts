@@ -18,7 +18,7 @@ import type { Turnout } from '../engine/turnout.ts';
 import type { Tally } from '../engine/votes.ts';
 import { primaryIn } from '../epoch/document.ts';
 import type { PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/replica-messages.ts';
-import type { OwnWords } from './own-signatures.ts';
+import type { OwnSignatures } from './own-signatures.ts';
 import type { Placement } from './placement.ts';
 import type { Quarantine } from './quarantine.ts';
 import type { Suspicion } from './suspicion.ts';
@@ -52,7 +52,7 @@ export interface PbftState extends SharedState {
 
   /** Set while this key's earlier votes are unknown. The replica then pledges nothing and starts no view change. Afterwards always null. */
   quarantine: Quarantine | null;
-  readonly ownWords: OwnWords;
+  readonly ownSignatures: OwnSignatures;
 
   // ---- view change
   readonly viewChanges: Tally<Verified<ViewChange>>;

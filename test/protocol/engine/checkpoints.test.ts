@@ -116,7 +116,7 @@ t.test('PBFT-CP-2: a quorum of equal votes makes it stable; f wrong ones do noth
     { ...own, hash: other(1) },
   ];
   wrong.forEach((bad, id) => void solo.hear(id, bad));
-  t.strictSame(codes(solo.hear(0, own)), ['equivocation'], 'the first word counts');
+  t.strictSame(codes(solo.hear(0, own)), ['equivocation'], 'the first vote counts');
   for (const id of [2, 3, 4]) {
     solo.hear(id, own);
     solo.hear(id, own);

@@ -82,7 +82,7 @@ function leader(): PaxosSolo {
   return r;
 }
 
-const configure = (words: string, ...to: number[]) => to.map((id) => `configure ${words} to ${id}`).join('; ');
+const configure = (set: string, ...to: number[]) => to.map((id) => `configure ${set} to ${id}`).join('; ');
 
 t.test('CHP-1: the first f+1 members are mains, and auxiliaries stay idle while the mains are healthy', async (t) => {
   for (const [n, count] of [

@@ -56,11 +56,11 @@ t.test('CFT-PR-1 CFT-W-1: no proof and no frame of one kind of chain passes in t
   t.same(
     certificate?.signatures.map(({ replica }) => replica),
     [1],
-    'one word, of who serves it',
+    'one signature, by the replica that serves it',
   );
   const verified = (protocol: 'pbft' | 'multi-paxos', phase: 'decided' | 'commit', quorum?: number) =>
     verifyCertificate({ ...certificate!, phase }, signers(protocol, quorum))?.refused;
-  t.equal(verified('pbft', 'decided'), 'certificate-phase', 'in a Byzantine chain a word is nothing');
+  t.equal(verified('pbft', 'decided'), 'certificate-phase', 'in a Byzantine chain one signature proves nothing');
   t.equal(verified('pbft', 'decided', 1), 'certificate-phase', 'whatever makes a quorum');
   t.equal(verified('pbft', 'commit', 1), 'certificate-signature', 'nor is it a vote');
   t.equal(verified('multi-paxos', 'commit'), 'certificate-phase', 'and votes are nothing here');

@@ -358,14 +358,14 @@ t.test('ACC-1: two votes of one replica are evidence in any phase, even if they 
 });
 
 t.test('ACC-1, PBFT-VC-1, PBFT-PP-4: a proposal that contradicts a prepare or a proposal ends the view', async (t) => {
-  for (const firstWord of ['proposal', 'prepare'] as const) {
+  for (const firstKind of ['proposal', 'prepare'] as const) {
     const { cluster, seen } = watched();
     cluster.crash(0);
     const [x, y] = rivalBlocks(cluster, 0);
     const propose = (block: Block): PrePrepare => ({ kind: 'pre-prepare', epoch, view: asView(0), block });
-    says(cluster, 0, 1, firstWord === 'proposal' ? propose(x) : voteFor('prepare', 0, x), propose(y));
+    says(cluster, 0, 1, firstKind === 'proposal' ? propose(x) : voteFor('prepare', 0, x), propose(y));
     letsRead(cluster);
-    t.strictSame(offencesIn(cluster, seen), atAll(cluster, '0 two-prepares'), firstWord);
+    t.strictSame(offencesIn(cluster, seen), atAll(cluster, '0 two-prepares'), firstKind);
     t.equal(cluster.nodes[1]!.core!.explain().view, 1, 'the primary is given up');
   }
   const { cluster, seen } = watched();

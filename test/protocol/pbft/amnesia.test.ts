@@ -42,12 +42,12 @@ t.test(
     const [wait] = cluster.nodes[3]!.core!.explain().waits;
     t.match(wait, { what: 'readmission', missing: [] }, 'it says what it waits for');
     t.ok(Number(wait?.height) > signedHeight, 'nothing that it ever signed stands above the bound');
-    t.equal(votesOf(watching, 3), before, 'no word that binds');
+    t.equal(votesOf(watching, 3), before, 'no binding message');
     t.ok(
       cluster.until(() => !guard.quarantined, 20_000),
       'readmitted',
     );
-    t.equal(votesOf(watching, 3), before, 'no word that binds until then');
+    t.equal(votesOf(watching, 3), before, 'no binding message until then');
     t.ok(guard.abstained.height >= signedHeight);
     t.ok(cluster.height(3) > guard.abstained.height, 'it stands above what it abstains from');
     t.ok(
@@ -115,7 +115,7 @@ t.test(
       cluster.until(() => !guard.quarantined, 90_000),
       'readmitted',
     );
-    t.equal(guard.abstained.view, 2, 'its own signed word counts, whoever shows it');
+    t.equal(guard.abstained.view, 2, 'its own signature counts, whoever shows it');
     t.ok(cluster.nodes[3]!.core!.explain().view >= 3, 'in a view that the others have entered');
     t.strictSame(watching.doubles, []);
   },
@@ -334,8 +334,8 @@ function simulate(seed: number, { n, quarantine }: { n: number; quarantine: bool
   for (let round = 0; round < 10; round++) {
     disturb();
     // The network or a liar delivers messages that the replica signed before the wipe.
-    for (const word of old.slice(-40))
-      if (cluster.random.next() < 0.2) cluster.inject(victim, Math.floor(cluster.random.next() * n), word);
+    for (const forgotten of old.slice(-40))
+      if (cluster.random.next() < 0.2) cluster.inject(victim, Math.floor(cluster.random.next() * n), forgotten);
     cluster.run(cluster.between([100, 700]));
     if (quarantine && cluster.random.next() < 0.2) {
       cluster.crash(victim);
@@ -387,6 +387,6 @@ function isActive(cluster: Cluster, id: number): boolean {
 }
 
 function highest(watching: Witness, id: number): { readonly signedHeight: number } {
-  const heights = (watching.said.get(id) ?? []).map((word) => ('height' in word ? word.height : asHeight(0)));
+  const heights = (watching.said.get(id) ?? []).map((said) => ('height' in said ? said.height : asHeight(0)));
   return { signedHeight: Math.max(0, ...heights) };
 }

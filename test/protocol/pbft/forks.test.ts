@@ -185,17 +185,17 @@ t.test(
       lives += 1;
       const outcome = forkedLife(seed);
       const { n, liars, forks, named, accused, contradictions, verdict } = outcome;
-      const words = `seed ${seed}: ${JSON.stringify(outcome)}`;
-      t.strictSame(contradictions, [], `${words}: no honest key signed what contradicts`);
+      const label = `seed ${seed}: ${JSON.stringify(outcome)}`;
+      t.strictSame(contradictions, [], `${label}: no honest key signed what contradicts`);
       t.ok(
         [...named, ...accused].every((id) => liars.includes(id)),
-        words,
+        label,
       );
       if (forks === 0) continue;
       forked += 1;
       if (verdict !== 'guilty') continue;
       guilty += 1;
-      t.ok(named.length > byzantineQuorums(n).f, `${words}: f + 1 are named`);
+      t.ok(named.length > byzantineQuorums(n).f, `${label}: f + 1 are named`);
     }
     if (only !== null) return;
     t.comment(`${forked} of ${lives} lives forked; in ${guilty} of these f + 1 liars are named`);

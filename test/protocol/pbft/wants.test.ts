@@ -48,7 +48,7 @@ t.test('[LOOP-1] votes that may complete a quorum are urgent, as are conflicts, 
   t.ok(presses(viewChange(1), 1));
 
   const status = solo.status();
-  t.ok(presses(status, 1), 'the first word of a peer');
+  t.ok(presses(status, 1), 'the first status of a peer');
   solo.hear(1, status);
   t.notOk(presses(status, 1), 'the same again');
   for (const more of [{ height: asHeight(1) }, { stable: asHeight(4) }, { view: asView(1) }, { active: false }])
