@@ -278,10 +278,10 @@ export class BasicPaxos extends CrashCore {
     if (!isValue(value)) return this.s.out.refuse(sender, 'accept', 'not-a-value');
     this.#saw(ballot);
     if (this.#acceptor.contradicts(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
-    const verdict = this.#acceptor.accept(this.s, ballot, value);
-    if (verdict === 'passed') return this.#reject(sender);
+    const result = this.#acceptor.accept(this.s, ballot, value);
+    if (result === 'passed') return this.#reject(sender);
     this.hold(value);
-    if (verdict === 'again') this.#acceptor.repeat(this.s, sender);
+    if (result === 'again') this.#acceptor.repeat(this.s, sender);
   }
 
   #sayPrepare(): void {

@@ -153,8 +153,8 @@ export class FastPaxos extends MultiPaxos {
       const { promised: ballot } = this.acceptor;
       sayProposal(s, { kind: 'fast-accept', epoch: s.epoch, ballot, value });
       this.hold(value);
-      const verdict = this.acceptor.accept(s, ballot, value, { fast: true });
-      assert(verdict === 'accepted', 'nothing was accepted in this slot');
+      const result = this.acceptor.accept(s, ballot, value, { fast: true });
+      assert(result === 'accepted', 'nothing was accepted in this slot');
       this.#followAccepted();
     }
   }

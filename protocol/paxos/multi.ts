@@ -343,12 +343,12 @@ export class MultiPaxos extends CrashCore {
     this.sawBallot(ballot);
     if (this.acceptor.contradicts(ballot, value)) return this.s.out.refuse(sender, 'accept', 'two-values');
     const entered = ballot > this.election.leader;
-    const verdict = this.acceptor.accept(this.s, ballot, value);
-    if (verdict === 'passed') return this.reject(sender);
+    const result = this.acceptor.accept(this.s, ballot, value);
+    if (result === 'passed') return this.reject(sender);
     if (entered) this.s.out.events.push({ type: 'view-entered', view: ballot, primary: sender });
     this.hold(value);
     this.heardLeader(ballot);
-    if (verdict === 'again') this.acceptor.repeat(this.s, sender);
+    if (result === 'again') this.acceptor.repeat(this.s, sender);
   }
 
   protected reject(to: ReplicaId): void {

@@ -276,7 +276,7 @@ t.test('CFT-RP-1: an isolated leader answers no read, and its refusals have a co
     }
     cluster.run(5 * T);
     t.equal(answered(cluster), before, 'nothing is answered');
-    t.equal(refused.length, 80, 'CFT-RP-4: every read has its verdict in its time');
+    t.equal(refused.length, 80, 'CFT-RP-4: every read has its answer in its time');
     t.same([...new Set(refused)], ['read-unconfirmed']);
     cluster.partition = null;
     t.ok(orders(cluster, client, mains, 8 * T));
@@ -327,19 +327,19 @@ t.test('CFT-RP-3: a follower asks only a leader that it hears, and confirms none
 });
 
 t.test('CFT-RP-4: pending reads are bounded; without read points, reads are refused at once', async (t) => {
-  const verdicts = (cluster: Cluster, at: number, count: number): string[] => {
+  const results = (cluster: Cluster, at: number, count: number): string[] => {
     const { core, clock } = cluster.nodes[at]!;
     const reads = Array.from({ length: count }, (_, id) => ({ type: 'read', id }) as const);
     return core!.step(reads, clock.now()).reads.map((each) => ('refused' in each ? each.refused : 'answered'));
   };
   const { cluster } = begin({ protocol: 'raft' });
   const follower = (cluster.primary + 1) % 3;
-  t.same(verdicts(cluster, follower, READS_PENDING_MAX + 2), ['reads-full', 'reads-full']);
+  t.same(results(cluster, follower, READS_PENDING_MAX + 2), ['reads-full', 'reads-full']);
   const pbft = new Cluster({ n: 4 });
   pbft.run(20);
-  t.same(verdicts(pbft, 1, 1), ['reads-unsupported']);
+  t.same(results(pbft, 1, 1), ['reads-unsupported']);
   const cheap = begin({ protocol: 'cheap-paxos' });
-  t.same(verdicts(cheap.cluster, 2, 1), ['reads-unsupported'], 'an auxiliary decides nothing');
+  t.same(results(cheap.cluster, 2, 1), ['reads-unsupported'], 'an auxiliary decides nothing');
 });
 
 t.test('CFT-RP-4: an auxiliary takes no bundles and has no part in reads', async (t) => {

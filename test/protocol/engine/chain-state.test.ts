@@ -87,7 +87,7 @@ t.test('BLK-2: every block names its parent, from the genesis block that everyon
 t.test('BLK-2, BLK-5, BLK-8: a header may reach each limit, and must name its chain and parent', async (t) => {
   const world = new World();
   const { block } = world.build([world.bundle('x')])!;
-  const verdict = (changes: Partial<BlockHeader>) => {
+  const result = (changes: Partial<BlockHeader>) => {
     const extension = world.chainState.extend([], altered(block, changes));
     return 'refused' in extension ? extension.refused : 'accepted';
   };
@@ -98,11 +98,11 @@ t.test('BLK-2, BLK-5, BLK-8: a header may reach each limit, and must name its ch
     transactionCount: blockTransactionsMax(parameters),
   };
   for (const [field, limit] of Object.entries(limits)) {
-    t.not(verdict({ [field]: limit }), 'block-too-large', field);
-    t.equal(verdict({ [field]: limit + 1 }), 'block-too-large', field);
+    t.not(result({ [field]: limit }), 'block-too-large', field);
+    t.equal(result({ [field]: limit + 1 }), 'block-too-large', field);
   }
-  t.same([{ chainId: stranger }, { epoch: asEpoch(1) }].map(verdict), Array(2).fill('block-wrong-chain'));
-  t.same([{ parent: stranger }, { height: asHeight(2) }].map(verdict), Array(2).fill('block-wrong-parent'));
+  t.same([{ chainId: stranger }, { epoch: asEpoch(1) }].map(result), Array(2).fill('block-wrong-chain'));
+  t.same([{ parent: stranger }, { height: asHeight(2) }].map(result), Array(2).fill('block-wrong-parent'));
 });
 
 t.test('BLK-3: both roots are those of RFC 6962', async (t) => {
@@ -151,21 +151,21 @@ t.test('BLK-5: the header commits to the body, and the limits hold', async (t) =
   const bundles = [fresh(), fresh(), fresh()];
   const { block } = build(chainState, [], bundles);
   const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
-  const verdict = (of: Block, body = of.bundles) => {
+  const result = (of: Block, body = of.bundles) => {
     const stored = decodeStoredBlock({ header: of.headerBytes, body: encodeBody(body) }, context);
     return isRefusal(stored) ? `${stored.refused} ${stored.field}` : 'ok';
   };
-  t.equal(verdict(block), 'ok');
+  t.equal(result(block), 'ok');
   t.ok(equalBytes(encodeStoredBlock(block).body, encodeBody(bundles)));
   const [a, b, c] = bundles;
-  t.equal(verdict(block, [b!, a!, c!]), 'block-body-mismatch bodyHash', 'order');
-  t.equal(verdict(block, [a!, b!]), 'block-body-mismatch bundleCount');
+  t.equal(result(block, [b!, a!, c!]), 'block-body-mismatch bodyHash', 'order');
+  t.equal(result(block, [a!, b!]), 'block-body-mismatch bundleCount');
   t.equal(
-    verdict(block, [a!, b!, { ...c!, signature: new Uint8Array(64) }]),
+    result(block, [a!, b!, { ...c!, signature: new Uint8Array(64) }]),
     'block-body-mismatch bodyHash',
     'signature',
   );
-  const change = (header: Partial<BlockHeader>) => verdict(withHeader({ ...block.header, ...header }, bundles));
+  const change = (header: Partial<BlockHeader>) => result(withHeader({ ...block.header, ...header }, bundles));
   t.equal(change({ bundleCount: 2 }), 'block-body-mismatch bundleCount');
   t.equal(change({ transactionCount: 2 }), 'block-body-mismatch transactionCount');
   t.equal(change({ transactionCount: 4 }), 'block-body-mismatch transactionCount');

@@ -138,16 +138,16 @@ t.test('SES-1: the last sequence plus one, from 1', async (t) => {
   const chainState = newChainState();
   const client = new SimClient(genesis, 'sequence');
   const at = (sequence: number) => client.bundle([text(`s${sequence}`)], { sequence, validUntil: 30 });
-  const verdict = (...sequences: number[]) => refusal(chainState, [], unchecked(chainState, sequences.map(at)));
-  t.equal(verdict(2), 'block-bundle-out-of-sequence', 'a new session starts at 1');
-  t.equal(verdict(1), 'accepted');
-  t.equal(verdict(1, 2, 3), 'accepted');
-  t.equal(verdict(1, 3), 'block-bundle-out-of-sequence', 'no gap');
-  t.equal(verdict(1, 1), 'block-bundle-out-of-sequence', 'no repetition');
-  t.equal(verdict(2, 1), 'block-bundle-out-of-sequence', 'in order');
+  const result = (...sequences: number[]) => refusal(chainState, [], unchecked(chainState, sequences.map(at)));
+  t.equal(result(2), 'block-bundle-out-of-sequence', 'a new session starts at 1');
+  t.equal(result(1), 'accepted');
+  t.equal(result(1, 2, 3), 'accepted');
+  t.equal(result(1, 3), 'block-bundle-out-of-sequence', 'no gap');
+  t.equal(result(1, 1), 'block-bundle-out-of-sequence', 'no repetition');
+  t.equal(result(2, 1), 'block-bundle-out-of-sequence', 'in order');
   apply(chainState, [at(1), at(2)]);
-  for (const sequence of [1, 2, 4]) t.equal(verdict(sequence), 'block-bundle-out-of-sequence', `${sequence} after 2`);
-  t.equal(verdict(3), 'accepted');
+  for (const sequence of [1, 2, 4]) t.equal(result(sequence), 'block-bundle-out-of-sequence', `${sequence} after 2`);
+  t.equal(result(3), 'accepted');
   const twin = new SimClient(genesis, 'sequence', 2).bundle([text('x')], { validUntil: 30 });
   t.equal(refusal(chainState, [], unchecked(chainState, [twin])), 'accepted', 'another session counts for itself');
   t.equal(chainState.build([], { bundles: [at(2)], time, proposer }), null, 'and no primary proposes it');
@@ -177,11 +177,11 @@ t.test('SES-1, SES-5: a session whose bucket is full is stored in another, and o
 t.test('SES-2: a bundle is valid from valid-until minus the horizon to valid-until', async (t) => {
   const chainState = newChainState();
   advanceTo(chainState, 9);
-  const verdict = (validUntil: number) => refusal(chainState, [], unchecked(chainState, [fresh(validUntil)]));
-  t.equal(verdict(9), 'block-bundle-out-of-date');
-  t.equal(verdict(10), 'accepted', 'at its last height');
-  t.equal(verdict(74), 'accepted', 'at its first one');
-  t.equal(verdict(75), 'block-bundle-out-of-date');
+  const result = (validUntil: number) => refusal(chainState, [], unchecked(chainState, [fresh(validUntil)]));
+  t.equal(result(9), 'block-bundle-out-of-date');
+  t.equal(result(10), 'accepted', 'at its last height');
+  t.equal(result(74), 'accepted', 'at its first one');
+  t.equal(result(75), 'block-bundle-out-of-date');
 });
 
 t.test('SES-3: a session is forgotten when all its bundles have expired, and not before', async (t) => {
@@ -351,12 +351,12 @@ t.test('SES-4, SES-5: a session that opens again changes its bucket only if it w
     const bundle = world.bundle('x');
     world.crowd(bundle, 0, 3);
     const extension = world.build([{ ...bundle, validUntil: asHeight(expires) }])!;
-    const verdicts = [world.isAtHome(bundle, 5, [extension])];
+    const results = [world.isAtHome(bundle, 5, [extension])];
     world.chainState.apply(extension);
-    verdicts.push(world.isAtHome(bundle, 5));
+    results.push(world.isAtHome(bundle, 5));
     world.idle(2).chainState.checkpoint();
-    verdicts.push(world.isAtHome(bundle, 5));
-    t.same(verdicts, Array(3).fill(expires < 4), 'however many of the blocks below are decided');
+    results.push(world.isAtHome(bundle, 5));
+    t.same(results, Array(3).fill(expires < 4), 'however many of the blocks below are decided');
   }
 });
 

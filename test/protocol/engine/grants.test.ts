@@ -181,8 +181,8 @@ t.test('GRANT-1 GRANT-8: epochs, observers and snapshots', async (t) => {
 t.test('GRANT-6: a member may write its filler, and nothing else', async (t) => {
   const { w, problem } = closed();
   const filler = fillerAt(asHeight(0), replicaKey('a').publicKey);
-  const verdict = (more: Partial<Bundle>) => problem({ ...w.bundle('x'), ...filler, ...more });
-  t.equal(verdict({}), null);
+  const result = (more: Partial<Bundle>) => problem({ ...w.bundle('x'), ...filler, ...more });
+  t.equal(result({}), null);
   for (const more of [
     { client: alice.publicKey },
     { sequence: 2 },
@@ -191,7 +191,7 @@ t.test('GRANT-6: a member may write its filler, and nothing else', async (t) => 
     { transactions: [...filler.transactions, ...filler.transactions] },
     fillerAt(asHeight(1), filler.client),
   ])
-    t.equal(verdict(more), 'not-granted');
+    t.equal(result(more), 'not-granted');
 });
 
 function backup() {

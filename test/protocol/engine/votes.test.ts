@@ -22,7 +22,7 @@ t.test('PBFT-P-2, PBFT-P-3: votes are counted once, by replica and hash', async 
     const add = (id: number, h = 1) => votes.add('prepare', height, hash(h), asReplicaId(id), signature(id));
     // f faulty ones vote twice, for another hash first.
     for (let id = 0; id < quorums.f; id++) add(id, 2);
-    const verdicts = Array.from({ length: quorums.f }, (_, id) => add(id));
+    const results = Array.from({ length: quorums.f }, (_, id) => add(id));
     const honest = Array.from({ length: quorums.quorum - 1 }, (_, i) => n - 1 - i);
     for (const id of honest) add(id);
     const repeated = honest.map((id) => add(id));
@@ -34,8 +34,8 @@ t.test('PBFT-P-2, PBFT-P-3: votes are counted once, by replica and hash', async 
     const signers = certificate?.signatures.map(({ replica }) => Number(replica)) ?? [];
     const rising = signers.every((id, i) => i === 0 || id > signers[i - 1]!);
     t.ok(
-      verdicts.every((verdict) => verdict === 'conflicting') &&
-        repeated.every((verdict) => verdict === 'repeated') &&
+      results.every((result) => result === 'conflicting') &&
+        repeated.every((result) => result === 'repeated') &&
         early === undefined &&
         signers.length === quorums.quorum &&
         rising &&

@@ -99,25 +99,25 @@ t.test('REQ-5: a bundle is timed from the start of the view', async (t) => {
   t.match(solo.core.explain().pace, { owedSince: solo.now, lateMs: 0 });
 });
 
-t.test('REQ-3, SES-6: every bundle gets a verdict, and a last one if it can never be ordered', async (t) => {
+t.test('REQ-3, SES-6: every bundle gets an answer, and a last one if it can never be ordered', async (t) => {
   const solo = new Solo().connect();
-  const verdict = (bundle: SignedBundle) => solo.all({ type: 'bundle', bundle }).admissions.map(({ code }) => code);
+  const result = (bundle: SignedBundle) => solo.all({ type: 'bundle', bundle }).admissions.map(({ code }) => code);
   const bundle = solo.client.bundle([text('x')]);
-  t.strictSame(verdict(bundle), ['pooled']);
-  t.strictSame(verdict(bundle), ['known']);
+  t.strictSame(result(bundle), ['pooled']);
+  t.strictSame(result(bundle), ['known']);
   solo.decide(solo.block({ bundles: [bundle] }));
-  t.strictSame(verdict(bundle), ['sequence-passed'], 'decided: not ordered again');
+  t.strictSame(result(bundle), ['sequence-passed'], 'decided: not ordered again');
   t.equal(solo.core.explain().pool.bundles, 0);
 
   const rival = solo.client.bundle([text('b')], { sequence: 2 });
-  t.strictSame(verdict(solo.client.bundle([text('a')], { sequence: 2 })), ['pooled']);
-  t.strictSame(verdict(rival), ['sequence-taken']);
+  t.strictSame(result(solo.client.bundle([text('a')], { sequence: 2 })), ['pooled']);
+  t.strictSame(result(rival), ['sequence-taken']);
   const passed = solo.decide(solo.block({ bundles: [rival] })).admissions.map(({ code }) => code);
   t.strictSame(passed, ['sequence-passed'], 'another one took its sequence number');
 
   const bob = new SimClient(solo.genesis, 'bob');
   const short = bob.bundle([text('s')], { validUntil: 3 });
-  t.strictSame(verdict(short), ['pooled']);
+  t.strictSame(result(short), ['pooled']);
   solo.decide(solo.block({ bundles: [solo.client.bundle([text('c')], { sequence: 3 })] }));
   const swept = solo.wait(T + 100).admissions;
   t.strictSame(

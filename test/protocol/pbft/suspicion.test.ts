@@ -168,7 +168,7 @@ t.test(
 );
 
 t.test(
-  'PACE-2: the verdict on a late bundle stands for 2 T, and the account then waits for the next bundle',
+  'PACE-2: a late bundle keeps the primary late for 2 T, and the account then waits for the next bundle',
   async (t) => {
     const solo = near();
     const order = (ms: number) => {
