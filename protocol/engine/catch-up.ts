@@ -106,7 +106,7 @@ interface Want {
   readonly since: Millis;
   /** [LINK-21] True if the block may come without a request. */
   inTransit: boolean;
-  turn: number;
+  rotation: number;
   /** The last request for this block. */
   asked: { readonly peer: ReplicaId; readonly at: Millis } | null;
 }
@@ -183,7 +183,7 @@ export class CatchUp {
   /** Since when peers have reported a stable checkpoint at or below our head whose certificate we lack. */
   #unstableSince: Millis | null = null;
   #announced = false;
-  #turn = 0;
+  #rotation = 0;
 
   constructor(actions: CatchUpActions) {
     this.#actions = actions;
@@ -206,7 +206,7 @@ export class CatchUp {
       holders: holders.filter((r) => r !== host.self),
       since: host.now,
       inTransit,
-      turn: this.#turn++,
+      rotation: this.#rotation++,
       asked: null,
     });
     this.#askForWants(host);
@@ -334,7 +334,7 @@ export class CatchUp {
       this.#shortfall = Math.max(0, this.#shortfall - 1);
       this.#shortfallAt = null;
       this.#announced ||= this.#maySkip(host);
-      this.#askForCheckpoint(host, ahead[this.#turn++ % ahead.length]!); // not empty
+      this.#askForCheckpoint(host, ahead[this.#rotation++ % ahead.length]!); // not empty
     }
   }
 
@@ -377,13 +377,13 @@ export class CatchUp {
       // The first answer tells the size of the blocks.
       if (from > next && (this.#blockBytes === null || this.#ranges.size >= RANGES_MAX)) break;
       const serving = this.#having(host, from).filter((peer) => serves(host, peer, from));
-      const source = this.#blockRequests.withRoom(rotated(serving, this.#turn));
+      const source = this.#blockRequests.withRoom(rotated(serving, this.#rotation));
       if (source === undefined) break;
       const bytes = Math.min(source.bytesMax / 2, FRAME_PART * PAYLOAD_BYTES_MAX);
       const count = Math.max(1, Math.min(BLOCKS_PER_REQUEST, Math.floor(bytes / blockBytes)));
       // The newest few blocks come with the answer before them.
       if (from > next && goal - from + 1 < Math.min(count, host.parameters.window)) break;
-      this.#turn += 1;
+      this.#rotation += 1;
       // The request reaches beyond the goal, because the chain grows while the request travels.
       const to = asHeight(Math.min(from + count, ...[...this.#ranges.keys()].filter((first) => first > from)) - 1);
       this.#ranges.set(from, { to: asHeight(Math.min(to, goal)), answer: null });
@@ -612,9 +612,9 @@ export class CatchUp {
 
   /** [LIVE-1] Returns the holder with the fewest unanswered requests. Holders with equally many rotate. */
   #holderOf(want: Want): ReplicaId {
-    const inTurn = rotated(want.holders, want.turn++);
+    const holders = rotated(want.holders, want.rotation++);
     const unanswered = (peer: ReplicaId): number => this.#unanswered.get(peer) ?? 0;
-    return inTurn.reduce((best, peer) => (unanswered(peer) < unanswered(best) ? peer : best));
+    return holders.reduce((best, peer) => (unanswered(peer) < unanswered(best) ? peer : best));
   }
 
   #passOver(host: CatchUpHost, peer: ReplicaId): void {
@@ -645,7 +645,7 @@ export class CatchUp {
       transfer: this.#transfer,
       unstableSince: this.#unstableSince,
       announced: this.#announced,
-      turn: this.#turn,
+      rotation: this.#rotation,
     };
   }
 
@@ -668,12 +668,12 @@ export class CatchUp {
     this.#transfer = fields.transfer;
     this.#unstableSince = fields.unstableSince;
     this.#announced = fields.announced;
-    this.#turn = fields.turn;
+    this.#rotation = fields.rotation;
   }
 }
 
-function rotated(peers: readonly ReplicaId[], turn: number): ReplicaId[] {
-  const first = turn % peers.length;
+function rotated(peers: readonly ReplicaId[], rotation: number): ReplicaId[] {
+  const first = rotation % peers.length;
   return [...peers.slice(first), ...peers.slice(0, first)];
 }
 

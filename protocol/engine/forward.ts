@@ -140,7 +140,7 @@ export class Forwarder {
   waiting = new Map<Hex, SignedBundle>();
   clients = new Map<string, Hex[]>();
   /** [REQ-4] True if the oldest bundle leaves next, and false if the next client's does. */
-  isOldestsTurn = true;
+  isOldestNext = true;
   waitingBytes = 0;
   /** Bundles that leave before all others: signed changes, grants, and those that have left once already. */
   urgent: SignedBundle[] = [];
@@ -258,9 +258,9 @@ function enqueue(s: SharedState, bundle: SignedBundle): void {
  * [REQ-4] Returns the next bundle to leave; urgent ones come first. Otherwise the oldest bundle alternates with a fair
  * queue of the clients, so that neither can starve the other.
  */
-function peek({ urgent, waiting, clients, isOldestsTurn }: Forwarder): SignedBundle | undefined {
+function peek({ urgent, waiting, clients, isOldestNext }: Forwarder): SignedBundle | undefined {
   if (urgent.length > 0 || waiting.size === 0) return urgent[0];
-  if (isOldestsTurn) return waiting.values().next().value;
+  if (isOldestNext) return waiting.values().next().value;
   const queue = clients.values().next().value!; // a bundle waits, so some client has a queue
   return waiting.get(queue[0]!); // an empty queue is deleted
 }
@@ -272,7 +272,7 @@ function take(forwarder: Forwarder, bundle: SignedBundle): void {
   const rest = forwarder.clients.get(client)!; // the bundle waits
   forwarder.waiting.delete(rest.shift()!); // as above
   forwarder.waitingBytes -= bundle.payload.length;
-  forwarder.isOldestsTurn = !forwarder.isOldestsTurn;
+  forwarder.isOldestNext = !forwarder.isOldestNext;
   forwarder.clients.delete(client);
   if (rest.length > 0) forwarder.clients.set(client, rest);
 }
@@ -452,7 +452,7 @@ const lackedMsOf = (s: SharedState, { bundle, isLacked }: SentBundle): number =>
  * [REQ-5] Returns when this bundle's clock starts: a gap after the previous bundle was served, and not before this one
  * is owed. The gap grows with the bundle's size, so a long lane does not make an honest primary late.
  */
-function turnOf(s: SharedState, sent: SentBundle, allowedMs: number): number {
+function clockStartOf(s: SharedState, sent: SentBundle, allowedMs: number): number {
   const shareMs = Math.min(allowedMs * 2, blockMsOf(s, allowedMs) * blockShareOf(s, sent.bundle));
   return Math.max(sent.at, s.forwarder.servedUntil + Math.max(lackedMsOf(s, sent), sent.isQueued ? shareMs : 0));
 }
@@ -475,7 +475,7 @@ function firstOwed(s: SharedState, isUnproposed = false): SentBundle | undefined
 /** [REQ-5] Returns since when the primary owes the lane's first bundle. Null if it owes none. */
 export function owedSince(s: SharedState, allowedMs: number): number | null {
   const sent = firstOwed(s);
-  return sent === undefined ? null : turnOf(s, sent, allowedMs);
+  return sent === undefined ? null : clockStartOf(s, sent, allowedMs);
 }
 
 /**
@@ -492,10 +492,10 @@ export function noteDecided(s: SharedState, bundles: readonly SignedBundle[], al
     if (sent === undefined) continue;
     sent.height = null;
     if (sent === firstOwed(s)) {
-      const turn = turnOf(s, sent, allowedMs);
-      forwarder.servedUntil = Math.min(s.now, turn);
+      const start = clockStartOf(s, sent, allowedMs);
+      forwarder.servedUntil = Math.min(s.now, start);
       // The younger bundles of a late block do not make up for the oldest.
-      if (forwarder.lateAt !== s.now) forwarder.lateAt = s.now > turn + allowedMs ? s.now : null;
+      if (forwarder.lateAt !== s.now) forwarder.lateAt = s.now > start + allowedMs ? s.now : null;
     }
     forget(s, reference);
   }
@@ -565,7 +565,7 @@ function resendLate(s: SharedState, allowedMs: number): void {
   );
   const unproposed = firstOwed(s, true);
   const isTooLate = now > (owedSince(s, allowedMs) ?? now) + allowedMs;
-  const isOverdue = isTooLate || (unproposed !== undefined && now > turnOf(s, unproposed, allowedMs) + proposedMs);
+  const isOverdue = isTooLate || (unproposed !== undefined && now > clockStartOf(s, unproposed, allowedMs) + proposedMs);
   if (isPbft(s) && (isOverdue || lateForwards.length > 0)) keepOffering(s);
   if (isPbft(s) && isTooLate) forwarder.overdueUntil = forwarder.offersUntil;
   // The late forwards leave the lane, and are the next bundles to be offered.

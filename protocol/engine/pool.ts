@@ -248,10 +248,10 @@ export class Pool {
       postponed ??= client;
       return false;
     };
-    let turn = [...this.#clients.values()];
-    while (turn.length > 0) {
+    let round = [...this.#clients.values()];
+    while (round.length > 0) {
       const again: PoolClient[] = [];
-      for (const client of turn) {
+      for (const client of round) {
         const entry = this.#nextOf(
           client,
           nextOf,
@@ -280,7 +280,7 @@ export class Pool {
         nextOf.set(entry.session.key, entry.bundle.sequence + 1);
         again.push(client);
       }
-      turn = again;
+      round = again;
     }
     if (postponed !== undefined) this.#rotateTo(postponed);
     return picked;
