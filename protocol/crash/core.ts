@@ -40,7 +40,7 @@ import type { Core } from '../core.ts';
 import type { Extension } from '../engine/chain-state.ts';
 import { adoptState, type CheckpointState, deliver, endEpoch, sweep } from '../engine/deliver.ts';
 import { heedDisks } from '../engine/disk-low.ts';
-import { handOn, noteDecided } from '../engine/forward.ts';
+import { forwardBundles, noteDecided } from '../engine/forward.ts';
 import { decoded, hardStateIn, inherit, isOfOtherEpoch, recoverChainState } from '../engine/recover.ts';
 import type { CoreOptions, CoreRecovery } from '../engine/start.ts';
 import type { SharedPeer } from '../engine/state.ts';
@@ -93,7 +93,7 @@ export abstract class CrashCore extends Shell implements Core {
   /** Forgets the slots up to this height, which are decided. */
   protected abstract forget(height: Height): void;
   /** Retransmits messages that may have been lost. [LINK-11] One peer gets whole values. `all` get only what names them. */
-  protected abstract sayAgain(to: ReplicaId | 'all'): void;
+  protected abstract retransmit(to: ReplicaId | 'all'): void;
   /** True if there is unfinished work that a retransmission may help. */
   protected abstract get stuck(): boolean;
   /** Extends the timers by the length of this replica's own stall. */
@@ -155,7 +155,7 @@ export abstract class CrashCore extends Shell implements Core {
     () => this.onTime(),
     () => this.s.transfer !== null && transferLeadership(this.s, this.lead),
     () => this.#repeat(),
-    () => handOn(this.s, this.forwardTo, this.s.parameters.viewTimeoutMs / 2),
+    () => forwardBundles(this.s, this.forwardTo, this.s.parameters.viewTimeoutMs / 2),
     () => sweep(this.s),
     () => this.propose(),
     () => this.flush(),
@@ -184,7 +184,7 @@ export abstract class CrashCore extends Shell implements Core {
         s.reads.connected(input.peer);
         this.#sayStatus(input.peer);
         for (const signed of s.checkpoints.ownVotes(s.self)) s.out.resend.push({ to: input.peer, signed });
-        return this.sayAgain(input.peer);
+        return this.retransmit(input.peer);
       case 'transfer-leadership':
         return beginTransfer(s, this.lead);
       // These protocols have no leader marks and no quarantine. A refused pledge was superseded by a higher ballot.
@@ -329,7 +329,7 @@ export abstract class CrashCore extends Shell implements Core {
     if (s.now - Math.max(s.resentAt, s.decidedAt, s.idleAt) < Math.max(timeout / 2, heartbeatMs)) return;
     s.resentAt = s.now;
     for (const signed of votes) s.out.resend.push({ to: 'all', signed });
-    this.sayAgain('all');
+    this.retransmit('all');
   }
 
   // ---- who is there -------------------------------------------------------------------------------------------------

@@ -157,7 +157,7 @@ export class CatchUp {
   /** For each peer, the number of unanswered requests for single blocks since its last answer. */
   #unanswered: Map<ReplicaId, number> = new Map();
   /** Peers that withheld data or lied are skipped until this time. */
-  #passedOver: Map<ReplicaId, Millis> = new Map();
+  #skippedUntil: Map<ReplicaId, Millis> = new Map();
   /** Since when this replica has lagged at height `at`. */
   #behind: { since: Millis; at: Height } | null = null;
   /** The time of the last progress. Null unless this replica is behind. */
@@ -237,7 +237,7 @@ export class CatchUp {
   tick(host: CatchUpHost, awaitsBodies = false): void {
     this.#askForWants(host);
     for (const peer of this.#blockRequests.expire(host.now, host.parameters.viewTimeoutMs, this.#largestBytes))
-      this.#passOver(host, peer);
+      this.#skip(host, peer);
     if (this.#ranges.size > 0) this.#decideRanges(host);
     if (host.chainState.ended !== null) return;
     if (this.#transfer !== null) return this.#askForChunks(host, this.#transfer);
@@ -259,7 +259,7 @@ export class CatchUp {
   #awaitsCheckpoint(host: CatchUpHost): boolean {
     if (this.#request === null) return false;
     if (host.now - this.#request.at < host.parameters.viewTimeoutMs) return true;
-    this.#passOver(host, this.#request.peer);
+    this.#skip(host, this.#request.peer);
     this.#request = null;
     return false;
   }
@@ -268,7 +268,7 @@ export class CatchUp {
   #goal(host: CatchUpHost): Height {
     let goal = host.headCertificate?.height ?? asHeight(0);
     for (const [replica, { status, connected }] of host.peers)
-      if (connected && status !== null && status.height > goal && !this.#isPassedOver(host, replica))
+      if (connected && status !== null && status.height > goal && !this.#isSkipped(host, replica))
         goal = status.height;
     return goal;
   }
@@ -300,7 +300,7 @@ export class CatchUp {
   #learnStable(host: CatchUpHost): void {
     if (this.#awaitsCheckpoint(host)) return;
     for (const [replica, { status, connected }] of host.peers) {
-      if (!connected || status === null || this.#isPassedOver(host, replica)) continue;
+      if (!connected || status === null || this.#isSkipped(host, replica)) continue;
       if (status.stable <= host.checkpoints.stableHeight || status.stable > host.chainState.height) continue;
       // The checkpoint votes are probably in transit.
       this.#unstableSince ??= host.now;
@@ -348,7 +348,7 @@ export class CatchUp {
     const { headCertificate: head } = host;
     const signers = head !== null && head.height >= height ? head.signatures.map(({ replica }) => replica) : [];
     return [...host.peers].flatMap(([peer, { connected, status }]) =>
-      connected && !this.#isPassedOver(host, peer) && ((status?.height ?? 0) >= height || signers.includes(peer))
+      connected && !this.#isSkipped(host, peer) && ((status?.height ?? 0) >= height || signers.includes(peer))
         ? peer
         : [],
     );
@@ -422,7 +422,7 @@ export class CatchUp {
     const certified = tail !== null ? blocks.length - 1 : blocks.findLastIndex((entry) => entry.certificate !== null);
     // PBFT-B-3: an answer with another height is perhaps for a request from before a restart.
     if (certified < 0 || blocks[0]?.block.header.height !== from) {
-      this.#passOver(host, peer);
+      this.#skip(host, peer);
     } else {
       this.#blockBytes = Math.ceil(payload.length / blocks.length);
       this.#largestBytes = Math.max(this.#largestBytes, ...blocks.map(({ block }) => block.header.payloadBytes));
@@ -451,7 +451,7 @@ export class CatchUp {
       if (block.header.height <= host.chainState.height) continue;
       if (!equalBytes(block.header.parent, host.chainState.head.hash)) {
         host.out.refuse(peer, 'blocks', 'blocks-not-linked');
-        return this.#passOver(host, peer);
+        return this.#skip(host, peer);
       }
       if (this.#shortfall > 0) {
         const share = Math.max(1 / BLOCKS_PER_REQUEST, certifiedBlockBytes({ block, certificate }) / PAYLOAD_BYTES_MAX);
@@ -477,18 +477,18 @@ export class CatchUp {
       header.height !== checkpoint.height
     ) {
       host.out.refuse(signed.sender, 'checkpoint-proof', 'checkpoint-header-mismatch');
-      return this.#passOver(host, signed.sender);
+      return this.#skip(host, signed.sender);
     }
     if (checkpoint.height <= host.chainState.height) {
       host.checkpoints.learn(host, checkpoint);
-      if (this.#goal(host) > host.chainState.height) this.#passOver(host, signed.sender);
+      if (this.#goal(host) > host.chainState.height) this.#skip(host, signed.sender);
       return;
     }
     if (this.#owed?.at !== host.chainState.height) this.#owed = { since: host.now, at: host.chainState.height };
-    if (!this.#maySkip(host)) return this.#passOver(host, signed.sender);
+    if (!this.#maySkip(host)) return this.#skip(host, signed.sender);
     // [PBFT-CU-5] Only the sender might still have this state.
     if (checkpoint.height + host.parameters.checkpointInterval < honestClaim(host, 'stable'))
-      return this.#passOver(host, signed.sender);
+      return this.#skip(host, signed.sender);
     this.#transfer = {
       certificate: checkpoint,
       header,
@@ -505,10 +505,10 @@ export class CatchUp {
   #askForChunks(host: CatchUpHost, transfer: Transfer): void {
     for (const peer of this.#chunkRequests.expire(host.now, host.parameters.viewTimeoutMs)) {
       transfer.silent.add(peer);
-      this.#passOver(host, peer);
+      this.#skip(host, peer);
     }
     const peers = [...host.peers]
-      .filter(([replica, { connected }]) => connected && !this.#isPassedOver(host, replica))
+      .filter(([replica, { connected }]) => connected && !this.#isSkipped(host, replica))
       .map(([replica]) => replica);
     const asked = new Set(this.#chunkRequests.keys());
     if (peers.every((peer) => transfer.silent.has(peer))) {
@@ -544,7 +544,7 @@ export class CatchUp {
     const root = transfer.certificate.stateDigest;
     if (!verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root })) {
       host.out.refuse(signed.sender, 'state-chunk', 'state-chunk-proof');
-      this.#passOver(host, signed.sender);
+      this.#skip(host, signed.sender);
       // Move this peer's other requests to other peers, so that a liar costs one chunk. A peer that is only late may still deliver.
       this.#chunkRequests.cancel(signed.sender);
     } else {
@@ -571,7 +571,7 @@ export class CatchUp {
       since: this.#gainedAt,
       what: this.#fetching,
       asked: [...new Set(asked)].filter((peer) => peer !== undefined),
-      passedOver: [...this.#passedOver.keys()].filter((peer) => this.#isPassedOver(host, peer)),
+      passedOver: [...this.#skippedUntil.keys()].filter((peer) => this.#isSkipped(host, peer)),
       chunks: transfer === null ? null : { have: transfer.chunks.size, need: STATE_CHUNKS },
     };
   }
@@ -617,19 +617,19 @@ export class CatchUp {
     return holders.reduce((best, peer) => (unanswered(peer) < unanswered(best) ? peer : best));
   }
 
-  #passOver(host: CatchUpHost, peer: ReplicaId): void {
-    this.#passedOver.set(peer, plus.millis(host.now, SKIP_TIMEOUTS * host.parameters.viewTimeoutMs));
+  #skip(host: CatchUpHost, peer: ReplicaId): void {
+    this.#skippedUntil.set(peer, plus.millis(host.now, SKIP_TIMEOUTS * host.parameters.viewTimeoutMs));
   }
 
-  #isPassedOver(host: CatchUpHost, peer: ReplicaId): boolean {
-    return (this.#passedOver.get(peer) ?? 0) > host.now;
+  #isSkipped(host: CatchUpHost, peer: ReplicaId): boolean {
+    return (this.#skippedUntil.get(peer) ?? 0) > host.now;
   }
 
   dump() {
     return {
       wants: this.#wants,
       unanswered: this.#unanswered,
-      passedOver: this.#passedOver,
+      passedOver: this.#skippedUntil,
       behind: this.#behind,
       gainedAt: this.#gainedAt,
       request: this.#request,
@@ -652,7 +652,7 @@ export class CatchUp {
   load(fields: ReturnType<CatchUp['dump']>): void {
     this.#wants = fields.wants;
     this.#unanswered = fields.unanswered;
-    this.#passedOver = fields.passedOver;
+    this.#skippedUntil = fields.passedOver;
     this.#behind = fields.behind;
     this.#gainedAt = fields.gainedAt;
     this.#request = fields.request;

@@ -179,7 +179,7 @@ const isPbft = (s: SharedState): boolean => isByzantine(s.chainState.document.pr
 const copiesOf = (s: SharedState): number => (isPbft(s) ? s.members.length - 1 : 1);
 
 /** [REQ-1] Sends new bundles, answers requests for bodies, and repeats late bundles. `primary` is null if no bundles can leave now. */
-export function handOn(s: SharedState, primary: ReplicaId | null, allowedMs: number, mayAdopt = false): void {
+export function forwardBundles(s: SharedState, primary: ReplicaId | null, allowedMs: number, mayAdopt = false): void {
   const { forwarder } = s;
   sweepBodies(s);
   s.uplink.slackMs = Math.min(s.parameters.viewTimeoutMs, isBlocked(s) ? forwarder.lagMs : busyMs(s));
@@ -541,7 +541,7 @@ function reviewLane(s: SharedState, allowedMs: number, isBehind: boolean): void 
   forwarder.blocks = 0;
   for (const [reference, sent] of forwarder.lane) {
     sent.isLacked = sent.isOffered && backups.some((backup) => !holds(s, backup, reference));
-    sent.isStuck = !pool.has(sent.bundle.digest) || pool.holdsBack(sent.bundle) || tryNext(sent.bundle) !== null;
+    sent.isStuck = !pool.has(sent.bundle.digest) || pool.isPaused(sent.bundle) || tryNext(sent.bundle) !== null;
     // The primary does not owe such a bundle yet, so its clock starts again.
     if (sent.isStuck || s.bodies.awaited.has(sent.flight)) sent.at = Math.max(sent.at, s.now);
     // If this replica is behind, an old bundle is probably decided, and must not keep new ones out of the lane.
@@ -643,8 +643,8 @@ function sendAdopted(
   }
 }
 
-/** Returns when `handOn` next has something to do without an input. Infinity if the next heartbeat is early enough. */
-export function handOnAt({ forwarder, bodies, now }: SharedState): number {
+/** Returns when `forwardBundles` next has something to do without an input. Infinity if the next heartbeat is early enough. */
+export function nextForwardingAt({ forwarder, bodies, now }: SharedState): number {
   let at = forwarder.lane.size > 0 && forwarder.checkAt > now ? forwarder.checkAt : Number.POSITIVE_INFINITY;
   for (const { asked, answerAt, overdue, adoptAt } of bodies.exchanges.values()) {
     if (asked.size > 0 && answerAt > now) at = Math.min(at, answerAt);

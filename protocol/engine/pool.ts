@@ -127,7 +127,7 @@ export class Pool {
   /** [REQ-2] [WHY-13] Returns the oldest bundle that the next block could hold. */
   #oldest(chainState: ChainState): PoolEntry | undefined {
     for (const entry of this.#entries.values())
-      if (!entry.isEarly && !this.holdsBack(entry.bundle) && chainState.draft([])(entry.bundle) === null) return entry;
+      if (!entry.isEarly && !this.isPaused(entry.bundle) && chainState.draft([])(entry.bundle) === null) return entry;
     return undefined;
   }
 
@@ -204,7 +204,7 @@ export class Pool {
     if (isEarly && next === 1) return 'sequence-gap';
     if (nextSequence === 1 && chainState.isSessionTableFull(bundle, nextHeight)) return 'sessions-full';
     if (chainState.controlProblem(bundle, nextHeight) !== null) return 'control-refused'; // EPO-7
-    if (this.holdsBack(bundle)) return 'disk-low';
+    if (this.isPaused(bundle)) return 'disk-low';
     const cost = costOf(bundle);
     const { poolBundlesMax, poolCostMax, earlyShare } = this.#limits;
     const exceeds = (used: { bundles: number; cost: number }, part: number) =>
@@ -239,7 +239,7 @@ export class Pool {
     /** [GRANT-7] The last picked serial of each issuer. Copies of a grant would take the room of others, and the block would have room. */
     const serials = new Map<string, number>();
     const mayStand = ({ bundle, client }: PoolEntry): boolean => {
-      if (bundle.validUntil < height || this.holdsBack(bundle)) return false;
+      if (bundle.validUntil < height || this.isPaused(bundle)) return false;
       if (chainState.accessProblem(chain, bundle) !== null) return false;
       const change = grantIn(bundle);
       if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
@@ -308,7 +308,7 @@ export class Pool {
   }
 
   /** [DISK-2] True if the bundle must wait until the disks have room. */
-  holdsBack(bundle: SignedBundle): boolean {
+  isPaused(bundle: SignedBundle): boolean {
     return this.controlOnly && !isSelfAuthorised(bundle);
   }
 

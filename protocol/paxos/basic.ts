@@ -361,7 +361,7 @@ export class BasicPaxos extends CrashCore {
     return this.#proposer.phase !== 'idle' || this.#acceptor.open > 0;
   }
 
-  protected sayAgain(to: ReplicaId | 'all'): void {
+  protected retransmit(to: ReplicaId | 'all'): void {
     proposeAgain(this.s, to, this.#proposer.accepts(this.s.epoch));
     this.#acceptor.repeat(this.s, to);
   }

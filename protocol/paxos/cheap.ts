@@ -294,8 +294,8 @@ export class CheapPaxos extends MultiPaxos {
     return super.stuck || (this.leads && !this.#inForce);
   }
 
-  protected override sayAgain(to: ReplicaId | 'all'): void {
-    super.sayAgain(to);
+  protected override retransmit(to: ReplicaId | 'all'): void {
+    super.retransmit(to);
     if (this.leads) this.#sayAsked();
   }
 

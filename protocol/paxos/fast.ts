@@ -348,8 +348,8 @@ export class FastPaxos extends MultiPaxos {
     for (const [slot, since] of this.#patience) this.#patience.set(slot, this.later(since, lateMs));
   }
 
-  protected override sayAgain(to: ReplicaId | 'all'): void {
-    super.sayAgain(to);
+  protected override retransmit(to: ReplicaId | 'all'): void {
+    super.retransmit(to);
     if (this.leads) this.#sayOpen(to);
   }
 

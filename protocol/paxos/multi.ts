@@ -475,7 +475,7 @@ export class MultiPaxos extends CrashCore {
     return this.proposer.accepts(this.s.epoch);
   }
 
-  protected sayAgain(to: ReplicaId | 'all'): void {
+  protected retransmit(to: ReplicaId | 'all'): void {
     const { out, epoch } = this.s;
     const { ballot, phase, promisers } = this.proposer;
     if (phase === 'preparing' && promisers.includes(this.s.self)) out.say(to, { kind: 'paxos-prepare', epoch, ballot });

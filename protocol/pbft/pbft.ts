@@ -99,7 +99,7 @@ import { recover } from './recover.ts';
 import { noteLacked } from './rounds.ts';
 import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
 import { forgive, inheritSuspicion, keepAccount, Suspicion } from './suspicion.ts';
-import { onTime, onTransferRequest, sayAgainTo, sendBundles, statusOf, wakeAt } from './timers.ts';
+import { onTime, onTransferRequest, retransmitTo, sendBundles, statusOf, wakeAt } from './timers.ts';
 import { activeView } from './view.ts';
 import {
   followPrimary,
@@ -218,7 +218,7 @@ export class Pbft extends Shell implements Core {
     // The primary could not reach this replica until now.
     if (replica === primaryOf(s, s.view.number)) s.primaryHeardAt = s.now;
     s.out.say(replica, statusOf(s));
-    sayAgainTo(s, replica);
+    retransmitTo(s, replica);
     for (const proof of s.proofs.values()) show(s, [replica], proof); // ACC-6
   }
 

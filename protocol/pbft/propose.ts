@@ -156,7 +156,7 @@ function choose(s: PbftState): Choice {
     if (isRisk && (risk.sender !== sender || !mayRisk?.(risk, length))) return false;
     if (!batch.fits(bundle) || (!isCarried && isWhole)) return false;
     // Third, is the bundle valid here? `tryNext` takes a valid bundle into the draft, so this check comes last.
-    const problem = s.pool.holdsBack(bundle) ? 'disk-low' : tryNext(bundle);
+    const problem = s.pool.isPaused(bundle) ? 'disk-low' : tryNext(bundle);
     if (problem === 'block-control') leaveLanes(s, reference); // its check is expensive, and an honest sender offers it again
     if (problem === 'block-bundle-out-of-sequence')
       early.set(`${sessionKey(bundle)}:${bundle.sequence}`, [sender, reference, isOffered]);
@@ -192,7 +192,7 @@ function sayProposal(
 }
 
 /** [PBFT-HB-2] Retransmits a proposal by reference, to the peers that have not voted for it. They ask for the bodies that they lack. */
-export function sayProposalAgain(s: PbftState, block: Block, to: ReplicaId | 'all'): void {
+export function retransmitProposal(s: PbftState, block: Block, to: ReplicaId | 'all'): void {
   const voters = s.view.votes.voters('prepare', block.header.height, block.hash);
   const peers = to === 'all' ? [...s.peers.keys()].filter((peer) => !voters.includes(peer)) : [to];
   if (peers.length > 0) sayProposal(s, block, [], peers);

@@ -8,12 +8,12 @@
 import { asView, type Millis, next, plus, type ReplicaId } from '../base/types.ts';
 import { connectedPeers, offer } from '../engine/bodies.ts';
 import { sweep } from '../engine/deliver.ts';
-import { handOn, handOnAt } from '../engine/forward.ts';
+import { forwardBundles, nextForwardingAt } from '../engine/forward.ts';
 import { ownWall } from '../engine/wall-clock.ts';
 import { baseOf } from './new-view.ts';
 import { fetchWithheld } from './normal-case.ts';
 import { declineLead, tendPlacement } from './placement.ts';
-import { sayProposalAgain } from './propose.ts';
+import { retransmitProposal } from './propose.ts';
 import { onQuarantineTime } from './quarantine.ts';
 import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
 import { noteProgress, timeoutOf } from './suspicion.ts';
@@ -22,7 +22,7 @@ import { startViewChange } from './view-change.ts';
 export function onTime(s: PbftState): void {
   heartbeat(s);
   if (s.quarantine !== null) onQuarantineTime(s, s.quarantine);
-  sayAgain(s);
+  retransmit(s);
   sweep(s);
 }
 
@@ -33,7 +33,7 @@ export function onTime(s: PbftState): void {
 export function sendBundles(s: PbftState): void {
   const { since, allowedMs } = s.suspicion;
   // [REQ-6] An adoption serves to make this replica time the primary. That is needless while the primary is late here.
-  handOn(s, primaryOf(s, s.view.number), allowedMs, s.now - (since ?? s.now) <= allowedMs);
+  forwardBundles(s, primaryOf(s, s.view.number), allowedMs, s.now - (since ?? s.now) <= allowedMs);
 }
 
 /** [PBFT-HB-1] If a heartbeat is due, sends this replica's status to all, and does the other periodic work. */
@@ -108,7 +108,7 @@ function transferLeadership(s: PbftState, to: ReplicaId, reason: string): void {
 }
 
 /** [PBFT-HB-2] Without progress, retransmits pledges and proposals, which a connection may have lost. */
-function sayAgain(s: PbftState): void {
+function retransmit(s: PbftState): void {
   const stuck =
     s.view.mode === 'changing' ||
     s.chain.length > 0 ||
@@ -118,13 +118,13 @@ function sayAgain(s: PbftState): void {
   const acceptedAt = s.view.phases.get(plus.height(s.chainState.height, 1))?.acceptedAt ?? 0;
   if (!stuck || s.now - Math.max(s.view.resentAt, s.decidedAt, acceptedAt) < pause) return;
   s.view.resentAt = s.now;
-  sayAgainTo(s, 'all');
+  retransmitTo(s, 'all');
 }
 
 /**
  * Retransmits what a peer may lack of this view: the view-change or new-view, proposals, votes and checkpoint votes.
  */
-export function sayAgainTo(s: PbftState, to: ReplicaId | 'all'): void {
+export function retransmitTo(s: PbftState, to: ReplicaId | 'all'): void {
   if (s.view.mode === 'changing') {
     if (s.view.ownViewChange !== null) s.out.resend.push({ to, signed: s.view.ownViewChange });
   } else {
@@ -132,7 +132,7 @@ export function sayAgainTo(s: PbftState, to: ReplicaId | 'all'): void {
     if (s.view.leading) {
       // Blocks up to the base were proposed in an older view, perhaps by this replica. The new-view covers them.
       const base = s.view.newView === null ? 0 : (baseOf(s.view.newView.message)?.certificate.height ?? 0);
-      for (const { block } of s.chain) if (block.header.height > base) sayProposalAgain(s, block, to);
+      for (const { block } of s.chain) if (block.header.height > base) retransmitProposal(s, block, to);
     }
     for (const votes of s.view.pledged.values()) for (const signed of votes) s.out.resend.push({ to, signed });
   }
@@ -142,5 +142,5 @@ export function sayAgainTo(s: PbftState, to: ReplicaId | 'all'): void {
 /** Returns the next time at which a rule may have something to do. */
 export function wakeAt(s: PbftState): Millis {
   const deadlines = [s.primaryHeardAt + timeoutOf(s) + 1, ...[...s.view.outlines.values()].map(({ askAt }) => askAt)];
-  return Math.min(s.heartbeatAt, handOnAt(s), ...deadlines.filter((at) => at > s.now)) as Millis; // the least of some times
+  return Math.min(s.heartbeatAt, nextForwardingAt(s), ...deadlines.filter((at) => at > s.now)) as Millis; // the least of some times
 }

@@ -505,7 +505,7 @@ export class Raft extends CrashCore {
     return this.#term.role === 'candidate' || this.#log.last > this.#log.decided;
   }
 
-  protected sayAgain(to: ReplicaId | 'all'): void {
+  protected retransmit(to: ReplicaId | 'all'): void {
     const { s } = this;
     if (this.#term.role === 'candidate' && this.#term.votes.has(s.self)) this.#requestVotes(to);
     else if (this.leads) {

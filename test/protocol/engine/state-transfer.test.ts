@@ -143,7 +143,7 @@ t.test('PBFT-CU-3, A16: a checkpoint, chunk by chunk, past peers that withhold o
   }
   t.ok(installed, `after ${answers} answers`);
   t.ok(requested.size >= 2, 'from several peers');
-  t.equal(lies, 1, 'a liar wastes one chunk, and is passed over with all that it was asked for');
+  t.equal(lies, 1, 'a liar wastes one chunk, and is skipped with all that it was asked for');
   const { height, hash, stable } = solo.core.explain();
   t.strictSame([height, toHex(hash), stable], [8, toHex(snapshot.content.hash), 8]);
   const reset = solo.disk.recover();

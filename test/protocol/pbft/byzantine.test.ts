@@ -243,7 +243,7 @@ t.test('PBFT-NV-2, GEN-1: two valid new-views of one primary stop no honest repl
   );
   puppet.say([misled], { kind: 'block-data', block: x2 });
   cluster.run(50);
-  t.same(cluster.live(), honest, 'the base is passed over, and all live');
+  t.same(cluster.live(), honest, 'the base is ignored, and all live');
   cluster.tamper = null;
   const bundle = new SimClient(cluster.genesis, 'bob').bundle([text('later')]);
   cluster.submit(misled, bundle);

@@ -104,7 +104,7 @@ t.test('PBFT-PP-1: for future views, the newest 64 messages per sender are kept,
     t.strictSame(solo.prepares(), ['1/1']);
     t.strictSame(solo.commits(), kept ? ['1/1'] : [], `a vote and ${after} messages after it`);
     solo.hear(2, vote('prepare', block, 1));
-    t.strictSame(solo.commits(), ['1/1'], 'said again, it counts');
+    t.strictSame(solo.commits(), ['1/1'], 'retransmitted, it counts');
   }
 
   for (const [count, votes] of [
