@@ -153,9 +153,9 @@ export class PeerInbox<Frame> {
     const { framesPerPeerMax, frameBytesPerPeerMax } = LOOP_LIMITS;
     const [votes, bulk] = [this.#queue(from, 'vote'), this.#queue(from, 'bulk')];
     const bytes = votes.bytes + bulk.bytes;
-    if (bytes >= frameBytesPerPeerMax || shares?.holds(from, 'vote')) return true;
+    if (bytes >= frameBytesPerPeerMax || shares?.isThrottled(from, 'vote')) return true;
     const isHalfFull = bytes >= frameBytesPerPeerMax / 2 || bulk.frames.length >= framesPerPeerMax / 2;
-    return lane === 'bulk' && (isHalfFull || shares?.holds(from, 'bulk') === true);
+    return lane === 'bulk' && (isHalfFull || shares?.isThrottled(from, 'bulk') === true);
   }
 
   /** Queues a frame, and returns true if a turn is due. Frames beyond a queue's limit are dropped; the peer will retransmit. */
@@ -175,7 +175,7 @@ export class PeerInbox<Frame> {
     queue.frames.push({ from, frame, key, at: now(), number: this.#pushed++, signed });
     queue.bytes += opener.sizeOf(frame);
     this.#filled.add(queue);
-    if (shares?.holds(from, queue.lane)) return false;
+    if (shares?.isThrottled(from, queue.lane)) return false;
     return signed === null || this.presses(signed.message, signed.sender);
   }
 
@@ -254,7 +254,7 @@ export class PeerInbox<Frame> {
   #rank(queue: Queue<Frame>, ranks: Map<Queue<Frame>, number>): void {
     const { from, lane, frames, servedAt } = queue;
     const [next] = frames;
-    if (next === undefined || this.#parts.shares?.holds(from, lane)) return void ranks.delete(queue);
+    if (next === undefined || this.#parts.shares?.isThrottled(from, lane)) return void ranks.delete(queue);
     // No count of frames exceeds `#pushed`, so the priority always decides first.
     const order = this.#isBehind ? servedAt : next.number;
     ranks.set(queue, this.#priorityOf(queue) * (this.#pushed + 1) + order);

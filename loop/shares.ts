@@ -88,7 +88,7 @@ export class PeerShares {
   readonly #sources = new Map<ReplicaId, number>();
   /** By digest: what each peer has paid for a body, so that a copy takes nobody's refund. Twice as many bodies as the store holds. */
   readonly #paid = new BoundedCache<Map<ReplicaId, number>, string>(12_288);
-  readonly #held = new Map<ReplicaId, { readonly since: number; readonly at: number }>();
+  readonly #throttled = new Map<ReplicaId, { readonly since: number; readonly at: number }>();
   #contendedAt = Number.NEGATIVE_INFINITY;
   #primary: ReplicaId | undefined;
 
@@ -120,12 +120,12 @@ export class PeerShares {
   }
 
   /** [SHARE-2] True if the peer's frames of this lane must wait. */
-  holds(peer: ReplicaId, lane: Lane): boolean {
+  isThrottled(peer: ReplicaId, lane: Lane): boolean {
     const at = this.#parts.now();
     if (!this.#isContended(at) || this.#account(peer, lane).debtMs <= SHARE_LIMITS.creditMs) return false;
-    const before = this.#held.get(peer);
+    const before = this.#throttled.get(peer);
     const goesOn = before !== undefined && at - before.at < SHARE_LIMITS.reportMs;
-    this.#held.set(peer, { since: goesOn ? before.since : at, at });
+    this.#throttled.set(peer, { since: goesOn ? before.since : at, at });
     return true;
   }
 
@@ -133,7 +133,7 @@ export class PeerShares {
   throttled(): ReplicaId[] {
     const { reportMs } = SHARE_LIMITS;
     const now = this.#parts.now();
-    return [...this.#held].flatMap(([peer, { since, at }]) =>
+    return [...this.#throttled].flatMap(([peer, { since, at }]) =>
       now - at < reportMs && at - since >= reportMs ? peer : [],
     );
   }

@@ -146,13 +146,13 @@ t.test('[SHARE-1] the primary has the larger share, and a new primary owes nothi
   const { shares, solo } = new World(3);
   shares.voted();
   shares.charge(one, 'bulk', 2 * SHARE_LIMITS.creditMs);
-  t.ok(shares.holds(one, 'bulk'));
+  t.ok(shares.isThrottled(one, 'bulk'));
   solo.hear(1, solo.newView(1));
-  t.notOk(shares.holds(one, 'bulk'));
+  t.notOk(shares.isThrottled(one, 'bulk'));
 });
 
 t.test(
-  '[SHARE-1] proposals and votes that fill the whole loop are never held back, but their copies are',
+  '[SHARE-1] proposals and votes that fill the whole loop are never throttled, but their copies are',
   async (t) => {
     const world = new World(3);
     const { solo, inbox } = world;
