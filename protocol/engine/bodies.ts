@@ -534,7 +534,8 @@ export function offer(
 export const uplinkRate = ({ uplink }: SharedState): number => Math.max(THINNEST_BYTES_PER_MS, uplink.shownBytesPerMs);
 
 /** [BODY-4] Returns the price of an answer, in ms. The answers to f peers get a third of the uplink together. */
-const priceOf = (s: SharedState, bytes: number): number => (ANSWERS.uplinkDivisor * s.quorums.f * bytes) / uplinkRate(s);
+const priceOf = (s: SharedState, bytes: number): number =>
+  (ANSWERS.uplinkDivisor * s.quorums.f * bytes) / uplinkRate(s);
 
 /** True if a block is undecided, and none has been decided for T/2. */
 const isStalled = (s: SharedState): boolean =>
@@ -560,7 +561,10 @@ export function pausesForLag(s: SharedState): boolean {
     unacknowledged.some(({ bundles }) => bundles.length > 0);
   if (!livePeers(s).some((peer) => lags(exchangeWith(s, peer)))) return false;
   if (now >= bodies.pause.nextAt)
-    bodies.pause = { until: now + queuedMs + viewTimeoutMs, nextAt: now + queuedMs + PAUSE_PERIOD_TIMEOUTS * viewTimeoutMs };
+    bodies.pause = {
+      until: now + queuedMs + viewTimeoutMs,
+      nextAt: now + queuedMs + PAUSE_PERIOD_TIMEOUTS * viewTimeoutMs,
+    };
   return true;
 }
 
@@ -581,7 +585,8 @@ export function answerRequests(s: SharedState): void {
       exchange.asked.delete(reference);
     }
     // An empty answer has a price too, because finding nothing takes time.
-    exchange.answerAt = Math.max(exchange.answerAt, s.now) + priceOf(s, Math.max(ANSWERS.bytesMin, bytesOf(batch.bundles)));
+    exchange.answerAt =
+      Math.max(exchange.answerAt, s.now) + priceOf(s, Math.max(ANSWERS.bytesMin, bytesOf(batch.bundles)));
     if (batch.bundles.length > 0) exchange.answered = offer(s, batch.bundles, { to: [peer], withBodies: [peer] });
   }
 }

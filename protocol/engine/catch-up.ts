@@ -268,8 +268,7 @@ export class CatchUp {
   #goal(host: CatchUpHost): Height {
     let goal = host.headCertificate?.height ?? asHeight(0);
     for (const [replica, { status, connected }] of host.peers)
-      if (connected && status !== null && status.height > goal && !this.#isSkipped(host, replica))
-        goal = status.height;
+      if (connected && status !== null && status.height > goal && !this.#isSkipped(host, replica)) goal = status.height;
     return goal;
   }
 

@@ -569,7 +569,8 @@ function encodeLogChunk(frontier: Frontier, grants: Grants, document: EpochDocum
   const { size, hashes } = frontier.state();
   const parts = [new LayoutWriter(FRONTIER_PREFIX_BYTES).u64(size).u32(hashes.length).done(), ...hashes];
   const lists = encodeGrants(grants); // GRANT-8
-  if (lists.length > 0) parts.push(new LayoutWriter(GRANTS_PREFIX_BYTES).u8(GRANTS_MARK).u32(lists.length).done(), lists);
+  if (lists.length > 0)
+    parts.push(new LayoutWriter(GRANTS_PREFIX_BYTES).u8(GRANTS_MARK).u32(lists.length).done(), lists);
   // [EPO-10] The state includes its epoch document, except in epoch 0, which the genesis document defines.
   if (document.epoch > 0) parts.push(encodeEpoch(document));
   return concat(...parts);

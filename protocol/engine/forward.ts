@@ -339,7 +339,8 @@ function keepOffering({ forwarder, now, parameters }: SharedState): void {
 }
 
 /** [LINK-2] True if another offer may leave: the window has room, or few offers are in flight. */
-const mayOffer = ({ uplink, bodies }: SharedState): boolean => uplink.room > 0 || bodies.awaited.size < OFFERS_IN_FLIGHT;
+const mayOffer = ({ uplink, bodies }: SharedState): boolean =>
+  uplink.room > 0 || bodies.awaited.size < OFFERS_IN_FLIGHT;
 
 /** Returns the payload bytes of one offer: its copies take half of the queue that the send window aims at. */
 const bundleBytesFor = (s: SharedState, copies: number): number =>
@@ -565,7 +566,8 @@ function resendLate(s: SharedState, allowedMs: number): void {
   );
   const unproposed = firstOwed(s, true);
   const isTooLate = now > (owedSince(s, allowedMs) ?? now) + allowedMs;
-  const isOverdue = isTooLate || (unproposed !== undefined && now > clockStartOf(s, unproposed, allowedMs) + proposedMs);
+  const isOverdue =
+    isTooLate || (unproposed !== undefined && now > clockStartOf(s, unproposed, allowedMs) + proposedMs);
   if (isPbft(s) && (isOverdue || lateForwards.length > 0)) keepOffering(s);
   if (isPbft(s) && isTooLate) forwarder.overdueUntil = forwarder.offersUntil;
   // The late forwards leave the lane, and are the next bundles to be offered.
@@ -597,7 +599,12 @@ function repeatReferences(s: SharedState, isOverdue: boolean, proposedMs: number
  */
 function adoptFrom(s: SharedState, peer: ReplicaId, allowedMs: number): void {
   const exchange = exchangeWith(s, peer);
-  if (exchange.overdue.size === 0 || s.now < exchange.adoptAt || !isWithinShare(s, s.forwarder.used, STORE_PART.adopted)) return;
+  if (
+    exchange.overdue.size === 0 ||
+    s.now < exchange.adoptAt ||
+    !isWithinShare(s, s.forwarder.used, STORE_PART.adopted)
+  )
+    return;
   // More adoptions do not help while the earlier ones are undecided.
   const bytesMax = ((QUEUE_MS + neededTripMs(s)) * uplinkRate(s)) / s.quorums.f;
   const { cost } = s.pool.usedBy(peer);

@@ -451,7 +451,9 @@ export class MultiPaxos extends CrashCore {
     const unanswered = this.proposer.phase === 'preparing' && this.election.isOverdue(s);
     // [PXS-M-7] A required value or a decided block cannot be fetched. The next ballot's acceptors may have it.
     const bound =
-      this.proposer.bounds !== null && !this.isFree && s.now - this.election.since > FETCH_TIMEOUTS * timeout + flightMs(s);
+      this.proposer.bounds !== null &&
+      !this.isFree &&
+      s.now - this.election.since > FETCH_TIMEOUTS * timeout + flightMs(s);
     if (cutOff || unanswered || bound) this.giveUp();
   }
 

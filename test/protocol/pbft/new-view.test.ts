@@ -238,14 +238,17 @@ t.test('PBFT-NV-2: an earlier commit certificate does not replace a later prepar
   }
 });
 
-t.test('PBFT-NV-2: of two certificates for one position, the commit certificate is the base, in any order', async (t) => {
-  const solo = new Solo();
-  const block = solo.block();
-  const prepared = solo.certificate('prepare', block);
-  const commit = solo.certificate('commit', block);
-  for (const holding of [[{ prepared }, { commit }], [{ commit }, { prepared }], [{ commit, prepared }]])
-    t.equal(baseOf(solo.newView(1, holding))?.kind, 'decided');
-});
+t.test(
+  'PBFT-NV-2: of two certificates for one position, the commit certificate is the base, in any order',
+  async (t) => {
+    const solo = new Solo();
+    const block = solo.block();
+    const prepared = solo.certificate('prepare', block);
+    const commit = solo.certificate('commit', block);
+    for (const holding of [[{ prepared }, { commit }], [{ commit }, { prepared }], [{ commit, prepared }]])
+      t.equal(baseOf(solo.newView(1, holding))?.kind, 'decided');
+  },
+);
 
 t.test('PBFT-NV-3: a prepared base is voted for again, and these votes decide its ancestors', async (t) => {
   const solo = new Solo().connect();

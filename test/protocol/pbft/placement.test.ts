@@ -100,21 +100,18 @@ t.test('[PLACE-5] a deposed member gets the lead back after 30 s, and the next t
   t.ok(second >= 60 && second < 80, `${second} s`);
 });
 
-t.test(
-  '[PLACE-1] an echo counts only with the challenge, and a peer gets at most two echoes a second',
-  async (t) => {
-    const { cluster } = spread(OUTLIER, { perSecond: 1 });
-    const [epoch, challenge] = [asEpoch(0), new Uint8Array(32)];
-    let echoes = 0;
-    cluster.network.watch = (from, to, { message }) => {
-      if (from === 0 && to === 1 && message.kind === 'echo') echoes += 1;
-    };
-    for (let ms = 0; ms < 5_000; ms += 10) {
-      cluster.inject(1, 0, { kind: 'echo', epoch, challenge });
-      cluster.inject(1, 0, { kind: 'distances', epoch, challenge, tripsMs: [], load: 0, mayLead: true });
-      cluster.run(10);
-    }
-    t.equal(distanceAt(cluster, 0).tripsMs[1], 162);
-    t.ok(echoes >= 5 && echoes <= 10, `${echoes} echoes`);
-  },
-);
+t.test('[PLACE-1] an echo counts only with the challenge, and a peer gets at most two echoes a second', async (t) => {
+  const { cluster } = spread(OUTLIER, { perSecond: 1 });
+  const [epoch, challenge] = [asEpoch(0), new Uint8Array(32)];
+  let echoes = 0;
+  cluster.network.watch = (from, to, { message }) => {
+    if (from === 0 && to === 1 && message.kind === 'echo') echoes += 1;
+  };
+  for (let ms = 0; ms < 5_000; ms += 10) {
+    cluster.inject(1, 0, { kind: 'echo', epoch, challenge });
+    cluster.inject(1, 0, { kind: 'distances', epoch, challenge, tripsMs: [], load: 0, mayLead: true });
+    cluster.run(10);
+  }
+  t.equal(distanceAt(cluster, 0).tripsMs[1], 162);
+  t.ok(echoes >= 5 && echoes <= 10, `${echoes} echoes`);
+});

@@ -399,7 +399,7 @@ const forgotten: readonly (readonly [name: string, prototype: object, field: str
   ['chunks that changed', SessionTable.prototype, 'dirty', () => []],
   ['who is passed over', CatchUp.prototype, 'passedOver', () => new Map()],
   ['since when others are ahead', CatchUp.prototype, 'behind', () => null],
-  ['whose turn it is', CatchUp.prototype, 'turn', () => 0],
+  ['which peer is asked next', CatchUp.prototype, 'rotation', () => 0],
   ['pooled bundles', Pool.prototype, 'entries', () => []],
 ];
 

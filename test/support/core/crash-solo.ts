@@ -217,7 +217,11 @@ export class CrashSolo {
     const signatures = [0, 1].map((id) => ({ replica: asReplicaId(id), signature: new Uint8Array(64) }));
     this.take(connected(1), status(1, { height: asHeight(100), lowest: asHeight(100) }));
     this.take(
-      heard(1, { kind: 'checkpoint-proof', checkpoint: { ...checkpointContentOf(this.#chainState), signatures }, headerBytes }),
+      heard(1, {
+        kind: 'checkpoint-proof',
+        checkpoint: { ...checkpointContentOf(this.#chainState), signatures },
+        headerBytes,
+      }),
       ...chunks
         .map((bytes, chunk) =>
           heard(1, { kind: 'state-chunk', height: header.height, chunk, bytes, proof: tree.inclusionProof(chunk) }),
