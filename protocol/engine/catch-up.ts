@@ -237,7 +237,7 @@ export class CatchUp {
   tick(host: CatchUpHost, awaitsBodies = false): void {
     this.#askForWants(host);
     for (const peer of this.#blockRequests.expire(host.now, host.parameters.viewTimeoutMs, this.#largestBytes))
-      this.#skip(host, peer);
+      this.#skipPeer(host, peer);
     if (this.#ranges.size > 0) this.#decideRanges(host);
     if (host.chainState.ended !== null) return;
     if (this.#transfer !== null) return this.#askForChunks(host, this.#transfer);
@@ -259,7 +259,7 @@ export class CatchUp {
   #awaitsCheckpoint(host: CatchUpHost): boolean {
     if (this.#request === null) return false;
     if (host.now - this.#request.at < host.parameters.viewTimeoutMs) return true;
-    this.#skip(host, this.#request.peer);
+    this.#skipPeer(host, this.#request.peer);
     this.#request = null;
     return false;
   }
@@ -332,7 +332,7 @@ export class CatchUp {
       // [PBFT-CU-3] No peer serves the next blocks, or only too slowly, so fetch a checkpoint.
       this.#shortfall = Math.max(0, this.#shortfall - 1);
       this.#shortfallAt = null;
-      this.#announced ||= this.#maySkip(host);
+      this.#announced ||= this.#mayTakeCheckpoint(host);
       this.#askForCheckpoint(host, ahead[this.#rotation++ % ahead.length]!); // not empty
     }
   }
@@ -393,7 +393,7 @@ export class CatchUp {
   }
 
   /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
-  #maySkip(host: CatchUpHost): boolean {
+  #mayTakeCheckpoint(host: CatchUpHost): boolean {
     // A peer's statement counts after its connection has closed, so that a transfer is not lost.
     const gone = [...host.peers.values()].filter(({ status }) => (status?.lowest ?? 0) > host.chainState.height + 1);
     return (
@@ -421,7 +421,7 @@ export class CatchUp {
     const certified = tail !== null ? blocks.length - 1 : blocks.findLastIndex((entry) => entry.certificate !== null);
     // PBFT-B-3: an answer with another height is perhaps for a request from before a restart.
     if (certified < 0 || blocks[0]?.block.header.height !== from) {
-      this.#skip(host, peer);
+      this.#skipPeer(host, peer);
     } else {
       this.#blockBytes = Math.ceil(payload.length / blocks.length);
       this.#largestBytes = Math.max(this.#largestBytes, ...blocks.map(({ block }) => block.header.payloadBytes));
@@ -450,7 +450,7 @@ export class CatchUp {
       if (block.header.height <= host.chainState.height) continue;
       if (!equalBytes(block.header.parent, host.chainState.head.hash)) {
         host.out.refuse(peer, 'blocks', 'blocks-not-linked');
-        return this.#skip(host, peer);
+        return this.#skipPeer(host, peer);
       }
       if (this.#shortfall > 0) {
         const share = Math.max(1 / BLOCKS_PER_REQUEST, certifiedBlockBytes({ block, certificate }) / PAYLOAD_BYTES_MAX);
@@ -476,18 +476,18 @@ export class CatchUp {
       header.height !== checkpoint.height
     ) {
       host.out.refuse(signed.sender, 'checkpoint-proof', 'checkpoint-header-mismatch');
-      return this.#skip(host, signed.sender);
+      return this.#skipPeer(host, signed.sender);
     }
     if (checkpoint.height <= host.chainState.height) {
       host.checkpoints.learn(host, checkpoint);
-      if (this.#goal(host) > host.chainState.height) this.#skip(host, signed.sender);
+      if (this.#goal(host) > host.chainState.height) this.#skipPeer(host, signed.sender);
       return;
     }
     if (this.#owed?.at !== host.chainState.height) this.#owed = { since: host.now, at: host.chainState.height };
-    if (!this.#maySkip(host)) return this.#skip(host, signed.sender);
+    if (!this.#mayTakeCheckpoint(host)) return this.#skipPeer(host, signed.sender);
     // [PBFT-CU-5] Only the sender might still have this state.
     if (checkpoint.height + host.parameters.checkpointInterval < honestClaim(host, 'stable'))
-      return this.#skip(host, signed.sender);
+      return this.#skipPeer(host, signed.sender);
     this.#transfer = {
       certificate: checkpoint,
       header,
@@ -504,7 +504,7 @@ export class CatchUp {
   #askForChunks(host: CatchUpHost, transfer: Transfer): void {
     for (const peer of this.#chunkRequests.expire(host.now, host.parameters.viewTimeoutMs)) {
       transfer.silent.add(peer);
-      this.#skip(host, peer);
+      this.#skipPeer(host, peer);
     }
     const peers = [...host.peers]
       .filter(([replica, { connected }]) => connected && !this.#isSkipped(host, replica))
@@ -543,7 +543,7 @@ export class CatchUp {
     const root = transfer.certificate.stateDigest;
     if (!verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root })) {
       host.out.refuse(signed.sender, 'state-chunk', 'state-chunk-proof');
-      this.#skip(host, signed.sender);
+      this.#skipPeer(host, signed.sender);
       // Move this peer's other requests to other peers, so that a liar costs one chunk. A peer that is only late may still deliver.
       this.#chunkRequests.cancel(signed.sender);
     } else {
@@ -554,7 +554,7 @@ export class CatchUp {
     }
     if (transfer.chunks.size < STATE_CHUNKS) return this.#askForChunks(host, transfer);
     this.#transfer = null;
-    if (transfer.certificate.height <= host.chainState.height || !this.#maySkip(host)) return; // blocks came first
+    if (transfer.certificate.height <= host.chainState.height || !this.#mayTakeCheckpoint(host)) return; // blocks came first
     this.#shortfall = 0;
     this.#actions.install(transfer);
     this.#installed = { height: transfer.certificate.height, believed: this.believed(host) };
@@ -616,7 +616,7 @@ export class CatchUp {
     return holders.reduce((best, peer) => (unanswered(peer) < unanswered(best) ? peer : best));
   }
 
-  #skip(host: CatchUpHost, peer: ReplicaId): void {
+  #skipPeer(host: CatchUpHost, peer: ReplicaId): void {
     this.#skippedUntil.set(peer, plus.millis(host.now, SKIP_TIMEOUTS * host.parameters.viewTimeoutMs));
   }
 
