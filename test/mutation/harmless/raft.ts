@@ -37,7 +37,7 @@ export const raft: Readonly<Record<string, readonly string[]>> = {
     'protocol/crash/state.ts heardWithin: heardAt !== null => true',
   ],
   'Place n is the leader itself, which is not among its peers and so is never well.': [
-    'protocol/crash/leadership-transfer.ts beginTransfer: position < n => position <= n',
+    'protocol/crash/leadership-transfer.ts beginTransfer: distance < n => distance <= n',
   ],
   'Unreachable: only an auxiliary has no `reading`. An auxiliary keeps no reads and has no lease, so `isIdle` holds.': [
     'protocol/crash/reads.ts tick: reading === null => false',
