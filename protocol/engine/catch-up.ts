@@ -628,7 +628,7 @@ export class CatchUp {
     return {
       wants: this.#wants,
       unanswered: this.#unanswered,
-      passedOver: this.#skippedUntil,
+      skippedUntil: this.#skippedUntil,
       behind: this.#behind,
       gainedAt: this.#gainedAt,
       request: this.#request,
@@ -651,7 +651,7 @@ export class CatchUp {
   load(fields: ReturnType<CatchUp['dump']>): void {
     this.#wants = fields.wants;
     this.#unanswered = fields.unanswered;
-    this.#skippedUntil = fields.passedOver;
+    this.#skippedUntil = fields.skippedUntil;
     this.#behind = fields.behind;
     this.#gainedAt = fields.gainedAt;
     this.#request = fields.request;

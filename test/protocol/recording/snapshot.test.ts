@@ -397,7 +397,7 @@ const forgotten: readonly (readonly [name: string, prototype: object, field: str
   ['own checkpoints', Checkpoints.prototype, 'own', () => new Map()],
   ['the stable checkpoint', Checkpoints.prototype, 'stable', () => null],
   ['chunks that changed', SessionTable.prototype, 'dirty', () => []],
-  ['who is passed over', CatchUp.prototype, 'passedOver', () => new Map()],
+  ['the skipped peers', CatchUp.prototype, 'skippedUntil', () => new Map()],
   ['since when others are ahead', CatchUp.prototype, 'behind', () => null],
   ['which peer is asked next', CatchUp.prototype, 'rotation', () => 0],
   ['pooled bundles', Pool.prototype, 'entries', () => []],
