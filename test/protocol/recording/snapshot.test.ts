@@ -286,7 +286,7 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   Acceptor: ['numberOf'],
   CheapPaxos: ['mains', 'isAuxiliary'],
   // The shared state is traversed field by field (recording/state-snapshot.ts).
-  CrashCore: ['s', 'course'],
+  CrashCore: ['s', 'rules'],
   Shell: ['wakeAt'], // written beside the state
   FastPaxos: ['quorum'],
   MultiPaxos: ['isChosen'],
