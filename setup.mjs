@@ -1,6 +1,6 @@
-// Makes a fresh clone runnable: installs the pinned dependencies and compiles TypeScript to dist/. `npm start`, `npm test` and `npm run
-// bench` call it first. It prints nothing if there is nothing to do. It is plain JavaScript without dependencies, since it runs before they
-// are installed.
+// Makes a fresh clone runnable: installs the pinned dependencies and compiles TypeScript to dist/. The launcher of the
+// npm scripts, run.mjs, calls it first. It prints nothing if there is nothing to do. It is plain JavaScript without
+// dependencies, since it runs before they are installed.
 
 import { spawnSync } from 'node:child_process';
 import {

@@ -139,7 +139,7 @@ function billOfMaterials() {
 
 function componentOf(path) {
   const { name, version, license } = readJson(join(path, 'package.json'));
-  if (version !== lock[path].version) throw new Error(`${path} differs from the lockfile: run npm ci --ignore-scripts`);
+  if (version !== lock[path].version) throw new Error(`${path} differs from the lockfile: run npm ci`);
   const [, bits, digest] = /^sha(\d+)-(\S+)/.exec(lock[path].integrity);
   return {
     type: 'library',

@@ -182,7 +182,9 @@ const secondName = ({ name }: TestFile) => `${name} (Node ${settings.secondNode}
 function underSecondNode(files: readonly TestFile[], bundle: string): Job[] | null {
   if (files.length === 0) return [];
   const question = "[process.execPath, Boolean(process.features.typescript)].join('\\n')";
-  const { status, stdout } = spawnSync('npx', ['-y', `node@${settings.secondNode}`, '-p', question], {
+  // The package `node` fetches its binary in an install script, which our .npmrc would turn off.
+  const npx = ['--yes', '--ignore-scripts=false', `node@${settings.secondNode}`];
+  const { status, stdout } = spawnSync('npx', [...npx, '-p', question], {
     encoding: 'utf8',
     stdio: ['ignore', 'pipe', 'inherit'],
     timeout: 300_000,

@@ -155,15 +155,9 @@ t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) =>
     ].sort(),
     'the other programs are not Node',
   );
-  const { scripts } = JSON.parse(textOf('package.json'));
-  for (const launcher of [
-    textOf('deploy/synod.sh'),
-    textOf('cli/main.ts'),
-    scripts.start,
-    scripts.accounts,
-    scripts.evm,
-  ])
-    t.match(launcher, new RegExp(`node"? ${NO_DEBUGGER}`));
+  for (const launcher of ['deploy/synod.sh', 'cli/main.ts'])
+    t.match(textOf(launcher), new RegExp(`node"? ${NO_DEBUGGER}`));
+  // project/setup.test.ts checks that the scripts of package.json start their programs with this option.
 });
 
 t.test('[KEY-6] no child can open a debugger, even before its first line', async (t) => {

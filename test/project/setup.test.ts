@@ -1,10 +1,12 @@
-// Runs a copy of setup.mjs in an empty project, with stand-ins for npm, the compiler and the bundler.
+// Runs copies of setup.mjs and run.mjs in an empty project, with stand-ins for npm, the compiler and the bundler.
 
-import { spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync, unlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { projectPath } from '../../daemon/own-files.ts';
+import { NO_DEBUGGER } from '../../daemon/signals.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.test('setup installs nothing through a linked node_modules, but builds with it', async (t) => {
@@ -24,4 +26,61 @@ t.test('setup installs nothing through a linked node_modules, but builds with it
   t.has(setup('--build-only'), { status: 0, stdout: '' });
   unlinkSync(join(cwd, 'node_modules'));
   t.match(setup().stdout, 'npm ran');
+});
+
+/** Returns a project with the real launcher, and with these texts as its setup and its program. */
+const launcherWith = (t: Test, setup: string, program: string): string =>
+  testdir(t, {
+    'run.mjs': readFileSync(projectPath('run.mjs')),
+    'package.json': '{ "type": "module" }',
+    'setup.mjs': setup,
+    'program.js': program,
+    dist: { daemon: { 'signals.js': `export const NO_DEBUGGER = '${NO_DEBUGGER}';` } },
+  });
+
+const launch = (cwd: string, ...args: string[]) =>
+  spawnSync(process.execPath, ['run.mjs', 'program.js', ...args], { cwd, encoding: 'utf8' });
+
+t.test('[KEY-6] the launcher sets up, and then runs the program without a debugger', async (t) => {
+  const program = 'console.log(...process.execArgv, ...process.argv.slice(2)); process.exitCode = 7;';
+  t.has(launch(launcherWith(t, 'console.log("set up");', program), 'demo', '--help'), {
+    status: 7,
+    stdout: `set up\n${NO_DEBUGGER} demo --help\n`,
+  });
+});
+
+t.test('the launcher runs nothing after a failed setup', async (t) => {
+  t.has(launch(launcherWith(t, 'process.exit(1);', 'console.log("ran");')), { status: 1, stdout: '' });
+});
+
+t.test('the launcher fails if a signal kills the program', async (t) => {
+  t.has(launch(launcherWith(t, '', 'process.kill(process.pid, "SIGKILL");')), { status: 128 + 9 });
+});
+
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+  t.test(`the launcher passes ${signal} on, and waits for the program`, async (t) => {
+    const program = `process.on('${signal}', () => process.exit(5)); process.stdin.resume(); console.log('ready');`;
+    const launcher = spawn(process.execPath, ['run.mjs', 'program.js'], { cwd: launcherWith(t, '', program) });
+    await once(launcher.stdout, 'data');
+    launcher.kill(signal);
+    t.strictSame(await once(launcher, 'exit'), [5, null]);
+  });
+
+t.test('[KEY-6] every npm script that runs built code uses the launcher', async (t) => {
+  const scripts: Record<string, string> = JSON.parse(readFileSync(projectPath('package.json'), 'utf8')).scripts;
+  const running = Object.values(scripts).filter((command) => command.includes('dist/'));
+  t.ok(running.includes(scripts.start!));
+  t.strictSame(
+    running.filter((command) => !command.startsWith('node run.mjs dist/')),
+    [],
+  );
+});
+
+t.test('a clone runs no install scripts, and relies on no hook that npm skips with them', async (t) => {
+  t.match(readFileSync(projectPath('.npmrc'), 'utf8'), /^ignore-scripts=true$/m);
+  const { scripts } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
+  t.strictSame(
+    Object.keys(scripts).filter((name) => /^(pre|post)/.test(name)),
+    [],
+  );
 });

@@ -60,6 +60,7 @@ t.test('npm installs the command globally', { timeout: 0 }, async (t) => {
   await run('npm', [
     'install',
     '-g',
+    '--ignore-scripts=false', // as for a user, whatever the clone's .npmrc says
     '--prefix',
     join(scratch, 'global'),
     '--prefer-offline',
