@@ -66,10 +66,10 @@ try {
 
 function pack({ manifest, readme, dependencies, optionalPeers = [], modules = [], files = [] }) {
   const folder = join(scratch, manifest.name);
-  const { version, license, type, engines, exports } = project;
-  const entries = Object.values(exports);
+  const { version, keywords, license, type, engines } = project;
+  const entries = Object.values(project.exports);
   copyModules('.', folder, [...entries, ...Object.values(browser), ...modules], (path) => path);
-  copyModules(scratch, folder, entries, (path) => path.replace(/\.[jt]s$/, '.d.ts'));
+  copyModules(scratch, folder, entries, typesOf);
   for (const file of ['LICENSE', ...files]) cpSync(file, join(folder, file));
   for (const file of files) if (file.endsWith('.md')) copyDocument(file, folder, file);
   copyDocument(readme, folder, 'README.md');
@@ -79,14 +79,33 @@ function pack({ manifest, readme, dependencies, optionalPeers = [], modules = []
     else pinned[name] = lock[`node_modules/${name}`].version;
   }
   const forPeers = (value) => Object.fromEntries(optionalPeers.map((name) => [name, value(name)]));
+  const exports = Object.fromEntries(
+    Object.entries(project.exports).map(([name, path]) => [name, { types: typesOf(path), default: path }]),
+  );
   writeManifest(folder, {
-    ...{ ...manifest, version, license, type, engines, exports, browser, dependencies: pinned },
+    ...manifest,
+    version,
+    keywords,
+    license,
+    type,
+    engines,
+    types: exports['.'].types,
+    exports,
+    browser,
+    dependencies: pinned,
     peerDependencies: forPeers((name) => `^${project.dependencies[name]}`),
     peerDependenciesMeta: forPeers(() => ({ optional: true })),
+    // npm refuses to publish a prerelease, such as 0.3.0-dev, without a tag.
+    ...(version.includes('-') && { publishConfig: { tag: 'next' } }),
   });
   // The modes of copied files follow the umask of the clone.
   for (const file of filesIn(folder)) chmodSync(file, 0o644);
   run('npm', ['pack', '--loglevel=error', '--pack-destination', destination], folder);
+}
+
+/** Returns the path of a module's type declarations. */
+function typesOf(path) {
+  return path.replace(/\.[jt]s$/, '.d.ts');
 }
 
 /** Copies a Markdown file and corrects its links. A link to a file that the package lacks becomes plain text. */

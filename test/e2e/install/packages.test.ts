@@ -1,9 +1,10 @@
 // Packs both tarballs, installs each in an empty folder, and uses them from TypeScript, Node and Chromium.
-// Suite: long, 45 s.
+// It also runs the tools of tools/: the linters of packages, and TypeDoc.
+// Suite: long, 70 s.
 
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -40,7 +41,13 @@ const bundle = (entry: string, resolveDir: string) =>
   }).outputFiles[0]!.text;
 
 await node(projectPath('pack.mjs'), root);
-const { version } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
+// The installed tools stay outside the repository too, because other tests read and copy its files meanwhile.
+const tools = join(root, 'tools');
+mkdirSync(tools);
+for (const file of ['package.json', 'package-lock.json', 'site.mjs'])
+  copyFileSync(projectPath(`tools/${file}`), join(tools, file));
+await run('npm', ['ci', '--prefer-offline', '--ignore-scripts', '--no-audit', '--no-fund'], tools);
+const { version, exports } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
 const samples: string[] = [];
 for (const [name, document] of Object.entries({ synod: 'README.md', 'synod-client': 'docs/reference/sdk.md' })) {
   const folder = join(root, name);
@@ -80,6 +87,26 @@ const key = readFileSync(join(root, 'net/client.key'), 'utf8');
 const members: { name: string; address: string }[] = JSON.parse(`${genesis}`).members;
 const replicas = members.map(({ name, address }) => ({ name, url: address }));
 const options = { connectTimeoutMs: 120_000 };
+
+for (const name of ['synod', 'synod-client'])
+  t.test(`${name} is ready to publish`, async (t) => {
+    const tarball = join(root, `${name}-${version}.tgz`);
+    const tool = (command: string, ...args: string[]) =>
+      run(join(tools, 'node_modules/.bin', command), args, projectPath('.'));
+    await t.resolves(run('npm', ['publish', '--dry-run', '--loglevel=error', tarball]), 'npm publish --dry-run');
+    await t.resolves(tool('publint', '--strict', tarball), 'publint');
+    // .attw.json says that the packages have only ES modules.
+    await t.resolves(tool('attw', tarball), 'Are the types wrong?');
+  });
+
+t.test('the site has the playground, and a reference of every module that the packages export', async (t) => {
+  const site = join(root, 'site');
+  await run(process.execPath, [join(tools, 'site.mjs'), site], projectPath('.'));
+  const page = (path: string) => readFileSync(join(site, path), 'utf8');
+  t.equal(page('index.html'), readFileSync(projectPath('dist/playground.html'), 'utf8'));
+  for (const subpath of Object.keys(exports)) t.match(page('sdk/index.html'), `>${subpath.replace('.', 'synod')}</a>`);
+  t.match(page('sdk/classes/synod.Client.html'), 'submitBundle');
+});
 
 t.test('synod-client needs no native module, no daemon and no types of Node', async (t) => {
   const files = readdirSync(join(root, 'synod-client'), { recursive: true, encoding: 'utf8' });
