@@ -1,9 +1,10 @@
-// Generates docs/reference/http.md.
+// Generates docs/reference/http.md and docs/reference/openapi.json.
 
 import type { Operation } from '../../daemon/http/openapi.ts';
 import type { RouteParameter } from '../../daemon/http/parameters.ts';
-import { routeTable } from '../../daemon/http/routes.ts';
-import { code, page, sentences, table } from './markdown.ts';
+import { openapiText, routeTable } from '../../daemon/http/routes.ts';
+import { examplesOf } from './examples.ts';
+import { code, formatJson, page, sentences, table } from './markdown.ts';
 
 function valuesOf({ choices, min, max, fallback, isHeader }: RouteParameter): string {
   if (choices !== undefined) return ` (${choices.map(code).join(' or ')})`;
@@ -23,9 +24,11 @@ function parameterRows(): string[][] {
 }
 
 export const httpPage = (): string =>
-  page('HTTP API', '`daemon/http/routes.ts`', [
+  page('HTTP API', '`daemon/http/routes.ts` and `test/references/examples.ts`', [
     sentences(
-      'Every node serves `/v1/openapi.json`, with the fields and error codes of each route. ' +
+      'This page lists the routes and their parameters, and then shows [examples](#examples) with `curl`. ' +
+        'The file [openapi.json](openapi.json) has the fields and error codes of each route, ' +
+        'and every node serves it at `/v1/openapi.json`. ' +
         'Hashes, keys and signatures are lower-case hex. ' +
         'An error is `{"error": {"code", "message", "field"?}}`, with a [stable code](errors.md#http). ' +
         'A role may need a [token](../how-to/tokens.md); `public` never does.',
@@ -38,4 +41,16 @@ export const httpPage = (): string =>
     '## Parameters',
     'Of several words, the first is the default.\nAn unknown parameter is an error.',
     table(['route', 'parameter', 'meaning'], parameterRows()),
+    '## Examples',
+    sentences(
+      'The answers below were recorded from real networks of four replicas, and a test repeats every command. ' +
+        'Your hashes, keys and times will differ. ' +
+        '`$API` is the address of the HTTP API of any node, as `synod init` and `synod dev` print it. ' +
+        "If the node asks for a token, add `-H 'Authorization: Bearer TOKEN'`. " +
+        'JSON is indented here for reading.',
+    ),
+    ...examplesOf('http'),
   ]);
+
+/** Returns the OpenAPI document that every node serves, with line breaks. */
+export const openapiFile = (): string => `${formatJson(JSON.parse(openapiText()))}\n`;

@@ -3,8 +3,9 @@
 import { commandsPage } from './commands.ts';
 import { configPage, configSchemaFile } from './config.ts';
 import { errorsPage } from './errors.ts';
-import { httpPage } from './http.ts';
+import { httpPage, openapiFile } from './http.ts';
 import { metricsPage } from './metrics.ts';
+import { wirePage } from './wire.ts';
 
 export const pages: Readonly<Record<string, () => string | Promise<string>>> = {
   'docs/reference/config.md': configPage,
@@ -13,4 +14,6 @@ export const pages: Readonly<Record<string, () => string | Promise<string>>> = {
   'docs/reference/errors.md': errorsPage,
   'docs/reference/http.md': httpPage,
   'docs/reference/metrics.md': metricsPage,
+  'docs/reference/openapi.json': openapiFile,
+  'docs/reference/wire.md': wirePage,
 };

@@ -37,6 +37,14 @@ function check(what: string, content: Content | undefined, headers: Headers, byt
   return body;
 }
 
+/** Throws unless openapi.json describes this JSON as an answer of the route. */
+export function checkJson(method: string, path: string, status: number, json: string): void {
+  const matched = matchRoute(routes, method, path);
+  if (!('route' in matched)) throw new Error(`${method} ${path} is not in openapi.json`);
+  const content = paths[matched.route.path]![method.toLowerCase()]!.responses[status]?.content;
+  check(`${status} from ${path}`, content, new Headers({ 'content-type': 'application/json' }), Buffer.from(json));
+}
+
 /** Returns the body, or the data of the first server-sent event. */
 async function bodyOf(response: Response): Promise<Buffer> {
   if (response.headers.get('content-type') !== 'text/event-stream') return Buffer.from(await response.arrayBuffer());
