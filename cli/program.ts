@@ -28,7 +28,7 @@
 // `npm run docs` generates docs/reference/commands.md from the tree that `program` returns.
 
 import { Command, type CommandUnknownOpts } from 'commander';
-import { buildInWords, formats, version } from '../daemon/version.ts';
+import { describeBuild, formats, version } from '../daemon/version.ts';
 import { complete, completionCommand } from './shared/completion.ts';
 import { EXIT, explainError } from './shared/errors.ts';
 import { installPipeHandling, ReaderGone } from './shared/output.ts';
@@ -111,7 +111,7 @@ export async function program(first?: string): Promise<Command> {
       'A replicated log that stays correct while fewer than a third of its servers crash or lie, with proofs that ' +
         'anyone can check offline.',
     )
-    .version(buildInWords({ version: version(), ...formats }), '-V, --version')
+    .version(describeBuild({ version: version(), ...formats }), '-V, --version')
     .showHelpAfterError(false)
     .configureHelp({ showGlobalOptions: false })
     .addHelpText(

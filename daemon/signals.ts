@@ -31,13 +31,13 @@ const ignored: readonly NodeJS.Signals[] = [
 
 export const asksToEnd = (event: ProcessEvent): boolean => event !== 'debugger' && ending.includes(event);
 
-export const inWords = (event: ProcessEvent): string =>
+export const describeProcessEvent = (event: ProcessEvent): string =>
   event === 'debugger' ? 'a debugger was open and has been closed: synod allows none' : `${event} is ignored`;
 
 /** Node handles a signal from before the listener on its own thread, which may run much later on a busy host. */
 const CHECK_MS = 250;
 
-let tell = (event: ProcessEvent): void => void process.stderr.write(`synod: ${inWords(event)}\n`);
+let tell = (event: ProcessEvent): void => void process.stderr.write(`synod: ${describeProcessEvent(event)}\n`);
 const held: ProcessEvent[] = [];
 
 /**

@@ -31,7 +31,7 @@ export const formats = {
 };
 
 /** Returns a text such as `0.3.0 (wire 4, log 6, rules 4)`. */
-export function buildInWords({ version, wireMin, wireMax, rules, log }: Build & { readonly log?: number }): string {
+export function describeBuild({ version, wireMin, wireMax, rules, log }: Build & { readonly log?: number }): string {
   const wire = wireMin === wireMax ? wireMin : `${wireMin}-${wireMax}`;
   return `${version} (wire ${wire}, ${log === undefined ? '' : `log ${log}, `}rules ${rules})`;
 }

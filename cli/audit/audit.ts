@@ -31,7 +31,7 @@ import {
   isEvidenceFile,
   readEvidenceFile,
 } from '../../inspect/proofs/evidence-file.ts';
-import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import { describeOffence } from '../../inspect/proofs/offences.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
@@ -254,7 +254,7 @@ function describeAudit({ files, fork, gaps }: Found, { epoch, n, culprits, verdi
     const besides = more.length === 0 ? '' : `, and ${more.length} more`;
     // Show the key, because the member may have had a different one in another epoch.
     const whose = when === 0 ? '' : ` (epoch ${when}, key ${toHex(member.publicKey)})`;
-    if (first !== undefined) lines.push(`  ${member.name}${whose} ${offenceInWords(first.conflict)}${besides}`);
+    if (first !== undefined) lines.push(`  ${member.name}${whose} ${describeOffence(first.conflict)}${besides}`);
   }
   if (verdict === 'clean') lines.push('nothing is proved against anybody');
   else if (fork !== null) {
@@ -308,7 +308,7 @@ function jsonOf({ files, fork, gaps }: Found, { epoch, culprits, verdict, f, nee
       publicKey: toHex(member.publicKey),
       proofs: proofs.map(({ conflict, piece }) => ({
         ...conflict,
-        words: offenceInWords(conflict),
+        words: describeOffence(conflict),
         evidence: toHex(piece),
       })),
     })),

@@ -18,7 +18,7 @@ import {
   readEvidenceFile,
 } from '../../inspect/proofs/evidence-file.ts';
 import { LeadingProofs } from '../../inspect/proofs/file-proofs.ts';
-import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import { describeOffence } from '../../inspect/proofs/offences.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
 import { latestEpochs } from '../shared/clients.ts';
@@ -94,7 +94,7 @@ async function evidence(options: Options): Promise<void> {
       id,
       culprit: { replica: culprit.id, name: culprit.name },
       ...conflict,
-      words: offenceInWords(conflict),
+      words: describeOffence(conflict),
       keptBy,
     }));
     return writeLine(JSON.stringify({ evidence: pieces, newViews: views, asked: given.map(({ from }) => from) }));
@@ -105,7 +105,7 @@ async function evidence(options: Options): Promise<void> {
   else {
     const rows = found.map(({ id, proven: { culprit, conflict }, keptBy }) => [
       culprit.name,
-      offenceInWords(conflict),
+      describeOffence(conflict),
       keptBy.join(','),
       id,
     ]);

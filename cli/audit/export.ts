@@ -14,7 +14,7 @@ import { LogReader } from '../../daemon/gateway/log-reader.ts';
 import { proofsTo } from '../../inspect/proofs/file-proofs.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
-import { lackInWords, lacks } from '../../protocol/chain/gaps.ts';
+import { describeLack, lacks } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
@@ -93,7 +93,7 @@ async function exportLog(options: Options): Promise<void> {
     const from = options.from ?? Math.min(log.lowest, to);
     const missing = lacks(log, from) ? from : log.gaps.find((gap) => gap.from > from)?.from;
     if (missing !== undefined && missing <= to)
-      throw notKept(`${member} lacks block ${missing}: ${lackInWords(log, missing)}`);
+      throw notKept(`${member} lacks block ${missing}: ${describeLack(log, missing)}`);
     if (to > log.head) throw notKept(`${member} has blocks up to ${log.head} only`);
     await writeChain(options.out, { genesis, epochs: () => epochs, to, blocks: certifiedBlocks(reader, from) });
   });

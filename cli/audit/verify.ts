@@ -27,7 +27,7 @@ import { learnProofs } from '../../client/net/epochs.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { EVIDENCE_FILE_BYTES_MAX, isEvidenceFile, readEvidenceFile } from '../../inspect/proofs/evidence-file.ts';
-import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import { describeOffence } from '../../inspect/proofs/offences.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch, type Hash, type Member } from '../../protocol/base/types.ts';
@@ -262,7 +262,7 @@ function verifyEvidenceFile(file: string, genesis: Genesis, epochs: EpochChain):
   const evidence = readEvidenceFile(readFileSync(file), genesis, native, epochs);
   if ('refused' in evidence) throw notProved(file, evidence.refused, evidence.problem);
   const { pieces, statements } = evidence;
-  const lines = pieces.map(({ proven: { culprit, conflict } }) => `  ${culprit.name} ${offenceInWords(conflict)}`);
+  const lines = pieces.map(({ proven: { culprit, conflict } }) => `  ${culprit.name} ${describeOffence(conflict)}`);
   const kinds = [...new Set(statements.map(({ signed }) => signed.message.kind))].join(', ');
   const beside = statements.length === 0 ? [] : [`beside it: ${statements.length} signed statements (${kinds})`];
   return {
@@ -279,7 +279,7 @@ function verifyEvidenceFile(file: string, genesis: Genesis, epochs: EpochChain):
       evidence: pieces.map(({ proven: { culprit, conflict } }) => ({
         culprit: { replica: culprit.id, name: culprit.name, publicKey: toHex(culprit.publicKey) },
         ...conflict,
-        words: offenceInWords(conflict),
+        words: describeOffence(conflict),
       })),
       statements: statements.length,
     },

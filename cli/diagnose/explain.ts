@@ -23,7 +23,7 @@ import {
 } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { paletteFor, writeLine } from '../shared/output.ts';
-import { fetchAnswer, problemWords } from '../shared/replica-http.ts';
+import { describeProblem, fetchAnswer } from '../shared/replica-http.ts';
 import { askMembers, stages } from './details.ts';
 
 const define = () =>
@@ -96,7 +96,7 @@ async function explain(subject: string, options: Options): Promise<void> {
   if (best === undefined)
     throw new Complaint({
       code: 'no-replica-answers',
-      sentence: told.map(({ name, problem }) => `${name}: ${problemWords(problem ?? '')}`).join('; '),
+      sentence: told.map(({ name, problem }) => `${name}: ${describeProblem(problem ?? '')}`).join('; '),
       remedy: '`synod why` says which members run.',
     });
   if (options.json !== true) await print(best, answered, told);
@@ -152,7 +152,7 @@ async function print(best: Answered, answered: readonly Answered[], told: readon
   for (const each of answered.filter((other) => !same.includes(other)))
     await writeLine(`  ${each.name}: ${wordsOf(each)}`);
   for (const { name, problem } of told)
-    if (problem !== null) await writeLine(dim(`  ${name}: ${problemWords(problem)} [${problem}]`));
+    if (problem !== null) await writeLine(dim(`  ${name}: ${describeProblem(problem)} [${problem}]`));
 }
 
 const wordsOf = ({ answer }: Answered): string => answer.words.slice(0, textCharsMax).replace(/[^\x20-\x7e]/g, '?');

@@ -5,10 +5,10 @@
 // their HTTP API is known. Unlike `why`, this command exits with 0 even if the network is unhealthy, as long as one
 // node answers.
 
-import { buildInWords } from '../../daemon/version.ts';
+import { describeBuild } from '../../daemon/version.ts';
 import type { MemberStatus } from '../../inspect/reports/feed.ts';
 import { printable } from '../../protocol/base/printable.ts';
-import { gapsInWords } from '../../protocol/chain/gaps.ts';
+import { describeGaps } from '../../protocol/chain/gaps.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
@@ -95,7 +95,7 @@ function statusLines({ snapshot, answers }: HealthCheck): string[] {
   const { members, chain } = snapshot;
   const rowOf = ({ name, own, view, height, hears, votes, version }: MemberStatus) => {
     const { build, url = '-' } = answers.get(name) ?? {};
-    const runs = build ? printable(buildInWords(build)) : (version ?? '-');
+    const runs = build ? printable(describeBuild(build)) : (version ?? '-');
     if (own === null) return [name, '-', '-', 'no report', '-', '-', '-', '-', '-', url, runs];
     const share = votes?.of ? `${Math.round((100 * votes.heard) / votes.of)} %` : '-'; // WHY-8
     const peers = `${hears?.length}/${members.length - 1}`;
@@ -116,7 +116,7 @@ function statusLines({ snapshot, answers }: HealthCheck): string[] {
     ...healthStatusLines(snapshot),
     ...(chain.access === 'open' ? [dim('the chain is open: anybody who reaches a replica may write')] : []),
     ...members.flatMap(({ name, own }) =>
-      own?.gaps.length ? `${name}: ${gapsInWords(own.gaps)}; the node asks the others for them` : [],
+      own?.gaps.length ? `${name}: ${describeGaps(own.gaps)}; the node asks the others for them` : [],
     ),
   ];
 }

@@ -43,7 +43,7 @@ import {
 } from '../../keys/guard/sign-state-file.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch, type Member } from '../../protocol/base/types.ts';
-import { gapsInWords } from '../../protocol/chain/gaps.ts';
+import { describeGaps } from '../../protocol/chain/gaps.ts';
 import type { LogPosition } from '../../protocol/chain/log-records.ts';
 import { epochOf } from '../../protocol/engine/begin-epoch.ts';
 import { StorageError } from '../../storage/errors.ts';
@@ -240,7 +240,7 @@ async function lookAtLog(
   return withOwnLog({ config, genesis }, floor.sequence === 0 ? null : floor, ({ log, recovered }) => {
     const { epoch, members } = epochOf(native.sha256, genesis, recovered);
     const blocks = log.head === 0 ? 'no block is decided' : `blocks ${log.lowest} to ${log.head}`;
-    const gaps = log.gaps.length === 0 ? '' : ` (${gapsInWords(log.gaps)})`;
+    const gaps = log.gaps.length === 0 ? '' : ` (${describeGaps(log.gaps)})`;
     return { words: `valid, ${blocks}${gaps}${epoch === 0 ? '' : `, in epoch ${epoch}`}`, members };
   });
 }

@@ -15,7 +15,7 @@ import { checkAgainstGenesis, loadGenesis } from '../../daemon/config.ts';
 import { exitNow } from '../../daemon/exit.ts';
 import type { Life } from '../../daemon/node/life.ts';
 import { appModule } from '../../daemon/own-files.ts';
-import { asksToEnd, inWords, onSignals } from '../../daemon/signals.ts';
+import { asksToEnd, describeProcessEvent, onSignals } from '../../daemon/signals.ts';
 import { createLogs, reloadLevel } from '../../daemon/telemetry/logging.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { checkDriver } from '../shared/drivers.ts';
@@ -156,7 +156,7 @@ async function start(
   onSignals((event) => {
     if (asksToEnd(event)) onEnd(event);
     else if (event === 'SIGHUP') reloadLevel(logger, config.file);
-    else logger.warn(inWords(event));
+    else logger.warn(describeProcessEvent(event));
   });
   if (withParent === true) {
     process.stdin.resume();

@@ -27,7 +27,7 @@
 import { Command } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { changeInWords } from '../../inspect/why/change.ts';
+import { describeChange } from '../../inspect/why/change.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { operatorSigner } from '../../keys/operator-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
@@ -68,8 +68,8 @@ import {
 import { type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
 import {
-  accessWords,
   askEpochs,
+  describeAccess,
   fetchEpochs,
   fetchStatus,
   longestOf,
@@ -301,7 +301,7 @@ async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Pr
       if (began !== undefined) return writeLine(describeNewEpoch(began));
       const answer = await postTransaction(endpoint, encodeControl(control), askMs);
       if (answer === null) continue;
-      const refusal = accessWords.get(answer.code ?? '');
+      const refusal = describeAccess.get(answer.code ?? '');
       if (refusal !== undefined && refusing.add(endpoint).size === new Set(endpoints).size)
         throw usageError(`${endpoint}: ${refusal}`, 'A change needs the role submit at one member.');
       last = answer.code === null ? 'accepted, but not decided yet' : `${answer.message} [${answer.code}]`;
@@ -326,7 +326,7 @@ function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefi
     if (outOfPlace(next, control, null) === null) continue; // EPO-34
     throw new Complaint({
       code: 'control-overtaken',
-      sentence: `another change ended epoch ${next.epoch - 1}, at height ${next.start.height}: ${end.body.changes.map(changeInWords).join('; ')}`,
+      sentence: `another change ended epoch ${next.epoch - 1}, at height ${next.start.height}: ${end.body.changes.map(describeChange).join('; ')}`,
       remedy: `This change is obsolete: create it again for epoch ${epochs.last.epoch}, the present one, and have it signed again.`,
     });
   }

@@ -20,7 +20,7 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { changeInWords } from '../../inspect/why/change.ts';
+import { describeChange } from '../../inspect/why/change.ts';
 import { isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
 import {
@@ -129,7 +129,7 @@ export function planOf(
   return {
     epoch: epoch.epoch,
     isRecovery,
-    changes: control.body.changes.map(changeInWords),
+    changes: control.body.changes.map(describeChange),
     before: sizesOf(epoch),
     after,
     parameters: successor === null ? [] : parametersChanged(epoch, successor),

@@ -29,7 +29,7 @@ import { recoveriesFile } from '../../daemon/config.ts';
 import { writeEpochs } from '../../daemon/node/epoch-files.ts';
 import { hasRun } from '../../daemon/node/node-keys.ts';
 import { openState, stateFile } from '../../daemon/node/recovery-state.ts';
-import { changeInWords } from '../../inspect/why/change.ts';
+import { describeChange } from '../../inspect/why/change.ts';
 import { inspectSignState } from '../../keys/guard/sign-state-file.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
@@ -344,7 +344,7 @@ async function accept(file: string, where: Where): Promise<void> {
   }
   await trust(epochs.recoveriesUpTo(asEpoch(control.body.epoch + 1)));
   if (config !== null) await writeEpochs(config.epochsFile, epochs, genesis);
-  for (const change of control.body.changes) await writeLine(`  ${changeInWords(change)}`);
+  for (const change of control.body.changes) await writeLine(`  ${describeChange(change)}`);
   const node = where.network ?? [];
   if (config !== null) await writeLine(['next: synod start', node, isMember ? [] : '--observe'].flat().join(' '));
 }

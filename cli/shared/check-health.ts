@@ -17,7 +17,7 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { latestEpochs, type ReaderOptions, readerKey, urlOf } from './clients.ts';
 import { type Endpoint, findEndpoints, findNetwork, isByAddress, type Network } from './network.ts';
-import { fetchAnswer, problemWords } from './replica-http.ts';
+import { describeProblem, fetchAnswer } from './replica-http.ts';
 
 export interface HealthCheck extends Pick<Network, 'localNode' | 'endpoints'> {
   readonly snapshot: NetworkSnapshot;
@@ -105,7 +105,7 @@ async function askNodes(
     if (snapshot && chainId !== null && snapshot.chain.chainId !== chainId) problem = 'other-chain';
     else if (snapshot && name !== null && snapshot.source.name !== name) problem = 'other-replica';
     else if (snapshot) return snapshot;
-    return `${printable(http!)} gives no health status: ${problemWords(problem)} [${problem}]`;
+    return `${printable(http!)} gives no health status: ${describeProblem(problem)} [${problem}]`;
   });
   const answers = await Promise.all(asked);
   const snapshots = answers.filter((each) => typeof each !== 'string');

@@ -12,7 +12,7 @@ import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { STATE_BYTES_MAX } from '../../daemon/node/recovery-state.ts';
 import { EPOCHS_FILE_BYTES_MAX } from '../../inspect/proofs/epochs-file.ts';
-import { changeInWords } from '../../inspect/why/change.ts';
+import { describeChange } from '../../inspect/why/change.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
 import { replaceText } from '../../storage/files.ts';
 import { Complaint } from './errors.ts';
@@ -82,7 +82,7 @@ export async function writeControlFile(file: string, control: ControlFile, repla
     version: 1,
     chainId: toHex(body.chainId),
     epoch: body.epoch,
-    changes: body.changes.map(changeInWords),
+    changes: body.changes.map(describeChange),
     payload: toHex(payload),
     signatures: signatures.map((each) => ({
       operatorKey: toHex(each.operatorKey),

@@ -145,7 +145,7 @@ export function authorizationFor(
 }
 
 /** The refusals that no retry can change. */
-export const accessWords: ReadonlyMap<string, string> = new Map([
+export const describeAccess: ReadonlyMap<string, string> = new Map([
   ['token-missing', 'it wants a token; see `synod token --help` for the file `tokens` and SYNOD_TOKEN_FILE'],
   ['token-unknown', 'it does not know the token in `tokens` or SYNOD_TOKEN_FILE; ask its operator for a new one'],
   ['role-missing', 'the token in `tokens` or SYNOD_TOKEN_FILE lacks the role; ask its operator for another one'],
@@ -168,8 +168,8 @@ const problems: Readonly<Record<string, string>> = {
 };
 
 /** `code` comes from synod or the system, never from a remote server. */
-export const problemWords = (code: string): string =>
-  problems[code] ?? accessWords.get(code) ?? 'the connection failed';
+export const describeProblem = (code: string): string =>
+  problems[code] ?? describeAccess.get(code) ?? 'the connection failed';
 
 async function fetchBytes(url: string, timeoutMs: number): Promise<Uint8Array | null> {
   const answer = await fetchRaw(url, timeoutMs);
@@ -190,8 +190,8 @@ export async function fetchRaw(url: string, timeoutMs: number) {
 /** Returns null if there is no answer. Tells the user if access was refused. */
 export async function fetchJson(url: string, timeoutMs: number): Promise<unknown> {
   const answer = await fetchAnswer(url, timeoutMs);
-  if ('problem' in answer && accessWords.has(answer.problem))
-    note(`${url}: ${accessWords.get(answer.problem)} [${answer.problem}]`);
+  if ('problem' in answer && describeAccess.has(answer.problem))
+    note(`${url}: ${describeAccess.get(answer.problem)} [${answer.problem}]`);
   return 'json' in answer ? answer.json : null;
 }
 
@@ -208,7 +208,7 @@ export async function fetchAnswer(url: string, timeoutMs: number): Promise<HttpA
     if (body === null) return { problem: 'too-large' };
     const json = plainJson(body);
     const code = problemSchema.safeParse(json).data?.error.code ?? '';
-    return accessWords.has(code) ? { problem: code } : { status, json };
+    return describeAccess.has(code) ? { problem: code } : { status, json };
   } catch (error) {
     return { problem: request.signal.aborted ? 'timeout' : problemOf(error) };
   }

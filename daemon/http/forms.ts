@@ -7,7 +7,7 @@
 
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import { describeOffence } from '../../inspect/proofs/offences.ts';
 import { asMillis, type Epoch, type Hash } from '../../protocol/base/types.ts';
 import type { Block, BlockHeader } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
@@ -157,7 +157,7 @@ export const evidenceForm = ({ pieces, newViews }: Pick<EvidenceSource, 'pieces'
     id,
     culprit: { replica: culprit, name },
     ...conflict,
-    words: offenceInWords(conflict),
+    words: describeOffence(conflict),
     bytes,
     keptAt,
   })),

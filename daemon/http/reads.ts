@@ -7,7 +7,7 @@
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
-import { contiguousFrom, lackInWords, lacks } from '../../protocol/chain/gaps.ts';
+import { contiguousFrom, describeLack, lacks } from '../../protocol/chain/gaps.ts';
 import { certificateForm, type EpochChain } from '../../protocol/verify/verify.ts';
 import { inclusionField } from '../gateway/inclusions.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
@@ -48,7 +48,7 @@ export class BlockRoutes {
       if (isFault(height)) return problem('path-invalid', 'a height is an integer from 1', { field: 'height' });
       if (isFault(encoding)) return encoding;
       const { extent } = this.#reader;
-      if (lacks(extent, height)) return problem('block-pruned', lackInWords(extent, height), { field: 'height' });
+      if (lacks(extent, height)) return problem('block-pruned', describeLack(extent, height), { field: 'height' });
       const chain = await this.#tracker.chain(asHeight(height), account);
       if (chain !== undefined) {
         const inclusion = await this.#reader.inclusions.of(chain.block.header);
@@ -68,7 +68,7 @@ export class BlockRoutes {
     const fallback = Math.max(contiguousFrom(extent), head - limit + 1);
     const from = integer(query.get('from'), { ...parameters.from, fallback });
     if (isFault(from)) return from;
-    if (lacks(extent, from)) return problem('block-pruned', lackInWords(extent, from), { field: 'from' });
+    if (lacks(extent, from)) return problem('block-pruned', describeLack(extent, from), { field: 'from' });
     const to = asHeight(Math.min(head, from + limit - 1));
     const range = { from: asHeight(from), to, bytesMax: headersBytesMax, blocksMax: limit, headersOnly: true };
     const found = from > to ? [] : await this.#reader.inclusions.put(await this.#reader.followed(range));

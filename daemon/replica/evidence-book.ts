@@ -30,7 +30,7 @@ import {
   encodeProvenEvidenceFile,
   readEvidenceFile,
 } from '../../inspect/proofs/evidence-file.ts';
-import { offenceInWords } from '../../inspect/proofs/offences.ts';
+import { describeOffence } from '../../inspect/proofs/offences.ts';
 import { REPORTED_EVIDENCE_BYTES_MAX } from '../../inspect/reports/self-report.ts';
 import type { Epoch, ReplicaId, View } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -177,7 +177,7 @@ export class EvidenceBook implements EvidenceSource {
     const isNeeded = !this.#smallest.has(toHex(publicKey)) && piece.length <= REPORTED_EVIDENCE_BYTES_MAX;
     if (!isNeeded && !this.#hasRoom(kept))
       return logger.warn(fields, 'more evidence against this replica than is kept');
-    logger.error({ ...fields, id }, `a replica ${offenceInWords(proven.conflict)}`);
+    logger.error({ ...fields, id }, `a replica ${describeOffence(proven.conflict)}`);
     this.#add(kept, piece);
     this.#write({ id, content, at: kept.keptAt, onFailure: () => this.#drop(kept) });
   }

@@ -9,7 +9,7 @@ import type { Report } from '../../inspect/why/diagnosis.ts';
 import { reasonOf } from '../../inspect/why/reasons.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
-import { buildInWords, ownBuild } from '../version.ts';
+import { describeBuild, ownBuild } from '../version.ts';
 import type { Context } from './context.ts';
 
 /** Longer than the pause between two dials. After this time a refused member is away for another reason. */
@@ -44,7 +44,7 @@ export class PeerFailure {
 
   /** [VER-3] Records the build that the peer has proved, whichever side dialled. */
   met({ build, wire }: RemoteEnd): void {
-    const builds = [buildInWords(build), buildInWords(ownBuild())];
+    const builds = [describeBuild(build), describeBuild(ownBuild())];
     this.#refused = wire === null ? { builds, at: this.#context.now() } : null;
   }
 

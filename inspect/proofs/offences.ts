@@ -20,4 +20,4 @@ const sentences: Record<Offence, (conflict: Conflict) => string> = {
     `voted in view ${view} for a block at height ${height} of epoch ${epoch}, above the block that had ended the epoch`,
 };
 
-export const offenceInWords = (conflict: Conflict): string => sentences[conflict.offence](conflict);
+export const describeOffence = (conflict: Conflict): string => sentences[conflict.offence](conflict);

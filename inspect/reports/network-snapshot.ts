@@ -23,7 +23,7 @@ import {
   type EpochDocument,
   signaturesNeeded,
 } from '../../protocol/verify/verify.ts';
-import { changeInWords } from '../why/change.ts';
+import { describeChange } from '../why/change.ts';
 import { answers, diagnose, isBetweenViews } from '../why/diagnosis.ts';
 import type { Margin } from '../why/margin.ts';
 import { median } from '../why/service.ts';
@@ -111,7 +111,7 @@ export function changeOf(
     (signature && verifyOnce(native, seen, operatorKey, message, signature) ? signed : unsigned).push(name);
   }
   const { need } = signaturesNeeded(document);
-  return { from, epoch: document.epoch + 1, words: body.changes.map(changeInWords), signed, unsigned, need };
+  return { from, epoch: document.epoch + 1, words: body.changes.map(describeChange), signed, unsigned, need };
 }
 
 function memberStatusOf({ id, name, publicKey }: Member, known: Known): MemberStatus {

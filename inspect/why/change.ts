@@ -9,7 +9,7 @@ import { native } from '../../crypto/native.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
 import type { Change } from '../../protocol/verify/verify.ts';
 
-export function changeInWords(change: Change): string {
+export function describeChange(change: Change): string {
   switch (change.change) {
     case 'add-member': {
       const operator = change.operatorKey === null ? 'no operator' : `operator ${toHex(change.operatorKey)}`;

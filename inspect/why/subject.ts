@@ -7,7 +7,7 @@
 import { printable } from '../../protocol/base/printable.ts';
 import type { Hash, Height, Millis, ReplicaId } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
-import { type Gap, lackInWords } from '../../protocol/chain/gaps.ts';
+import { describeLack, type Gap } from '../../protocol/chain/gaps.ts';
 import type { Candidate, HeightExplanation, Pooled } from '../../protocol/explanation.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import { age, counted, describeCause, type Formatter, named } from './words.ts';
@@ -74,7 +74,7 @@ export function describeHeight(facts: HeightFacts, formatter: Formatter): string
   const { height, stage, candidates, view } = explanation;
   switch (stage) {
     case 'pruned':
-      return `block ${height} is decided, but no longer stored: ${lackInWords({ lowest, gaps }, height)}`;
+      return `block ${height} is decided, but no longer stored: ${describeLack({ lowest, gaps }, height)}`;
     case 'decided':
       return decided === null ? `block ${height} is decided` : describeDecided(height, decided, formatter);
     case 'committed':

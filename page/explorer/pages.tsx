@@ -13,8 +13,8 @@ import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
-import { offenceInWords } from '../../inspect/proofs/offences.ts';
-import { changeInWords } from '../../inspect/why/change.ts';
+import { describeOffence } from '../../inspect/proofs/offences.ts';
+import { describeChange } from '../../inspect/why/change.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeControl, decodeEpochProof } from '../../protocol/verify/verify.ts';
@@ -310,7 +310,7 @@ async function epoch({ epochs, genesis }: ExploredChain, name: string): Promise<
           </To>
         </>
       ),
-    Change: control && 'body' in control && visible(control.body.changes.map(changeInWords).join('; ')),
+    Change: control && 'body' in control && visible(control.body.changes.map(describeChange).join('; ')),
     'Followed by': epoch < epochs.last.epoch && (
       <To page="epoch" name={epoch + 1}>
         epoch {epoch + 1}
@@ -346,7 +346,7 @@ async function evidence(chain: ExploredChain, id: string): Promise<ExplorerPage>
       {pieces.map(({ bytes, proven: { culprit, conflict } }) => (
         <div key={hashOf(bytes)}>
           <p class="alarm">
-            {culprit.name} {offenceInWords(conflict)}.
+            {culprit.name} {describeOffence(conflict)}.
           </p>
           <Facts
             of={{ 'Signed by': <Hex of={culprit.publicKey} />, Epoch: <To page="epoch" name={conflict.epoch} /> }}

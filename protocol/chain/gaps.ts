@@ -51,11 +51,11 @@ export function without(gaps: readonly Gap[], { from, to }: Gap): readonly Gap[]
   return parts.filter((part) => part.from <= part.to);
 }
 
-export const gapsInWords = (gaps: readonly Gap[]): string =>
+export const describeGaps = (gaps: readonly Gap[]): string =>
   `blocks ${gaps.map(({ from, to }) => `${from} to ${to}`).join(', ')} are missing`;
 
 /** Says why a log lacks this block. */
-export function lackInWords({ lowest, gaps }: Extent, height: number): string {
+export function describeLack({ lowest, gaps }: Extent, height: number): string {
   const gap = gapAt(gaps, height);
-  return gap === undefined ? `the lowest stored block is ${lowest}` : `${gapsInWords([gap])} here`;
+  return gap === undefined ? `the lowest stored block is ${lowest}` : `${describeGaps([gap])} here`;
 }

@@ -6,7 +6,7 @@
 
 import { toHex } from '../../../crypto/bytes.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
-import { buildInWords, ownBuild, version } from '../../../daemon/version.ts';
+import { describeBuild, ownBuild, version } from '../../../daemon/version.ts';
 import type { NetworkSnapshot } from '../../../inspect/reports/feed.ts';
 import { median } from '../../../inspect/why/service.ts';
 import { age, counted } from '../../../inspect/why/words.ts';
@@ -86,10 +86,10 @@ export function checkPeers(peers: readonly PeerAnswer[], document: EpochDocument
 export function checkVersions(peers: readonly PeerAnswer[]): DoctorFinding {
   const own = `synod ${version()} on Node ${process.versions.node}`;
   const known = peers.flatMap(({ name, build }) => (build === null ? [] : [{ name, build }]));
-  const ours = buildInWords(ownBuild());
-  const others = known.filter(({ build }) => buildInWords(build) !== ours);
+  const ours = describeBuild(ownBuild());
+  const others = known.filter(({ build }) => describeBuild(build) !== ours);
   if (others.length === 0) return ok(`${own}; ${known.length} of ${peers.length} peers confirm this version`);
-  const found = `synod ${ours}, but ${others.map(({ name, build }) => `${name} runs ${printable(buildInWords(build))}`).join(', ')}`;
+  const found = `synod ${ours}, but ${others.map(({ name, build }) => `${name} runs ${printable(describeBuild(build))}`).join(', ')}`;
   return others.some(({ build }) => commonWire(ownBuild(), build) === null)
     ? fail(found, 'install versions that share a wire format (docs/how-to/upgrade.md)')
     : warn(found, 'finish the upgrade, one member at a time');

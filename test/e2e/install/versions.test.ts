@@ -4,7 +4,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { buildInWords, ownBuild } from '../../../daemon/version.ts';
+import { describeBuild, ownBuild } from '../../../daemon/version.ts';
 import { constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
 import { GENESIS } from '../../support/hosts/epoch-net.ts';
 import { program } from '../../support/program.ts';
@@ -29,7 +29,7 @@ t.test('VER-3 VER-4 VER-6 VER-7 VER-8: a network of different builds', async (t)
   const far = patchedBuild(join(net.dir, 'far'), '99.0.0', [constant('WIRE_MIN', 99), constant('WIRE_MAX', 99)]);
   const get = async (name: string, path: string) => (await fetch(`${net.api(name)}${path}`)).text();
   const network = ['--network', 'net'];
-  const ours = buildInWords(ownBuild());
+  const ours = describeBuild(ownBuild());
   await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
   const old = await net.run('node-0', program);
   await net.run('node-1', next);

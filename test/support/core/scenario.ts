@@ -231,7 +231,7 @@ export class Scenario {
     for (const { id, core } of this.#of.nodes) {
       if (core === null) continue;
       const { stage, candidates } = core.explainHeight(height);
-      this.#say(`node-${id} ${stage}${candidates.map(inWords).join(';')}`);
+      this.#say(`node-${id} ${stage}${candidates.map(describeCandidate).join(';')}`);
       for (const wait of core.explain().waits)
         if (Number(wait.height) === Number(height))
           this.#say(`       waits for ${wait.what}: ${wait.have} of ${wait.need}, missing ${wait.missing.join(', ')}`);
@@ -278,7 +278,7 @@ function fieldsIn(detail: string): string {
     .join('');
 }
 
-const inWords = ({ accepted, block, prepares, commits }: Candidate): string => {
+const describeCandidate = ({ accepted, block, prepares, commits }: Candidate): string => {
   const what = block === null ? 'a block that is not here' : `${block.bundles} bundles of node-${block.proposer}`;
   return ` ${what}${accepted ? ', accepted' : ''}, prepares of ${list(prepares)}, commits of ${list(commits)}`;
 };
