@@ -34,7 +34,7 @@ import { assert } from '../../protocol/base/assert.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
-import { outOfPlace } from '../../protocol/epoch/successor.ts';
+import { epochMismatch } from '../../protocol/epoch/successor.ts';
 import {
   type Change,
   type Control,
@@ -243,7 +243,7 @@ async function sign(file: string, options: OptionsOf<typeof defineSign>): Promis
  * offline has no reports, so `submit` checks again.
  */
 export function checkRepair({ epoch, reported }: EpochAtHand, control: Control): void {
-  const isOpen = reported !== null && outOfPlace(epoch, control, null) === null;
+  const isOpen = reported !== null && epochMismatch(epoch, control, null) === null;
   const sentence = isOpen ? repairProblem(epoch, control.body.changes, reported) : null;
   const remedy =
     'If the applications work, switch without --repair. Otherwise see `synod why`, and write the repair again.';
@@ -323,7 +323,7 @@ function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefi
     const end = 'refused' in proof ? proof : decodeControl(native.sha256, proof.control);
     assert(!('refused' in end), 'a proof that was checked holds');
     if (equalBytes(end.digest, control.digest)) return next;
-    if (outOfPlace(next, control, null) === null) continue; // EPO-34
+    if (epochMismatch(next, control, null) === null) continue; // EPO-34
     throw new Complaint({
       code: 'control-overtaken',
       sentence: `another change ended epoch ${next.epoch - 1}, at height ${next.start.height}: ${end.body.changes.map(describeChange).join('; ')}`,

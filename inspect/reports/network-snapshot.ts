@@ -14,7 +14,7 @@ import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import type { BlockHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { controlSigningBytes } from '../../protocol/epoch/control.ts';
-import { outOfPlace } from '../../protocol/epoch/successor.ts';
+import { epochMismatch } from '../../protocol/epoch/successor.ts';
 import type { Explanation } from '../../protocol/explanation.ts';
 import {
   type Control,
@@ -102,7 +102,7 @@ export function changeOf(
   document: EpochDocument,
 ): ChangeUnderWay | null {
   const { body, digest, signatures } = control;
-  if (outOfPlace(document, control, null) !== null) return null;
+  if (epochMismatch(document, control, null) !== null) return null;
   const message = controlSigningBytes(document.chainId, digest);
   const [signed, unsigned]: [string[], string[]] = [[], []];
   for (const { name, operatorKey } of document.members) {

@@ -111,7 +111,7 @@ const explanationSchema = z.object({
         votes: z
           .object({ heard: count, of: count, silentSince: time.nullable() })
           .nullable()
-          .describe('Votes arrived for `heard` of `of` recent places. `silentSince` is null while the peer votes.'),
+          .describe('Votes arrived for `heard` of `of` recent positions. `silentSince` is null while the peer votes.'),
       }),
     )
     .max(127),

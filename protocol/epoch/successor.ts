@@ -133,7 +133,7 @@ export function judgeRecovery(sha256: Sha256, epoch: EpochDocument, control: Con
   const isStart = epoch.epoch > 0 && equalBytes(blockHash(sha256, recovery.header), epoch.start.hash);
   if (!isStart && (!isOfEpoch || !equalBytes(base.chainId, epoch.chainId) || base.height <= epoch.start.height))
     return refuse('control-recovery', 'changes.0.header', `not a block of epoch ${epoch.epoch}`);
-  const mismatch = outOfPlace(epoch, control, base.height);
+  const mismatch = epochMismatch(epoch, control, base.height);
   if (mismatch !== null) return mismatch;
   const signers = signersOf(epoch, control);
   if ('refused' in signers) return signers;
@@ -145,7 +145,7 @@ export function judgeRecovery(sha256: Sha256, epoch: EpochDocument, control: Con
 
 /** The cheap part of `judgeControl`. Returns null if the transaction is for this epoch and names operators who may end it. */
 export function judgeAuthority(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
-  return outOfPlace(epoch, control, height) ?? unauthorised(epoch, control, height);
+  return epochMismatch(epoch, control, height) ?? unauthorised(epoch, control, height);
 }
 
 /**
@@ -182,7 +182,7 @@ export function nextEpoch(
 const refuse = (refused: ControlCode, field: string, problem: string): ControlRefusal => ({ refused, field, problem });
 
 /** [EPO-2] Returns why the transaction is not for this chain, epoch or height. Otherwise null. */
-export function outOfPlace(
+export function epochMismatch(
   epoch: EpochDocument,
   { body }: Pick<Control, 'body'>,
   height: Height | null,

@@ -16,7 +16,7 @@ export const proofs: Readonly<Record<string, readonly string[]>> = {
   ],
   'Null counts as height 0, at which nothing has expired and nobody is behind.': [
     'protocol/epoch/successor.ts discontinuous: height !== null => true',
-    'protocol/epoch/successor.ts outOfPlace: height !== null => true',
+    'protocol/epoch/successor.ts epochMismatch: height !== null => true',
   ],
   'No member has the name null, so the second half refuses too.': [
     'protocol/epoch/successor.ts unauthorised: own === null => false',

@@ -124,7 +124,7 @@ t.test('[EPO-29] signatures of an epoch count in its span, and at its end for on
   t.equal(verdict(6, rival), 'epoch-fork', 'another end');
   t.equal(verdict(7, rival), 'certificate-span', 'above the end, for a set that was made before the end was known');
   t.equal(verdict(3), 'inclusion-unproven', 'below it nothing tells a true block from a forged one');
-  const inclusion = world.positionAt(3);
+  const inclusion = world.inclusionAt(3);
   t.equal(codeOf(verifyCertificate(world.blocks[2]!.certificate, before, inclusion)), 'ok');
   t.equal(codeOf(verifyCertificate(rival.blocks[2]!.certificate, before, inclusion)), 'inclusion-unproven');
   const atZero = { ...world.blocks[0]!.block, header: { ...world.blocks[0]!.block.header, height: asHeight(0) } };
@@ -192,8 +192,8 @@ t.test('[EPO-28] [WIRE-40] receipts: an inclusion proof, or the end, and nothing
     const bare = fileOf(world, entry);
     t.equal(verdict(bare, { ...ignorant, epochs: epochsOf(world) }), 'ok', `${height}, by the genesis document alone`);
     t.equal(verdict(bare), height < 6 ? 'inclusion-unproven' : 'ok', `${height} without an inclusion proof`);
-    t.equal(verdict(fileOf(world, entry, world.positionAt(height))), 'ok', `${height} with its inclusion proof`);
-    t.equal(verdict(fileOf(world, entry, world.positionAt(height)), { ...ignorant, epochs: epochsOf(world) }), 'ok');
+    t.equal(verdict(fileOf(world, entry, world.inclusionAt(height))), 'ok', `${height} with its inclusion proof`);
+    t.equal(verdict(fileOf(world, entry, world.inclusionAt(height)), { ...ignorant, epochs: epochsOf(world) }), 'ok');
   }
   for (const entry of rival.blocks.slice(2)) {
     const { height } = entry.block.header;
@@ -201,7 +201,7 @@ t.test('[EPO-28] [WIRE-40] receipts: an inclusion proof, or the end, and nothing
     t.equal(verdict(forged, ignorant), 'ok', `${height} is forged well`);
     if (height < 6) t.equal(verdict(forged), 'inclusion-unproven');
     else t.equal(verdict(forged), height === 6 ? 'epoch-fork' : 'certificate-span');
-    for (const inclusion of [1, 2, 3, 4, 5].map((at) => world.positionAt(at)))
+    for (const inclusion of [1, 2, 3, 4, 5].map((at) => world.inclusionAt(at)))
       t.not(verdict(fileOf(rival, entry, inclusion)), 'ok', `${height} with the inclusion proof of another`);
   }
   // The inclusion proof of the certified block above proves those below.
@@ -211,10 +211,10 @@ t.test('[EPO-28] [WIRE-40] receipts: an inclusion proof, or the end, and nothing
     links: world.blocks.slice(3, 5).map(({ block }) => block.headerBytes),
   };
   const { certificate } = high;
-  t.equal(codeOf(verifyDecided({ ...linked, certificate, inclusion: world.positionAt(5) }, known)), 'ok');
-  t.equal(codeOf(verifyDecided({ ...linked, certificate, inclusion: world.positionAt(3) }, known)), 'ok');
+  t.equal(codeOf(verifyDecided({ ...linked, certificate, inclusion: world.inclusionAt(5) }, known)), 'ok');
+  t.equal(codeOf(verifyDecided({ ...linked, certificate, inclusion: world.inclusionAt(3) }, known)), 'ok');
   t.equal(
-    codeOf(verifyDecided({ ...linked, certificate, inclusion: world.positionAt(4) }, known)),
+    codeOf(verifyDecided({ ...linked, certificate, inclusion: world.inclusionAt(4) }, known)),
     'inclusion-unproven',
   );
   t.end();
@@ -238,7 +238,7 @@ t.test('[WIRE-40] a receipt has the fields that it needs, and each counts', (t) 
   const above = rivalAbove(world);
   t.equal(verdict(end), 'ok');
   t.equal(verdict({ ...end, ...above }), 'epoch-control', 'a block of the old epoch above the one that ended it');
-  const withProof = fileOf(world, world.blocks[1]!, world.positionAt(2));
+  const withProof = fileOf(world, world.blocks[1]!, world.inclusionAt(2));
   const known = () => ({ ...fresh(), epochs: epochsOf(world, world.links) });
   t.equal(verdict(withProof, known()), 'ok');
   const { nextLeaf, path } = withProof.inclusion!;
@@ -309,7 +309,7 @@ t.test('[EPO-28] [WIRE-23] a stream of an epoch that has ended: by inclusion pro
   };
   const known = () => verifierOf(world, epochsOf(world, world.links));
   const all = (inclusions: (height: number) => boolean) =>
-    world.blocks.map((each, i) => followed(each, inclusions(i + 1) ? world.positionAt(i + 1) : null));
+    world.blocks.map((each, i) => followed(each, inclusions(i + 1) ? world.inclusionAt(i + 1) : null));
   t.equal(
     feed(
       all(() => true),
@@ -384,7 +384,7 @@ t.test('[EPO-30] blocks first and the end later: a history that was believed is 
     t.equal(verifier.head?.height, count);
     epochs.add(world.links[0]!);
     const next = world.blocks.slice(count);
-    const codes = next.map((each, i) => codeOf(verifier.feed(followed(each, world.positionAt(count + i + 1)))));
+    const codes = next.map((each, i) => codeOf(verifier.feed(followed(each, world.inclusionAt(count + i + 1)))));
     t.equal(codes[0] ?? 'history-fork', 'history-fork', name);
     t.equal(verifier.head?.height, count, 'and nothing is built on it');
   }
@@ -406,7 +406,7 @@ t.test('[WIRE-41] a chain file is proven when all of it was read', async (t) => 
     const path = join(directory, name);
     const writer = await ChainFileWriter.create(path, world.genesis);
     for (const [i, each] of of.blocks.slice(0, to).entries())
-      await writer.append(followed(each, inclusions.includes(i + 1) ? world.positionAt(i + 1) : null));
+      await writer.append(followed(each, inclusions.includes(i + 1) ? world.inclusionAt(i + 1) : null));
     await writer.commit();
     let last = '';
     for await (const each of readChainFile(path, world.genesis, epochsOf(world, world.links)))
@@ -731,16 +731,16 @@ t.test('[EPO-28] several epochs that have ended: each by its own keys, and none 
     const height = i + 1;
     const isBelow = height < 15 && height % 5 !== 0;
     t.equal(verdict(entry, null), isBelow ? 'inclusion-unproven' : 'ok', `${height}`);
-    t.equal(verdict(entry, world.positionAt(height)), 'ok', `${height} with its inclusion proof`);
+    t.equal(verdict(entry, world.inclusionAt(height)), 'ok', `${height} with its inclusion proof`);
     // Try another block of this height signed by its own epoch, and the same block signed by every other epoch.
     const header = { ...entry.block.header, time: asWallTime(entry.block.header.time + 1) };
     const headerBytes = encodeHeader(header);
     const block = { ...entry.block, header, headerBytes, hash: asHash(sha256(headerBytes)) };
     const forged = { ...entry, block, certificate: world.certify(block, entry.epoch) };
-    if (entry.epoch.epoch < 3) t.not(verdict(forged, world.positionAt(height)), 'ok', `${height} forged`);
+    if (entry.epoch.epoch < 3) t.not(verdict(forged, world.inclusionAt(height)), 'ok', `${height} forged`);
     for (const epoch of world.documents)
       if (epoch !== entry.epoch)
-        t.not(verdict({ ...entry, certificate: world.certify(entry.block, epoch) }, world.positionAt(height)), 'ok');
+        t.not(verdict({ ...entry, certificate: world.certify(entry.block, epoch) }, world.inclusionAt(height)), 'ok');
   }
   t.end();
 });

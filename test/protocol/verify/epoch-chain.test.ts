@@ -72,7 +72,7 @@ t.test('[EPO-11] [WIRE-34] from the genesis document alone to the members of any
               headerBytes: block.headerBytes,
               links: [],
               certificate,
-              inclusion: world.positionAt(block.header.height),
+              inclusion: world.inclusionAt(block.header.height),
             },
             { genesis: world.genesis, crypto, epochs: chain },
           ),

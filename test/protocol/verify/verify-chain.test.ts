@@ -74,7 +74,7 @@ const headerOnly = ({ headerBytes }: Block, certificate: Certificate | null = nu
 });
 const bare = (height: number) => headerOnly(block(height));
 const certified = (height: number) => headerOnly(block(height), entry(height).certificate);
-const included = (height: number) => ({ ...certified(height), inclusion: world.positionAt(height) });
+const included = (height: number) => ({ ...certified(height), inclusion: world.inclusionAt(height) });
 
 /** Returns for each block the heights that it proves, or the code of its refusal. */
 const fed = (verifier: ChainVerifier, ...blocks: Parameters<ChainVerifier['feed']>[0][]) =>

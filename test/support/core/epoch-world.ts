@@ -269,7 +269,7 @@ export class EpochWorld {
   }
 
   /** [EPO-28] Returns a block's place, given the epoch proofs up to `known`. Null if none is needed or possible. */
-  positionAt(height: number, known: number = this.epoch.epoch): EpochInclusion | null {
+  inclusionAt(height: number, known: number = this.epoch.epoch): EpochInclusion | null {
     const end = this.documents[this.blocks[height - 1]!.epoch.epoch + 1];
     if (end === undefined || end.epoch > known || end.start.height === height) return null;
     return inclusionIn(

@@ -100,8 +100,8 @@ export class EpochNode {
     for (const each of this.#apis) each.pump();
   }
 
-  positionAt(height: number): EpochInclusion | null {
-    return this.inclusions ? this.world.positionAt(height, this.known) : null;
+  inclusionAt(height: number): EpochInclusion | null {
+    return this.inclusions ? this.world.inclusionAt(height, this.known) : null;
   }
 
   sound({ from }: api.QueryEpochs): api.Epochs {
@@ -263,7 +263,7 @@ class Api {
             firstTransaction: 0,
             transactionCount,
             proof: [],
-            inclusion: this.#node.positionAt(block.header.height),
+            inclusion: this.#node.inclusionAt(block.header.height),
           },
         ],
       });
@@ -276,7 +276,7 @@ class Api {
         ? null
         : block.bundles.map(({ payload, signature }) => ({ payload, signature }));
       stream.next += 1;
-      const inclusion = this.#node.positionAt(block.header.height);
+      const inclusion = this.#node.inclusionAt(block.header.height);
       this.send({
         kind: 'follow-blocks',
         blocks: [{ headerBytes: block.headerBytes, bundles, certificate, inclusion }],
