@@ -2,7 +2,7 @@
 groups:
   - name: synod
     rules:
-      # The first four rules follow the verdict that `synod why` and the console give.
+      # The first four rules follow the health status that `synod why` and the console give.
       - alert: SynodUsersNotServed
         expr: >-
           (synod_service{code="stopped"} == 1)
@@ -36,7 +36,7 @@ groups:
           summary: "No result of the application can be proved, says {{ $labels.member }}"
           description: "`synod why` shows which members agree on the state."
 
-      # This also catches a verdict that keeps changing between troubles. A full uplink has its own rule.
+      # This also catches a health status that keeps changing between troubles. A full uplink has its own rule.
       - alert: SynodServiceDegraded
         expr: >-
           (sum by (job, instance) (synod_service{code!~"idle|served"}) == 1

@@ -259,7 +259,7 @@ export type CoreEvent =
   | { readonly type: 'view-change-started'; readonly view: View; readonly reason: string }
   | { readonly type: 'view-entered'; readonly view: View; readonly primary: ReplicaId }
   /** This replica is transferring leadership. The lead may pass other members on its way (PLACE-4). */
-  | { readonly type: 'handing-over'; readonly to: ReplicaId }
+  | { readonly type: 'transferring-leadership'; readonly to: ReplicaId }
   | { readonly type: 'prepared'; readonly view: View; readonly height: Height }
   | { readonly type: 'checkpoint-stable'; readonly height: Height }
   /** The state of a certified checkpoint was fetched from peers. `deliver` continues above this height. */

@@ -100,7 +100,7 @@ export interface CatchUpView {
   /** Peers that were asked and have not answered yet. */
   readonly asked: readonly ReplicaId[];
   /** Peers that gave no useful answer, and are skipped for a while. */
-  readonly passedOver: readonly ReplicaId[];
+  readonly skipped: readonly ReplicaId[];
   /** How many chunks of the checkpoint's state have arrived. */
   readonly chunks: { readonly have: number; readonly need: number } | null;
 }

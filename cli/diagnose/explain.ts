@@ -128,7 +128,7 @@ const askHttpApis = (subject: string, options: Options): Promise<Told[]> =>
 
 async function ask({ name: known, http }: Endpoint, subject: string, timeout: number): Promise<Told> {
   const name = printable(known ?? http ?? 'replica');
-  if (http === null) return { http, name, answer: null, problem: 'no-door' };
+  if (http === null) return { http, name, answer: null, problem: 'no-http-api' };
   const answer = await fetchAnswer(`${http}/v1/explain/${subject}`, timeout);
   if ('problem' in answer) return { http, name, answer: null, problem: answer.problem };
   const parsed = answerSchema.safeParse(answer.json);

@@ -153,7 +153,7 @@ export const describeAccess: ReadonlyMap<string, string> = new Map([
 ]);
 
 const problems: Readonly<Record<string, string>> = {
-  'no-door': 'its config names no HTTP API, or is not here',
+  'no-http-api': 'its config names no HTTP API, or is not here',
   'no-signed-answer': 'it gives no signed answer',
   timeout: 'no answer in time',
   econnrefused: 'nobody listens there',

@@ -123,7 +123,7 @@ export class ObserverPort implements ReplicaPort {
       // An observer does not vote.
       quorum: 0,
       window,
-      catchUp: since === null || !isBehind ? null : { since, what: 'blocks', asked: [], passedOver: [], chunks: null },
+      catchUp: since === null || !isBehind ? null : { since, what: 'blocks', asked: [], skipped: [], chunks: null },
       clock: null,
       pace: null,
       stalls: { loop: null, disk: null, loopMs: 0, diskMs: 0 },

@@ -286,7 +286,7 @@ export class Replica implements PeerEvents {
   /** [OPS-3] Returns the event with names for the log, because a member's number is valid for one epoch only. */
   #withNames(event: Ready['events'][number]) {
     if (event.type === 'view-entered') return { ...event, primary: this.#nameOf(event.primary) };
-    return event.type === 'handing-over' ? { ...event, to: this.#nameOf(event.to) } : { ...event };
+    return event.type === 'transferring-leadership' ? { ...event, to: this.#nameOf(event.to) } : { ...event };
   }
 
   /** Reports the results of a turn to subscribers, metrics and the logger. */
@@ -299,7 +299,7 @@ export class Replica implements PeerEvents {
     this.#parts.evidence.entered(ready.records);
     for (const event of ready.events) {
       this.#parts.meter.count('synod_events_total', { type: event.type });
-      if (event.type === 'handing-over') this.#isTransferring = true;
+      if (event.type === 'transferring-leadership') this.#isTransferring = true;
       if (event.type === 'prepared') this.#phases.prepared(event.height);
       else this.#parts.logger.info(this.#withNames(event), event.type);
       for (const subscriber of this.#subscribers) subscriber.event?.(event);

@@ -131,7 +131,7 @@ function describeEvent(event: CoreEvent, nameOf: NameOf): string {
       return `asks for view ${event.view}: ${printable(event.reason)}`;
     case 'view-entered':
       return `enters view ${event.view} under ${nameOf(event.primary)}`;
-    case 'handing-over':
+    case 'transferring-leadership':
       return `transfers leadership to ${nameOf(event.to)}`;
     case 'prepared':
       return `height ${event.height} is prepared in view ${event.view}`;

@@ -183,7 +183,7 @@ export class Overview {
       return { ...found, code: 'unknown', words: 'nothing is known of the network', isOutage: false, causes };
     }
     // A member that only this health checker cannot use comes last, because the network is not affected.
-    const unheard = found.causes.filter(({ code }) => code === 'door-silent');
+    const unheard = found.causes.filter(({ code }) => code === 'recording-missing');
     const said = found.causes.filter((each) => !unheard.includes(each));
     const isFirst = ({ code }: Finding) => code === 'fork' || (code !== 'accused' && !found.isOutage);
     const causes = [

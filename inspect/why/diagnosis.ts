@@ -176,7 +176,7 @@ type ElectionStage = 'leader' | 'promise' | 'vote' | 'noted';
 /** Causes that appear only when several replicas are asked. */
 export type NetworkCause =
   /** The replica gives no report, but its peers receive its messages. */
-  | About<'door-silent'>
+  | About<'recording-missing'>
   /** These replicas run but reach no quorum. The others continue without them. */
   | (About<'cut-off'> & Counted)
   /** Enough replicas run, but no quorum of them is connected. */
@@ -668,7 +668,7 @@ function plainActionFor(cause: Cause): Action | null {
     case 'throttled':
     case 'not-voting':
     case 'asks-alone':
-    case 'door-silent':
+    case 'recording-missing':
       return { code: 'look', who, count: who.length };
     case 'uplink-full':
       return { code: 'widen', who, count: who.length };

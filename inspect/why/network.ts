@@ -262,13 +262,13 @@ function connectivityOf({
   const pairs = up < quorum || isSplit ? [] : brokenPairs(connected, hidden);
   if (pairs.length > 0)
     causes.push({ code: 'link-down', who: [...new Set(pairs.flat())].sort(byId), since: null, pairs });
-  if (silentEndpoints.length > 0) causes.push({ code: 'door-silent', who: silentEndpoints, since: null });
+  if (silentEndpoints.length > 0) causes.push({ code: 'recording-missing', who: silentEndpoints, since: null });
   const claims = respondents.flatMap((respondent) => respondent.claims);
   const explained = causes.map((cause) => {
     const isOfDown = cause.code === 'no-quorum' || cause.code === 'member-away';
     const concerns = ({ who: [to], by: [from] }: Reason) =>
       down.includes(to!) ? isOfDown : !isOfDown && (cause.who.includes(to!) || cause.who.includes(from!));
-    return cause.code === 'door-silent'
+    return cause.code === 'recording-missing'
       ? cause
       : withReasons(cause, claims.filter(concerns), Math.floor((all.length - 1) / 3));
   });

@@ -69,7 +69,7 @@ const explanationSchema = z.object({
       since: time,
       what: z.enum(['blocks', 'checkpoint', 'state']),
       asked: ids,
-      passedOver: ids,
+      skipped: ids,
       chunks: progress,
     })
     .nullable(),

@@ -241,7 +241,7 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
       return `two processes use the key of ${who()}, at ${at}`;
     }
     case 'throttled':
-      return `the messages of ${who()} cost more than a member's share, and are held back`;
+      return `the messages of ${who()} cost more than a member's share, and are throttled`;
     case 'uplink-full':
       return `the ${cause.who.length === 1 ? `uplink of ${who()} is` : `uplinks of ${who()} are`} full`;
     case 'not-voting':
@@ -250,7 +250,7 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
       return `only ${who()} ${cause.who.length === 1 ? 'asks' : 'ask'} for view ${cause.view}, and ${cause.who.length === 1 ? 'does' : 'do'} not vote meanwhile`;
     case 'member-away':
       return `${lastHeard(cause.who, formatter)}; ${cause.have} of ${cause.of} answer, ${cause.need} are needed`;
-    case 'door-silent':
+    case 'recording-missing':
       return `no report comes from ${who()}, and the peers hear ${cause.who.length === 1 ? 'it' : 'them'}`;
     case 'cut-off':
       return `${who()} ${cause.who.length === 1 ? 'runs and does' : 'run and do'} not hear a quorum${lasting}; the others do, ${cause.have} of ${cause.of}`;

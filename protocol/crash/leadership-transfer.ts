@@ -37,7 +37,7 @@ export function beginTransfer(s: CrashState, lead: Lead | null): void {
     const to = asReplicaId((s.self + distance) % n);
     if (!isWell(s, to) || !lead.mayLead(to)) continue;
     s.transfer = { to, since: s.now };
-    s.out.events.push({ type: 'handing-over', to });
+    s.out.events.push({ type: 'transferring-leadership', to });
     return;
   }
 }

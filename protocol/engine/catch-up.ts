@@ -570,7 +570,7 @@ export class CatchUp {
       since: this.#gainedAt,
       what: this.#fetching,
       asked: [...new Set(asked)].filter((peer) => peer !== undefined),
-      passedOver: [...this.#skippedUntil.keys()].filter((peer) => this.#isSkipped(host, peer)),
+      skipped: [...this.#skippedUntil.keys()].filter((peer) => this.#isSkipped(host, peer)),
       chunks: transfer === null ? null : { have: transfer.chunks.size, need: STATE_CHUNKS },
     };
   }

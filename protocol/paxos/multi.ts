@@ -228,7 +228,7 @@ export class MultiPaxos extends CrashCore {
   /** [CFT-H-3] Starts an election without a pre-vote, at the request of the latest leader. */
   #onTakeOver(ballot: View): void {
     if (this.proposer.phase !== 'idle' || !this.mayLead(this.s.self)) return;
-    if (ballot === this.election.followed && ballot === this.ballot) this.campaign('the leader hands over');
+    if (ballot === this.election.followed && ballot === this.ballot) this.campaign('the leader transfers leadership');
   }
 
   // ---- what comes in ------------------------------------------------------------------------------------------------

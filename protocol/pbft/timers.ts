@@ -97,13 +97,13 @@ export function statusOf(s: PbftState) {
 /** [STALL-2] Transfers leadership on the operator's command, or before a planned stop. */
 export function onTransferRequest(s: PbftState): void {
   declineLead(s);
-  transferLeadership(s, primaryOf(s, next.view(s.view.number)), 'this primary hands over');
+  transferLeadership(s, primaryOf(s, next.view(s.view.number)), 'this primary transfers leadership');
 }
 
 /** [STALL-2] [PLACE-4] Gives up the view, so that the lead moves towards `to`. The others follow at once. */
 function transferLeadership(s: PbftState, to: ReplicaId, reason: string): void {
   if (s.view.mode !== 'active' || s.quarantine !== null || !isPrimary(s) || !seesQuorum(s)) return;
-  s.out.events.push({ type: 'handing-over', to });
+  s.out.events.push({ type: 'transferring-leadership', to });
   startViewChange(s, next.view(s.view.number), reason);
 }
 

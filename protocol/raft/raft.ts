@@ -221,7 +221,7 @@ export class Raft extends CrashCore {
   /** [CFT-H-3] Starts an election without a pre-vote, at the request of the latest leader. */
   #onTimeoutNow(term: View, sender: ReplicaId): void {
     if (this.#term.role !== 'follower' || term !== this.#term.number || this.#r.unsure > this.#log.decided) return;
-    if (this.#election.followed === this.#viewOf(term, sender)) this.#campaign('the leader hands over');
+    if (this.#election.followed === this.#viewOf(term, sender)) this.#campaign('the leader transfers leadership');
   }
 
   // ---- what comes in ------------------------------------------------------------------------------------------------

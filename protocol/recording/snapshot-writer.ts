@@ -18,7 +18,7 @@ import { GrowingWriter } from '../wire/cursor.ts';
 import type { ReplicaMessage, SignedMessage } from '../wire/replica-messages.ts';
 
 /** The version of the format. The content depends on the software that wrote the snapshot. */
-export const SNAPSHOT_VERSION = 3;
+export const SNAPSHOT_VERSION = 4;
 /** The type of a composite value, stored as the first element of its array. */
 export const SORT = {
   array: 0,

@@ -103,7 +103,7 @@ function watchMoves(cluster: Cluster, { layout }: AttackSetting, users: readonly
     watch?.(id, ready);
     for (const event of ready.events) {
       if (event.type === 'view-entered' && event.primary === target) target = null;
-      if (event.type !== 'handing-over') continue;
+      if (event.type !== 'transferring-leadership') continue;
       if (!cluster.byzantine.has(id) && isBetter(event.to, id)) target = event.to;
       if (event.to === target) movers.push(id);
     }

@@ -16,8 +16,8 @@ t.setTimeout(0);
 
 /** The reasons that a replica may give for leaving a leader during a transfer. A silent leader is not among them. */
 const HANDED_OVER: ReadonlySet<unknown> = new Set([
-  'the leader hands over',
-  'this primary hands over',
+  'the leader transfers leadership',
+  'this primary transfers leadership',
   'the primary gave its view up',
 ]);
 
@@ -37,7 +37,7 @@ for (const protocol of LED)
         const others = stage.names.filter((name) => name !== leader);
         const before = new Map(others.map((name) => [name, stage.said(name).length]));
         t.equal((await stage.ended(leader, 'SIGTERM')).code, 0);
-        const to = stage.said(leader).find(({ type }) => type === 'handing-over');
+        const to = stage.said(leader).find(({ type }) => type === 'transferring-leadership');
         t.ok(to, `${leader} hands over`);
         t.equal((await synod(['submit', '--network', directory, `without ${leader}`])).code, 0);
         t.not(await stage.primary(), leader);

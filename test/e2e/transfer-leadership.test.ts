@@ -14,31 +14,37 @@ import { testdir } from '../support/testdir.ts';
 t.setTimeout(0);
 
 for (const protocol of ['pbft', 'raft'] as const)
-  t.test(`[PLACE-6] ${protocol}: the leader hands over on its operator's command, and keeps running`, async (t) => {
-    const directory = join(testdir(t), 'net');
-    // Long enough that a busy machine causes no timeout.
-    const stage = await ChaosStage.create({ directory, protocol, parameters: { viewTimeoutMs: 5_000 } });
-    const transferLeadership = (name: string, timeout = '120s') =>
-      synod(['transfer-leadership', join(directory, name), '--timeout', timeout]);
-    try {
-      for (const name of stage.names) stage.start(name);
-      await stage.allUp();
-      t.equal((await synod(['submit', '--network', directory, 'before'])).code, 0);
-      const leader = (await stage.primary()) ?? '';
-      t.match(await transferLeadership(leader), {
-        code: 0,
-        stdout: new RegExp(`^${leader} has transferred leadership, and node-\\d leads`),
-      });
-      t.match(await transferLeadership(leader), { code: 0, stdout: /^node-\d leads already/ });
-      t.equal((await synod(['submit', '--network', directory, 'after'])).code, 0);
-      await stage.allEqual();
-      t.ok((await stage.end()).every(({ code }) => code === 0));
+  t.test(
+    `[PLACE-6] ${protocol}: the leader transfers leadership on its operator's command, and keeps running`,
+    async (t) => {
+      const directory = join(testdir(t), 'net');
+      // Long enough that a busy machine causes no timeout.
+      const stage = await ChaosStage.create({ directory, protocol, parameters: { viewTimeoutMs: 5_000 } });
+      const transferLeadership = (name: string, timeout = '120s') =>
+        synod(['transfer-leadership', join(directory, name), '--timeout', timeout]);
+      try {
+        for (const name of stage.names) stage.start(name);
+        await stage.allUp();
+        t.equal((await synod(['submit', '--network', directory, 'before'])).code, 0);
+        const leader = (await stage.primary()) ?? '';
+        t.match(await transferLeadership(leader), {
+          code: 0,
+          stdout: new RegExp(`^${leader} has transferred leadership, and node-\\d leads`),
+        });
+        t.match(await transferLeadership(leader), { code: 0, stdout: /^node-\d leads already/ });
+        t.equal((await synod(['submit', '--network', directory, 'after'])).code, 0);
+        await stage.allEqual();
+        t.ok((await stage.end()).every(({ code }) => code === 0));
 
-      t.match(await transferLeadership(leader, '1s'), { code: 1, stderr: /transfer-failed/ });
-      const config = loadConfig(join(directory, leader, 'config.json'));
-      t.ok('dataDir' in config && !existsSync(transferFiles(config).request), 'no request is left for the next start');
-      t.same(stage.troubles, []);
-    } finally {
-      await stage.end();
-    }
-  });
+        t.match(await transferLeadership(leader, '1s'), { code: 1, stderr: /transfer-failed/ });
+        const config = loadConfig(join(directory, leader, 'config.json'));
+        t.ok(
+          'dataDir' in config && !existsSync(transferFiles(config).request),
+          'no request is left for the next start',
+        );
+        t.same(stage.troubles, []);
+      } finally {
+        await stage.end();
+      }
+    },
+  );

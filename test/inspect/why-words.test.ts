@@ -295,7 +295,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [
     { code: 'throttled', who: ids(2), since: null },
-    "the messages of east cost more than a member's share, and are held back",
+    "the messages of east cost more than a member's share, and are throttled",
   ],
   [
     { code: 'log-pinned', who: ids(2), since: null, stage: 'durable', height: 7 },
@@ -341,7 +341,7 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'app-code', who: ids(1), since: null },
     "the application's code at south differs from that of the others, and the chain names no application",
   ],
-  [{ code: 'door-silent', who: ids(1), since: null }, 'no report comes from south, and the peers hear it'],
+  [{ code: 'recording-missing', who: ids(1), since: null }, 'no report comes from south, and the peers hear it'],
   [
     { code: 'cut-off', who: ids(0), since: ago(9_000), have: 3, need: 3, of: 4 },
     'north runs and does not hear a quorum for 9.0 s; the others do, 3 of 4',
@@ -406,7 +406,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'two-proposals': 'wait',
     'proven-faulty': 'replace',
     'duplicate-process': 'stop',
-    'door-silent': 'look',
+    'recording-missing': 'look',
     'cut-off': 'connect',
     split: 'connect',
     'link-down': 'connect',
@@ -420,7 +420,7 @@ t.test('each cause in words, and each has an action or none on purpose', async (
   const ofSeveral: readonly CauseCode[] = [
     'app-missing',
     'app-code',
-    'door-silent',
+    'recording-missing',
     'asks-alone',
     'cut-off',
     'split',
@@ -618,7 +618,7 @@ t.test('WHY-4: a cause that follows from the problem of another replica is omitt
   t.strictSame(codes(blames, blames, report(), slow), ['disk-slow 3 by 3', 'votes-missing 2 by 0,1'].sort(byCount));
   const without = report({ waits: [wait('pre-prepare', [0], 1)] });
   t.strictSame(codes(blames, blames, without, without), ['proposal-missing 0 by 2,3']);
-  t.strictSame(codes(report(), report(), null, report()), ['door-silent 2 by ']);
+  t.strictSame(codes(report(), report(), null, report()), ['recording-missing 2 by ']);
   t.match(asked([null, null, null, null]), { state: 'unreachable', action: { code: 'start' } });
 });
 /** Causes that more replicas report come first. */

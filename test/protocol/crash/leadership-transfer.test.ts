@@ -83,7 +83,7 @@ for (const protocol of LED)
       else
         t.same(
           runs.map(({ at, detail }) => [Number(at), JSON.parse(detail).reason]),
-          [[successor, 'the leader hands over']],
+          [[successor, 'the leader transfers leadership']],
         );
       // The old leader stops, as planned.
       cluster.crash(leader);
@@ -112,7 +112,7 @@ t.test('CFT-H-1: a transfer does nothing at a follower, or without a successor',
     transferAt(cluster, leader);
     cluster.run(T);
     t.notOk(
-      cluster.events.some(({ type, at }) => type === 'handing-over' && at === leader),
+      cluster.events.some(({ type, at }) => type === 'transferring-leadership' && at === leader),
       protocol,
     );
     t.ok(started(cluster).length >= then);
@@ -129,7 +129,7 @@ t.test(
     t.notOk(solo.isActive);
     const follows = raftFollower();
     follows.take(connected(0), leading(0, 1), { type: 'transfer-leadership' });
-    t.same(follows.events('handing-over'), [], 'a follower has nothing to transfer');
+    t.same(follows.events('transferring-leadership'), [], 'a follower has nothing to transfer');
   },
 );
 
@@ -144,7 +144,7 @@ t.test('CFT-H-1: the successor is the next replica that is well and may lead, an
   const successors = (s: CrashState, lead: Lead | null) => {
     beginTransfer(s, lead);
     beginTransfer(s, lead);
-    return s.out.events.flatMap((event) => (event.type === 'handing-over' ? event.to : []));
+    return s.out.events.flatMap((event) => (event.type === 'transferring-leadership' ? event.to : []));
   };
   t.same(successors(withPeers({}, {}), willing), [0]);
   t.same(successors(withPeers({ connected: false }, {}), willing), [1]);

@@ -207,7 +207,7 @@ t.test('PXS-M-6: a leader transfers leadership only when all that binds it is ch
   t.equal(r.hear(1, 'accepted 3 b1'), 'decide b1; take-over 3 to 1');
   t.equal(r.until(isLeaderless(r)), 0);
   r.step({ type: 'transfer-leadership' });
-  t.equal(r.events.filter(({ type }) => type === 'handing-over').length, 1, 'it leads no more');
+  t.equal(r.events.filter(({ type }) => type === 'transferring-leadership').length, 1, 'it leads no more');
 });
 
 t.test('PXS-M-7: a leader resigns if it cannot fetch a block that a promise reports as decided', async (t) => {

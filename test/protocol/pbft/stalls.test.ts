@@ -145,7 +145,7 @@ t.test('STALL-3: timers use the monotonic clock; block times use the wall clock'
 
 t.test('STALL-2: only an active primary that sees a quorum transfers leadership', async (t) => {
   const transfer = (solo: Solo) => solo.all({ type: 'transfer-leadership' }).events;
-  t.match(transfer(replica({ self: 0 })), [{ type: 'handing-over', to: 1 }, { view: 1 }]);
+  t.match(transfer(replica({ self: 0 })), [{ type: 'transferring-leadership', to: 1 }, { view: 1 }]);
   const between = replica({ self: 1 });
   leave(between);
   t.strictSame([replica(), new Solo({ self: 0 }).connect([1]), between].flatMap(transfer), []);

@@ -62,7 +62,7 @@ const coherent = {
   quarantine: (r, { targets }) =>
     Object.assign(r.explanation, { phase: 'quarantine', waits: waitOf(r, 'standing', targets) }),
   behind: ({ explanation: e }, { targets }) => {
-    const catchUp = { since: e.at - HOUR, what: 'blocks', asked: targets, passedOver: [], chunks: null };
+    const catchUp = { since: e.at - HOUR, what: 'blocks', asked: targets, skipped: [], chunks: null };
     Object.assign(e, { highestSeen: e.height + 999, catchUp });
   },
   'low disks': (r, { targets, liars }) =>
