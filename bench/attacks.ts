@@ -99,7 +99,8 @@ class Attacker {
   }
 
   question(message: Follow | QueryBundle | { readonly kind: 'query-head' }): Bytes {
-    const [{ kind }, payload] = [message, encodePayload(message)];
+    const { kind } = message;
+    const payload = encodePayload(message);
     return encodeFrame({
       kind,
       payload,
@@ -110,7 +111,8 @@ class Attacker {
 
   /** Returns the first bundle of a new session, with so many transactions of one byte. */
   bundle(count: number, signer = this.#key): Bytes {
-    const [client, validUntil] = [signer.publicKey, asHeight(this.task.height + 4_000)];
+    const client = signer.publicKey;
+    const validUntil = asHeight(this.task.height + 4_000);
     const transactions = new Array<Bytes>(count).fill(randomBytes(1));
     const payload = encodeBundlePayload({ client, session: randomInt(2 ** 47), sequence: 1, validUntil, transactions });
     const signature = signer.signBundle(asHash(native.sha256(payload)));

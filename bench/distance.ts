@@ -59,7 +59,9 @@ export interface DistanceResult {
 type Ask = (member: Host) => Promise<() => void>;
 
 export async function measureDistance(plan: DistancePlan, say: (what: string) => void): Promise<DistanceResult> {
-  const [revision, loadBefore, comet] = [revisionNow(), loadNow(), findRivals().get('cometbft')];
+  const revision = revisionNow();
+const loadBefore = loadNow();
+const comet = findRivals().get('cometbft');
   const measured = [];
   for (const name of plan.placements) {
     const regions = PLACEMENTS[name];
@@ -151,7 +153,8 @@ async function offer(hosts: readonly Host[], asks: Record<string, Ask>, warmup: 
   for (let i = 0; i < RATE * (warmup + seconds); i++) {
     dueAt -= (1_000 * Math.log(1 - Math.random())) / RATE;
     await pause(Math.max(0, dueAt - performance.now()));
-    const [member, { ask, times }] = [i % hosts.length, kinds[Math.floor(i / hosts.length) % kinds.length]!];
+    const member = i % hosts.length;
+const { ask, times } = kinds[Math.floor(i / hosts.length) % kinds.length]!;
     const since = performance.now();
     const asked = ask(hosts[member]!).catch((error: unknown) => () => expect(false, String(error)));
     if (i < RATE * warmup) continue;

@@ -172,7 +172,8 @@ async function untilEpoch(cluster: BenchCluster, epoch: number, names: readonly 
 
 const untilClose = (cluster: BenchCluster): Promise<void> =>
   eventually('the observer is close', async () => {
-    const [there, { height }] = [await cluster.status(fifth), await cluster.lead()];
+    const there = await cluster.status(fifth);
+    const { height } = await cluster.lead();
     return there !== null && height - there.height < 64;
   });
 

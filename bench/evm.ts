@@ -101,7 +101,8 @@ function secondsOf(cluster: BenchCluster): number[] {
 
 /** Calls `each` several times a second, without waiting for its result. */
 async function paced(slices: number, each: (slice: number) => Promise<unknown>): Promise<void> {
-  const [began, all] = [performance.now(), [] as Promise<unknown>[]];
+  const began = performance.now();
+  const all = [] as Promise<unknown>[];
   for (let slice = 0; slice < slices; slice++) {
     await pause(Math.max(0, began + (1_000 * slice) / SLICES_PER_SECOND - performance.now()));
     all.push(each(slice));
@@ -143,11 +144,13 @@ class LoneSender {
 
   /** Sends one transfer after another, at random moments. */
   async probe(url: string, seconds: number) {
-    const [times, blocks]: [number[], number[]] = [[], []];
+    const times: number[] = [];
+    const blocks: number[] = [];
     for (const end = performance.now() + 1_000 * seconds; performance.now() < end; ) {
       await pause(1_000 * Math.random());
       const raw = this.account.sign({ nonce: this.#nonce++ });
-      const [head, began] = [Number(await callRpc(url, 'eth_blockNumber')), performance.now()];
+      const head = Number(await callRpc(url, 'eth_blockNumber'));
+      const began = performance.now();
       await callRpc(url, 'eth_sendRawTransaction', [raw]);
       await until(() => receiptOf(url, raw), 10);
       times.push(performance.now() - began);

@@ -67,7 +67,8 @@ class Member {
   /** Returns bundle number `i` of eight clients, each with one session. */
   bundle(i: number, more: Partial<Bundle> = {}): SignedBundle {
     const signer = this.#clients[i % this.#clients.length]!;
-    const [sequence, validUntil] = [1 + Math.floor(i / this.#clients.length), asHeight(this.task.height + 4_000)];
+    const sequence = 1 + Math.floor(i / this.#clients.length);
+    const validUntil = asHeight(this.task.height + 4_000);
     const bundle = { client: signer.publicKey, session: 1, sequence, validUntil, transactions: [randomBytes(8)] };
     const payload = encodeBundlePayload({ ...bundle, ...more });
     const signature = signer.signBundle(asHash(native.sha256(payload)));
@@ -153,7 +154,8 @@ export async function attackAsMember(task: MemberTask): Promise<void> {
   const list: (ReplicaMessage | Bytes)[] = attacks[task.attack](new Member(task, genesis));
   const frames = list.map((message): [Bytes, Lane] => {
     if (message instanceof Uint8Array) return [message, 'vote'];
-    const [{ kind }, payload] = [message, encodePayload(message)];
+    const { kind } = message;
+    const payload = encodePayload(message);
     const signature = signBytes(secret, signingBytes(chainId, message, payload));
     return [encodeFrame({ kind, payload, sender, signature }), laneOf(kind)];
   });
@@ -178,7 +180,7 @@ export async function attackAsMember(task: MemberTask): Promise<void> {
   setPriority(5);
   let next = 0;
   const flood = () => {
-    for (let [count, bytes] = [0, 0]; count < TICK_FRAMES_MAX && bytes < TICK_BYTES_MAX; count++) {
+    for (let count = 0, bytes = 0; count < TICK_FRAMES_MAX && bytes < TICK_BYTES_MAX; count++) {
       const [frame, lane] = frames[next++ % frames.length]!;
       transport.broadcast(frame, lane);
       bytes += frame.length;

@@ -13,7 +13,12 @@ import { mean } from './harness/regions.ts';
 import { whole } from './report.ts';
 import { bestRate, captionOf, SWEEPS, type SweepResult, sweepTable } from './sweeps.ts';
 
-const [WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM] = [760, 400, 70, 580, 70, 310];
+const WIDTH = 760;
+const HEIGHT = 400;
+const LEFT = 70;
+const RIGHT = 580;
+const TOP = 70;
+const BOTTOM = 310;
 const LABEL_HEIGHT = 17;
 /** Of Okabe and Ito's palette, which colour-blind readers can tell apart. */
 const COLOURS = ['#0072b2', '#009e73', '#d55e00', '#cc79a7', '#e69f00', '#56b4e9'];
@@ -41,10 +46,12 @@ const rule = (y: number, kind: string) => `<path d="M${LEFT} ${y}H${RIGHT}" clas
 
 /** Returns the ticks of the rate's axis, and the height of a rate between 0 and 1. */
 function axisOf(rates: readonly number[], isLogarithmic: boolean) {
-  const [low, high] = [Math.max(1, Math.min(...rates)), Math.max(10, ...rates)];
+  const low = Math.max(1, Math.min(...rates));
+  const high = Math.max(10, ...rates);
   const round = Array.from({ length: 24 }, (_, i) => [1, 2, 5][i % 3]! * 10 ** Math.floor(i / 3));
   if (isLogarithmic) {
-    const [first, last] = [round.findLast((tick) => tick <= low)!, round.find((tick) => tick > high)!];
+    const first = round.findLast((tick) => tick <= low)!;
+    const last = round.find((tick) => tick > high)!;
     const ticks = round.filter((tick) => tick >= first && tick <= last);
     return { ticks, shareOf: (rate: number) => Math.log(Math.max(1, rate) / first) / Math.log(last / first) };
   }
@@ -92,7 +99,9 @@ function figureOf(result: SweepResult): string {
 }
 
 function barsOf(result: DistanceResult): string {
-  const [left, right, barHeight] = [210, 620, 18];
+  const left = 210;
+  const right = 620;
+  const barHeight = 18;
   const { placements } = result;
   const most = Math.ceil(
     Math.max(...placements.flatMap(({ limitMs, waits }) => waits.map(({ meansMs }) => mean(meansMs) / limitMs))),
@@ -111,7 +120,8 @@ function barsOf(result: DistanceResult): string {
     const top = TOP - 18 + Math.round((row * (BOTTOM - TOP + 18)) / placements.length);
     parts.push(text(16, top + 13, `${regions.join(', ')}: the limit is ${whole(limitMs)} ms`));
     for (const [i, { name, meansMs }] of waits.entries()) {
-      const [y, limits] = [top + 30 + i * (barHeight + 2), mean(meansMs) / limitMs];
+      const y = top + 30 + i * (barHeight + 2);
+      const limits = mean(meansMs) / limitMs;
       parts.push(
         text(left - 10, y + 4, name, 'end'),
         `<path d="M${left} ${y}H${xOf(limits)}" stroke="${COLOURS[i]}" stroke-width="${barHeight}"/>`,

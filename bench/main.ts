@@ -306,7 +306,8 @@ function plan(options: Options, seconds: number, wants: (part: Part) => boolean)
     const n = options.n ?? membersMin(protocol);
     return { ...scenario(n, size, bundle, true), protocol, name: `${protocol}, n=${n} ${size} B x ${bundle}` };
   };
-  const [first, size] = [options.n ?? 4, options.size ?? 256];
+  const first = options.n ?? 4;
+  const size = options.size ?? 256;
   const large = options.bundle ?? 500;
   return [
     ...(wants('throughput')

@@ -99,7 +99,8 @@ export const measureFaultyMember = (
   withCluster(async (cluster) => {
     const client = await clientOf(cluster);
     const users = new Array<User>(USERS).fill((bytes) => client.submit(bytes));
-    const [name, honest] = [cluster.names.at(-1)!, cluster.names.slice(0, -1)]; // there are four
+    const name = cluster.names.at(-1)!;
+    const honest = cluster.names.slice(0, -1); // there are four
     try {
       await largeBlocks(client);
       await cluster.kill(name);
@@ -207,7 +208,8 @@ async function largeBlocks(client: Client): Promise<Hash[]> {
 
 /** Returns transactions a second, after a while to settle. */
 async function rateOf(users: readonly User[], seconds: number): Promise<number> {
-  let [count, goesOn] = [0, true];
+  let count = 0;
+  let goesOn = true;
   const running = users.map(async (submit) => {
     for (; goesOn; count++) await submit(randomBytes(256));
   });

@@ -109,7 +109,8 @@ async function measure(system: System, task: UsersTask): Promise<Omit<Point, 'sy
     onMark: () => marks.push({ members: system.usage(), users: [usageOf(worker.pid) ?? []].flat() }),
   });
   const { failedRounds, ...result } = await worker.result<UsersResult>();
-  const [begin, end] = [marks[0]!, marks[1]!]; // a worker that ends well has sent both
+  const begin = marks[0]!;
+  const end = marks[1]!; // a worker that ends well has sent both
   const cpu = (usages: readonly Usage[]) => usages.reduce((sum, { cpuSeconds }) => sum + cpuSeconds, 0);
   return {
     ...result,

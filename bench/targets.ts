@@ -37,7 +37,8 @@ export function targetsOf({ scenarios, failover, epochs, catchUp, floors }: RunR
     targets.push({ name, value, wanted: `at most ${limit}${unit}`, met: value <= limit });
   const ceiling = scenarios.find(({ standIns }) => standIns.sign && standIns.sync);
   const full = scenarios.find((each) => ceiling !== undefined && isProduct(each) && isSameLoad(each, ceiling));
-  const [reached, possible] = [rateOf(full), rateOf(ceiling)];
+  const reached = rateOf(full);
+  const possible = rateOf(ceiling);
   if (reached !== undefined && possible !== undefined)
     targets.push({
       name: 'share of the ceiling without signatures and syncs',

@@ -118,7 +118,8 @@ export function verifyRange({ sha256, leaves, start, size, proof, root }: RangeC
 export function parents(sha256: Sha256, level: readonly Bytes[]): Bytes[] {
   const out: Bytes[] = [];
   for (let i = 0; i + 1 < level.length; i += 2) {
-    const [left, right] = [level[i]!, level[i + 1]!];
+    const left = level[i]!;
+    const right = level[i + 1]!;
     // A ledger's state is mostly empty chunks. A pair that equals the previous pair has the same parent.
     const isSame = i > 1 && equalBytes(left, level[i - 2]!) && equalBytes(right, level[i - 1]!);
     out.push(isSame ? out[out.length - 1]! : nodeHash(sha256, left, right));

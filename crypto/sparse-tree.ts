@@ -73,10 +73,8 @@ export async function sparseInclusionProof(
 /** As `rangeProof` of tree.ts, in the tree of the first `size` leaves. Null if a frontier or a leaf is missing. */
 export async function sparseRangeProof(tree: SparseTree, { start, end }: Range, size: number): Promise<Bytes[] | null> {
   const before = await tree.frontier(start);
-  const [left, near] = [
-    Frontier.restore(tree.sha256, before),
-    await leavesOf(tree, { start: before.size, end: start }),
-  ];
+  const left = Frontier.restore(tree.sha256, before);
+  const near = await leavesOf(tree, { start: before.size, end: start });
   if (left === undefined || near === null) return null;
   for (const leaf of near) left.append(leaf);
   const siblings = siblingsOf(end - 1, size).filter((sibling) => sibling.start >= end);

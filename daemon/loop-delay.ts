@@ -22,7 +22,8 @@ let timer: NodeJS.Timeout | undefined;
 let busyAt = Number.NEGATIVE_INFINITY;
 
 function tickLater(): void {
-  const [setAt, idleBefore] = [performance.now(), performance.nodeTiming.idleTime];
+  const setAt = performance.now();
+  const idleBefore = performance.nodeTiming.idleTime;
   const waitMs = setAt - busyAt < CALM_MS ? RESOLUTION_MS : REST_MS;
   const tick = () => {
     const now = performance.now();

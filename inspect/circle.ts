@@ -32,7 +32,8 @@ export function onCircle(position: number, members: number): Point {
 export function positionsOf(members: number, { middle, reach, top, bottom }: Area): Point[] {
   const corners = Array.from({ length: members }, (_, id) => onCircle(id, members));
   const ys = corners.map(([, y]) => y);
-  const [low, high] = [Math.min(...ys), Math.max(...ys)];
+  const low = Math.min(...ys);
+  const high = Math.max(...ys);
   const scale = reach / Math.max(...corners.map(([x]) => x));
   return corners.map(([x, y]) => [middle + x * scale, top + ((y - low) / (high - low)) * (bottom - top)]);
 }
@@ -40,7 +41,8 @@ export function positionsOf(members: number, { middle, reach, top, bottom }: Are
 /** Returns a point between the rims of two replicas. `aside` separates the two directions. */
 export function along([ax, ay]: Point, [bx, by]: Point, share: number, aside = 0, rim = 46): Point {
   const length = Math.hypot(bx - ax, by - ay);
-  const [dx, dy] = [(bx - ax) / length, (by - ay) / length];
+  const dx = (bx - ax) / length;
+  const dy = (by - ay) / length;
   const way = rim + share * (length - 2 * rim);
   return [ax + dx * way - dy * aside, ay + dy * way + dx * aside];
 }

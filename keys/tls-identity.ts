@@ -6,7 +6,13 @@
 
 import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
 
-const [INTEGER, BITS, OID, TEXT, TIME, SEQUENCE, SET] = [0x02, 0x03, 0x06, 0x0c, 0x17, 0x30, 0x31];
+const INTEGER = 0x02;
+const BITS = 0x03;
+const OID = 0x06;
+const TEXT = 0x0c;
+const TIME = 0x17;
+const SEQUENCE = 0x30;
+const SET = 0x31;
 
 /** One value in DER (X.690), of less than 256 bytes. */
 function der(tag: number, ...parts: readonly Uint8Array[]): Buffer {

@@ -179,7 +179,8 @@ export abstract class Ledger<Value = unknown> implements Application {
     store.undo(0);
     if ('refused' in signed) return signed;
     const key = NONCES + signed.signer;
-    const [nonce, next] = [signed.body.nonce, Number(store.parts.map.get(key) ?? 0)];
+    const nonce = signed.body.nonce;
+    const next = Number(store.parts.map.get(key) ?? 0);
     if (nonce !== next) return { refused: typeof nonce === 'number' && nonce < next ? 'nonce-used' : 'nonce-wrong' };
     store.write(key, String(next + 1));
     const isValid = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY) === null;

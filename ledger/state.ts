@@ -9,7 +9,8 @@ import type { Bytes } from '../crypto/bytes.ts';
 import { misused, type Store } from './store.ts';
 import { flawOf, isLocalFault, LEDGER_LIMITS } from './values.ts';
 
-export const [NONCES, TIMERS] = ['nonce/', 'timer/'];
+export const NONCES = 'nonce/';
+export const TIMERS = 'timer/';
 
 export interface ScanRange {
   /** Default: every key. */

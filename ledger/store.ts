@@ -203,7 +203,8 @@ export class Store {
 
   async #outcomes(first: number, count: number): Promise<Answer | Refusal> {
     const { map, archive } = this.parts;
-    const [head = '', mapProof] = [map.get(LOG_KEY), map.prove(LOG_KEY)];
+    const head = map.get(LOG_KEY) ?? '';
+    const mapProof = map.prove(LOG_KEY);
     const found = await archive.range(first, count, frontierIn(head).size);
     if ('refused' in found) return found;
     return {

@@ -72,7 +72,9 @@ interface Entry {
 
 /** The drivers change text with a NUL or an unpaired surrogate. These escapes keep the order of the code points. */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: these characters are meant
-const [ESCAPED, ESCAPES] = [/[\0\x01\ud7ff-\udfff]/gu, /[\x01\ud7ff](.{4})/g];
+const ESCAPED = /[\0\x01\ud7ff-\udfff]/gu;
+// biome-ignore lint/suspicious/noControlCharactersInRegex: as above
+const ESCAPES = /[\x01\ud7ff](.{4})/g;
 const escaped = (char: string) => (char < ' ' ? '\x01' : '\ud7ff') + char.charCodeAt(0).toString(16).padStart(4, '0');
 const columnOf = (key: MapKey): string => (typeof key === 'string' ? `s${key.replace(ESCAPED, escaped)}` : 'log');
 export const keyIn = (column: string): MapKey =>

@@ -151,7 +151,8 @@ export class PeerInbox<Frame> {
   isBlocked(from: ReplicaId, lane: Lane): boolean {
     const { shares } = this.#parts;
     const { framesPerPeerMax, frameBytesPerPeerMax } = LOOP_LIMITS;
-    const [votes, bulk] = [this.#queue(from, 'vote'), this.#queue(from, 'bulk')];
+    const votes = this.#queue(from, 'vote');
+    const bulk = this.#queue(from, 'bulk');
     const bytes = votes.bytes + bulk.bytes;
     if (bytes >= frameBytesPerPeerMax || shares?.isThrottled(from, 'vote')) return true;
     const isHalfFull = bytes >= frameBytesPerPeerMax / 2 || bulk.frames.length >= framesPerPeerMax / 2;

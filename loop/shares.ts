@@ -190,7 +190,8 @@ export class PeerShares {
     // A new primary's proposals must not wait for what it sent during the view change.
     if (primary !== undefined && primary !== this.#primary) this.#accounts.bulk.delete(primary);
     this.#primary = primary;
-    const [now, incomeMs] = [this.#parts.now(), this.#incomeMs[lane]];
+    const now = this.#parts.now();
+    const incomeMs = this.#incomeMs[lane];
     const account = this.#accounts[lane].get(peer) ?? { debtMs: 0, paidAt: now, incomeMs };
     this.#accounts[lane].set(peer, account);
     const rate = Math.max(shareMin, share[lane] / this.#faulty) * (peer === primary ? primaryFactor : 1);

@@ -15,7 +15,8 @@ const read = (path) => readFileSync(join(root, path), 'utf8');
 
 /** Returns the rules and the files that the course names. Throws if one is missing. */
 function sources() {
-  const [course, spec] = [read('page/playground/course.ts'), read('docs/reference/spec.md')];
+  const course = read('page/playground/course.ts');
+  const spec = read('docs/reference/spec.md');
   const ruleOf = (tag) => new RegExp(`^- \\*\\*${tag}\\*\\* (.*(\n  .*)*)`, 'm').exec(spec)[1].replace(/[*`]/g, '');
   const names = course.match(/(?<=')([A-Z]+(-[A-Z]+)?-\d+|protocol\/[\w/-]+\.ts)(?=')/g);
   return Object.fromEntries(names.map((name) => [name, name.includes('/') ? read(name) : ruleOf(name)]));

@@ -111,7 +111,8 @@ export function drawPlan(options: PlanOptions): Plan {
   const { seed, ms, changes, protocol = 'pbft' } = options;
   const random = new Random(seedOf(seed, STREAM.aroundCore));
   const isClosed = random.chance(0.25);
-  const [hasOperators, granted] = [changes !== false, isClosed ? plan.habits.clients : 0];
+  const hasOperators = changes !== false;
+  const granted = isClosed ? plan.habits.clients : 0;
   const swarm = { n: plan.n, f: plan.f, ms, liars: isByzantine(protocol), granted, hasOperators };
   const faults = drawAroundCore(random, swarm, plan.faults);
   const isSmall = faults.some(({ kind }) => kind === 'small-table');

@@ -225,7 +225,8 @@ class Simulation {
     const { base, retain, noticeMs, f, spare } = this.#plan;
     cluster.faults = base;
     for (const { id, disk } of cluster.nodes) disk.retain = retain[id] ?? retain[0]!;
-    const [changes, issuers] = [this.#changes, this.#issuers];
+    const changes = this.#changes;
+    const issuers = this.#issuers;
     const forgetfulMax = spare > 0 ? Math.min(f, FORGETFUL_WITH_CHANGES_MAX) : f;
     const injector = new Injector(cluster, { faults: this.#faults, f: forgetfulMax, seed, noticeMs, changes, issuers });
     const clients = this.#clients('client', this.#plan.habits);

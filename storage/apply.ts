@@ -272,11 +272,13 @@ export async function isLinked(context: ReaderContext, blocks: readonly StoredBl
     const height = asHeight(at);
     return (await readDecidedRange(context, { from: height, to: height, bytesMax: 0, headersOnly: true })).blocks;
   };
-  const [first, last] = [blocks[0], blocks.at(-1)];
+  const first = blocks[0];
+  const last = blocks.at(-1);
   assert(first !== undefined && last !== undefined, 'there is a block to fill in');
   const chain = [...(await stored(first.height - 1)), ...blocks, ...(await stored(last.height + 1))];
   return chain.slice(1).every(({ height, bytes }, i) => {
-    const [before, header] = [chain[i]!, decodeHeader(bytes.header)]; // `i` is one behind
+    const before = chain[i]!;
+    const header = decodeHeader(bytes.header); // `i` is one behind
     return height === before.height + 1 && header !== undefined && equalBytes(header.parent, before.hash);
   });
 }

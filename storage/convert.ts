@@ -120,7 +120,9 @@ async function scan(
 ): Promise<string> {
   const hash = createHash('sha256');
   const batch: KvEntry[] = [];
-  let [records, bytes, taken] = [0, 0, 0];
+  let records = 0;
+  let bytes = 0;
+  let taken = 0;
   for await (const { key, value } of engine.range(everyKey)) {
     hash.update(`${key.length},${value.length};`).update(key).update(value);
     batch.push({ key, value });

@@ -152,7 +152,8 @@ export async function setContentAside(folder: string): Promise<string> {
 
 /** Completes what a crash has interrupted. Call this before you read a folder whose content is ever replaced or set aside. */
 export async function settleFolder(folder: string): Promise<void> {
-  const [next, arriving] = [join(folder, NEXT), join(folder, ARRIVING)];
+  const next = join(folder, NEXT);
+  const arriving = join(folder, ARRIVING);
   if (existsSync(join(folder, LEAVING))) await leave(folder);
   if (existsSync(next)) {
     await syncDirectory(folder);

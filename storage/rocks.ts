@@ -52,7 +52,8 @@ const bindingOf = (db: RocksDatabase): Binding => ({
     return called((done) => batch.write({ sync: true }, done));
   },
   iterator(range) {
-    const [gte, lt] = [asBuffer(range.gte), asBuffer(range.lt)];
+    const gte = asBuffer(range.gte);
+    const lt = asBuffer(range.lt);
     const iterator = db.iterator({ ...range, gte, lt, keyAsBuffer: true, valueAsBuffer: true, fillCache: false });
     return {
       next: () => called((done) => iterator.next((error, key, value) => done(error, key && [key, value]))),

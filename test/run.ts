@@ -126,7 +126,8 @@ async function runAll(jobs: readonly Job[]): Promise<Map<Job, Outcome>> {
     for (const skip of skipped) console.log(`  ${skip}`);
     for (const failure of failures.slice(0, 3)) console.log(`  ${failure.split('\n', 1)[0]}`);
   };
-  const [front, back] = [jobs.filter(({ background }) => !background), jobs.filter(({ background }) => background)];
+  const front = jobs.filter(({ background }) => !background);
+  const back = jobs.filter(({ background }) => background);
   // The build is no job.
   childrenSecondsSinceLastCall();
   isYielding = front.length > 0;

@@ -50,12 +50,17 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
   const blocks = task.dialect === 'cometbft' ? new CometBlocks(task.apis[0]!) : null;
   const prefix = randomBytes(4).toString('hex');
   const latency = new Histogram();
-  let [serial, commits, refusals, isMeasuring, isOver] = [0, 0, 0, false, false];
+  let serial = 0;
+  let commits = 0;
+  let refusals = 0;
+  let isMeasuring = false;
+  let isOver = false;
   let onCommit = () => {};
   const user = async (connection: Connection) => {
     while (!isOver) {
       const name = prefix + String(serial++).padStart(NAME_BYTES - prefix.length, '0');
-      const [since, inBlock] = [performance.now(), blocks?.expect(name)];
+      const since = performance.now();
+      const inBlock = blocks?.expect(name);
       while (!isTaken(task, await connection.ask(requestOf(name)))) {
         if (isOver) return;
         refusals += 1;
@@ -70,7 +75,8 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
   // A block answers many users at once, so a phase ends at a commit. It also lasts until there are as many commits as users.
   const phase = (ms: number, mark: 'begin' | 'end') =>
     new Promise<number>((resolve) => {
-      const [due, enough] = [performance.now() + ms, commits + task.users];
+      const due = performance.now() + ms;
+      const enough = commits + task.users;
       const finish = () => {
         onCommit = () => {};
         isMeasuring = mark === 'begin';

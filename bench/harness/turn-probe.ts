@@ -10,7 +10,8 @@ const PROBE_MS = 5;
 const STATISTICS = '/proc/thread-self/schedstat';
 
 if (existsSync(STATISTICS)) {
-  const [file, buffer] = [openSync(STATISTICS, 'r'), Buffer.alloc(64)];
+  const file = openSync(STATISTICS, 'r');
+  const buffer = Buffer.alloc(64);
   let before = 0;
   setInterval(() => {
     const ranMs = Number.parseInt(buffer.toString('latin1', 0, readSync(file, buffer, 0, buffer.length, 0)), 10) / 1e6;

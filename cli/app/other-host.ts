@@ -12,7 +12,8 @@ import { setClock } from './watched.ts';
 setClock(Date.UTC(2091, 10, 27, 19, 43));
 process.env.TZ = new Date().getTimezoneOffset() <= 0 ? 'Pacific/Marquesas' : 'Pacific/Chatham';
 
-const [hostname, memory] = [os.hostname(), os.totalmem()];
+const hostname = os.hostname();
+const memory = os.totalmem();
 Object.assign(os, { hostname: () => `${hostname}-twin`, totalmem: () => 2 * memory });
 syncBuiltinESMExports();
 Object.defineProperty(process, 'version', { value: `${process.version}9` });

@@ -26,7 +26,8 @@ export function watched(App: new () => Application, frames: number) {
   return class {
     constructor() {
       const app = new App();
-      const [open, execute] = [app.open.bind(app), app.execute.bind(app)];
+      const open = app.open.bind(app);
+      const execute = app.execute.bind(app);
       app.execute = (block) => deep(frames, () => execute(block));
       app.open = (chain: AppContext) => {
         const trace = (steps: readonly TracedStep[]) =>

@@ -69,7 +69,8 @@ async function accountFacts({ text, document, known }: Answer): Promise<AnswerFa
   const { address, balance, nonce, blockNumber, timestamp, height, epoch, trust } = proven;
   const word = (value: bigint) => `0x${value.toString(16)}`;
   const slots = [...proven.storage].map(([slot, value]) => [word(slot), word(value)]);
-  const [blockHash, codeHash] = [`0x${toHex(proven.hash)}`, `0x${toHex(proven.codeHash)}`];
+  const blockHash = `0x${toHex(proven.hash)}`;
+  const codeHash = `0x${toHex(proven.codeHash)}`;
   return {
     lines: [
       `the account ${address} has ${balance} wei and the nonce ${nonce},`,

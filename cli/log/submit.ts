@@ -146,7 +146,8 @@ async function submitAll(
   prove: Prover,
 ): Promise<void> {
   const sent: Sent[] = [];
-  let [count, refused] = [0, 0];
+  let count = 0;
+  let refused = 0;
   const printFirst = async () => {
     const first = sent.shift();
     if (first !== undefined && (await report(first, options, prove))?.status === 'refused') refused += 1;

@@ -151,7 +151,8 @@ async function readBlocks({ dataDir, epochs, log }: Opened, app: AppProcess | nu
 }
 
 function decides(bytes: Bytes, { header, hash }: Block, epochs: EpochChain): boolean {
-  const [certificate, signers] = [decodeCertificate(bytes), epochs.signersOf(header.epoch)];
+  const certificate = decodeCertificate(bytes);
+  const signers = epochs.signersOf(header.epoch);
   if (isRefusal(certificate) || signers === undefined || !equalBytes(certificate.hash, hash)) return false;
   return canDecide(certificate, signers) && verifyVotes(certificate, signers) === null;
 }

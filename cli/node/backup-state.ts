@@ -53,7 +53,8 @@ export async function withState<Result>(files: OwnFiles, host: AppHost, use: Use
 /** Returns null if the node gives no snapshot now, or may soon give a certified one. */
 async function ofRunning<Result>(files: OwnFiles, use: UseState<Result>, isLate: () => boolean) {
   const { config } = files;
-  const [key, url] = [ownReaderKey(config), localUrl(config)];
+  const key = ownReaderKey(config);
+  const url = localUrl(config);
   if (key === null) return null;
   const asked = { ...config, peers: new Map(), sources: [{ name: config.member, url }] };
   const talk = async (ask: Ask) => {

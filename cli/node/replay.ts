@@ -233,7 +233,9 @@ class Run {
   /** Prints the summary. @throws Complaint if a step differs, or a file is damaged */
   async conclude(): Promise<void> {
     const { from, json } = this.#options;
-    const [first, last, now] = [this.#first, this.#last, this.#explanation];
+    const first = this.#first;
+    const last = this.#last;
+    const now = this.#explanation;
     if (first === null || last === null || now === null || (from !== undefined && compareSteps(last.name, from) < 0)) {
       if (this.#difference === null && this.#damage === null)
         throw usageError(
@@ -288,7 +290,8 @@ class Run {
   }
 
   #describe(): string {
-    const [first, last] = [this.#first, this.#last];
+    const first = this.#first;
+    const last = this.#last;
     const lines: string[] = [];
     if (this.#options.state === true && this.#explanation !== null)
       lines.push(jsonOf(this.#explanation, 2), `state ${this.#state}`);

@@ -217,7 +217,8 @@ function parametersChanged(epoch: EpochDocument, { parameters }: Successor) {
 }
 
 function policyOf(epoch: EpochDocument, successor: Successor, changes: readonly Change[]): EpochPlan['policy'] {
-  const [before, after] = [signaturesNeeded(epoch), signaturesNeeded(successor)];
+  const before = signaturesNeeded(epoch);
+  const after = signaturesNeeded(successor);
   const same = before.need === after.need && before.operators === after.operators;
   return same && !changes.some(({ change }) => change === 'set-policy') ? null : { before, after };
 }

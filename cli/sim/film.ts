@@ -15,7 +15,8 @@ const WIDTH = 800;
 const LEFT = 450;
 const LINE_CHARS = 32;
 /** The picture is this many times slower than the run, and rests at the end. */
-const [SLOWDOWN, REST_MS] = [45, 80];
+const SLOWDOWN = 45;
+const REST_MS = 80;
 const HUES = ['#2a62c9', '#b94d12', '#0c7a63', '#8d3fa6', '#6b6a00', '#a33a5c', '#3d6d80'];
 const hue = (id: number) => HUES[id % HUES.length];
 
@@ -99,7 +100,9 @@ export function filmOf(run: Run, ms: number): string {
     ...points.flatMap((point, id) => changing((at) => replica(point, id, at))),
     ...changing((at) => caption(at).join('')),
     ...run.flights.map((flight) => {
-      const [look, from, to] = [lookOf(run, flight), points[flight.from], points[flight.to]];
+      const look = lookOf(run, flight);
+      const from = points[flight.from];
+      const to = points[flight.to];
       return from && to && !flight.lost && !['minor', 'aside'].includes(look.shape)
         ? travel(flight.at, from, to, 10, drawn(look, hue(flight.from)))
         : '';

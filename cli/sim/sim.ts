@@ -169,7 +169,8 @@ async function sim(options: SimOptions): Promise<void> {
 
 function seedRange(text: string): { readonly from: number; readonly to: number } {
   const [, a = '', b = ''] = /^(\d{1,10})\.\.(\d{1,10})$/.exec(text) ?? [];
-  const [from, to] = [Number(a), Number(b)];
+  const from = Number(a);
+  const to = Number(b);
   if (a !== '' && from <= to && to <= SEED_MAX) return { from, to };
   throw new InvalidArgumentError(`a range such as 1..1000, up to ${SEED_MAX}.`);
 }

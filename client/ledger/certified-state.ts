@@ -95,7 +95,8 @@ export function verifyState(text: string, genesis: Bytes, known: KnownHistory = 
 
 function stateIn(answer: CertifiedAnswer, chain: EpochChain): CertifiedState {
   const { epoch } = chain.last;
-  const [have, need] = [confirming(native, chain.last, answer, answer.statements).length, quorumsOf(chain.last).quorum];
+  const have = confirming(native, chain.last, answer, answer.statements).length;
+  const need = quorumsOf(chain.last).quorum;
   if (have < need) throw new ClientError('state-uncertified', { epoch, have, need });
   const { height, blockHash, hash, value, proof } = answer;
   const unverified = { value: value === null ? null : bytesOf(value), proof: proof === null ? null : bytesOf(proof) };

@@ -127,7 +127,7 @@ export class LedgerClient {
    *   cannot read the chain.
    */
   async *outcomes({ from = 0, signal }: { readonly from?: number; readonly signal?: AbortSignal } = {}) {
-    for (let [next, height] = [from, 0]; signal?.aborted !== true; ) {
+    for (let next = from, height = 0; signal?.aborted !== true; ) {
       const data = encoder.encode(String(next));
       const found = await tried((ending) => this.#ask(OWN_PATHS.outcomes, data, height, ending), ANSWER_MS, signal);
       if (found instanceof Error) continue;

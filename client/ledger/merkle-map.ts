@@ -171,7 +171,8 @@ export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes
     }
     return concat(provePath(pages, path, 16 * id + node - 16, bit), ...steps);
   }
-  let [from, to] = [0, page.length];
+  let from = 0;
+  let to = page.length;
   while (to - from > LEAF_BYTES) {
     const { bit: at, middle } = branchOf(page, from, to, bit);
     const isRight = bitOf(path, at) === 1;
@@ -196,7 +197,8 @@ export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, pr
   if (value !== null && !equalBytes(leaf.subarray(HASH_BYTES), sha256(value))) return false;
   let hash = leafHash(leaf);
   for (let at = LEAF_BYTES; at < proof.length; at += STEP_BYTES) {
-    const [bit, sibling] = [proof[at]!, proof.subarray(at + 1, at + STEP_BYTES)];
+    const bit = proof[at]!;
+    const sibling = proof.subarray(at + 1, at + STEP_BYTES);
     hash = bitOf(path, bit) === 0 ? branchHash(bit, hash, sibling) : branchHash(bit, sibling, hash);
   }
   return equalBytes(hash, root);

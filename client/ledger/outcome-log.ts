@@ -68,7 +68,9 @@ export function encodeRangeProof({ first, range, head, mapProof }: RangeProof): 
 export function verifyOutcomes(hash: Bytes, lines: Bytes, proof: Bytes) {
   if (proof.length < HEAD_BYTES) return null;
   const reader = new LayoutReader(proof);
-  const [first, count, headBytes] = [reader.u64(), reader.u8(), reader.u32()];
+  const first = reader.u64();
+  const count = reader.u8();
+  const headBytes = reader.u32();
   const range = Array.from({ length: count }, (_, i) => proof.subarray(HEAD_BYTES + 32 * i, HEAD_BYTES + 32 * i + 32));
   const rest = proof.subarray(HEAD_BYTES + 32 * count);
   const head = rest.subarray(0, headBytes);

@@ -22,7 +22,9 @@ const decoder = new TextDecoder('utf-8', { fatal: true });
  * Anybody can submit a transaction again, so the ledger must refuse repeats.
  */
 export function readSigned(transaction: Bytes, chainId: Bytes): Signed | Refusal {
-  const [key, signature, bytes] = [transaction.subarray(0, 32), transaction.subarray(32, 96), transaction.subarray(96)];
+  const key = transaction.subarray(0, 32);
+  const signature = transaction.subarray(32, 96);
+  const bytes = transaction.subarray(96);
   if (!native.verify(key, userSigningBytes(chainId, bytes), signature)) return { refused: 'bad-signature' };
   // Only an object begins with a brace.
   if (bytes[0] !== 0x7b) return { refused: 'malformed' };

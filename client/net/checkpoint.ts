@@ -12,7 +12,8 @@ import type { CheckpointHere, GatewayMessage } from '../../protocol/wire/client-
 import { Conversation, type ConversationRequest } from './conversation.ts';
 
 /** Chunks requested at once: at least, and at most. Each may have almost a megabyte. */
-const [IN_FLIGHT_MIN, IN_FLIGHT_MAX] = [4, 32];
+const IN_FLIGHT_MIN = 4;
+const IN_FLIGHT_MAX = 32;
 /** [PBFT-CU-8] Between those numbers, the requested chunks have about this size together. */
 const IN_FLIGHT_BYTES = 1 << 20;
 

@@ -72,7 +72,8 @@ export class Outbox {
   /** [SES-9] An attempt is durable before it is sent. The next one exists only if this one can never be ordered. */
   async #submit(id: string, transaction: Bytes): Promise<Ordered> {
     if (typeof id !== 'string' || id === '') throw new ClientError('option-invalid', { option: 'id' });
-    const [client, storage] = [this.#client, this.#storage];
+    const client = this.#client;
+    const storage = this.#storage;
     const content = toHex(portable.sha256(concat(client.genesis.chainId, transaction)));
     const read = <T>(text: string): T => {
       const record: { content: string; value: T } = JSON.parse(text);

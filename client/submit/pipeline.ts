@@ -246,7 +246,8 @@ export class Pipeline {
 
   /** Returns the near member, or else the primary. If the primary is unreachable or suspected, returns f+1 others, the next leaders first. */
   #targets(): ReplicaConnection[] {
-    const [primary, near] = [this.#primary(), this.#nearest.member];
+    const primary = this.#primary();
+    const near = this.#nearest.member;
     if (primary?.trusted === true) return [near?.trusted ? near : primary];
     return this.#others().slice(0, this.#world.chain.quorums.oneHonest);
   }
@@ -362,7 +363,8 @@ export class Pipeline {
 
   /** Sends a bundle to backups, once, if it was also the oldest at the last check. Backups cannot time a bundle that only the primary has. */
   #escalate(now: number): void {
-    const [oldest, before] = [this.#oldest(), this.#watched];
+    const oldest = this.#oldest();
+    const before = this.#watched;
     this.#watched = oldest;
     this.#watchedAt = now;
     if (oldest === undefined || oldest !== before || this.#move(oldest, now)) return;

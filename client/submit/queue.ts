@@ -200,7 +200,8 @@ export class SubmitQueue {
 function cut(batch: QueuedBundle, bytesWanted: number): QueuedBundle {
   const { transactions, waiters } = batch;
   if (batch.bytes <= bytesWanted) return batch;
-  let [count, bytes] = [0, 0];
+  let count = 0;
+  let bytes = 0;
   while (count < waiters.length && bytes < bytesWanted)
     bytes += transactions[count++]!.length + transactionOverheadBytes;
   // A bundle of `pushBundle` has one waiter.

@@ -38,7 +38,8 @@ const HASHES = 32;
 export function calibrate(): Prices {
   const digest = asHash(new Uint8Array(32));
   const signer = clientSigner(SecretKey.generate(), digest);
-  const [signed, signature] = [bundleSigningBytes(digest, digest), signer.signBundle(digest)];
+  const signed = bundleSigningBytes(digest, digest);
+  const signature = signer.signBundle(digest);
   const bytes = new Uint8Array(32 << 10);
   const check = microsOf(() => native.verify(signer.publicKey, signed, signature));
   const hashes = microsOf(() => {

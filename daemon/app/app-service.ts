@@ -413,7 +413,8 @@ export class Statements {
     const { epoch, start, members } = replica.document;
     if (state.height < start.height || members[replica.self] === undefined || !maySign(state)) return null;
     const name = `${epoch} ${state.blockHash} ${state.hash}`;
-    const [known, key] = [this.#signed.get(name), toHex(publicKey())];
+    const known = this.#signed.get(name);
+    const key = toHex(publicKey());
     if (known?.key === key) return known;
     account?.surcharge(account.prices.frame);
     const signature = toHex(signStatement('app-statement', statementPayload(epoch, state)));

@@ -72,7 +72,8 @@ export function orderedBlock(
   documents: EpochChain['documents'],
 ): OrderedBlock {
   const { version, settings } = appAt(documents, height) ?? UNNAMED;
-  const [transactions, submitters]: [Bytes[], Bytes[]] = [[], []];
+  const transactions: Bytes[] = [];
+  const submitters: Bytes[] = [];
   const indexes: number[] = [];
   let count = 0;
   for (const bundle of bundles)

@@ -10,7 +10,8 @@ import { CHUNK_BYTES_MAX } from './calls.ts';
 
 /** Returns undefined unless the application has both methods. */
 export function snapshotsByExport(app: Application, directory: string, now: () => Position): Snapshots | undefined {
-  const [write, read] = [app.export?.bind(app), app.import?.bind(app)];
+  const write = app.export?.bind(app);
+  const read = app.import?.bind(app);
   if (write === undefined || read === undefined) return undefined;
   const file = join(directory, '.synod-export');
   const remove = () => rmSync(file, { force: true });

@@ -46,7 +46,8 @@ export function launchChild(listener: AppListener, variables: Record<string, str
   });
   // Without free file descriptors there are no pipes, and `once` rejects.
   const channel = child.stdio?.[3] as Duplex | undefined;
-  let [tail, isClosing] = ['', false];
+  let tail = '';
+  let isClosing = false;
   let slow = { text: '', at: 0 };
   let reason: string | undefined;
   let timer: NodeJS.Timeout | undefined;

@@ -71,7 +71,8 @@ export function codePause(
   documents: Documents,
   height: number,
 ): PauseReason | undefined {
-  const [due, latest] = [appAt(documents, height), documents.at(-1)?.app];
+  const due = appAt(documents, height);
+  const latest = documents.at(-1)?.app;
   if (!versions.includes((due ?? UNNAMED).version)) return 'version';
   if (latest === undefined || hash === latest.code || hash === due?.code) return undefined;
   return name === latest.name && Math.max(...versions) > latest.version ? undefined : 'code';
@@ -84,7 +85,8 @@ export function codePause(
 function firstChanged(documents: Documents, epoch: number): number {
   const earlier = documents.slice(0, epoch + 1);
   const heights = [...new Set(documents.flatMap(({ app }) => app?.from ?? []))].filter((height) => {
-    const [then, now] = [appAt(earlier, height) ?? UNNAMED, appAt(documents, height) ?? UNNAMED];
+    const then = appAt(earlier, height) ?? UNNAMED;
+    const now = appAt(documents, height) ?? UNNAMED;
     return then.version !== now.version || then.settings !== now.settings;
   });
   return Math.min(...heights);

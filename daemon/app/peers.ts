@@ -219,7 +219,9 @@ export class Peers {
 
   /** Returns the line to this address. Dials if that has ended, and the last dial was at least `restMs` ago. */
   #line(url: string, restMs = REDIAL_MS.min): Line | undefined {
-    const [last, { epoch }, now] = [this.#lines.get(url), this.#epochs.last, performance.now()];
+    const last = this.#lines.get(url);
+    const { epoch } = this.#epochs.last;
+    const now = performance.now();
     if (last?.epoch === epoch && (last.line.isOpen || now < last.at + restMs)) return last.line;
     // A new epoch may change the key of either end.
     last?.line.end();

@@ -48,7 +48,7 @@ export async function endProcessTree(leader: number, mark: string): Promise<void
 
 // [APP-1] A looping application notices nothing. The parent passes its id, because it may have died before this runs.
 if (workerData?.appParent !== undefined) {
-  for (let [position, looks] = ['', 0]; process.ppid === workerData.appParent; await pause(LOOK_MS)) {
+  for (let position = '', looks = 0; process.ppid === workerData.appParent; await pause(LOOK_MS)) {
     const [height, index] = workerData.running;
     const now = index < 0 ? '' : `still in block ${height}, transaction ${index}\n`;
     [position, looks] = [now, now === position ? looks + 1 : 0];

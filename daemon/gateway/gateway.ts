@@ -120,7 +120,8 @@ export class Gateway {
         members.some(({ publicKey }) => equalBytes(publicKey, key)) || issuers.some((each) => equalBytes(each, key))
       );
     };
-    const [isBusy, isClosed] = [() => now() < this.#busyUntil, () => replica.document.issuers !== undefined];
+    const isBusy = () => now() < this.#busyUntil;
+    const isClosed = () => replica.document.issuers !== undefined;
     this.budget = new Budget({ isBusy, isClosed, isKnown, named: options.named, shareOf, now });
     this.#signer = frameSigner({ publicKey, signStatement });
     this.#server = new FetchServer({

@@ -52,7 +52,8 @@ export const appQuery = (app: AppService | undefined, exchange: Exchange) =>
 
 export const appProof = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
   atHeight(app, exchange, async (app, height) => {
-    const [question, known] = [questionIn(exchange), integer(exchange.query.get('epoch'), parameters.epoch)];
+    const question = questionIn(exchange);
+    const known = integer(exchange.query.get('epoch'), parameters.epoch);
     if (isFault(question)) return question;
     if (isFault(known)) return known;
     const found = await app.prove({ ...question, height }, exchange.account);
@@ -65,10 +66,8 @@ export const appProof = (app: AppService | undefined, exchange: Exchange, epochs
 export const appOutcomes = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
   atHeight(app, exchange, async (app, height) => {
     const { path, query, account } = exchange;
-    const [from, known] = [
-      integer(query.get('from'), parameters.number),
-      integer(query.get('epoch'), parameters.epoch),
-    ];
+    const from = integer(query.get('from'), parameters.number);
+    const known = integer(query.get('epoch'), parameters.epoch);
     const hash = fromHex(path.get('hash') ?? '');
     if (isFault(from)) return from;
     if (isFault(known)) return known;

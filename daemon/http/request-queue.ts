@@ -69,7 +69,8 @@ export class RequestQueue<Request extends Queued> {
   /** [LINK-32] Removes and returns as many requests as fit into these limits, and at least one if any is queued. */
   take(bytesMax: number, transactionsMax: number): Request[] {
     const taken: Request[] = [];
-    let [bytes, transactions] = [0, 0];
+    let bytes = 0;
+    let transactions = 0;
     for (let request = this.#next(); request !== undefined; request = this.#next()) {
       transactions += request.transactions.length;
       if (taken.length > 0 && (bytes + request.bundleBytes > bytesMax || transactions > transactionsMax)) break;
@@ -78,7 +79,8 @@ export class RequestQueue<Request extends Queued> {
       this.delete(request);
       taken.push(request);
     }
-    const [before, until] = [this.#taken, this.#now()];
+    const before = this.#taken;
+    const until = this.#now();
     const weight = until - before.since > 2 * MEASURED_MS ? 1 / 2 : 1;
     this.#taken = { bytes: weight * (before.bytes + bytes), since: until - weight * (until - before.since), until };
     return taken;

@@ -38,7 +38,8 @@ const CONNECT_MS_MAX = 3_000;
 /** The time that one node gets in a round, so that a slow one cannot keep the others from serving. */
 const NODE_MS_MAX = 10_000;
 /** A write holds this much, and the blocks up to the next certificate. */
-const [WRITE_BYTES, WRITE_BLOCKS] = [1 << 20, 128];
+const WRITE_BYTES = 1 << 20;
+const WRITE_BLOCKS = 128;
 /** The pause after a write, as a multiple of the time that its blocks took. */
 const REST_FACTOR = 3;
 /** With this many gaps none is split any more, so a node cannot break the log into pieces. */
@@ -143,7 +144,9 @@ export class Backfill {
   /** Stores the stream's blocks while they are wanted. Returns the last height. */
   async #take(stream: AsyncIterable<FollowedBlock>): Promise<number> {
     const unwritten: FollowedBlock[] = [];
-    let [last, bytes, began] = [0, 0, performance.now()];
+    let last = 0;
+    let bytes = 0;
+    let began = performance.now();
     try {
       for await (const block of stream) {
         unwritten.push(block);

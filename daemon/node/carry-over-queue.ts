@@ -57,7 +57,8 @@ export class CarryOverQueue {
 
   #take(destination: Destination): void {
     const began = performance.now();
-    let [taken, submitted] = [0, 0];
+    let taken = 0;
+    let submitted = 0;
     for (const { bundle, from } of this.#waiting) {
       if (taken > 0 && performance.now() - began > LOOP_LIMITS.turnMsMax) break;
       if (!goesOn(bundle, { from, ...destination })) this.#refuse(bundle.digest, 'bundle-invalid');

@@ -39,7 +39,8 @@ const RECOVERED_RESERVES = 1.5;
 /** The flight recorder pauses for this long after each look that finds space short. */
 const RECORDER_REST_MS = 60_000;
 /** Bytes that the log keeps beside the payloads: header, certificate, signatures and index. */
-const [BLOCK_BYTES, BUNDLE_BYTES] = [1_024, 160];
+const BLOCK_BYTES = 1_024;
+const BUNDLE_BYTES = 160;
 /** The byte budget is accurate to 1/MARKS. */
 const MARKS = 256;
 
@@ -113,7 +114,8 @@ export class BlockBudget {
     const excess = this.#head.bytes - this.#bytesMax;
     if (excess <= 0) return Number.POSITIVE_INFINITY;
     while (this.#marks[1]!.bytes < excess) this.#marks.shift(); // the last mark is within the budget
-    const [below, above] = [this.#marks[0]!, this.#marks[1]!];
+    const below = this.#marks[0]!;
+    const above = this.#marks[1]!;
     const part = (excess - below.bytes) / (above.bytes - below.bytes);
     return Math.floor(this.#head.height - below.height - part * (above.height - below.height));
   }

@@ -109,7 +109,8 @@ async function proofOutOf(log: LogStore, epoch: Epoch): Promise<Bytes | null> {
 
 /** Returns the highest stored height in this epoch or an earlier one. Epochs rise with the height. */
 async function lastOf(log: LogStore, epoch: Epoch): Promise<Height> {
-  let [from, to]: [number, number] = [log.lowest, log.head];
+  let from: number = log.lowest;
+  let to: number = log.head;
   while (from < to) {
     const middle = Math.ceil((from + to) / 2);
     const height = nextHeld(log, middle);

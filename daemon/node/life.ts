@@ -54,7 +54,8 @@ export class Life {
 
   /** @throws KeyError, GuardError, StorageError, HistoryError or a system error, if the files or ports are unusable */
   async run(genesis: Genesis, mayObserve: boolean): Promise<LifeEnd> {
-    const [config, logger] = [this.#config, this.#logger];
+    const config = this.#config;
+    const logger = this.#logger;
     letHeapGrow();
     const keys = await loadKeys(config, logger);
     if (await bindFounder(config, keys, genesis))

@@ -412,7 +412,8 @@ function roleIn(
   document: EpochDocument,
   guard: Guard,
 ): Role {
-  const [own, latest] = [listingIn(document, config, keys), listingIn(epochs.last, config, keys)];
+  const own = listingIn(document, config, keys);
+  const latest = listingIn(epochs.last, config, keys);
   return nextRole({ mayObserve, last, own, latest, marks: own.isMember ? guard.state.epoch : null });
 }
 

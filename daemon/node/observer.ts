@@ -256,7 +256,8 @@ async function learnAll({ observer, learnt, config, epochs, logger }: Following)
   const before = epochs.last.epoch;
   const sources = config.sources.map(({ url }) => url);
   const named = new Set([...config.peers.values(), ...sources]);
-  let [same, other] = [0, 0];
+  let same = 0;
+  let other = 0;
   for (;;) {
     const known = [...addressesOf(config, epochs).map(({ url }) => url), ...sources];
     const urls = [...new Set(known)].filter((url) => !asked.has(url));

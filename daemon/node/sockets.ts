@@ -21,7 +21,8 @@ const FILES_PER_MEMBER = 4 + HANDSHAKES_PER_MEMBER_MAX;
 const SLOTS_MIN = 2;
 
 /** This many slots for clients and for HTTP come first, with those for handshakes and probes. */
-const [CLIENTS_FIRST, HTTP_FIRST] = [1024, 512];
+const CLIENTS_FIRST = 1024;
+const HTTP_FIRST = 512;
 
 /** [NET-5] Returns the limits of the transport, the client API and the HTTP API, and the limit of open files that all settings need. */
 export function socketLimits(

@@ -29,7 +29,8 @@ export async function openIncidents(dataDir: string, name: string, logger: Logge
   let saving: Promise<void> | null = null;
   const save = async () => {
     const { at, incidents: kept } = incidents.list;
-    const [text, time] = [JSON.stringify(kept), new Date(at)];
+    const text = JSON.stringify(kept);
+    const time = new Date(at);
     try {
       await utimes(path, time, time).catch(() => (saved = ''));
       if (text !== saved) await writeWhole(path, Buffer.from(text), time);

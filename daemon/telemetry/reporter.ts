@@ -69,7 +69,8 @@ export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
 
 /** Returns a function that is true a few times per second. */
 function sampler(): () => boolean {
-  let [second, taken] = [0, 0];
+  let second = 0;
+  let taken = 0;
   return () => {
     const now = Math.floor(performance.now() / 1000);
     if (now !== second) [second, taken] = [now, 0];

@@ -378,7 +378,9 @@ export class KeyHints {
     const at = first.indexOf(KEY_HINT_MARK) + KEY_HINT_MARK.length;
     if (at < KEY_HINT_MARK.length) return null;
     const keyHint = Buffer.from(first.toString('latin1', at, at + KEY_HINT_LETTERS), 'base64url');
-    const [sender, nonce, signature] = [keyHint.subarray(0, 32), keyHint.subarray(32, 64), keyHint.subarray(64)];
+    const sender = keyHint.subarray(0, 32);
+    const nonce = keyHint.subarray(32, 64);
+    const signature = keyHint.subarray(64);
     if (signature.length !== 64 || this.#nonces.get(toHex(nonce))) return null;
     const member = members().find(({ publicKey }) => equalBytes(publicKey, sender))?.name;
     if (member === undefined && !this.#isKnown(sender)) return null;

@@ -63,7 +63,9 @@ function callsOver(socket: Socket, chain: AppContext): Abci {
 }
 
 function readMessages(socket: Socket, receive: (message: Uint8Array) => void): void {
-  let [chunks, bytes, needed]: [Buffer[], number, number] = [[], 0, 1];
+  let chunks: Buffer[] = [];
+  let bytes = 0;
+  let needed = 1;
   socket.on('data', (chunk: Buffer) => {
     chunks.push(chunk);
     bytes += chunk.length;

@@ -63,11 +63,13 @@ export class ResultStore {
   put(block: AbciBlock, txs: readonly Uint8Array[], results: readonly ExecTxResult[]): void {
     const { height } = block;
     const insert = (table: string) => this.#database.prepare(`INSERT OR REPLACE INTO ${table}`);
-    const [putTx, putEvent] = [insert('txs VALUES (?, ?, ?, ?, ?)'), insert('events VALUES (?, ?, ?, ?)')];
+    const putTx = insert('txs VALUES (?, ?, ?, ?, ?)');
+    const putEvent = insert('events VALUES (?, ?, ?, ?)');
     this.#database.exec('BEGIN');
     insert('blocks VALUES (?, ?)').run(height, JSON.stringify(block));
     for (const [index, result] of results.entries()) {
-      const [tx, hash] = [base64(txs[index]!), hashOf(txs[index]!)];
+      const tx = base64(txs[index]!);
+      const hash = hashOf(txs[index]!);
       const stored: StoredTx = { hash, height: String(height), index, tx, tx_result: resultJson(result) };
       putTx.run(height, index, hash, Number(result.code !== 0), JSON.stringify(stored));
       for (const { type, attributes } of result.events)
@@ -97,7 +99,8 @@ export class ResultStore {
       const txs = [this.tx(hash.toUpperCase()) ?? []].flat();
       return { txs, total: txs.length };
     }
-    const [conditions, values]: [string[], (string | number)[]] = [[], []];
+    const conditions: string[] = [];
+    const values: (string | number)[] = [];
     for (let rest = query; rest !== '' || conditions.length === 0; ) {
       const [whole, name, value = '', comparison, height] = CONDITION.exec(rest) ?? [];
       if (whole === undefined || conditions.length === CONDITIONS_MAX)
@@ -109,7 +112,8 @@ export class ResultStore {
       values.push(...(name === undefined ? [Number(height)] : [name, value]));
       rest = rest.slice(whole.length);
     }
-    const [where, way] = [conditions.join(' AND '), isDescending ? 'DESC' : 'ASC'];
+    const where = conditions.join(' AND ');
+    const way = isDescending ? 'DESC' : 'ASC';
     const page = `${where} ORDER BY height ${way}, place ${way} LIMIT ? OFFSET ?`;
     const [total = 0] = this.#select<number>('txs', where, values, 'count(*)');
     return { txs: this.#select<StoredTx>('txs', page, [...values, count, from]), total };

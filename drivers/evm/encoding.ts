@@ -62,7 +62,9 @@ export function readTransaction(raw: string): RawTransaction | null {
       if (end - start > 32) throw new RangeError('a number is too long');
       return BigInt(`0x0${bytes.toString('hex', start, end)}`);
     };
-    const [v, feeCap, gas] = [number(-3), number(positions.feeCap), number(positions.gas)];
+    const v = number(-3);
+    const feeCap = number(positions.feeCap);
+    const gas = number(positions.gas);
     // EIP-155 signs the chain id too.
     const chain = type === LEGACY && v >= 35n ? [(v - 35n) / 2n, 0, 0].map((each) => RLP.encode(each)) : [];
     const signed = RLP.encode(Buffer.concat([bytes.subarray(list.start, items.at(-4)!.end), ...chain]));

@@ -36,7 +36,8 @@ export class PoolForwarder {
       const woken = new Promise<void>((resolve) => {
         this.wake = resolve;
       });
-      const [head, began] = [this.#parts.head(), performance.now()];
+      const head = this.#parts.head();
+      const began = performance.now();
       // This fails if the head moves meanwhile.
       const raws = head && (await this.#chosen(head).catch(() => null));
       const isBusy = raws !== null && head === this.#parts.head() && this.#submit(raws, head!);
@@ -67,7 +68,8 @@ export class PoolForwarder {
   #submit(raws: readonly string[], head: Header): boolean {
     const sent = this.#sent;
     for (const [raw, height] of sent) if (height <= heightOf(head)) sent.delete(raw);
-    const [queue, before] = [new SubmitterQueue(), sent.size];
+    const queue = new SubmitterQueue();
+    const before = sent.size;
     for (const raw of raws) {
       const transaction = bytesOf(raw);
       if (queue.add(transaction, Number(head.gasLimit)) === null || sent.has(raw)) continue;

@@ -57,7 +57,8 @@ export async function checkGeth({ command: [program = 'geth', ...flags], anyVers
 export async function startGeth(chain: AppContext, options: LocalOptions, genesis: object, notified: () => void) {
   await checkGeth(options);
   const [program = 'geth', ...flags] = options.command;
-  const [genesisFile, configFile] = [join(chain.directory, 'genesis.json'), join(chain.directory, 'geth.toml')];
+  const genesisFile = join(chain.directory, 'genesis.json');
+  const configFile = join(chain.directory, 'geth.toml');
   await writeFile(genesisFile, `${JSON.stringify(genesis, null, 2)}\n`);
   // No flag closes the port for peers.
   await writeFile(configFile, '[Node.P2P]\nListenAddr = ""\n');

@@ -37,7 +37,7 @@ export function decodeEpochsFile(
   if (!equalBytes(bytes.subarray(16, PREFIX_BYTES), genesis.chainId))
     return { refused: 'epochs-file-other-chain', problem: 'of another chain than the genesis document' };
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  for (let [at, index] = [PREFIX_BYTES, 0]; at < bytes.length; ) {
+  for (let at = PREFIX_BYTES, index = 0; at < bytes.length; ) {
     if (at + 4 > bytes.length) return malformed('it ends in the middle of a record');
     const length = view.getUint32(at);
     at += 4;

@@ -242,7 +242,9 @@ function recordAt(bytes: Bytes, at: number): Bytes | Stop {
   if (left === 0) return { kind: 'cut' };
   if (left < HEAD_BYTES) return { kind: 'torn' };
   const reader = new LayoutReader(bytes.subarray(at, at + HEAD_BYTES));
-  const [length, bodyCrc, headCrc] = [reader.u32(), reader.u32(), reader.u32()];
+  const length = reader.u32();
+  const bodyCrc = reader.u32();
+  const headCrc = reader.u32();
   if (crc32(bytes.subarray(at, at + 8)) !== headCrc) {
     // After a power loss, unwritten disk blocks read as zeros.
     if (bytes.subarray(at).every((byte) => byte === 0)) return { kind: 'torn' };

@@ -104,7 +104,8 @@ export function changeOf(
   const { body, digest, signatures } = control;
   if (epochMismatch(document, control, null) !== null) return null;
   const message = controlSigningBytes(document.chainId, digest);
-  const [signed, unsigned]: [string[], string[]] = [[], []];
+  const signed: string[] = [];
+  const unsigned: string[] = [];
   for (const { name, operatorKey } of document.members) {
     if (operatorKey === undefined) continue;
     const signature = signatures.find((each) => equalBytes(each.operatorKey, operatorKey))?.signature;
@@ -196,7 +197,8 @@ function* warningsOf(statuses: readonly MemberStatus[], { reports, document }: K
     const outlook = diskLow ? 'is nearly full' : `will be full within ${counted(days, 'day')} at this rate`;
     if (diskLow || days <= DISK_WARNING_DAYS)
       yield { code: 'disk', who: [name], words: `the disk of ${name} ${outlook}` };
-    const [off, allowed] = [Math.abs(clockOffMs ?? 0), own?.explanation.clock?.driftMsMax ?? 0];
+    const off = Math.abs(clockOffMs ?? 0);
+    const allowed = own?.explanation.clock?.driftMsMax ?? 0;
     if (off > allowed / 2)
       yield {
         code: 'clock',

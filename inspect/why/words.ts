@@ -102,7 +102,8 @@ export function describeCause(cause: Cause, formatter: Formatter): string {
 
 /** [WHY-21] Says why connections fail. If the reason is not confirmed, names the members that claim it. */
 function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatter: Formatter): string {
-  const [them, sayers] = [named(who, formatter), named(by, formatter)];
+  const them = named(who, formatter);
+  const sayers = named(by, formatter);
   const versions = builds?.map((build, i) => `${formatter.nameOf((i === 0 ? who : by)[0]!)} runs ${printable(build)}`);
   const words = {
     'unknown-recovery': `a recovery that the operators signed is not accepted at ${sayers}`,

@@ -34,7 +34,8 @@ export function WhoHearsWhom({ members, causes }: NetworkSnapshot) {
               some
                 ?.filter((other) => other !== members[id])
                 .map((other) => {
-                  const [from, to] = [positionOf(id), positionOf(members.indexOf(other))];
+                  const from = positionOf(id);
+                  const to = positionOf(members.indexOf(other));
                   const half = { x2: (from.x + to.x) / 2, y2: (from.y + to.y) / 2 };
                   return <line key={`${id} ${other.name}`} x1={from.x} y1={from.y} {...half} stroke={hue(id)} />;
                 }),

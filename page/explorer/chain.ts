@@ -105,7 +105,8 @@ export class ExploredChain {
     );
     const headers: BlockHeader[] = [];
     for (const { certificate, ...block } of blocks.toReversed()) {
-      const [bytes, child] = [bytesOf(block.headerBytes), headers.at(-1)];
+      const bytes = bytesOf(block.headerBytes);
+      const child = headers.at(-1);
       if (child !== undefined && !equalBytes(child.parent, blockHash(crypto.sha256, bytes)))
         throw new NotProved('chain-broken');
       if (child !== undefined)
@@ -151,7 +152,8 @@ export class ExploredChain {
   receipt({ form, bundles, transactions, header }: ProvedBlock, index: number): string {
     const { headerBytes, links, certificate, inclusion } = form;
     const last = epochNeeded(certificate);
-    const [trust, recoveries] = [this.epochs.trustUpTo(header.epoch), this.epochs.recoveriesUpTo(last).map(toHex)];
+    const trust = this.epochs.trustUpTo(header.epoch);
+    const recoveries = this.epochs.recoveriesUpTo(last).map(toHex);
     return JSON.stringify({
       ...{ synod: 'transaction-receipt', version: 2, chainId: toHex(header.chainId), header: headerBytes, links },
       ...{ certificate, index, inclusion, transaction: toBase64(transactions[index]!.bytes) },

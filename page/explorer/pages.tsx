@@ -27,7 +27,8 @@ export interface ExplorerPage {
   readonly body: ComponentChildren;
 }
 
-const [BLOCKS, ROWS] = [12, 100];
+const BLOCKS = 12;
+const ROWS = 100;
 /** A signed transaction begins with a public key and a signature. Its body follows. */
 const SIGNED_BYTES = 96;
 /** The first byte of a body in JSON. */
@@ -188,7 +189,8 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
       title: 'Not in a block',
       body: <Claimed title="Transaction">{sentence(visible(position.words))}</Claimed>,
     };
-  const [found, at] = [await chain.block(position.height ?? 0), position.index ?? 0];
+  const found = await chain.block(position.height ?? 0);
+  const at = position.index ?? 0;
   const { header, transactions } = found;
   if (transactions[at] === undefined) throw new Error(`block ${header.height} has no transaction ${at}`);
   const { bytes, bundle } = transactions[at];

@@ -87,7 +87,8 @@ export async function load(
   const tracks: Track[] = [];
   const mark = bookmarker(tracks, limits);
   const total = chosen.reduce((sum, { size }) => sum + size, 0);
-  let [bytes, steps] = [0, 0];
+  let bytes = 0;
+  let steps = 0;
   for (const file of chosen) {
     let track: Track | undefined;
     try {
@@ -146,7 +147,9 @@ async function choose(files: readonly FlightFile[], problems: FileProblem[]): Pr
 /** Returns a function that adds a bookmark if one is due. */
 function bookmarker(tracks: readonly Track[], { bookmarkBytes, spacingBytes }: typeof LIMITS) {
   const largest = bookmarkBytes / 8;
-  let [spacing, dueAt, held] = [spacingBytes, 0, 0];
+  let spacing = spacingBytes;
+  let dueAt = 0;
+  let held = 0;
   return (track: Track, { done, offset, core }: ReplayCursor): void => {
     if (done === 0) dueAt = offset + spacing;
     if (offset < dueAt) return;

@@ -56,7 +56,8 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
         {seats.map(({ id, name }) => {
           const own = shown[id];
           const block = own?.next.candidates.find(({ accepted }) => accepted) ?? own?.next.candidates[0];
-          const [prepares, commits] = [block?.prepares ?? [], block?.commits ?? []];
+          const prepares = block?.prepares ?? [];
+          const commits = block?.commits ?? [];
           const votes = isPbft ? `prepares ${prepares.length}, commits ${commits.length}` : `votes ${commits.length}`;
           const phase = own ? `${own.explanation.phase}`.replace('-', ' ') : 'not recorded';
           const leads = own?.explanation.primary === id && !isBetweenViews(own.explanation);
@@ -90,7 +91,8 @@ export function Picture({ moment, names, isPbft }: { moment: Moment; names: read
             if (first === undefined || id === self) return null;
             const label = more.length === 0 ? first.kind : `${first.kind} +${more.length}`;
             const on = (share: number, aside = 0) => along(point, points[self]!, share, aside);
-            const [[x, y], half] = [on(0.45), label.length * 3.6 + 7];
+            const [x, y] = on(0.45);
+            const half = label.length * 3.6 + 7;
             return (
               <g key={id} style={{ '--c': colourOf(id) }}>
                 <path

@@ -147,10 +147,12 @@ export class Player {
 
   /** True until the track's last step, or until the next segment if that continues without a gap. */
   #covers(index: number, at: number): boolean {
-    const [track, next] = [this.#tracks[index]!, this.#tracks[index + 1]];
+    const track = this.#tracks[index]!;
+    const next = this.#tracks[index + 1];
     if (at <= timeOf(track, track.survey.times.length)) return true;
     if (next === undefined || track.ending !== 'closed' || at > timeOf(next, 1)) return false;
-    const [a, b] = [track.origin.head, next.origin.head];
+    const a = track.origin.head;
+    const b = next.origin.head;
     return isSameProcess(track, next) && a.number + 1 === b.number && b.missed === 0;
   }
 
@@ -195,7 +197,8 @@ export class Player {
 
 /** Returns how many steps the track takes before this time, or up to and including it. */
 function stepsUntil(track: Track, at: number, including: boolean): number {
-  let [low, high] = [0, track.survey.times.length];
+  let low = 0;
+  let high = track.survey.times.length;
   while (low < high) {
     const middle = (low + high + 1) >> 1;
     const time = timeOf(track, middle);

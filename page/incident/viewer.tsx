@@ -61,7 +61,8 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
     go(troubleSpan.settled.position);
     zoom((troubleSpan.at + troubleSpan.end) / 2, 1.5 * (troubleSpan.end - troubleSpan.at) + 2 * CONTEXT_MS);
   };
-  const [previous, next] = [player.beside(position, -1, skipQuiet), player.beside(position, 1, skipQuiet)];
+  const previous = player.beside(position, -1, skipQuiet);
+  const next = player.beside(position, 1, skipQuiet);
   const who = (name: string) => <Who id={names.indexOf(name)} name={name} />;
 
   if (problem !== null)

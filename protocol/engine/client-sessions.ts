@@ -237,7 +237,8 @@ function rowOf(s: ClientSession): Bytes {
 
 /** Returns the byte range of this name's row in a chunk. If there is no such row, returns the empty range at its insertion point. */
 function findRow(chunk: Bytes, name: Bytes): { readonly start: number; readonly end: number } {
-  let [low, high] = [0, chunk.length / SESSION_BYTES];
+  let low = 0;
+  let high = chunk.length / SESSION_BYTES;
   while (low < high) {
     const middle = (low + high) >> 1;
     const start = middle * SESSION_BYTES;

@@ -241,7 +241,8 @@ export function offerLaneTo(s: SharedState, peer: ReplicaId): void {
 /** Queues a pooled bundle for sending, unless it already waits or is in the lane. */
 function enqueue(s: SharedState, bundle: SignedBundle): void {
   const { lane, waiting, clients, urgent } = s.forwarder;
-  const [digest, client] = [hexOf(bundle.digest), toHex(bundle.client)];
+  const digest = hexOf(bundle.digest);
+  const client = toHex(bundle.client);
   const sent = lane.get(referenceOf(s.sha256, bundle));
   // [LINK-40] The gap before the bundle has closed, and a leader's pool may have refused the bundle until now.
   if (sent !== undefined) sent.repeatedAt = null;

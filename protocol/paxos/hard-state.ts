@@ -43,7 +43,8 @@ export function decodeHardState(bytes: Bytes): PaxosHardState | undefined {
   const epoch = asEpoch(reader.u64());
   const promised = asView(reader.u64());
   if (bytes.length === PLAIN_BYTES) return { epoch, promised, working: null };
-  const [ballot, floor] = [asView(reader.u64()), asHeight(reader.u64())];
+  const ballot = asView(reader.u64());
+  const floor = asHeight(reader.u64());
   const members = Array.from({ length: bytes.length - PLAIN_BYTES - WORKING_BYTES }, () => asReplicaId(reader.u8()));
   return { epoch, promised, working: { ballot, floor, members } };
 }

@@ -46,6 +46,7 @@ export function decodeHardState(bytes: Bytes): RaftHardState | undefined {
   const epoch = asEpoch(reader.u64());
   const term = asView(reader.u64());
   const votedFor = reader.u32();
-  const [last, unsure] = [asHeight(reader.u64()), asHeight(reader.u64())];
+  const last = asHeight(reader.u64());
+  const unsure = asHeight(reader.u64());
   return { epoch, term, votedFor: votedFor === NOBODY ? null : asReplicaId(votedFor), last, unsure };
 }

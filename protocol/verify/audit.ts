@@ -364,7 +364,8 @@ export class Audit {
     const needs = new Map<string, Need>();
     for (const [index, a] of branches.entries())
       for (const b of branches.slice(index + 1)) {
-        const [one, other] = [a.certificates[0]!, b.certificates[0]!]; // never empty
+        const one = a.certificates[0]!;
+        const other = b.certificates[0]!; // never empty
         const [low, high] = inOrder(one.view, other.view);
         // Ask for blocks first: with them one vote may be enough, regardless of the views (EVD-6).
         if ((a.headers.length === 0 || b.headers.length === 0) && one.height !== other.height) {

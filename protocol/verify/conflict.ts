@@ -70,7 +70,8 @@ function positionOf(pledge: PbftPledge): Omit<Conflict, 'offence'> & { readonly 
  * the same signature (PBFT-PP-5).
  */
 export function conflictOf(a: Said, b: Said): Conflict | null {
-  const [one, other] = [a.message, b.message];
+  const one = a.message;
+  const other = b.message;
   if (one.kind === 'view-change' && other.kind === 'commit') return conflictOf(b, a);
   if (one.kind === 'commit' && other.kind === 'view-change') {
     if (!denies(other, one)) return null;
@@ -91,7 +92,8 @@ export interface ChainedBlock {
 
 /** Returns the two votes, the lower one first. Null unless both statements are votes of the same view. */
 export function votesOfOneView(a: Said, b: Said): readonly [Vote, Vote] | null {
-  const [one, other] = [a.message, b.message];
+  const one = a.message;
+  const other = b.message;
   if ((one.kind !== 'prepare' && one.kind !== 'commit') || (other.kind !== 'prepare' && other.kind !== 'commit'))
     return null;
   if (one.epoch !== other.epoch || one.view !== other.view) return null;

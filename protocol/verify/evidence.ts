@@ -143,7 +143,8 @@ export function evidenceOf(
   assert(a.sender === b.sender, 'evidence is against one key');
   const member = members[a.sender];
   assert(member !== undefined, 'evidence is against a member');
-  const [one, other] = [asPledge(a), asPledge(b)];
+  const one = asPledge(a);
+  const other = asPledge(b);
   assert(one !== null && other !== null, 'evidence is of pledges and proposals');
   const [first, second] = [statementOf(one), statementOf(other)].sort(compareStatements);
   assert(first !== undefined && second !== undefined, 'two statements');

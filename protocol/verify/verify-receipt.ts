@@ -202,7 +202,8 @@ export function genesisSigners({ genesis, crypto, seen }: ReceiptContext): Signe
   const { chainId, createdAt } = genesis;
   const { members, protocol } = genesis.initial;
   const { quorum } = quorumsOf(genesis.initial);
-  const [epoch, { sha256 }] = [asEpoch(0), crypto];
+  const epoch = asEpoch(0);
+  const { sha256 } = crypto;
   const signers = { crypto, chainId, members, protocol, epoch, span: firstSpan, quorum, seen };
   if (createdAt === undefined) return signers;
   const marks = { genesis: { chainId, createdAt }, memberSetHash: memberSetHash(sha256, epoch, members) };

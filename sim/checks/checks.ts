@@ -198,7 +198,8 @@ export class Checks {
   saidUnknowing(replica: ReplicaId, { message, payload }: SignedMessage<ReplicaMessage>): void {
     const said = this.#said[replica]!;
     const epoch = 'epoch' in message ? Number(message.epoch) : 0; // every binding message has one
-    const [at, isOfNow] = [inEpoch({ epoch }), epoch === said.epoch];
+    const at = inEpoch({ epoch });
+    const isOfNow = epoch === said.epoch;
     const note = (position: string, what: string) => {
       const before = said.votes.get(position);
       // After two different values, any further signature at this position fails the check.

@@ -240,7 +240,8 @@ export class ModelChecks {
 }
 
 function commonAncestor(one: TreeBlock | null, other: TreeBlock | null): TreeBlock | null {
-  let [a, b] = [one, other];
+  let a = one;
+  let b = other;
   while (a !== b && a !== null && b !== null) [a, b] = a.height > b.height ? [a.parent, b] : [a, b.parent];
   return a === b ? a : null;
 }

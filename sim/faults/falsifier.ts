@@ -21,8 +21,10 @@ const ONE_MORE = [0, 0.25, 0.8];
 export function falsifyIn(cluster: Cluster, liar: number, seed: number): void {
   const { tamper } = cluster;
   const habits = new Random(seed);
-  const [periodMs, share] = [habits.pick([200, 1_000, 5_000]), habits.pick([0.1, 0.4, 0.9])];
-  const [isSameForAll, oneMore] = [habits.chance(0.3), habits.pick(ONE_MORE)];
+  const periodMs = habits.pick([200, 1_000, 5_000]);
+  const share = habits.pick([0.1, 0.4, 0.9]);
+  const isSameForAll = habits.chance(0.3);
+  const oneMore = habits.pick(ONE_MORE);
   cluster.byzantine.add(liar);
   cluster.tamper = (from, to, original) => {
     const message = tamper === null ? original : tamper(from, to, original);
@@ -63,7 +65,8 @@ function falseValue(value: WireValue, random: Random): WireValue {
     return Math.min(Math.max(0, lie), Number.MAX_SAFE_INTEGER);
   }
   if (value instanceof Uint8Array) {
-    const [at, bit] = [random.between(0, value.length - 1), 1 << random.between(0, 7)];
+    const at = random.between(0, value.length - 1);
+    const bit = 1 << random.between(0, 7);
     return value.map((byte, i) => (i === at ? byte ^ bit : byte));
   }
   if (value === null || typeof value === 'string') return value;

@@ -311,7 +311,11 @@ export class Injector {
   #weatherOf(from: number, to: number): Weather {
     // The share of messages that each kind of fault spares. Overlapping faults multiply.
     const spared = { loss: 1, duplication: 1, corruption: 1 };
-    let [cut, clogged, reorder, narrow, delayMs] = [false, false, false, false, 0];
+    let cut = false;
+    let clogged = false;
+    let reorder = false;
+    let narrow = false;
+    let delayMs = 0;
     for (const fault of this.#active) {
       switch (fault.kind) {
         case 'loss':

@@ -74,7 +74,8 @@ function acceptedByVerifiers(
     like,
   }: { readonly header: BlockHeader; readonly inclusion: EpochInclusion | null; readonly like: Certificate },
 ): boolean[] {
-  const [document, signers] = [epochs.at(like.epoch)!, epochs.signersOf(like.epoch)!]; // its end is known
+  const document = epochs.at(like.epoch)!;
+  const signers = epochs.signersOf(like.epoch)!; // its end is known
   const headerBytes = encodeHeader(header);
   const vote = { ...like, height: header.height, hash: blockHash(sha256, headerBytes) };
   const signatures = like.signatures.map(({ replica }) => {

@@ -44,7 +44,8 @@ export function narrationAt(run: Run, at: number): string {
 }
 
 function describeFlight(run: Run, { from, signed: { message } }: Flight): string | null {
-  const [sender, isFast] = [nameOf(from), run.script.protocol === 'fast-paxos'];
+  const sender = nameOf(from);
+  const isFast = run.script.protocol === 'fast-paxos';
   switch (message.kind) {
     case 'forward':
       return `${sender} passes the payment on to the ${isByzantine(run.script.protocol) ? 'primary' : 'leader'}.`;

@@ -46,7 +46,8 @@ import { Thief } from './thief.ts';
 /** The time between two frames. An act takes effect at the next frame. */
 export const FRAME_MS = 20;
 /** Every message takes this long, and so does every synced write. So one can count both from a time. */
-export const [DELAY_MS, WRITE_MS] = [50, 10];
+export const DELAY_MS = 50;
+export const WRITE_MS = 10;
 const SUBMIT_MS = 600;
 /** Alice's first regular payment is made at this time. */
 const FIRST_SUBMIT_MS = 100;
@@ -192,7 +193,8 @@ class Player {
   }
 
   run(sink: ((line: string) => void) | null): Run {
-    const [cluster, script] = [this.#cluster, this.#script];
+    const cluster = this.#cluster;
+    const script = this.#script;
     const { checks, timeline, trace } = cluster;
     const acts = [...script.acts];
     const frames: PlayFrame[] = [];
@@ -214,7 +216,8 @@ class Player {
       failure = `${error.check}: ${error.message}`;
       frames.push(this.#frame());
     }
-    const [height, culprits] = [this.#forkedAt, this.#thief.invented.size > 0 ? this.#culprits() : []];
+    const height = this.#forkedAt;
+    const culprits = this.#thief.invented.size > 0 ? this.#culprits() : [];
     return {
       script,
       ms: (frames.length - 1) * FRAME_MS,
@@ -244,7 +247,9 @@ class Player {
   }
 
   #act({ verb, ids: [id = 0, other = 0] }: Act): void {
-    const [cluster, thief, { n }] = [this.#cluster, this.#thief, this.#script];
+    const cluster = this.#cluster;
+    const thief = this.#thief;
+    const { n } = this.#script;
     const node = cluster.nodes[id]!;
     if (id === n && (!node.wasMember || this.#isJoinerLost)) return;
     switch (verb) {
@@ -315,7 +320,8 @@ class Player {
 
   /** If the script has no payment, Alice pays regularly. She repeats a payment until it is decided. */
   #submit(): void {
-    const [cluster, now] = [this.#cluster, this.#now];
+    const cluster = this.#cluster;
+    const now = this.#now;
     const waiting = this.#transactions.filter(({ doneAt }) => doneAt === null);
     const isRegular = !this.#script.acts.some(({ verb }) => verb === 'pay');
     if (isRegular && now % SUBMIT_MS === FIRST_SUBMIT_MS && waiting.length < WAITING_MAX)
@@ -344,7 +350,8 @@ class Player {
   }
 
   #observe(id: number, { pledges, deliver }: Ready): void {
-    const [at, isLiar] = [this.#now, this.#cluster.byzantine.has(id)];
+    const at = this.#now;
+    const isLiar = this.#cluster.byzantine.has(id);
     for (const { pledge } of pledges) if (!this.#isRepeat(`${id}`, pledge)) this.#pledges.push({ at, id, pledge });
     for (const { block, certificate } of deliver) {
       const commits = certificate?.phase === 'commit' ? certificate.signatures.map(({ replica }) => replica) : [];

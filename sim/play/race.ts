@@ -49,6 +49,7 @@ export function countsAt(run: Run, at: number): RaceCounts {
   const arrived = run.flights.filter((each) => each.until <= Math.min(at, done) && lookOf(run, each).shape !== 'minor');
   // No decision has five writes in sequence, so the remainder is that of the writes.
   const passed = done <= at ? ms : Math.round(Math.max(0, ...arrived.map(({ until }) => until - START_MS - DELAY_MS)));
-  const [delays, writes] = [Math.floor(passed / DELAY_MS), Math.floor((passed % DELAY_MS) / WRITE_MS)];
+  const delays = Math.floor(passed / DELAY_MS);
+  const writes = Math.floor((passed % DELAY_MS) / WRITE_MS);
   return { ms, isDone: done <= at, delays, writes, messages: flights.length };
 }

@@ -141,7 +141,8 @@ export function attackIn(script: unknown): Attack | string {
 function problemIn(fields: object | undefined, values: Record<string, readonly (string | number)[]>): string | null {
   for (const [field, list] of Object.entries(values)) {
     const value: unknown = Reflect.get(Object(fields), field);
-    const [least, most] = [Math.min(...list.map(Number)), Math.max(...list.map(Number))];
+    const least = Math.min(...list.map(Number));
+    const most = Math.max(...list.map(Number));
     if (Number.isNaN(least) && !list.some((each) => each === value)) return `${field}: one of ${[...new Set(list)]}`;
     const isInRange = Number.isInteger(value) && Number(value) >= least && Number(value) <= most;
     if (!Number.isNaN(least) && !isInRange) return `${field}: a whole number from ${least} to ${most}`;

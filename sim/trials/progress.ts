@@ -19,7 +19,8 @@ const CLIENT_TIMEOUTS = 6;
 export function checkProgress(cluster: Cluster, healed: readonly number[]): void {
   const { members, parameters } = cluster.nodes[healed[0]!]!.epoch; // a quorum is healed
   const next = (timeouts: number, when: string) => {
-    const [height, ms] = [cluster.chain.size, timeouts * parameters.viewTimeoutMs];
+    const height = cluster.chain.size;
+    const ms = timeouts * parameters.viewTimeoutMs;
     if (!cluster.until(() => cluster.chain.size > height, ms))
       fail('keeps-ordering', `the chain stops at height ${height} for ${ms} ms, ${when}`);
   };

@@ -122,9 +122,11 @@ class RealLog {
   /** [LOG-15] Throws unless the log proves that its first block above all gaps is an ancestor of its head. */
   async proveInclusion(): Promise<void> {
     const { store } = this;
-    const [lowest, head] = [contiguousFrom(store), store.head];
+    const lowest = contiguousFrom(store);
+    const head = store.head;
     if (lowest >= head) return;
-    const [block, end] = [await store.readDecided(lowest), await store.readDecided(head)];
+    const block = await store.readDecided(lowest);
+    const end = await store.readDecided(head);
     assert(block !== undefined && end !== undefined, 'the log holds its oldest block and its head');
     const { logRoot } = decodeHeader(end.bytes.header)!; // the log has checked it
     const inclusion = (await store.readInclusionProof(lowest, head)) ?? null;

@@ -258,7 +258,8 @@ export class SimReplica {
 
   /** [EPO-35] Returns the goal if the next role is that of an observer, and null if the node is a member now. */
   #goalAfter(last: Course['last']): Goal | null {
-    const [own, latest] = [this.#listingIn(this.epoch), this.#listingIn(this.disk.latestEpoch ?? this.epoch)];
+    const own = this.#listingIn(this.epoch);
+    const latest = this.#listingIn(this.disk.latestEpoch ?? this.epoch);
     const marks = own.isMember ? this.guard.durable.marks.epoch : null;
     const role = this.roleIn({ mayObserve: this.#mayObserve, last, own, latest, marks });
     if (role.kind === 'member') return null;

@@ -134,7 +134,8 @@ export class Alarm {
   }
 
   #enqueue(): void {
-    const [at, order] = [this.#at, this.#order];
+    const at = this.#at;
+    const order = this.#order;
     this.#queued = { at, order };
     this.#timeline.plan({ at, order, run: () => this.#look(order) });
   }
@@ -153,7 +154,8 @@ const SAMPLE_MS = 20;
 
 /** Returns the same condition, computed only once in 20 ms of virtual time. It is for conditions that cost more than an event. */
 export function sampled(clock: { readonly now: number }, condition: () => boolean): () => boolean {
-  let [dueAt, held] = [clock.now, false];
+  let dueAt = clock.now;
+  let held = false;
   return () => {
     if (clock.now >= dueAt) [dueAt, held] = [clock.now + SAMPLE_MS, condition()];
     return held;

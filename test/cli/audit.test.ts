@@ -140,7 +140,8 @@ const named = ({ culprits }: Report) => culprits.map(({ name, proofs }) => `${na
 t.test('EVD-5: a fork in one view names the members that signed both certificates: at least f+1', async (t) => {
   const forger = new Forger(testdir(t));
   const trunk = forger.grow([], 'a', 'b');
-  const [left, right] = [forger.grow(trunk, 'c', 'd'), forger.grow(trunk, 'e', 'f')];
+  const left = forger.grow(trunk, 'c', 'd');
+  const right = forger.grow(trunk, 'e', 'f');
   const shared = { 2: forger.certificate(trunk[1]!.block, 3, [0, 1, 2]) };
   const at = (chain: Extension[], height: number, view: number, signers: number[]) =>
     forger.certificate(chain[height - 1]!.block, view, signers);
@@ -171,7 +172,8 @@ t.test('EVD-5: a fork in one view names the members that signed both certificate
 
   // Seven members, f = 2: three at least.
   const seven = new Forger(forger.path('seven'), 7);
-  const [x, y] = [seven.grow([], 'x'), seven.grow([], 'y')];
+  const x = seven.grow([], 'x');
+  const y = seven.grow([], 'y');
   const x7 = await seven.chain('x.chain', x, { 1: seven.certificate(x[0]!.block, 0, [0, 1, 2, 3, 4]) });
   const y7 = await seven.chain('y.chain', y, { 1: seven.certificate(y[0]!.block, 0, [2, 3, 4, 5, 6]) });
   t.strictSame(
@@ -182,7 +184,8 @@ t.test('EVD-5: a fork in one view names the members that signed both certificate
 
 t.test('EVD-5: for a fork across a view change, the new-views show which members hid a commit', async (t) => {
   const forger = new Forger(testdir(t));
-  const [left, right] = [forger.grow([], 'c'), forger.grow([], 'e', 'f')];
+  const left = forger.grow([], 'c');
+  const right = forger.grow([], 'e', 'f');
   const a = await forger.chain('a.chain', left, { 1: forger.certificate(left[0]!.block, 1, [0, 1, 2]) });
   const b = await forger.chain('b.chain', right, { 2: forger.certificate(right[1]!.block, 3, [1, 2, 3]) });
   const without = await forger.audit(a, b);
@@ -230,7 +233,8 @@ t.test('EVD-5: for a fork across a view change, the new-views show which members
 t.test('EVD-5: a fork in one view, with votes at different heights', async (t) => {
   const forger = new Forger(testdir(t));
   const names = (of: string, count: number) => Array.from({ length: count }, (_, i) => `${of}${i}`);
-  const [left, right] = [forger.grow([], 'c'), forger.grow([], ...names('e', 65))];
+  const left = forger.grow([], 'c');
+  const right = forger.grow([], ...names('e', 65));
   const a = await forger.chain('a.chain', left, { 1: forger.certificate(left[0]!.block, 1, [0, 1, 2]) });
   // As far above the fork as a chain file allows.
   for (const height of [2, 40, 65]) {
@@ -254,7 +258,8 @@ t.test('EVD-5: a fork in one view, with votes at different heights', async (t) =
 
 t.test('EVD-5: a view-change that shows another chain of the same view, against the commits', async (t) => {
   const forger = new Forger(testdir(t));
-  const [left, right] = [forger.grow([], 'c'), forger.grow([], 'e', 'f')];
+  const left = forger.grow([], 'c');
+  const right = forger.grow([], 'e', 'f');
   const a = await forger.chain('a.chain', left, { 1: forger.certificate(left[0]!.block, 1, [0, 1, 2]) });
   const b = await forger.chain('b.chain', right, { 2: forger.certificate(right[1]!.block, 2, [1, 2, 3]) });
   // Nobody hides the commit: there is a later certificate of view 1, for the other chain.
@@ -295,7 +300,8 @@ t.test('EVD-5: chains that agree, evidence alone, and invalid files', async (t) 
     writeFileSync(forger.path(name), encodeEvidenceFile(genesis.chainId, [{ sort: 'frame', bytes }]));
     return forger.path(name);
   };
-  const [one, two] = [statement('one.witness', 1), statement('two.witness', 2)];
+  const one = statement('one.witness', 1);
+  const two = statement('two.witness', 2);
   t.match(await forger.audit(a, one), { code: 0, json: { verdict: 'clean' } });
   const both = await forger.audit(one, two);
   t.equal(both.code, 5);
@@ -348,7 +354,8 @@ t.test('EVD-5, EPO-11: a fork in a later epoch names the members and keys of tha
     });
     return world.idle(1);
   };
-  const [left, right] = [trunk(), trunk()];
+  const left = trunk();
+  const right = trunk();
   left.idle(2);
   right.decide(right.bundle('another'));
   writeFileSync(path('genesis.json'), left.document);
@@ -415,7 +422,9 @@ t.test('EVD-5, EPO-11: an epoch that ends twice is a fork, wherever the files be
     world.idle(before).end({ changes: [adding(name)], by, joins: { [name]: 0 } });
     return world.idle(6);
   };
-  const [left, same, later] = [ended(2, 'e'), ended(2, 'f'), ended(3, 'f')];
+  const left = ended(2, 'e');
+  const same = ended(2, 'f');
+  const later = ended(3, 'f');
   writeFileSync(path('genesis.json'), left.document);
   const audit = async (...args: string[]) => {
     const run = await synod(['audit', ...args, '--network', path('genesis.json'), '--json']);
@@ -471,7 +480,8 @@ t.test('EVD-5: a pool of statements accuses nobody for what others have signed',
   const rival = { ...forger.certificate(chain[0]!.block, 0, [3], 'commit'), hash: asHash(new Uint8Array(32).fill(7)) };
   const asking = (prepared: Certificate | null) =>
     forger.signed<ViewChange>(3, { kind: 'view-change', epoch, view: asView(2), commit: prepared, prepared: null });
-  const [first, second] = [asking(null), asking({ ...rival, signatures: commit.signatures })];
+  const first = asking(null);
+  const second = asking({ ...rival, signatures: commit.signatures });
   const piece = encodeEvidence(evidenceOf(genesisEpoch(native.sha256, genesis), first, second));
   const proven = verifyEvidence(piece, { genesis, crypto: native });
   if ('refused' in proven) return t.fail(proven.refused);

@@ -301,11 +301,9 @@ t.test('without a network directory, a plan asks the given HTTP APIs', async (t)
   };
   const add = ['member', 'add', 'e', '--key', toHex(replicaKey('e').publicKey), '--network', at('genesis.json')];
   const members = [...(await api('a', 9_000, 10)), ...(await api('b', 8_990, 10))];
-  const [comes, stays, other] = [
-    await api('e', 1_000, 500),
-    await api('e', 1_000, 10),
-    await api('e', 1_000, 10, new Uint8Array(32)),
-  ];
+  const comes = await api('e', 1_000, 500);
+  const stays = await api('e', 1_000, 10);
+  const other = await api('e', 1_000, 10, new Uint8Array(32));
   const plan = async (...apis: readonly string[]) => {
     const run = await synod(...add, ...apis, '--plan', '--json');
     t.equal(run.code, 3, 'nobody has signed it');
@@ -670,10 +668,8 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
     return name;
   };
   const ours = await file('ours.json', setting(6, abc));
-  const [theirs, again] = [
-    await file('theirs.json', setting(5, abc)),
-    await file('again.json', setting(5, ['b', 'c', 'd'])),
-  ];
+  const theirs = await file('theirs.json', setting(5, abc));
+  const again = await file('again.json', setting(5, ['b', 'c', 'd']));
   world.idle(2).end(setting(5, abc));
   const { chainId } = world.genesis;
   const submit = (name: string, http: string) =>

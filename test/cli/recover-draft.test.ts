@@ -28,7 +28,8 @@ t.test('[REC-21] a receipt counts in a PBFT epoch of a chain that began with Raf
 
   const delivered = new ReceiptMaker(native.sha256, { ...world.idle(1).blocks[1]!, links: [] }).deliver(0)!;
   const directory = testdir(t);
-  const [receiptFile, genesisFile] = [join(directory, 'receipt'), join(directory, 'genesis.json')];
+  const receiptFile = join(directory, 'receipt');
+  const genesisFile = join(directory, 'genesis.json');
   writeFileSync(receiptFile, JSON.stringify(transactionReceipts(delivered, { first: 0, count: 1 }, epochs)[0]));
   writeFileSync(genesisFile, world.document);
   const { stdout } = await synod(['recover', 'draft', receiptFile, '--network', genesisFile, '--plan']);

@@ -892,7 +892,8 @@ t.test('[APP-4] an outbox fails after f+1 refusals, and never signs the refused 
 t.test('[SES-9] outbox, find and `after` never guess', async (t) => {
   const { log, replicas, connect } = await cluster(t);
   const client = await connect({ validBlocks: 3 });
-  const [sent, unsent] = [client.prepare(text('a')), client.prepare(text('a'))];
+  const sent = client.prepare(text('a'));
+  const unsent = client.prepare(text('a'));
   await client.send(sent);
   t.same(await client.find(unsent.digest, unsent), { status: 'pending' });
   const file = new FileStorage(`${testdir(t)}/outbox`);

@@ -297,7 +297,8 @@ t.test('[EPO-2] [EPO-7] a change that another has overtaken fails, and later tra
 
 /** Records the client's connection events. */
 function troubles(client: Client): { readonly lost: string[]; readonly suspected: string[] } {
-  const [lost, suspected]: [string[], string[]] = [[], []];
+  const lost: string[] = [];
+  const suspected: string[] = [];
   client.on('disconnected', ({ replica, code }) => lost.push(`${replica} ${code}`));
   client.on('suspected', ({ replica, code }) => suspected.push(`${replica} ${code}`));
   return { lost, suspected };
@@ -363,7 +364,8 @@ t.test(
     await allOpen(client);
     const { lost, suspected } = troubles(client);
     rekey(world, 'a');
-    const [a, b] = [nodes.get('a')!, nodes.get('b')!];
+    const a = nodes.get('a')!;
+    const b = nodes.get('b')!;
     b.tellLinks();
     await until(() => client.epochs.last.epoch === 1);
     const asked = a.heard.length;

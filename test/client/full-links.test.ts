@@ -11,7 +11,11 @@ t.setTimeout(0);
 /** Floods a link for a minute. Returns the share of the link that was used, and the last wait in its queue in ms. */
 function flood(window: ByteWindow, bytesPerMs: number, pathMs: number) {
   const flight: { bytes: number; ahead: number; sentAt: number; dueAt: number }[] = [];
-  let [now, freeAt, inFlight, committed, waitMs] = [0, 0, 0, 0, 0];
+  let now = 0;
+  let freeAt = 0;
+  let inFlight = 0;
+  let committed = 0;
+  let waitMs = 0;
   while (now < 60_000) {
     while (inFlight < window.bytesMax) {
       const bytes = window.bundleBytes(true);
@@ -46,7 +50,8 @@ t.test('LINK-45: the shares of the members follow their links', async (t) => {
   type Member = (typeof members)[number];
   const carriers = new Carriers<Member>();
   const flight: { member: Member; leavesAt: number; dueAt: number }[] = [];
-  let [now, settledAt] = [0, 0];
+  let now = 0;
+  let settledAt = 0;
   const queuedAt = (at: Member) =>
     flight.filter(({ member, leavesAt }) => member === at && leavesAt > now + 160).length;
   for (let sent = 0; sent < 4_000; sent++) {

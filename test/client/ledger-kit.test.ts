@@ -33,7 +33,8 @@ const { bank, alice, bob } = users;
 t.test('[MAP-1] the root depends only on the content, and only true claims have proofs', async (t) => {
   const random = seeded('map');
   const keys = ['', '\ud800', '\ud801', '\ufffd', ...'abcdef'];
-  const [map, model] = [new MerkleMap(), new Map<string, string>()];
+  const map = new MerkleMap();
+  const model = new Map<string, string>();
   for (let round = 0; round < 150; round++) {
     const fresh = new MerkleMap();
     for (const [key, value] of [...model].sort()) fresh.set(key, value);
@@ -44,7 +45,8 @@ t.test('[MAP-1] the root depends only on the content, and only true claims have 
       assert.ok(claim === model.get(key) ? holds(key) : !keys.some(holds));
     }
     for (let left = random(4); left >= 0; left--) {
-      const [changed, value] = [keys[random(keys.length)]!, random(4)];
+      const changed = keys[random(keys.length)]!;
+      const value = random(4);
       for (const each of [map, model]) {
         if (value < 2) each.set(changed, String(value));
         else each.delete(changed);
@@ -58,7 +60,8 @@ t.test('[MAP-1] the root depends only on the content, and only true claims have 
 
 t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot, and notices damage', async (t) => {
   const root = testdir(t, { a: {}, b: {} });
-  const [a, b] = [chainIn(join(root, 'a')), chainIn(join(root, 'b'))];
+  const a = chainIn(join(root, 'a'));
+  const b = chainIn(join(root, 'b'));
   const state = new BareState();
   state.open(a);
   state.execute(block(1), () => {
@@ -132,7 +135,9 @@ t.test('audit log: revisions have no gaps and never change', async (t) => {
 });
 
 t.test('auction: the house holds the highest bid, and pays the seller at the deadline', async (t) => {
-  const [seller, first, second] = [demoUsers[0]!, demoUsers[1]!, demoUsers[2]!];
+  const seller = demoUsers[0]!;
+  const first = demoUsers[1]!;
+  const second = demoUsers[2]!;
   const house = new Auctions();
   const chain = new TestChain(house, { money: { [first.id]: 10, [second.id]: 20 } });
   chain.submit(seller, { op: 'open', lot: 'vase', endsAt: chain.time + 5 });

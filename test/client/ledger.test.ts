@@ -92,7 +92,9 @@ t.test(
     const anyKey = (length = random(4)) => Array.from({ length }, () => letters[random(letters.length)]).join('');
     const order = (key: string) =>
       Array.from(key, (char) => char.codePointAt(0)!.toString(16).padStart(6, '0')).join('');
-    let [chain, state, model] = [newChain(), new BareState<number>(), new Map<string, string>()];
+    let chain = newChain();
+    let state = new BareState<number>();
+    let model = new Map<string, string>();
     state.open(chain);
     for (let height = 1; height <= 60; height++) {
       const { hash } = state.execute(blockOf(height, [chainId, chainId]), () => {
@@ -104,7 +106,8 @@ t.test(
           if (value > 0) state.set(key, value);
           if (value > 0) model.set(key, String(value));
         }
-        const [prefix, after] = [anyKey(random(2)), random(2) ? anyKey() : undefined];
+        const prefix = anyKey(random(2));
+        const after = random(2) ? anyKey() : undefined;
         const keys = [...model.keys()].filter(
           (key) => key.startsWith(prefix) && (after === undefined || order(key) > order(after)),
         );
@@ -127,7 +130,8 @@ t.test(
             (value && Buffer.from(value).toString()) === (model.get(key) ?? null),
         );
       }
-      const [last, next] = [state, new BareState<number>()];
+      const last = state;
+      const next = new BareState<number>();
       if (height % 9 === 0) {
         chain = newChain();
         next.open(chain);
@@ -146,7 +150,8 @@ t.test(
 );
 
 t.test('[MAP-4] a state that is larger than its memory keeps its hash', async (t) => {
-  const [chain, map] = [opener(t).newChain(), new MerkleMap()];
+  const chain = opener(t).newChain();
+  const map = new MerkleMap();
   const entries = Array.from({ length: 9_000 }, (_, i): [string, string] => [
     `key\0${i}`,
     `"${'x'.repeat(i % 5_000)}"`,
@@ -173,7 +178,9 @@ t.test('[MAP-4] a state that is larger than its memory keeps its hash', async (t
 
 t.test('[OUT-1] [OUT-3] only the occurrence that uses the nonce has an outcome', async (t) => {
   const { ledger } = opener(t).open();
-  const [refused, paid, early] = [json({ nonce: 0, refused: 'no' }), json({ nonce: 1, n: 5 }), json({ nonce: 9 })];
+  const refused = json({ nonce: 0, refused: 'no' });
+  const paid = json({ nonce: 1, n: 5 });
+  const early = json({ nonce: 9 });
   ledger.execute(blockOf(1, [paid, early]));
   const { results } = ledger.execute(blockOf(2, [paid, refused, paid, paid, refused]));
   t.same(
@@ -197,7 +204,8 @@ t.test(
     const { open, node } = opener(t);
     const random = seeded('log');
     let { ledger, chain } = open();
-    let [size, height] = [0, 0];
+    let size = 0;
+    let height = 0;
     const grow = (blocks: number) =>
       Array.from({ length: blocks }, () =>
         ledger.execute(
@@ -224,11 +232,13 @@ t.test(
     let hash = grow(30);
     ({ ledger } = open(chain));
     await expectAll(hash, 0);
-    const [source, restoredAt] = [ledger, size];
+    const source = ledger;
+    const restoredAt = size;
     ({ ledger } = open());
     await copied(source, ledger);
     await expectAll(grow(9), restoredAt);
-    const [kept, lowest] = [size, height + 1];
+    const kept = size;
+    const lowest = height + 1;
     node.lowest = () => lowest;
     hash = grow(9);
     await expectAll(hash, kept);

@@ -24,7 +24,8 @@ t.test('LINK-47: the nearest trusted member is chosen, unless the primary is abo
 });
 
 t.test('LINK-48: a member that is slow, silent or gone is given up, for longer each time', async (t) => {
-  const [primary, near] = [at(100), at(2)];
+  const primary = at(100);
+  const near = at(2);
   const nearest = new Nearest(settings);
   const isChosenAt = (now: number) => {
     nearest.choose(primary, [near, at(3)], 300, now);
@@ -44,7 +45,8 @@ t.test('LINK-48: a member that is slow, silent or gone is given up, for longer e
 
 t.test('LINK-47, LINK-48: a client leaves a far primary, and returns if the near member drops bundles', async (t) => {
   const { log, replicas, connect } = await cluster(t);
-  const [primary, near] = [replicas[0]!, replicas[2]!];
+  const primary = replicas[0]!;
+  const near = replicas[2]!;
   for (const replica of replicas)
     if (replica !== near) replica.onHead = (api) => setTimeout(() => api.send(replica.head()), 200);
   near.onSubmit = (api, bundle) => api.admission(bundle, 'pooled');
@@ -66,7 +68,8 @@ t.test('LINK-47, LINK-48: a client leaves a far primary, and returns if the near
 
 t.test('LINK-47: a near member that serves well gets the bundles, until the view changes', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
-  const [primary, near] = [replicas[0]!, replicas[2]!];
+  const primary = replicas[0]!;
+  const near = replicas[2]!;
   for (const replica of replicas)
     if (replica !== near) replica.onHead = (api) => setTimeout(() => api.send(replica.head()), 200);
   const client = await connect({ nearMs: 20 });

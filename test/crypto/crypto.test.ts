@@ -135,7 +135,9 @@ t.test('CCTV: only the vector without a flag is accepted, and admission follows 
   let accepted = 0;
   let acceptedByOpenssl = 0;
   for (const { key, sig, msg, flags } of cases) {
-    const [A, M, signature] = [hex(key), ascii(msg), hex(sig)];
+    const A = hex(key);
+    const M = ascii(msg);
+    const signature = hex(sig);
     const got = verdict(A, M, signature);
     if (got) accepted += 1;
     if (got !== (flags === null)) t.fail(`${flags} but ${got}: ${key} ${sig}`);
@@ -286,7 +288,8 @@ t.test('key admission: libsodium and the portable points give every key the same
 
   const verdicts = new Map<string, number>();
   for (const key of [...published, ...mixed, ...notCanonical, ...random].flatMap((each) => [each, negative(each)])) {
-    const [admitted, expected] = [native.admitKey(key), portable.admitKey(key)];
+    const admitted = native.admitKey(key);
+    const expected = portable.admitKey(key);
     if (admitted !== expected) t.fail(`${toHex(key)}: ${admitted}, and ${expected} by the portable points`);
     verdicts.set(admitted, (verdicts.get(admitted) ?? 0) + 1);
   }

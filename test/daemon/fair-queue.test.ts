@@ -6,7 +6,8 @@ import { FAIR_QUEUE_LIMITS, FairQueue } from '../../daemon/app/fair-queue.ts';
 
 const account = (name: string, weight: number) => ({ share: { name, weight }, charge() {}, surcharge() {} });
 const bundle = (count: number, bytes = 1) => new Array<Uint8Array>(count).fill(new Uint8Array(bytes));
-const [small, large] = [account('small', 1), account('large', 100)];
+const small = account('small', 1);
+const large = account('large', 100);
 
 /** An application that answers one call at a time. */
 function model() {

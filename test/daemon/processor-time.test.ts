@@ -11,7 +11,8 @@ function block(ms: number): void {
 }
 
 t.test('STALL-1: each reader sees the whole of a long delay, also if it began while the timer rested', async (t) => {
-  const [first, second] = [new LoopDelays(), new LoopDelays()];
+  const first = new LoopDelays();
+  const second = new LoopDelays();
   t.teardown(() => first.close());
   while (first.count === 0) await pause(1);
   first.reset();
@@ -27,7 +28,9 @@ t.test('STALL-1: each reader sees the whole of a long delay, also if it began wh
 t.test(
   'SHARE-1: work that begins together shares one reading of the processor time, and is charged in full',
   async (t) => {
-    let [now, usedMs, readings] = [performance.now() + 1_000, 0, 0];
+    let now = performance.now() + 1_000;
+    let usedMs = 0;
+    let readings = 0;
     t.capture(performance, 'now', () => now);
     t.capture(process, 'cpuUsage', (before?: NodeJS.CpuUsage) => {
       readings += 1;
@@ -41,14 +44,16 @@ t.test(
     };
     const short = [work(0.5), work(0.5), work(0.5)];
     const shared = readings;
-    const [long, interrupted] = [work(40), work(100, 5)];
+    const long = work(40);
+    const interrupted = work(100, 5);
     t.same([short.map((ms) => ms.toFixed(1)), shared], [['0.5', '0.5', '0.5'], 1]);
     t.same([Math.round(long), Math.round(interrupted)], [40, 5]);
   },
 );
 
 t.test('STALL-3: the clock reports a wall clock that was set, but not its rounding', async (t) => {
-  let [now, setMs] = [0, 0];
+  let now = 0;
+  let setMs = 0;
   const clock = new Clock({ wall: () => Math.floor(now) + setMs, monotonic: () => now });
   const aheadAt = (at: number) => {
     now = at;

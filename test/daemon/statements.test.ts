@@ -53,7 +53,9 @@ class Member implements AppGate {
 
   async listen(t: Test): Promise<this> {
     const replica = await FakeReplica.open();
-    const [key, signStatement, nothing] = [fx.replicas[this.id]!.publicKey, signAs(this.id), () => {}];
+    const key = fx.replicas[this.id]!.publicKey;
+    const signStatement = signAs(this.id);
+    const nothing = () => {};
     const count = (_: string, labels?: { kind?: string }) => {
       if (labels?.kind === 'follow-app') this.subscriptions += 1;
     };

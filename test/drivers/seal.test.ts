@@ -89,10 +89,8 @@ async function seal(
 }
 
 t.test('the signed bytes are those of the example in EIP-155', async (t) => {
-  const [r, s] = [
-    '28ef61340bd939bc2195fe537567866003e1a15d3c71ff63e1590620aa636276',
-    '67cbe9d8997f761aecb703304b3800ccf555c9f3dc64214b297fb1966a3b6d83',
-  ];
+  const r = '28ef61340bd939bc2195fe537567866003e1a15d3c71ff63e1590620aa636276';
+  const s = '67cbe9d8997f761aecb703304b3800ccf555c9f3dc64214b297fb1966a3b6d83';
   const raw = `0xf86c098504a817c800825208943535353535353535353535353535353535353535880de0b6b3a76400008025a0${r}a0${s}`;
   t.match(readTransaction(raw), {
     nonce: 9n,
@@ -182,7 +180,8 @@ t.test('DRV-5: a flood costs one slice, whether the precheck or only geth knows 
 
 t.test("DRV-5: a user's rival transactions, or a delegated account, spoil no honest queue", async (t) => {
   const rivals = [1n, 2n].map((value) => signed(carol, { nonce: 0, value }));
-  const [first, second] = [run(alice, 2), run(bob, 2)];
+  const first = run(alice, 2);
+  const second = run(bob, 2);
   const { raws, blamed } = await seal([
     [1, [rivals[0]!, ...first]],
     [2, [rivals[1]!, ...second]],
@@ -264,7 +263,8 @@ t.test('DRV-6: to keep others out a submitter must fill the block, and even then
 
 t.test('DRV-13: a driver that lags ticks once', async (t) => {
   const looks = new EventEmitter();
-  let [height, ticks] = [0, 0];
+  let height = 0;
+  let ticks = 0;
   const node = { submit: async () => 0, tick: async () => 100 + ticks++ };
   const ended = keepTime(node, () => {
     if (ticks === 2) throw new Error('enough');

@@ -31,7 +31,8 @@ async function measure(t: Test, part: string, options: string) {
 // As root, the first run uses network namespaces.
 for (const delayMs of [0, 50])
   t.test(`links: the uplinks limit the rate, with a delay of ${delayMs} ms`, async (t) => {
-    const [users, bytes] = [2, 8_192];
+    const users = 2;
+    const bytes = 8_192;
     const { network, points } = await measure(
       t,
       'links',

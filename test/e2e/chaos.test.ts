@@ -228,8 +228,8 @@ async function votes(play: Settling, what: string): Promise<void> {
 function synod(args: readonly string[]): Promise<{ code: number | null; stdout: string; stderr: string }> {
   return new Promise((resolve) => {
     execFile(process.execPath, [program, ...args], (error, stdout, stderr) => {
-      const code = error === null ? 0 : typeof error.code === 'number' ? error.code : null;
-      resolve({ code, stdout, stderr });
+      const code = error === null ? 0 : error.code;
+      resolve({ code: typeof code === 'number' ? code : null, stdout, stderr });
     });
   });
 }

@@ -86,7 +86,8 @@ t.test('a network through two epochs', async (t) => {
     const { members } = (await ask('/v1/genesis')).body;
     for (const [i, member] of names.entries()) {
       const [dash, name, encoded = ''] = lines.split('\n')[i]!.split(' ');
-      const [signed, raw] = [Buffer.from(encoded, 'base64'), Buffer.from(members[i].publicKey, 'hex')];
+      const signed = Buffer.from(encoded, 'base64');
+      const raw = Buffer.from(members[i].publicKey, 'hex');
       t.same([dash, name], ['\u2014', `${origin}/${member}`]);
       t.same(signed.subarray(0, 4), sha256(`${name}\n\x01`, raw).subarray(0, 4));
       const key = createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x: raw.toString('base64url') } });
@@ -130,7 +131,8 @@ t.test('the proofs of a ledger', async (t) => {
   const names = ['node-0', 'node-1', 'node-2'];
   for (const name of names) net.start(name, '--app', app);
   await net.inEpoch(0, names);
-  const [url, seller] = [net.api('node-0'), demoUsers[0]!];
+  const url = net.api('node-0');
+  const seller = demoUsers[0]!;
   const ledger = new LedgerClient({
     genesis: readFileSync(join(net.dir, 'net/genesis.json')),
     url,

@@ -38,7 +38,7 @@ for (const protocol of LED)
         const before = new Map(others.map((name) => [name, stage.said(name).length]));
         t.equal((await stage.ended(leader, 'SIGTERM')).code, 0);
         const to = stage.said(leader).find(({ type }) => type === 'transferring-leadership');
-        t.ok(to, `${leader} hands over`);
+        t.ok(to, `${leader} transfers leadership`);
         t.equal((await synod(['submit', '--network', directory, `without ${leader}`])).code, 0);
         t.not(await stage.primary(), leader);
         const changes = others.flatMap((name) =>

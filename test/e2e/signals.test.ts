@@ -161,7 +161,9 @@ t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) =>
 });
 
 t.test('[KEY-6] no child can open a debugger, even before its first line', async (t) => {
-  const [probe, report, app] = [join(dir, 'probe.cjs'), join(dir, 'report'), modulePath('test/support/counter-app.ts')];
+  const probe = join(dir, 'probe.cjs');
+  const report = join(dir, 'report');
+  const app = modulePath('test/support/counter-app.ts');
   // Without arguments, `open` does what SIGUSR1 does.
   writeFileSync(
     probe,

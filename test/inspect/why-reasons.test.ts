@@ -88,10 +88,8 @@ t.test('[WHY-21] each cause about connections gives the reason, and the action f
     network(undialled, undialled, undialled, stale).words,
     /^west runs and does not hear .* not accepted at west \(according to west\).*`synod recover accept` at west$/,
   );
-  const [far, near] = [
-    { 2: 'no-answer', 3: 'no-answer' },
-    { 0: 'no-answer', 1: 'no-answer' },
-  ];
+  const far = { 2: 'no-answer', 3: 'no-answer' };
+  const near = { 0: 'no-answer', 1: 'no-answer' };
   t.match(network(far, far, near, near).words, /hear each other.* time out \| repair the network between/);
   t.match(
     network({}, west('name-unknown'), {}, { 1: 'no-address' }).words,

@@ -466,7 +466,8 @@ t.test(
     const { cluster } = begin();
     cluster.partition = [[0], [1], [2], [3]];
     const bob = new SimClient(cluster.genesis, 'bob');
-    const [first, second] = [bob.bundle([text('one'), text('two')]), bob.bundle([text('three')])];
+    const first = bob.bundle([text('one'), text('two')]);
+    const second = bob.bundle([text('three')]);
     const at = cluster.now;
     for (const bundle of [first, second]) cluster.submit(1, bundle);
     cluster.run(40);

@@ -71,7 +71,9 @@ t.test('KEY-2: a key file is private, durable, and never overwritten', async (t)
 t.test('KEY-2: without hard links a file is still never overwritten', async (t) => {
   for (const code of ['EPERM', 'ENOTSUP']) {
     const noLinks = () => Promise.reject(Object.assign(new Error('no links here'), { code }));
-    const [first, second, path] = [newPath(), newPath(), newPath()];
+    const first = newPath();
+    const second = newPath();
+    const path = newPath();
     await writeFile(first, 'first');
     await writeFile(second, 'second');
     await nameFirst(first, path, noLinks);

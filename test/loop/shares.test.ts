@@ -31,7 +31,8 @@ t.setTimeout(0);
 const CHECK_MS = 1;
 const meter = { count() {}, gauge() {}, observe() {} };
 const log = { debug() {}, info() {}, warn() {}, error() {} };
-const [one, two] = [asReplicaId(1), asReplicaId(2)];
+const one = asReplicaId(1);
+const two = asReplicaId(2);
 
 class World {
   readonly solo: Solo;
@@ -63,7 +64,8 @@ class World {
   }
 
   frame(sender: number, message: ReplicaMessage): Bytes {
-    const [key, payload] = [settingOf(4).keys[sender]!, encodePayload(message)];
+    const key = settingOf(4).keys[sender]!;
+    const payload = encodePayload(message);
     const signature = key.sign(signingBytes(this.solo.genesis.chainId, message, payload));
     return encodeFrame({ kind: message.kind, payload, sender: key.publicKey, signature });
   }
@@ -92,7 +94,8 @@ class World {
   flood(sender: number, next: () => Bytes, { votes = true, beforeTurn = () => {} } = {}): number {
     const from = asReplicaId(sender);
     const run = (ms: number) => {
-      const [began, checks] = [this.now, this.checks];
+      const began = this.now;
+      const checks = this.checks;
       while (this.now < began + ms) {
         beforeTurn();
         while (this.inbox.size < 30 && !this.inbox.isBlocked(from, 'bulk')) this.inbox.push({ from, frame: next() });
@@ -124,7 +127,8 @@ t.test('[SHARE-1] [SHARE-2] [SHARE-5] a member that floods gets its share, whate
     'questions of a quarantine': () => ({ kind: 'fetch-standing', epoch, nonce }),
   };
   for (const [name, make] of Object.entries(floods)) {
-    const [busy, quiet] = [new World(3), new World(3)];
+    const busy = new World(3);
+    const quiet = new World(3);
     const frame = busy.frame(1, make(busy));
     const part = busy.flood(1, () => frame);
     t.ok(part > 0 && part <= SHARE_LIMITS.share.bulk, `${name}: ${part}`);

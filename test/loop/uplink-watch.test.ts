@@ -9,7 +9,8 @@ import { asReplicaId } from '../../protocol/base/types.ts';
 import type { UplinkLoad } from '../../protocol/explanation.ts';
 import { begin, codesOf, T } from '../support/core/why-cluster.ts';
 
-const [primary, peer] = [asReplicaId(0), asReplicaId(2)];
+const primary = asReplicaId(0);
+const peer = asReplicaId(2);
 
 function watching() {
   const idle: UplinkLoad = {
@@ -20,7 +21,8 @@ function watching() {
     bundleBytes: 1,
     lagMs: 0,
   };
-  let [load, now] = [idle, 0];
+  let load = idle;
+  let now = 0;
   const watch = new UplinkWatch({ uplink: () => load });
   /** Lets time pass under this load, and returns the report. */
   const pass = (ms: number, more: Partial<UplinkLoad> = {}) => {

@@ -132,7 +132,8 @@ function prepare(): Mutant[] {
   if (!existsSync(built)) throw new Error('build first: node setup.mjs');
   mkdirSync(workshop, { recursive: true });
   const isNew = (from: string, to: string) => {
-    const [before, after] = [statSync(to, { throwIfNoEntry: false }), statSync(from)];
+    const before = statSync(to, { throwIfNoEntry: false });
+    const after = statSync(from);
     if (from.endsWith('.compile-cache')) return false;
     return after.isDirectory() || (!/\.map$|\/\.[^/]*$/.test(from) && !((before?.mtimeMs ?? 0) > after.mtimeMs));
   };
@@ -191,7 +192,9 @@ function readSettings() {
       help: { type: 'boolean', default: false },
     },
   });
-  const [minutes, seed, jobs] = [Number(values.minutes), Number(values.seed), Number(values.jobs)];
+  const minutes = Number(values.minutes);
+  const seed = Number(values.seed);
+  const jobs = Number(values.jobs);
   if (values.help || !(minutes > 0) || !Number.isInteger(seed) || !Number.isInteger(jobs) || jobs < 1) {
     process.stdout.write(usage);
     process.exit(values.help ? 0 : 2);

@@ -56,8 +56,10 @@ t.test("the relay keeps a stream whole, and charges it to its sender's uplink", 
   const server = createServer((socket) => socket.end(sent));
   t.teardown(() => server.close());
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  const [dialer, listener] = [new Uplink(20), new Uplink(20)];
-  const [byDialer, byListener] = [t.capture(dialer, 'queue', () => 0), t.capture(listener, 'queue', listener.queue)];
+  const dialer = new Uplink(20);
+  const listener = new Uplink(20);
+  const byDialer = t.capture(dialer, 'queue', () => 0);
+  const byListener = t.capture(listener, 'queue', listener.queue);
   const target = { host: '127.0.0.1', port: (server.address() as AddressInfo).port };
   t.ok(sent.equals(await buffer(connect(await relayTo(target, dialer, listener, 5)))));
   const charged = [byDialer, byListener].map((calls) => calls().reduce((sum, { args }) => sum + Number(args[0]), 0));

@@ -51,7 +51,9 @@ function unexplained({ path, text }: TextFile): string[] {
     const first = lines.findIndex((line) => use.test(line));
     if (first === -1) return [];
     const beside = lines.slice(Math.max(0, first - 1), first + 2).join('\n');
-    return beside.toLowerCase().includes(standard) ? [] : [`${path}:${first + 1}: write "${standard}" beside "${word}"`];
+    return beside.toLowerCase().includes(standard)
+      ? []
+      : [`${path}:${first + 1}: write "${standard}" beside "${word}"`];
   });
 }
 

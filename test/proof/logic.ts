@@ -156,7 +156,8 @@ export function induction(model: Model, sizes?: Sizes): Map<string, string> {
 /** Returns the question whether these steps can follow each other from the first state, and end in a state with `goal`. */
 export function run(model: Model, steps: readonly string[], goal: (s: State<string>) => Term): string {
   let s = model.first;
-  const [constants, facts]: [Term[], Term[]] = [[], []];
+  const constants: Term[] = [];
+  const facts: Term[] = [];
   for (const [index, name] of steps.entries()) {
     const parameters = parametersOf(`_${index}`);
     const step = model.steps(s, parameters)[name];

@@ -45,7 +45,8 @@ export type Mistake =
 // ---- the world ----------------------------------------------------------------------------------------------------
 
 /** The epoch's start block counts as decided in the view `origin`, which comes before view 0. */
-export const [origin, start] = ['origin', 'start'];
+export const origin = 'origin';
+export const start = 'start';
 export const isIn = symbol('isIn');
 export const before = symbol('before');
 /** The first block is the second one, or one of its ancestors. */

@@ -39,7 +39,10 @@ t.test('the axioms are consistent, and a run with every step decides two blocks 
   const steps = [...OPEN, ...DECIDE, ...OPEN, 'drop-base', ...DECIDE];
   t.strictSame(unused(pbft(), steps), []);
   // The parameters of a step end with its index.
-  const [v, a, w, b] = ['v_5', 'b_5', 'v_12', 'b_12'];
+  const v = 'v_5';
+  const a = 'b_5';
+  const w = 'v_12';
+  const b = 'b_12';
   const hasGrown = and(not(equal(a, start)), not(leadsTo(b, a)), before(v, w));
   t.equal(solve(run(pbft(), [], () => 'true')), 'sat');
   t.equal(solve(run(pbft(), steps, () => hasGrown)), 'sat');

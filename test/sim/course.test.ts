@@ -140,7 +140,8 @@ t.test('the levels', async (t) => {
 
 t.test('in the race, all survive a dead leader, and only PBFT survives a liar', async (t) => {
   for (const protocol of protocols) {
-    const [dead, liar] = [play(raceScript('dead', protocol)), play(raceScript('liar', protocol))];
+    const dead = play(raceScript('dead', protocol));
+    const liar = play(raceScript('liar', protocol));
     t.ok(countsAt(dead, 1_700).isDone, protocol);
     const paid = walletsAt(liar, liar.ms).filter(({ state }) => state === 'paid');
     t.equal(paid.length, protocol === 'pbft' ? 1 : 2, protocol);

@@ -12,7 +12,8 @@ import { wireBytes } from '../../sim/world/uplink.ts';
 
 const SIZES = [4, 7, 10, 16, 22, 31, 64];
 const LOAD = { bundlesPerSecond: 100, bytes: 200 };
-const [WARMUP_MS, MEASURED_MS] = [2_000, 4_000];
+const WARMUP_MS = 2_000;
+const MEASURED_MS = 4_000;
 
 function tableOf(sizes: readonly number[]): string {
   const head =
@@ -31,7 +32,8 @@ function rowOf(n: number): string[] {
   const load = new OpenLoad(cluster, { ...LOAD, ...users });
   cluster.run(WARMUP_MS);
   const sentBytes = regions.map(() => 0);
-  let [messages, statuses] = [0, 0];
+  let messages = 0;
+  let statuses = 0;
   cluster.network.watch = (from, _, { message, payload }) => {
     sentBytes[from]! += wireBytes(payload.length);
     messages += 1;

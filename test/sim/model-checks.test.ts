@@ -46,7 +46,8 @@ function chain(name: number): (height: number) => Link {
     height === 0 ? document.start.hash : asHash(new Uint8Array(32).fill(name + height));
   return (height) => ({ height: asHeight(height), hash: hashAt(height), parent: hashAt(height - 1) });
 }
-const [a, b] = [chain(100), chain(200)];
+const a = chain(100);
+const b = chain(200);
 
 const certificate = (view: number, { height, hash }: Link): Certificate => ({
   phase: 'prepare',
@@ -228,7 +229,8 @@ t.test(
         time: asWallTime(Math.floor(cluster.now)),
         proposer: asReplicaId(0),
       });
-      const [x, y] = [chainState.build([], content('x'))!, chainState.build([], content('y'))!];
+      const x = chainState.build([], content('x'))!;
+      const y = chainState.build([], content('y'))!;
       const z = chainState.build([y], content('z'))!;
       // The faulty primary shows x to node 3, and decides y with the others.
       cluster.crash(0);
@@ -252,7 +254,8 @@ t.test('a liar that passes on the view-changes of honest replicas does not exemp
   const run = { seed: 101_822, n: null, ms: 30_000, realSignatures: null };
   t.equal(simulate(run).failure, null);
   const cluster = new Cluster({});
-  const [honest, seen] = [asReplicaId(1), [] as ReplicaMessage[]];
+  const honest = asReplicaId(1);
+  const seen = [] as ReplicaMessage[];
   cluster.tamper = (from, _, message) => {
     if (from === honest) seen.push(message);
     return message;

@@ -15,7 +15,9 @@ t.test(
     const uplink = new Uplink(timeline);
     uplink.bytesPerMs = 2_000;
     const left: Record<string, number> = {};
-    const [a, b, c] = [{}, {}, {}];
+    const a = {};
+    const b = {};
+    const c = {};
     const send = (flow: object, name: string, bytes: number) =>
       uplink.send(flow, { bytes, leaves: (ms) => Object.assign(left, { [name]: timeline.now - timeline.start + ms }) });
     send(a, 'long', 800_000);

@@ -26,7 +26,8 @@ t.test('a link holds a script, and a hostile link is refused', async (t) => {
 
 t.test('an act changes the future only', async (t) => {
   const short = { ...script, ms: 1_000 };
-  const [before, after] = [play(short), play({ ...short, acts: [act(600, 'join'), act(600, 'steal', 1)] })];
+  const before = play(short);
+  const after = play({ ...short, acts: [act(600, 'join'), act(600, 'steal', 1)] });
   t.equal(JSON.stringify(after.frames.slice(0, 30)), JSON.stringify(before.frames.slice(0, 30)));
   t.not(after.digest, before.digest);
   t.equal(play(short).digest, before.digest);

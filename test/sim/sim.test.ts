@@ -225,7 +225,8 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
       t.equal(error.check, check, error.message);
     }
   };
-  const [a, b] = [asReplicaId(0), asReplicaId(1)];
+  const a = asReplicaId(0);
+  const b = asReplicaId(1);
   const hash = asHash(new Uint8Array(32).fill(1));
   const epoch = asEpoch(0);
   const again = ({ block }: Decided, height: number, bundles = block.bundles): Decided => ({

@@ -298,7 +298,8 @@ onDisk('LOG-8 LOG-14 pruning gives the files of bodies back', async (t, backend)
 
 onDisk('LOG-8 LOG-14 a node that is started again and again keeps no more', async (t, backend) => {
   const path = await directory(t);
-  let [parent, height] = [genesis, 0];
+  let parent = genesis;
+  let height = 0;
   // Too little data for a compaction, so only the start of the next file deletes anything.
   for (let life = 0; life < 6; life++) {
     const { log } = await openLogStore(
@@ -320,7 +321,8 @@ onDisk('LOG-14 a file that is written to while others go stays', async (t, backe
   const path = await directory(t);
   const engine = await (backend === 'rocksdb' ? openRocks(path) : openClassic(path));
   // Simulates a slow disk: the first search for remaining bodies waits for the test.
-  const [reached, goOn] = [deferred<void>(), deferred<void>()];
+  const reached = deferred<void>();
+  const goOn = deferred<void>();
   let isSlow = false;
   const slow: KeyValueStore = {
     name: engine.name,

@@ -110,7 +110,8 @@ if (hasBoth) {
 t.test('the command converts the log of a stopped node, or says what to do', async (t) => {
   const net = join(testdir(t), 'net');
   await synod(['init', net, '--unencrypted']);
-  const [config, path] = [join(net, 'node-0/config.json'), join(net, 'node-0/data/log')];
+  const config = join(net, 'node-0/config.json');
+  const path = join(net, 'node-0/data/log');
   t.match(await synod(['convert-log', config]), { stderr: /\[no-log\]/ });
   const whileRunning = await whileLocked((await ownFilesOf(config)).keys, () => synod(['convert-log', config]));
   t.match(whileRunning, { stderr: /\[guard-locked\]/ }, '[LOG-17] a replica excludes a conversion');

@@ -76,7 +76,8 @@ t.test('[LOG-15] the same proofs as from all leaves', async (t) => {
   t.equal(wrong, 0, 'every leaf of every tree of up to 200');
   await fc.assert(
     fc.asyncProperty(fc.nat(2_900), fc.nat(2_999), fc.nat(2_999), async (base, a, b) => {
-      const [index, size] = [Math.max(base, Math.min(a, b)), Math.max(base, a, b) + 1];
+      const index = Math.max(base, Math.min(a, b));
+      const size = Math.max(base, a, b) + 1;
       const wanted = inclusionProof(sha256, leaves.slice(0, size), index);
       return inHex(await sparseInclusionProof(keptFrom(base), { index, size })) === inHex(wanted);
     }),

@@ -55,7 +55,8 @@ const textsIn = (folder: string) =>
 
 t.test('[OPS-11] a folder is filled in its place, behind a link and beside lost+found', async (t) => {
   const dir = testdir(t);
-  const [volume, link] = [join(dir, 'volume'), join(dir, 'link')];
+  const volume = join(dir, 'volume');
+  const link = join(dir, 'link');
   mkdirSync(join(volume, 'lost+found'), { recursive: true });
   symlinkSync(volume, link);
   const identity = () => [statSync(volume).ino, statSync(dir).mtimeMs];

@@ -100,7 +100,8 @@ export async function settle(log: LogStore, rounds = 1): Promise<LogPosition> {
 
 /** Writes a chain with a checkpoint at every tenth block. Returns the log's peak size on disk, in bytes. */
 export async function fill(log: LogStore, blocks: number, bytes: number): Promise<number> {
-  let [parent, most] = [asHash(new Uint8Array(32)), 0];
+  let parent = asHash(new Uint8Array(32));
+  let most = 0;
   for (let height = 1; height <= blocks; height++) {
     const b = block(height, parent, { bytes });
     parent = b.hash;
@@ -352,7 +353,8 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
   await t.test('LOG-6 two blocks of one height stand side by side until one is decided', async (t) => {
     const kv = await (await fresh(t))();
     const { log } = await openLogStore(kv, options());
-    const [a, b] = [block(1, zero, { salt: 1 }), block(1, zero, { salt: 2 })];
+    const a = block(1, zero, { salt: 1 });
+    const b = block(1, zero, { salt: 2 });
     await log.write([a, accepted(a), b, accepted(b, 1)]);
     for (const one of [a, b]) t.ok(equalBytes((await log.readBlock(one.height, one.hash))!.body, one.bytes.body));
     await log.write([decided(a)]);
@@ -371,7 +373,9 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
       let kv = await reopen();
       let { log } = await openLogStore(kv, options({ recentBytesMax: 0 }));
       const of = (height: number, parent: Hash, salt: number) => block(height, parent, { salt, bodySalt: 1 });
-      const [value, made, other] = [of(1, zero, 1), of(1, zero, 2), block(1, zero, { salt: 3 })];
+      const value = of(1, zero, 1);
+      const made = of(1, zero, 2);
+      const other = block(1, zero, { salt: 3 });
       const counts = async () => [await keysIn(kv, 'header'), await keysIn(kv, 'body'), await keysIn(kv, 'accepted')];
       const bodyOf = async ({ height, hash }: BlockRecord) => (await log.readBlock(height, hash))?.body;
       await log.write([value, accepted(value), other]);
@@ -382,11 +386,14 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
       await log.write([decided(made)]);
       t.same(await counts(), [1, 1, 0], 'the value goes, its body stays');
       t.equal(await bodyOf(value), undefined);
-      const [second, secondMade] = [of(2, made.hash, 1), of(2, made.hash, 2)];
+      const second = of(2, made.hash, 1);
+      const secondMade = of(2, made.hash, 2);
       await log.write([second, accepted(second), secondMade, decided(secondMade)]);
       t.same(await counts(), [2, 2, 0]);
       // Over a restart, when memory has forgotten what was written.
-      const [third, thirdMade, fourth] = [of(3, secondMade.hash, 1), of(3, secondMade.hash, 2), of(4, zero, 1)];
+      const third = of(3, secondMade.hash, 1);
+      const thirdMade = of(3, secondMade.hash, 2);
+      const fourth = of(4, zero, 1);
       const floor = await log.write([third, accepted(third), fourth, accepted(fourth)]);
       await log.close();
       kv = await reopen();
@@ -417,7 +424,9 @@ async function recordSuite(t: Test, fresh: (t: Test) => Promise<Reopen>): Promis
     const reopen = await fresh(t);
     const kv = await reopen();
     const { log } = await openLogStore(kv, options());
-    const [a, b, c] = [block(1, zero), block(2, zero), block(3, zero)];
+    const a = block(1, zero);
+    const b = block(2, zero);
+    const c = block(3, zero);
     await log.write([a, decided(a), b, accepted(b), c, accepted(c)]);
     await log.write([{ type: 'forget-accepted', height: asHeight(2) }]);
     t.equal(await log.readBlock(b.height, b.hash), undefined);

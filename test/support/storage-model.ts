@@ -218,7 +218,8 @@ function actual(recovered: RecoveredLog): unknown {
 }
 
 function same(found: unknown, wanted: unknown, when: string): void {
-  const [a, b] = [JSON.stringify(found), JSON.stringify(wanted)];
+  const a = JSON.stringify(found);
+  const b = JSON.stringify(wanted);
   if (a !== b) throw new Error(`${when}\nfound  ${a}\nwanted ${b}`);
 }
 
@@ -228,7 +229,8 @@ async function readBack(log: LogStore, model: Model, retain: number | 'all'): Pr
   const keptFrom = retain === 'all' ? 1 : Math.min(model.head - retain, stable);
   same(Number(log.head), model.head, 'head');
   for (let height = 1; height <= model.head; height++) {
-    const [found, wanted] = [await log.readDecided(asHeight(height)), model.decided.get(height)?.block];
+    const found = await log.readDecided(asHeight(height));
+    const wanted = model.decided.get(height)?.block;
     same(lacks(log, height), found === undefined, `what the log says of block ${height}`);
     if (found === undefined && height < keptFrom) continue;
     same(

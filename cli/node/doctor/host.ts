@@ -64,7 +64,8 @@ export function measureSync(dataDir: string): number[] {
  * timeout.
  */
 export function checkSync(times: readonly number[], viewTimeoutMs: number): DoctorFinding {
-  const [median, worst] = [times[times.length >> 1]!, times.at(-1)!];
+  const median = times[times.length >> 1]!;
+  const worst = times.at(-1)!;
   const found = `a synced write takes ${median.toFixed(1)} ms, at worst ${worst.toFixed(1)} ms`;
   const remedy = `move dataDir to a faster disk, or raise viewTimeoutMs (now ${viewTimeoutMs})`;
   if (median > viewTimeoutMs / 4) return fail(found, remedy);

@@ -113,7 +113,8 @@ t.test('BUD-4: expensive jobs of an account run one by one, and wait until its d
     await ownTurn();
     account.surcharge(35_000);
   };
-  const [first, second] = [account.run(job), account.run(job)];
+  const first = account.run(job);
+  const second = account.run(job);
   await first;
   await stays('b')().run(ownTurn);
   t.equal(ran, 1, 'another address went on meanwhile');
@@ -146,7 +147,10 @@ t.test('BUD-5: addresses that take all they can leave room in the pool', async (
 t.test('NET-4: a newcomer displaces the idlest stranger of the fullest address', async (t) => {
   const positions = new ClientSlots({ clientsMax: 4, connectionsPerAddressMax: 3, regularAfterMs: 10 });
   const from = (host: string, merit = 0, isNamed = false) => ({ host, isNamed, since: 0, merit: () => merit });
-  const [lone, busy, idle, lazy] = [from('b'), from('a', 9), from('a'), from('a', 1)];
+  const lone = from('b');
+  const busy = from('a', 9);
+  const idle = from('a');
+  const lazy = from('a', 1);
   for (const each of [lone, busy, idle, lazy]) t.equal(positions.add(each), null);
   t.equal(positions.add(from('c')), idle);
   positions.promote(10);
@@ -201,7 +205,8 @@ t.test('NET-3: a key hint counts once, at the member that it is for', async (t) 
     signStatement: signer(key),
     nonce: () => randomBytes(32),
   });
-  const [here, caller] = [as(memberKey(zero)), as(memberKey(one))];
+  const here = as(memberKey(zero));
+  const caller = as(memberKey(one));
   const keyHints = new KeyHints();
   const heard = (keyHint: string, now = 0) =>
     keyHints.callerIn(Buffer.from(`before ${keyHint} after`), here, now)?.member ?? null;
@@ -258,7 +263,8 @@ t.test('NET-3: a known client with a key hint gets through TLS while its address
 });
 
 t.test('NET-3: the SDK shows its key in a key hint only when it dials again', async (t) => {
-  const [{ genesis }, key] = [settingOf(4), SecretKey.generate()];
+  const { genesis } = settingOf(4);
+  const key = SecretKey.generate();
   const { publicKey } = genesis.initial.members[0]!;
   const replicas = genesis.initial.members.map(({ name }) => ({ name, url: `ws://${name}` }));
   const here = { crypto: native, chainId: genesis.chainId, key: publicKey, members: () => [] };

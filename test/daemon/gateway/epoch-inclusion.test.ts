@@ -31,7 +31,8 @@ const isProven = (headerBytes: Uint8Array, inclusion: EpochInclusion | null | un
 
 /** Returns how many blocks a follower that knows the end holds back, at most and finally. Throws if an inclusion proof is wrong. */
 function held(blocks: readonly StreamedBlock[], end: EndBlock): { readonly most: number; readonly last: number } {
-  let [waiting, most] = [0, 0];
+  let waiting = 0;
+  let most = 0;
   for (const { headerBytes, certificate, inclusion } of blocks) {
     const isGood = isProven(headerBytes, inclusion, end);
     if (inclusion && !isGood) throw new Error(`a wrong inclusion proof at ${decodeHeader(headerBytes)?.height}`);

@@ -165,7 +165,8 @@ t.test('[LINK-34] a control transaction passes the backlog, and a full share', a
   const answers = await queue(here, 8);
   t.equal((await post(here)).status, 503);
   t.equal((await post(here, '&wait=accepted', control)).status, 202);
-  const [client, other] = [await here.client(), await here.client()];
+  const client = await here.client();
+  const other = await here.client();
   client.submit(fixture.bundle(1, [control]));
   t.equal((await client.admission()).code, 'pooled');
   other.submit(bundleOf());
@@ -179,7 +180,8 @@ t.test('[LINK-35] the gateway holds bundles in order, without a refusal, and cli
   const here = await world(t);
   const { replica, gateway } = here;
   const send = fill(replica);
-  const [busy, other] = [await here.client(), await here.client()];
+  const busy = await here.client();
+  const other = await here.client();
   const many = Array.from({ length: 12 }, () => bundleOf('many', { count: 1, bytes: 5_000 }));
   const one = bundleOf('one');
   for (const bundle of [...many, many[1]!]) busy.submit(bundle);

@@ -123,7 +123,8 @@ t.test('metrics: explain() is read at the scrape', async (t) => {
 
 t.test('submit, admission, receipt: verified offline; one frame for all of a delivery', async (t) => {
   const { replica, client } = await world(t);
-  const [mine, other] = [await client(), await client(keyOf(filled(0x31)))];
+  const mine = await client();
+  const other = await client(keyOf(filled(0x31)));
   const bundles = Array.from({ length: 5 }, (_, i) => bundleOf(`s${i}`, { count: i + 1 }));
   for (const bundle of bundles) mine.submit(bundle);
   const admitted: BundleAdmission[] = [];

@@ -26,7 +26,8 @@ const epochs = new EpochChain({ genesis, crypto: native });
 const closed = { ...epochs.last, issuers: [fx.client.publicKey] };
 const signer = clientSigner(SecretKey.generate(), chainId);
 const node = fx.replicas[1]!;
-const [exporter, other] = [fx.filled(1), fx.filled(2)];
+const exporter = fx.filled(1);
+const other = fx.filled(2);
 
 /** Runs a handshake in memory. `peer` is the client as the node knows it, or the node's refusal. */
 function shake(client: Partial<CallerOptions>, server: Partial<HandshakeOptions> = {}) {

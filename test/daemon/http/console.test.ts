@@ -166,7 +166,9 @@ t.test('[CON-14] one liar decides neither the stage, nor the height, nor the wor
     progressSchema.parse({ stage, height, words });
   const agreed = (...answers: ReturnType<typeof say>[]) =>
     agreedProgress(new Map(answers.map((answer, id) => [names[id]!, answer])), 2);
-  const [unknown, decided, lie] = [say('unknown'), say('decided', 5), say('decided', 2, 'paid')];
+  const unknown = say('unknown');
+  const decided = say('decided', 5);
+  const lie = say('decided', 2, 'paid');
   const claims = [{ replica: { name: names[0] }, words: 'paid' }];
   t.match(agreed(lie, unknown, unknown), { stage: 'unknown', confirmedBy: names.slice(1, 3), claims });
   t.match(agreed(lie, decided, unknown, unknown), { stage: 'unknown', claims: { length: 2 } });

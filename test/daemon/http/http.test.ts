@@ -303,7 +303,8 @@ t.test('HTTP: an expired bundle is refused only if every block that could contai
 
   const never = await submitted('never');
   const { log } = replica;
-  const [write, disk] = [log.write.bind(log), new Gate()];
+  const write = log.write.bind(log);
+  const disk = new Gate();
   log.write = async (records) => {
     await disk.opened;
     return write(records);
@@ -709,7 +710,8 @@ t.test('HTTP: methods, malformed requests, slow ones, and floods (A25)', async (
   t.equal(replica.submitted.length, 1);
 });
 
-const [flooder, neighbour] = ['127.0.0.1', '127.0.0.2'];
+const flooder = '127.0.0.1';
+const neighbour = '127.0.0.2';
 const twoAddresses = { skip: process.platform === 'darwin' && 'macOS has one loopback address' };
 
 function postFrom(host: string, port: number, body: string | Uint8Array, query = 'wait=accepted') {
@@ -734,7 +736,8 @@ t.test('BUD-6 HTTP: submissions are charged, and only an address in debt waits',
     return charges().reduce((sum, { args }) => sum + Number(args[0]), 0);
   };
   const large = hex('x'.repeat(50_000));
-  const [small, valid] = [await priceOf(hex('x')), await priceOf(large)];
+  const small = await priceOf(hex('x'));
+  const valid = await priceOf(large);
   t.ok(small > 0 && valid > small);
   t.ok((await priceOf(`${large}}`)) > 2 * valid, 'malformed');
   t.ok((await priceOf(hex('x'), 'unknown=1')) > small, 'refused unread');

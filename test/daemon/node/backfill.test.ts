@@ -57,7 +57,8 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
   forged.decide(forged.bundle('forged'));
   const liar = await serve(t, forged.idle(60));
   const nodes = [{ name: 'liar', url: liar.url }];
-  let [looks, counted] = [0, 0];
+  let looks = 0;
+  let counted = 0;
   let isShort = true;
   const backfill = new Backfill({
     log,
@@ -90,7 +91,8 @@ t.test('LOG-18: a gap is filled across the end of an epoch, and never with the h
     blocks.map(({ hash }) => hash),
     world.blocks.map(({ block }) => block.hash),
   );
-  const [oldest, end] = [blocks[0]!, epochs.endOf(world.documents[0]!.epoch)!];
+  const oldest = blocks[0]!;
+  const end = epochs.endOf(world.documents[0]!.epoch)!;
   t.ok(isIncluded(sha256, oldest, (await log.readInclusionProof(oldest.height, end.height)) ?? null, end));
   t.equal(await log.findBundle(world.blocks[70]!.block.bundles[0]!.digest), 71);
 });

@@ -648,7 +648,8 @@ const otherState = () => encodeSnapshot({ view: 1 });
 function versioned(whole: Uint8Array, version: number): Uint8Array {
   const changed = Uint8Array.from(whole);
   const view = new DataView(changed.buffer);
-  const [head, body] = [16, 16 + 12];
+  const head = 16;
+  const body = 16 + 12;
   changed[body + 2] = version;
   view.setUint32(head + 4, crc32(changed.subarray(body, body + view.getUint32(head))));
   view.setUint32(head + 8, crc32(changed.subarray(head, head + 8)));

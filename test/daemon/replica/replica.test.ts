@@ -473,7 +473,8 @@ t.test('no peer exceeds its share of the queue, and drops are counted (A14)', as
   };
   const replica = stage.replica(t, core);
   const { framesPerPeerMax } = LOOP_LIMITS;
-  const [flood, honest] = [stage.frame(1, status()), stage.frame(2, status())];
+  const flood = stage.frame(1, status());
+  const honest = stage.frame(2, status());
   const dropped = () => stage.counts.get('synod_queue_dropped_total') ?? 0;
   for (let round = 1; round <= 2; round++) {
     for (let i = 0; i < framesPerPeerMax + 7; i++) replica.frame(asReplicaId(1), flood);
@@ -705,7 +706,8 @@ for (const when of ['in epoch 0', 'where headers name a document'] as const)
     async (t) => {
       const { stage, core, replica } = await staged(t);
       const { chainId } = stage.solo.genesis;
-      const [one, next] = [asReplicaId(1), simulationKey('the next one of replica 1')];
+      const one = asReplicaId(1);
+      const next = simulationKey('the next one of replica 1');
       const block = stage.solo.block();
       const { hash, header } = block;
       if (when !== 'in epoch 0') Object.assign(stage.verify, { memberSetHash: header.memberSetHash });
@@ -739,7 +741,8 @@ for (const when of ['in epoch 0', 'where headers name a document'] as const)
         ['a wrong vote of another', answer(voteBy(0), voteBy(1), spoilt)],
         ['its own vote under the next key', answer(voteBy(0), voteBy(1, next), voteBy(2))],
       ] as const) {
-        const [heard, before] = [taken(), refused()];
+        const heard = taken();
+        const before = refused();
         replica.frame(one, bad, next.publicKey);
         await until(what, () => taken() + refused() > heard + before);
         t.strictSame([taken(), refused()], [heard, before + 1], what);
@@ -751,7 +754,8 @@ t.test('[EPO-22] [EPO-23] at the switch, frames are assigned to the member that 
   const stage = await Stage.open(t);
   const before = stage.replica(t, new TestCore());
   const succession = new CurrentReplica(before);
-  const [newOfOne, newOfTwo] = [simulationKey('1 in the next epoch'), simulationKey('2 in the next epoch')];
+  const newOfOne = simulationKey('1 in the next epoch');
+  const newOfTwo = simulationKey('2 in the next epoch');
   const { document } = before;
   // 0 leaves, 1 changes its key, 2 and 3 stay. 2 has also announced a new key.
   const members = document.members.slice(1).map((member, position) => ({
@@ -863,7 +867,8 @@ t.test('[LOOP-2] no needed vote is dropped unread, in whichever order a liar sen
     return (votes?.[`${phase}s`].length ?? 0) >= solo.quorum;
   };
   for (const phase of ['prepare', 'commit'] as const) {
-    const [same, different] = [vote(phase, block), vote(phase, rival)];
+    const same = vote(phase, block);
+    const different = vote(phase, rival);
     const lies = (liar: number): Record<string, Frames> => ({
       both: [different, same].map((message) => [liar, stage.frame(liar, message)]),
       'both, one of them twice': [different, same, same].map((message) => [liar, stage.frame(liar, message)]),
@@ -1362,7 +1367,8 @@ t.test(
   async (t) => {
     const stage = await Stage.open(t);
     const { say, back, speaker } = stage.speaker(t);
-    const [one, two] = [stage.solo.block(), stage.solo.block()];
+    const one = stage.solo.block();
+    const two = stage.solo.block();
     stage.guard.refuses = (pledge) => pledge.kind === 'prepare' && pledge.height === 2;
     say(pledged(vote('prepare', one), vote('prepare', two), vote('commit', one)));
     await speaker.flush();

@@ -57,7 +57,8 @@ t.test(
     const wall = await firewall(b.port);
     const a = await Node.open(zero, [[one, wall.port]], { options });
     const bulkPasses = async () => {
-      const [atA, atB] = [a.frames.length, b.frames.length];
+      const atA = a.frames.length;
+      const atB = b.frames.length;
       const again = setInterval(() => {
         a.transport.send(one, frame(1), 'bulk');
         b.transport.send(zero, frame(2), 'bulk');
@@ -136,7 +137,8 @@ for (const way of ['out', 'back'] as const)
     // The old bulk connection stays silent, as behind a full uplink, so the tests go on.
     limits[way] = Infinity;
     await a.until('no reason', () => codeAt(a, one) === undefined);
-    const [logged, tests] = [lines(a).length, wall.connections()];
+    const logged = lines(a).length;
+    const tests = wall.connections();
     await a.until('three more tests', () => wall.connections() >= tests + 3);
     t.notMatch(lines(a).slice(logged).join(), 'small-frames', 'a silent lane alone is no such reason');
   });

@@ -65,7 +65,8 @@ function connection(keyA: Key = memberKey(zero), keyB: Key = memberKey(one), non
       nonce: new Uint8Array(32).fill(nonce),
       expected: null,
     });
-  const [a, b] = [of(keyA, 'initiator'), of(keyB, 'responder')];
+  const a = of(keyA, 'initiator');
+  const b = of(keyB, 'responder');
   b.start();
   const helloB = sendOf(b.receive(framed(signFrame(a.start()[0]!, { key: keyA })))).send[0]!;
   const authA = sendOf(a.receive(framed(signFrame(helloB, { key: keyB })))).send[0]!;
@@ -83,7 +84,10 @@ const rekey = (end: ConnectionKeys, key: Key, epoch: number): Frame =>
 
 const code = (end: ConnectionKeys, said: Frame) => end.receive(said)?.refused ?? 'taken';
 
-const [next, afterNext, fourth, other] = [keyOf('next'), keyOf('after next'), keyOf('fourth'), keyOf('other')];
+const next = keyOf('next');
+const afterNext = keyOf('after next');
+const fourth = keyOf('fourth');
+const other = keyOf('other');
 
 t.test('[WIRE-38] a rekey is good for one connection, from one key to one other, and once', async (t) => {
   const { a, b } = connection();
@@ -141,7 +145,8 @@ t.test('[WIRE-38] a rekey is good for one connection, from one key to one other,
 
 t.test('[WIRE-38] both ends may change keys at once, in either order', async (t) => {
   const { a, b } = connection();
-  const [ofA, ofB] = [rekey(a, next, 1), rekey(b, other, 1)];
+  const ofA = rekey(a, next, 1);
+  const ofB = rekey(b, other, 1);
   t.equal(code(a, ofB), 'taken');
   t.equal(code(b, ofA), 'taken');
   t.strictSame([a.peer.key, b.peer.key], [other.publicKey, next.publicKey]);
@@ -228,7 +233,8 @@ async function pairOf(t: Test, rekeyMsMax = 10_000) {
   const ports = new Map([[one, b.port]]);
   const a = await Node.open(zero, [...ports], { options });
   t.teardown(() => Promise.all([a.close(), b.close()]));
-  const [toA, toB] = [marks(b, a), marks(a, b)];
+  const toA = marks(b, a);
+  const toB = marks(a, b);
   await a.until('1', () => a.seen('connected 1') > 0 && a.count('synod_transport_dials_total bulk') > 0);
   await b.until('0', () => b.seen('connected 0') > 0);
   // On the bulk lane frames wait for the connection.
@@ -293,7 +299,8 @@ t.test(
     const heard = b.frames.length;
     // The replica honestly sends in its own epoch, under the replaced key.
     for (const lane of ['vote', 'bulk'] as const) a.transport.broadcast(frame(1 << 20), lane);
-    const [waits, comes] = [frame(1 << 21), frame(1 << 22)];
+    const waits = frame(1 << 21);
+    const comes = frame(1 << 22);
     b.transport.broadcast(waits, 'vote');
     b.transport.broadcast(comes, 'bulk');
     a.transport.enter(epochOf(zero, change));
@@ -406,7 +413,8 @@ for (const [whose, id] of [
     a.enter(epochOf(zero, change));
     await a.until('1', () => a.seen('connected 1') > 0);
     // On the bulk lane frames wait for the connection.
-    const [toA, toB] = [marks(b, a), marks(a, b)];
+    const toA = marks(b, a);
+    const toB = marks(a, b);
     for (const lane of ['vote', 'bulk'] as const) {
       t.match(await toB(lane), { from: zero, key: undefined });
       t.match(await toA(lane), { from: one, key: undefined });
@@ -418,7 +426,8 @@ t.test('[EPO-23] a penalty ends when its key is replaced, and the peer is dialle
   const ports = new Map([[one, b.port]]);
   const a = await Node.open(zero, [...ports], { options: { punishMsMin: longMs, punishMsMax: longMs } });
   t.teardown(() => Promise.all([a.close(), b.close()]));
-  const [toA, toB] = [marks(b, a), marks(a, b)];
+  const toA = marks(b, a);
+  const toB = marks(a, b);
   await a.until('1', () => a.seen('connected 1') > 0);
   await b.until('0', () => b.seen('connected 0') > 0);
   await toB('bulk');
@@ -610,7 +619,8 @@ t.test('[EPO-24] new members are connected, and removed ones disconnected, when 
   const second = { epoch: 2, ids: [one, two], ports };
   b.transport.enter(known(one, second));
   const heard = b.frames.length;
-  const [dials, refused] = [b.count('synod_transport_dials_total vote'), c.logs.length];
+  const dials = b.count('synod_transport_dials_total vote');
+  const refused = c.logs.length;
   c.enter(known(two, second));
   a.transport.broadcast(frame(1), 'vote');
   const caller = new Stranger(b.port, '/peer/vote');
@@ -689,7 +699,8 @@ t.test('[EPO-22] a handshake from the previous epoch belongs to the current hold
     const step = sendOf(handshake.receive(framed((await caller.receive())!)));
     return { caller, end: () => caller.send(signFrame(step.send[0]!, { key: memberKey(id) })) };
   };
-  const [second, third] = [await begin(two), await begin(three)];
+  const second = await begin(two);
+  const third = await begin(three);
   // 0 leaves, 2 takes the number of 1, and 3 is no longer a member.
   b.transport.enter(epochOf(one, { epoch: 1, ids: [one, two] }));
   second.end();

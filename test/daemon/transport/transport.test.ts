@@ -665,12 +665,14 @@ function tests(): void {
   const skip = spawnSync('openssl', ['version']).status === 0 ? false : 'needs openssl to make a certificate';
   t.test('optional TLS: the certificate is checked, the handshake is the same', { skip }, async (t) => {
     const folder = testdir(t);
-    const [key, cert] = [join(folder, 'key.pem'), join(folder, 'cert.pem')];
+    const key = join(folder, 'key.pem');
+    const cert = join(folder, 'cert.pem');
     spawnSync('openssl', [
       ...'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=synod'.split(' '),
       ...['-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert],
     ]);
-    const [keyText, certText] = [readFileSync(key, 'utf8'), readFileSync(cert, 'utf8')];
+    const keyText = readFileSync(key, 'utf8');
+    const certText = readFileSync(cert, 'utf8');
     const b = await Node.open(one, [], { tls: { key: keyText, cert: certText } });
     const a = await Node.open(zero, [[one, b.port]], { ca: certText });
     await connectedAlive(a, b);

@@ -28,14 +28,16 @@ t.setTimeout(0);
 
 const net = new EpochNet(t, testdir(t));
 const at = (...path: string[]) => join(net.dir, 'net', ...path);
-const [issuer, key] = [SecretKey.generate(), SecretKey.generate()];
+const issuer = SecretKey.generate();
+const key = SecretKey.generate();
 const closed = ['--issuer', toHex(issuer.publicKey), '--param', 'viewTimeoutMs=5000'];
 await net.ok('init', 'net', '--unencrypted', '--replicas', '5', ...closed);
 const { genesis, epochs, replicas: all } = findNetwork({ network: at() });
 const { chainId } = genesis;
 const { members } = genesis.initial;
 const replicas = all.slice(0, 4).map(({ name, url }) => ({ name, url }));
-const [first, gone] = [all[0]!, all[4]!];
+const first = all[0]!;
+const gone = all[4]!;
 const goneKey = await openKeyFile(at(gone.name, 'replica.key'), undefined);
 for (const { name } of all) net.start(name);
 
@@ -113,7 +115,8 @@ t.test('AUTH-11: a connection that binds nothing gets heads, but no block', asyn
   const reason = await new Promise((closed) => {
     const send = (messages: readonly Message[]) => {
       for (const message of messages) {
-        const [{ kind }, payload] = [message, encodePayload(message)];
+        const { kind } = message;
+        const payload = encodePayload(message);
         socket.send(
           encodeFrame({ kind, payload, sender: key.publicKey, signature: signer.signStatement(kind, payload) }),
         );

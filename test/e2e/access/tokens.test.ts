@@ -234,7 +234,8 @@ t.test('[AUTH-6] applications, observers, the console and a member that is behin
   await net.observer('watch', { peers: net.config('node-3').peers });
   await says('watch', /read-refused/);
   await grant((await keyAt('watch', 'replica.key')).publicKey);
-  const [block, token] = [`${net.api('watch')}/v1/blocks/1`, await tokenAt('watch', 'ops', 'read')];
+  const block = `${net.api('watch')}/v1/blocks/1`;
+  const token = await tokenAt('watch', 'ops', 'read');
   await until('watch', async () => (await codeOf(block, token)) === 'ok');
   t.equal(await codeOf(block), 'token-missing');
   await net.stop('watch');

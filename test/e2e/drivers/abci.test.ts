@@ -34,7 +34,8 @@ async function send(net: LedgerNet, name: string, tx: Uint8Array): Promise<strin
 async function underKills(t: Test, net: LedgerNet, users: number, next: () => Promise<Uint8Array>): Promise<number> {
   const liar = await net.liar();
   const junk = [Buffer.from('malformed'), Buffer.from('a=b=c'), Buffer.of(0)];
-  const [good, { rpc }] = [await next(), net];
+  const good = await next();
+  const { rpc } = net;
   const { height } = await liar.submitBundle([junk[0]!, good, ...junk.slice(1)]);
   const { results } = await net.get('node-1', `results/${height}`);
   const verdicts = results.map((each: unknown) => each === 'applied');
@@ -136,7 +137,8 @@ t.test('an application of the Cosmos SDK, with cosmjs', needs('cosmos-app'), asy
     broadcastPollIntervalMs: 100,
   });
   const friend = 'cosmos1pkptre7fdkl6gfrzlesjjvhxhlc3r4gmmk8rs6';
-  const [amount, fee] = [[{ denom: 'stake', amount: '1' }], { amount: [], gas: '200000' }];
+  const amount = [{ denom: 'stake', amount: '1' }];
+  const fee = { amount: [], gas: '200000' };
   const { code, height, transactionHash } = await client.sendTokens(address, friend, amount, fee);
   t.equal(code, 0);
   t.match(await client.searchTx(`transfer.recipient='${friend}'`), [{ hash: transactionHash }]);

@@ -223,7 +223,8 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   }
   // On a slow machine the other two have needed a snapshot, and dropped the blocks below it.
   for (const name of ['node-0', 'node-1']) {
-    const [{ lowest }, { number }] = [(await net.status(name))!, await net.block(name)];
+    const { lowest } = (await net.status(name))!;
+    const { number } = await net.block(name);
     const safe = await net.block(name, quantity(Number(number) - 160));
     t.ok(lowest <= Number(safe.extraData) + 1, 'DRV-14: it keeps the blocks that a killed geth needs');
   }

@@ -144,7 +144,8 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   mkdirSync(join(dir, 'net/node-4'));
   await ok('keys', 'generate', 'net/node-4/replica.key', '--unencrypted', '--sign-state', 'net/genesis.json');
   await ok('keys', 'generate', 'fifth.key', '--unencrypted');
-  const [port, httpPort] = [await freePort(), await freePort()];
+  const port = await freePort();
+  const httpPort = await freePort();
   const peers = { ...config('node-0').peers, ...config('node-1').peers };
   const fifth = {
     genesis: '../genesis.json',

@@ -24,7 +24,8 @@ const basePort = await freePortRange('0.0.0.0', 8);
 function hostOf(name: string, index: number, member = index) {
   const cwd = join(root, `host-${index}`);
   mkdirSync(cwd);
-  const ip = process.platform === 'linux' ? `127.0.0.${index + 1}` : index === member ? '127.0.0.1' : 'localhost';
+  const onlyLoopback = index === member ? '127.0.0.1' : 'localhost';
+  const ip = process.platform === 'linux' ? `127.0.0.${index + 1}` : onlyLoopback;
   return {
     name,
     cwd,
@@ -119,7 +120,9 @@ t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and
   for (const host of parties) send(host, `${host.name}/party.json`, newHost, `${host.name}.json`);
   await ok(newHost, next('genesis assemble'));
   for (const host of parties) send(newHost, 'genesis.json', host);
-  const [show, accept, run] = [next('genesis show'), next('genesis accept'), next('start')];
+  const show = next('genesis show');
+  const accept = next('genesis accept');
+  const run = next('start');
   const heard = await everywhere(async (host) => {
     const [, chain = '', words] = /chain id (\w+)\n((?: +\d\.(?: +[a-z]+){4}\n){8})/.exec(await ok(host, show)) ?? [];
     await ok(host, accept.replace('$CHAIN', chain) + host.http);
@@ -128,7 +131,9 @@ t.test('[FND-4] [FND-5] [FND-6] four parties found a network, move a member, and
   t.equal(new Set(heard).size, 1, 'all hear the same words');
   await everywhere((host) => start(host, run));
 
-  const [submit, status, why] = [next('submit'), next('status'), next('why')];
+  const submit = next('submit');
+  const status = next('status');
+  const why = next('why');
   const allAnswer = /^replica.*\n(\w+ +\d.*\n){4}/;
   await ok(north, submit);
   await shows(east, status, allAnswer);

@@ -163,7 +163,9 @@ t.test('both packages export the file of an outbox', async (t) => {
 });
 
 t.test('an encrypted key opens, and mistakes are refused by name', async (t) => {
-  const [path, secret, passphrase] = [join(root, 'encrypted.key'), SecretKey.generate(), 'a long passphrase'];
+  const path = join(root, 'encrypted.key');
+  const secret = SecretKey.generate();
+  const passphrase = 'a long passphrase';
   await saveKey({ path, secret, protection: 'encrypted', passphrase: { from: 'ask', ask: async () => passphrase } });
   const open = (more: object) => connect({ genesis, replicas, options, ...more } satisfies ConnectRequest);
   const client = await open({ key: readFileSync(path), passphrase });

@@ -44,11 +44,14 @@ t.test('outcomes', async (t) => {
   const token = /synod_\S+/.exec(created.stdout)![0];
   writeFileSync(at('net/tokens'), `${net.api('node-1')} ${token}\n`);
   for (const name of names) net.start(name, '--app', app);
-  const [url, genesis] = [net.api('node-1'), readFileSync(at('net/genesis.json'))];
+  const url = net.api('node-1');
+  const genesis = readFileSync(at('net/genesis.json'));
   const ledger = new LedgerClient({ genesis, url, token, timeoutMs: 180_000 });
-  const [seller, buyer] = [demoUsers[0]!, demoUsers[1]!];
+  const seller = demoUsers[0]!;
+  const buyer = demoUsers[1]!;
   const bid = (amount: number, nonce: number) => buyer.sign(ledger.chainId, { op: 'bid', lot: 'vase', amount, nonce });
-  const [paid, refused] = [bid(5, 0), bid(2e6, 1)];
+  const paid = bid(5, 0);
+  const refused = bid(2e6, 1);
   const hashOf = (bytes: Uint8Array) => toHex(native.sha256(bytes));
   const call = async (path: string, transactions?: Uint8Array[]) => {
     const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };
@@ -127,7 +130,8 @@ t.test('outcomes', async (t) => {
       const answer = await (await fetch(`${net.api('node-2')}/v1/transactions?timeout=60000`, request)).text();
       return JSON.parse(answer).height ?? Promise.reject(new Error(answer));
     };
-    let [nonce, height] = [0, 0];
+    let nonce = 0;
+    let height = 0;
     await net.eventually('node-2 subscribes', async () => {
       height = await submit(nonce++);
       return (await subscriptions()) > before;
@@ -135,10 +139,8 @@ t.test('outcomes', async (t) => {
 
     const ending = new AbortController();
     t.teardown(() => ending.abort());
-    const [config, { epochs }] = [
-      orComplain(loadConfig(at('net/node-2/config.json'))),
-      findNetwork({ network: at('net') }),
-    ];
+    const config = orComplain(loadConfig(at('net/node-2/config.json')));
+    const { epochs } = findNetwork({ network: at('net') });
     const peers = new Peers(config, epochs, SecretKey.generate, ending.signal);
     const member = config.peers.get('node-0')!;
     await net.eventually('a line', async () => (await peers.asked(member, height)) !== null);

@@ -214,7 +214,8 @@ t.test('GRD-1: the errors of the guard contain no secret', async (t) => {
 
 t.test('GRD-1: a pledge is signed only after a write that began behind its promise', async (t) => {
   const bench = new Bench();
-  const [first, second] = [prepare(0, 1, A), prepare(0, 2, A)];
+  const first = prepare(0, 1, A);
+  const second = prepare(0, 2, A);
   bench.guard.remember({ pledges: [first], lock: null, log: start });
   bench.guard.beginWrite();
   bench.guard.remember({ pledges: [second], lock: null, log: start });
@@ -224,7 +225,8 @@ t.test('GRD-1: a pledge is signed only after a write that began behind its promi
 });
 
 t.test('GRD-1, GRD-13: a refused pledge is reported, and the other pledges and the lock are kept', async (t) => {
-  const [late, good] = [prepare(0, 1, A), prepare(1, 1, A)];
+  const late = prepare(0, 1, A);
+  const good = prepare(1, 1, A);
   for (const lock of [null, B])
     for (const pledges of [[], [good], [late], [late, good], [good, late]]) {
       const bench = new Bench();

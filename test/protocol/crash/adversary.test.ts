@@ -93,7 +93,8 @@ t.test('A28 partly connected: a replica that reaches a majority leads within thr
 t.test('A28 a chain: a replica that is cut off from the leader alone, or returns, unseats nobody', async (t) => {
   for (const protocol of ELECTED) {
     const { cluster, client, leader } = begin(protocol, { n: 3 });
-    const [middle, end] = [(leader + 1) % 3, (leader + 2) % 3];
+    const middle = (leader + 1) % 3;
+    const end = (leader + 2) % 3;
     const before = elections(cluster);
     links(cluster, [
       [leader, middle],
@@ -166,7 +167,8 @@ t.test('A29 a vote or a promise not synced, then a crash: one vote a term, and n
 function collision(t: Test): void {
   const { cluster, leader } = begin('fast-paxos');
   cluster.run(4 * T);
-  const [a, b] = [(leader + 1) % 5, (leader + 4) % 5];
+  const a = (leader + 1) % 5;
+  const b = (leader + 4) % 5;
   const [chosen, other] = ['chosen', 'other'].map((name) => new SimClient(cluster.genesis, name).bundle([text(name)]));
   cluster.tamper = (from, to, message) => {
     if (message.kind === 'fast-accept' && from === b) return null;
@@ -327,7 +329,8 @@ function laterBallot(t: Test, protocol: 'multi-paxos' | 'basic-paxos'): void {
   const { cluster, client, leader } = begin(protocol);
   const bundle = client.bundle([text('chosen')]);
   const holders = [leader, (leader + 1) % 5, (leader + 2) % 5];
-  const [next, last] = [(leader + 3) % 5, (leader + 4) % 5];
+  const next = (leader + 3) % 5;
+  const last = (leader + 4) % 5;
   cluster.tamper = (_from, to, message) => {
     if (message.kind === 'accept' && !holders.includes(to)) return null;
     return message.kind === 'accepted' && to !== leader ? null : message;

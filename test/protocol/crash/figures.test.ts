@@ -56,7 +56,8 @@ function measure(protocol: Protocol, n: number, what: 'delays' | 'writes', at: '
   // Only shortly before, so that nothing is retransmitted.
   order();
   cluster.run(60);
-  let [messages, toAuxiliary] = [0, 0];
+  let messages = 0;
+  let toAuxiliary = 0;
   cluster.tamper = (_, receiver, message) => {
     if (!QUIET.has(message.kind)) {
       messages += 1;
@@ -116,8 +117,10 @@ function row(protocol: Protocol): string {
 
 t.test('docs/explain/protocols.md says what the simulator measures', async (t) => {
   const written = readFileSync(page, 'utf8');
-  const [begin, end] = ['<!-- measured -->\n', '<!-- /measured -->'];
-  const [from, to] = [written.indexOf(begin) + begin.length, written.indexOf(end)];
+  const begin = '<!-- measured -->\n';
+  const end = '<!-- /measured -->';
+  const from = written.indexOf(begin) + begin.length;
+  const to = written.indexOf(end);
   t.ok(from > begin.length && to > from);
   const head = written.slice(from, to).split('\n').slice(0, 2);
   const table = `${[...head, ...protocols.map(row)].join('\n')}\n`;

@@ -233,7 +233,8 @@ t.test('CFT-H-3: a take-over message that is lost, late or of another ballot', a
     );
     cluster.tamper = null;
     cluster.run(T);
-    const [now, before] = [cluster.primary, started(cluster).length];
+    const now = cluster.primary;
+    const before = started(cluster).length;
     const other = [0, 1, 2].find((id) => id !== now)!;
     const { epoch } = cluster.nodes[now]!.epoch;
     for (const number of [1, 2, 3, 999] as const) {

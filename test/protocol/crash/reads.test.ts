@@ -491,7 +491,8 @@ t.test('PXS-R-2: with a lease the leader answers by itself, until it ends', asyn
 });
 
 t.test('PXS-R-2 PXS-R-3: what an acceptor keeps of a lease', async (t) => {
-  const [one, two] = [asReplicaId(1), asReplicaId(2)];
+  const one = asReplicaId(1);
+  const two = asReplicaId(2);
   const at = (ms: number) => asMillis(1_000 + ms);
   const lease = new Lease(at(0), leaseMs);
   t.ok(lease.binds(one, at(leaseMs - 1)), 'after a start it may have granted one to anybody');
@@ -555,7 +556,8 @@ function orphanedLease(restarts: boolean): { readonly answered: number; readonly
   const { cluster, client, mains } = begin({ leaseMs });
   if (!orders(cluster, client, mains)) throw new Error('nothing is ordered');
   const leader = cluster.primary;
-  const [acceptor, third] = [(leader + 1) % 3, (leader + 2) % 3];
+  const acceptor = (leader + 1) % 3;
+  const third = (leader + 2) % 3;
   listen(cluster, (from, to) => (from === leader && to === third) || (from === third && to === leader));
   cluster.run(2 * T);
   cluster.partition = [[leader], [acceptor, third]];
@@ -632,7 +634,10 @@ t.test('the checks of what clients see', async (t) => {
     }
   };
   head = 3;
-  const [a, b, c, d] = [history.begin(), history.begin(), history.begin(), history.begin()];
+  const a = history.begin();
+  const b = history.begin();
+  const c = history.begin();
+  const d = history.begin();
   history.answers(0, [{ id: a, height: asHeight(3) }], 3);
   history.answers(0, [{ id: d, refused: 'read-unconfirmed' }], 3);
   t.equal(history.answered, 1);

@@ -46,8 +46,10 @@ t.test(
   async (t) => {
     const solo = unanswered();
     const session = newSession(solo);
-    const [decided, rival] = [session.bundle([text('a')]), session.bundle([text('b')], { sequence: 1 })];
-    const [idle, repeated] = [sized(solo), sized(solo)];
+    const decided = session.bundle([text('a')]);
+    const rival = session.bundle([text('b')], { sequence: 1 });
+    const idle = sized(solo);
+    const repeated = sized(solo);
     const held = () => [decided, rival, idle, repeated].map((bundle) => holds(solo, bundle));
     solo.hear(1, offer([decided, rival, idle, repeated]));
     t.strictSame(held(), [true, true, true, true]);
@@ -90,8 +92,10 @@ t.test('[BODY-2] a peer fills only its own share', async (t) => {
 
 t.test('[BODY-3] an offer is acknowledged to its sender and to the primary', async (t) => {
   const solo = unanswered();
-  const [body, missing] = [sized(solo), sized(solo)];
-  const [held, lacked] = [referencesOf([body]), referencesOf([missing])];
+  const body = sized(solo);
+  const missing = sized(solo);
+  const held = referencesOf([body]);
+  const lacked = referencesOf([missing]);
   t.strictSame(holdingsIn(solo.hear(1, offer([body], { number: 7, references: lacked }))), [
     { to: [1, 0], ...holding(1, { seen: 7, held, lacked }) },
   ]);
@@ -134,7 +138,8 @@ t.test('[BODY-4] a peer pays for the references that it names', async (t) => {
 
 t.test('[BODY-4] a lacked body is sent unless it is on its way, one answer at a time', async (t) => {
   const solo = unanswered();
-  const [first, second] = [sized(solo, 26_000), sized(solo)];
+  const first = sized(solo, 26_000);
+  const second = sized(solo);
   solo.hear(2, offer([second]));
   const { number } = offersIn(solo.all(...submitted(first)))[0]!;
   const ask = (peer: number, bundle: SignedBundle, seen: number) =>
@@ -184,7 +189,8 @@ t.test('[BODY-5] a peer that has stopped acknowledging gets references, until it
 t.test('[SHARE-1] the holdings that offers explain are needed', async (t) => {
   const solo = unanswered(0);
   const needs = (message: Parameters<Solo['hear']>[1], sender = 1) => solo.core.needs(message, asReplicaId(sender));
-  const [known, fresh] = [sized(solo), sized(solo)];
+  const known = sized(solo);
+  const fresh = sized(solo);
   solo.hear(2, offer([known]));
   t.notOk(needs(holding(2, { lacked: referencesOf([fresh]) })), 'a request is not');
   let free = 0;

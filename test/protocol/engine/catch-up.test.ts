@@ -136,7 +136,9 @@ t.test('PBFT-CU-2: catch-up by blocks past peers that lie or withhold', async (t
 
 t.test('PBFT-CU-4: no vote at or below a height that is known to be decided', async (t) => {
   const solo = new Solo().connect();
-  const [one, two, three] = [solo.block(), solo.block(), solo.block()];
+  const one = solo.block();
+  const two = solo.block();
+  const three = solo.block();
   solo.decide(one);
   const before = solo.pledged.length;
   solo.all(heard(0, proposal(one)), heard(1, vote('prepare', one)), heard(2, vote('prepare', one)));

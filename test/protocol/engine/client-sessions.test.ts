@@ -249,7 +249,8 @@ t.test('SES-3, SES-5: the table keeps no trace of a forgotten session', async (t
 t.test('SES-4, BLK-2: build and extend agree; undecided and decided blocks give the same results', async (t) => {
   fc.assert(
     fc.property(moves, fc.nat(6), (blocks, depth) => {
-      const [writer, reader] = [newChainState(), newChainState()];
+      const writer = newChainState();
+      const reader = newChainState();
       const chain: Extension[] = [];
       for (const move of blocks) {
         const built = build(writer, chain, bundlesOf(writer, chain, move));
@@ -361,7 +362,8 @@ t.test('SES-4, SES-5: a session that opens again changes its bucket only if it w
 });
 
 t.test('SES-4: a restored chunk replaces the sessions of its bucket, and later changes merge into it', async (t) => {
-  const [source, table] = [new SessionTable(), new SessionTable()];
+  const source = new SessionTable();
+  const table = new SessionTable();
   for (const number of [2, 4, 6]) source.set(...entry(0, number, 50));
   table.set(...entry(0, 1, 5));
   table.restore(0, source.dump().buckets[0]![1]);
@@ -384,7 +386,8 @@ t.test('SES-4: a session that opens again in another bucket leaves the same chun
 
 t.test('SES-5: the last entry of the table is taken once, also before its block is decided', async (t) => {
   const world = new World();
-  const [first, second] = [world.bundle('x'), world.bundle('y')];
+  const first = world.bundle('x');
+  const second = world.bundle('y');
   world.crowd(first, 1);
   fillOtherBuckets(t, bucketOf(sha256, first));
   t.notOk(world.chainState.isSessionTableFull(first, world.chainState.height));

@@ -27,7 +27,8 @@ t.test('CFT-PR-1: only the decision of a delivered block gets the proof', async 
 
 t.test('CFT-PR-1, EPO-11: the epoch proof gets the proof of the last block', async (t) => {
   const host = new Host();
-  const [first, last] = [host.decide(), host.decide()];
+  const first = host.decide();
+  const last = host.decide();
   for (const block of [first, last]) host.out.deliver.push({ block, certificate: null });
   const next = { ...host.chainState.document, start: { height: last.header.height, hash: last.hash } };
   host.out.ended = { next, proof: { headerBytes: last.headerBytes, certificate: null, control: A }, waiting: [] };

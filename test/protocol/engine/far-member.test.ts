@@ -84,7 +84,8 @@ t.test('[PACE-1] at any distance, the explanation has the shape that the reader 
 });
 
 t.test('[LINK-20] [LINK-21] at 5 Mbit/s little is fetched twice, and ordering goes on', async (t) => {
-  const [bytes, missed] = [20_000, 60];
+  const bytes = 20_000;
+  const missed = 60;
   const { cluster, fetched } = returning({ bytes, missed, everyMs: 250, bytesPerMs: 625 });
   const since = cluster.now;
   t.ok(cluster.until(() => cluster.height(FAR) >= cluster.chain.size, 4_000));

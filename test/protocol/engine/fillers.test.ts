@@ -38,7 +38,8 @@ t.test('REC-13: on a quiet chain a quarantine ends by fillers, and only while no
     cluster.until(() => !guard.quarantined, 60_000),
     'readmitted on a quiet chain',
   );
-  const [needed, made] = [guard.abstained.height + 2 - height, fillers().length];
+  const needed = guard.abstained.height + 2 - height;
+  const made = fillers().length;
   t.ok(made > 0 && made <= needed, `${made} fillers, and the bound is ${needed} blocks away`);
   const after = cluster.height(0);
   cluster.run(20_000);

@@ -235,7 +235,8 @@ t.test('[LINK-3] the round trip is that to the nearest quorum, so no single peer
     solo.wait(T);
     solo.decide(solo.block());
     solo.now += 100;
-    const [{ number: seen }, sentAt] = [offersIn(solo.all())[0]!, solo.now];
+    const { number: seen } = offersIn(solo.all())[0]!;
+    const sentAt = solo.now;
     for (const [peer, ms] of [...delays.entries()].sort(([, a], [, b]) => a - b)) {
       solo.wait(sentAt + ms - solo.now);
       solo.hear(peer, holding(3, { seen }));

@@ -81,7 +81,9 @@ t.test('SES-11: a primary that omits the fillers is replaced', async (t) => {
 t.test('SES-10: only in its last block does a bundle need no entry, and only once', async (t) => {
   const w = new EpochWorld().idle(POSITIONS);
   const next = w.height + 1;
-  const [last, twin, later] = [firstOf(w, 1, next), firstOf(w, 1, next, text('y')), firstOf(w, 2, next + 1)];
+  const last = firstOf(w, 1, next);
+  const twin = firstOf(w, 1, next, text('y'));
+  const later = firstOf(w, 2, next + 1);
   const built = w.chainState.build([], {
     bundles: [later, last, last, twin],
     time: asWallTime(start),

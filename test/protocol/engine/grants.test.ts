@@ -43,7 +43,9 @@ import { apiKey, bundleOf, world } from '../../support/sockets/gateway-world.ts'
 
 t.setTimeout(300_000);
 
-const [north, south, alice] = [keyPair('north'), keyPair('south'), keyPair('alice')];
+const north = keyPair('north');
+const south = keyPair('south');
+const alice = keyPair('alice');
 const issuers = [toHex(north.publicKey), toHex(south.publicKey)];
 const usual = { issuer: north.publicKey, client: alice.publicKey, epoch: 0, serial: 1, share: 10, end: NO_END };
 const grant = ({ chainId }: { chainId: Hash }, more: Partial<GrantChange> = {}, by = north) =>
@@ -245,7 +247,10 @@ t.test('GRANT-7: the bundle of a revoked client is dropped, and the primary is n
 t.test('GRANT-7: no primary owes a forbidden bundle', async (t) => {
   const { w, change } = closed();
   w.decide(change());
-  const [pool, now, { chainState }, { parameters }] = [new Pool(), asMillis(1), w, w.epoch];
+  const pool = new Pool();
+  const now = asMillis(1);
+  const { chainState } = w;
+  const { parameters } = w.epoch;
   const bundle = w.bundle('x');
   pool.admit(bundle, { now, chainState, chain: [], parameters });
   const revoking = chainState.build([], { bundles: [change({ serial: 2, share: 0 })], ...byPrimary })!;
@@ -259,7 +264,9 @@ t.test('GRANT-7: no primary owes a forbidden bundle', async (t) => {
 t.test('GRANT-7: copies of a grant leave room for other clients', async (t) => {
   const { w, change } = closed();
   w.decide(change());
-  const [pool, { chainState }, { parameters }] = [new Pool(), w, w.epoch];
+  const pool = new Pool();
+  const { chainState } = w;
+  const { parameters } = w.epoch;
   const copy = grant(w.genesis, { serial: 2 });
   const copies = Array.from({ length: BLOCK_OPENINGS_MAX }, () => w.bundle(copy));
   const others = [w.bundle('x'), change({ serial: 3 }), change({}, south)];
@@ -271,7 +278,8 @@ t.test('GRANT-7: copies of a grant leave room for other clients', async (t) => {
 
 t.test('GRANT-7: a bundle stays if its grant is the second of two that are decided together', async (t) => {
   const { solo, change } = backup();
-  const [first, second] = [change({ client: south.publicKey }), change({ serial: 2 })];
+  const first = change({ client: south.publicKey });
+  const second = change({ serial: 2 });
   for (const block of [first, second]) solo.hear(0, proposal(block));
   t.equal(solo.all({ type: 'bundle', bundle: solo.client.bundle([text('x')]) }).admissions[0]?.code, 'pooled');
   const { deliver, admissions } = solo.decide(second);
@@ -288,7 +296,8 @@ for (const protocol of protocols)
       n: protocol === 'pbft' ? 4 : 3,
     });
     const { genesis, nodes } = cluster;
-    const [courier, client] = [new SimClient(genesis, 'courier'), new SimClient(genesis, 'alice')];
+    const courier = new SimClient(genesis, 'courier');
+    const client = new SimClient(genesis, 'alice');
     const isOrdered = (bundle: SignedBundle, tries = 30): boolean => {
       for (const id of cluster.live()) cluster.submit(id, bundle);
       return cluster.until(() => cluster.has(1, bundle), 500) || (tries > 1 && isOrdered(bundle, tries - 1));

@@ -252,7 +252,9 @@ t.test('REQ-6: an adopted bundle finds room beyond its client’s share, and cou
 
 t.test('REQ-2: a bundle waits only while it could be ordered', async (t) => {
   const { admit, pool, state, chainState, decide } = world();
-  const [first, late, second] = [bundle(1), bundle(2, { validUntil: 1 }), bundle(1, { sequence: 2 })];
+  const first = bundle(1);
+  const late = bundle(2, { validUntil: 1 });
+  const second = bundle(1, { sequence: 2 });
   for (const one of [first, late, second]) admit(one);
   state.now = asMillis(state.now + 100);
   t.has(pool.explain(chainState, state.now), { oldest: first.digest, oldestMs: 100 });

@@ -82,8 +82,10 @@ t.test('SES-7: a flood of new sessions delays no newcomer, and no primary is bla
 t.test('SES-8: operators need no entry in the table', async (t) => {
   const { cluster, client } = begin({ operators: true });
   const { chainState, build } = chainStateOf(cluster);
-  const [change, template] = [changeOf(cluster), client.bundle([text('x')])];
-  const [bucket, crowd] = [bucketOf(sha256, change), [] as SignedBundle[]];
+  const change = changeOf(cluster);
+  const template = client.bundle([text('x')]);
+  const bucket = bucketOf(sha256, change);
+  const crowd = [] as SignedBundle[];
   for (let session = 1; crowd.length <= BUCKET_SESSIONS_MAX; session++)
     if (bucketOf(sha256, { client: template.client, session }) === bucket) crowd.push({ ...template, session });
   while (crowd.length > 1) chainState.apply(build(...crowd.splice(0, 64))!);
@@ -178,7 +180,8 @@ t.test('WHY-11: one low disk is a warning, and f+1 are why nothing is ordered', 
       return [state, codes, action?.count];
     };
     const report = () => {
-      const [diagnosis, explanation] = [own(cluster, 0), cluster.nodes[0]!.core!.explain()];
+      const diagnosis = own(cluster, 0);
+      const explanation = cluster.nodes[0]!.core!.explain();
       const formatter = formatterOf(explanation, ['a', 'b', 'c', 'd']);
       return `${headline(diagnosis, explanation, formatter)}. ${describeAction(diagnosis.action!, formatter)}`;
     };

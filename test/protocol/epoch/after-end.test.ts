@@ -276,7 +276,8 @@ t.test('EVD-6: a vote is evidence only if its block extends a block that may end
     const proven = verifyEvidence(piece, { genesis, crypto: native, epochs });
     return 'refused' in proven ? `${proven.refused} ${proven.field}`.trim() : proven.conflict.offence;
   };
-  const [next, second] = [more[0]!, more[1]!];
+  const next = more[0]!;
+  const second = more[1]!;
   t.equal(verdict(voteFor(next), [end, next]), 'vote-after-end');
   t.equal(verdict(voteFor(second, { kind: 'commit', view: asView(9) }), [end, next, second]), 'vote-after-end');
   t.equal(verdict(voteFor(more[64]!), [end, ...more.slice(0, 65)]), 'vote-after-end', 'as far as a certificate may be');

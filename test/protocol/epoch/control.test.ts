@@ -342,7 +342,8 @@ t.test('[EPO-6] no more members leave or change keys at once than may fail', asy
 
 t.test('EPO-7, EPO-8: an invalid control transaction is left out, or makes its block invalid', async (t) => {
   const world = new World();
-  const [plain, control] = [world.bundle('x'), world.control()];
+  const plain = world.bundle('x');
+  const control = world.control();
   const bad = [world.bundle(control, 'x'), world.bundle(control.subarray(0, 20)), world.bundle(world.control(['a']))];
   const problem = (bundle: SignedBundle) => world.chainState.controlProblem(bundle, asHeight(1));
   t.same([plain, world.bundle(control)].map(problem), [null, null]);

@@ -263,7 +263,10 @@ t.test('[EPO-3] simulated operators submit each kind of change, with no more sig
   const kinds = new Set<string>();
   const policies = new Set<number | 'quorum'>();
   const first = new Set(cluster.operators.map(({ publicKey }) => toHex(publicKey)));
-  let [alone, exact, renewed, without] = [0, 0, 0, 0];
+  let alone = 0;
+  let exact = 0;
+  let renewed = 0;
+  let without = 0;
   for (let pick = 0; pick < 63; pick++) {
     const what = CHANGE_KINDS[pick % CHANGE_KINDS.length]!;
     const { epoch } = cluster.nodes[changes.members[0]!]!;

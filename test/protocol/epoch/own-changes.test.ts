@@ -82,7 +82,9 @@ t.test('EPO-33 EPO-34: a change outlives own changes, runs once, and every verif
 
 t.test('EPO-34: an own change outlives those of other members, and runs once with any of its signatures', async (t) => {
   const w = new World();
-  const [file, other, rival] = [w.signed(move('a', 1)), w.signed(removal), w.signed(move('a', 2))];
+  const file = w.signed(move('a', 1));
+  const other = w.signed(removal);
+  const rival = w.signed(move('a', 2));
   const { payload, signatures, joins } = opened(file);
   const isOwn = ({ operatorKey: key }: (typeof signatures)[number]) => toHex(key) === toHex(operatorKey('a').publicKey);
   const stripped = encodeControl({ payload, joins, signatures: signatures.filter(isOwn) });
@@ -153,7 +155,10 @@ t.test('EPO-34 VER-7: a member cannot void its statement by replacing its key', 
   const raise = (...statements: ReturnType<typeof stated>[]) =>
     w.verdict(controlFor(w.documents[0]!, { changes: [{ change: 'set-rules', rules, statements, behind: [] }], by }));
   w.idle(4).end({ changes: [rekey('e', 'e2')], by: ['e'], joins: { e2: 4 } });
-  const [a, b, c, d] = [stated('a'), stated('b'), stated('c'), stated('d')];
+  const a = stated('a');
+  const b = stated('b');
+  const c = stated('c');
+  const d = stated('d');
   for (const key of ['e', 'e2']) t.equal(raise(a, b, c, d, stated(key)), 'valid');
   t.equal(raise(a, b, c, d), 'control-rules-unconfirmed');
   t.equal(raise(a, b, c, d, stated('e', rules - 1)), 'control-rules-unconfirmed');

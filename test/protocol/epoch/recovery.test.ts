@@ -197,7 +197,8 @@ t.test('[REC-22] [REC-23] what a verifier believes on either side of a recovery'
 t.test('[REC-31] [REC-35] the block that began an epoch is a base, also twice in a row', async (t) => {
   const world = new EpochWorld();
   world.idle(3).end({ changes: [rekey('a', 'a2')], by: abc, joins: { a2: 0 } });
-  const [first, last] = [world.links[0]!, world.blocks[3]!];
+  const first = world.links[0]!;
+  const last = world.blocks[3]!;
   const { genesis, epoch } = world;
   const once = recover(world, { ...last, epoch }, {}, ['c2', 'd2'], last.certificate);
   const { epochs, codes } = chainOf(accepting(genesis, once.hash), first);
@@ -362,7 +363,8 @@ t.test('[REC-24] a log goes on from the base, which it had accepted and not deci
 
 t.test('[REC-21] whenever a network stops, two of four memories hold every decided block', async (t) => {
   const parameters = { window: 4, checkpointInterval: 8 };
-  let [looks, prepared] = [0, 0];
+  let looks = 0;
+  let prepared = 0;
   for (const seed of SEEDS) {
     const cluster = new Cluster({ parameters, seed });
     const { genesis } = cluster;

@@ -40,7 +40,8 @@ const raise = (more: RulesStatement[], behind: string[] = [], rules = later): Ch
   statements: [stated('a'), stated('b'), ...more],
   behind,
 });
-const [c, d] = [stated('c'), stated('d')];
+const c = stated('c');
+const d = stated('d');
 
 t.test('VER-6 VER-7: every member states that it knows the rules, or is left behind by name', async (t) => {
   const verdict = (...changes: Change[]) => {

@@ -43,7 +43,8 @@ function acceptorOf(height = 0) {
 
 t.test('PXS-A-1: a promise tells the highest-numbered proposal of each open slot, and is kept', async (t) => {
   const { acceptor, host, pledges, records } = acceptorOf(4);
-  const [old, other] = [valueIn(5), valueIn(5, 2)];
+  const old = valueIn(5);
+  const other = valueIn(5, 2);
   t.equal(acceptor.accept(host, asView(2), old), 'accepted');
   t.equal(acceptor.accept(host, asView(5), other), 'accepted', 'a higher number takes its place');
   t.ok(acceptor.prepare(host, asView(7), asReplicaId(1)));
@@ -294,7 +295,8 @@ t.test('PXS-A-4: after a restart an acceptor keeps nothing of a slot that gets d
 t.test(
   'PXS-A-5, GEN-3: an acceptance is sent with its own ballot, even if that ballot ends in the same step',
   async (t) => {
-    const [four, five] = [asView(4), asView(5)];
+    const four = asView(4);
+    const five = asView(5);
     const floor = asHeight(0);
     const endings: readonly ((with_: ReturnType<typeof acceptorOf>) => unknown)[] = [
       ({ acceptor, host }) => acceptor.accept(host, five, valueIn(2)),

@@ -557,7 +557,8 @@ t.test('CFT-T-1: a stall does not count as time spent waiting for the working se
 });
 
 t.test('PBFT-HB-2: a main that was idle retransmits only after it has waited', async (t) => {
-  const [first, second] = [leader(), cheap(1)];
+  const first = leader();
+  const second = cheap(1);
   for (const r of [first, second]) r.wait(2 * HEARTBEAT);
   first.submit('a');
   second.hear(0, 'accept 5 a1');

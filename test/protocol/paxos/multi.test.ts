@@ -27,7 +27,8 @@ t.test('PXS-M-1 CFT-V-3: a free slot below a bound one becomes a no-op, which is
     if (from === leader && (isLostAccept || message.kind === 'blocks')) return null;
     return message.kind === 'accepted' && from === helper ? null : message;
   };
-  const [lost, kept] = [client.bundle([text('lost')]), new SimClient(cluster.genesis, 'bob').bundle([text('kept')])];
+  const lost = client.bundle([text('lost')]);
+  const kept = new SimClient(cluster.genesis, 'bob').bundle([text('kept')]);
   cluster.submit(leader, lost);
   cluster.run(3);
   cluster.submit(leader, kept);

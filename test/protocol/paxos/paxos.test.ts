@@ -152,7 +152,8 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one statement per height', 
 t.test('CFT-V-2: every replica omits the same invalid content from a block', async (t) => {
   const l = chainState();
   const client = new SimClient(genesis, 'alice');
-  const [one, two] = [client.bundle([text('1')]), client.bundle([text('2')])];
+  const one = client.bundle([text('1')]);
+  const two = client.bundle([text('2')]);
   const bundles = [one, one, two];
   const context = { sha256, epoch, chainState: l };
   const value = makeValue(context, { slot: asHeight(1), bundles, time: asWallTime(1), proposer: asReplicaId(2) });

@@ -175,7 +175,8 @@ t.test(
   'ACC-1, PBFT-VC-1: two votes are evidence, and only evidence against the active primary ends the view',
   async (t) => {
     const solo = replica();
-    const [block, rival] = [solo.block(), rivals(solo, 1)[0]!];
+    const block = solo.block();
+    const rival = rivals(solo, 1)[0]!;
     const out = solo.all(...votes('commit', block, 0, [2]), ...votes('commit', rival, 0, [2]));
     t.strictSame([culprits(out), codes(out), solo.view, solo.core.explain().proven], [[2], ['equivocation'], '0', [2]]);
     t.strictSame(
@@ -198,7 +199,8 @@ t.test('ACC-1: a vote inside a certificate is compared with the counted vote of 
     ['commit', 'commit'],
   ] as const) {
     const solo = replica();
-    const [block, rival] = [solo.block(), rivals(solo, 1)[0]!];
+    const block = solo.block();
+    const rival = rivals(solo, 1)[0]!;
     solo.all(...votes(phase, block, 0, [2]));
     const shown = (request: number, of: Block, view: number) =>
       culprits(solo.hear(1, viewChange(request, { [field]: solo.certificate(phase, of, view) })));
@@ -248,7 +250,8 @@ t.test('ACC-5: a vote for another block is answered with the proposal, whenever 
   };
   for (const [moment, reach] of Object.entries(moments)) {
     const solo = replica();
-    const [block, rival] = [solo.block(), rivals(solo, 1)[0]!];
+    const block = solo.block();
+    const rival = rivals(solo, 1)[0]!;
     solo.all(...proposals([block]));
     reach(solo, block);
     const other = voteFor('prepare', 0, rival);
@@ -257,14 +260,16 @@ t.test('ACC-5: a vote for another block is answered with the proposal, whenever 
     t.strictSame([shownIn(out), culprits(out), shownIn(solo.hear(2, other))], [['1 to 2'], [], []], moment);
   }
   const solo = replica();
-  const [block, rival] = [solo.block(), rivals(solo, 1)[0]!];
+  const block = solo.block();
+  const rival = rivals(solo, 1)[0]!;
   t.strictSame(shownIn(solo.all(...votes('prepare', rival, 0, [1]), ...proposals([block]))), ['1 to 1']);
   t.strictSame(shownIn(catchUp(solo, [rival])), ['1 to 2'], 'a vote inside a certificate');
 });
 
 t.test('ACC-6: a proof is passed on once, and ends only the view in which the votes were cast', async (t) => {
   const solo = replica();
-  const [block, rival] = [solo.block(), rivals(solo, 1)[0]!];
+  const block = solo.block();
+  const rival = rivals(solo, 1)[0]!;
   const proof = (view: number, ...of: Block[]) => ({ ...fx.shownVotes(of), view: asView(view) });
   enter(solo, 4);
   t.strictSame(

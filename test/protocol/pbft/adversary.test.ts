@@ -131,7 +131,8 @@ t.test('A1 another block to one replica: [ACC-5] [ACC-6] every honest member get
       const { cluster, client } = begin({ n });
       const { VC, heartbeat } = boundsOf(cluster);
       const rivals = new Rivals(cluster.genesis);
-      const [victim, absent] = [n - 1, n === 7 ? [2] : []];
+      const victim = n - 1;
+      const absent = n === 7 ? [2] : [];
       for (const id of absent) cluster.crash(id);
       // The liar helps nobody: the victim gets one message from it, and nobody gets its view-change.
       cluster.tamper = (from, to, message) => {
@@ -756,7 +757,8 @@ t.test('A20 one key on two hosts: safe while the faulty are at most f, and the p
     const twin = cluster.twin(0);
     const ids = others(cluster, 0);
     // Both lead view 0, and each has something else to propose.
-    const [x, y] = [client.bundle([text('x')]), new SimClient(cluster.genesis, 'bob').bundle([text('y')])];
+    const x = client.bundle([text('x')]);
+    const y = new SimClient(cluster.genesis, 'bob').bundle([text('y')]);
     cluster.submit(0, x);
     twin.input({ type: 'bundle', bundle: y });
     within(

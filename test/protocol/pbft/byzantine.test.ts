@@ -455,7 +455,8 @@ t.test(
       return message;
     };
     const client = new SimClient(cluster.genesis, 'alice');
-    const [first, second] = [client.bundle([text('1')]), client.bundle([text('2')])];
+    const first = client.bundle([text('1')]);
+    const second = client.bundle([text('2')]);
     cluster.submit(1, first);
     t.ok(
       cluster.until(() => has(cluster, first, [0, 1, 3]), T),

@@ -230,7 +230,8 @@ t.test('PBFT-NV-2: a new-view counts only from its primary, once, and never for 
 t.test('PBFT-NV-2: an earlier commit certificate does not replace a later prepared one, in either order', async (t) => {
   for (const isReversed of [false, true]) {
     const solo = replica();
-    const [first, second] = [solo.block(), solo.block()];
+    const first = solo.block();
+    const second = solo.block();
     solo.all(...proposals([first, second]));
     const holding = [{ prepared: solo.certificate('prepare', second) }, { commit: solo.certificate('commit', first) }];
     enter(solo, 1, ...(isReversed ? holding.reverse() : holding));
@@ -252,7 +253,8 @@ t.test(
 
 t.test('PBFT-NV-3: a prepared base is voted for again, and these votes decide its ancestors', async (t) => {
   const solo = new Solo().connect();
-  const [one, two] = [solo.block(), solo.block()];
+  const one = solo.block();
+  const two = solo.block();
   solo.all(heard(0, proposal(one)), heard(0, proposal(two)));
   const prepared = solo.certificate('prepare', two);
   solo.hear(1, solo.newView(1, [{ prepared }]));
@@ -317,7 +319,8 @@ t.test('PBFT-NV-3: a base that was missing before a restart still binds the view
 
 t.test('PBFT-NV-4: a missing base, and then its parent, are fetched by hash from those who signed', async (t) => {
   const solo = new Solo({ n: 7, self: 6 }).connect();
-  const [one, two] = [solo.block(), solo.block()];
+  const one = solo.block();
+  const two = solo.block();
   const prepared = solo.certificate('prepare', two, 0, [0, 2, 3, 4, 5]);
   const fetches = (out: Out) =>
     sentKinds(out, 'fetch-block').map(({ to, message }) => ({ to, ...(message as { height: number; hash: Bytes }) }));

@@ -166,7 +166,9 @@ t.test("PBFT-PP-1: a primary proposes nothing in the others' next view", async (
 
 t.test('PBFT-PP-2: proposals in order, each on top of the last accepted one', async (t) => {
   const solo = new Solo().connect();
-  const [one, two, three] = [solo.block(), solo.block(), solo.block()];
+  const one = solo.block();
+  const two = solo.block();
+  const three = solo.block();
   solo.hear(0, proposal(three));
   solo.hear(0, proposal(two));
   t.strictSame(solo.prepares(), [], 'nothing without its parent');
@@ -413,7 +415,8 @@ t.test(
   'PBFT-PP-9, PBFT-C-2: if another block is decided, the replica delivers that one and leaves the view',
   async (t) => {
     const solo = replica();
-    const [first, second] = [solo.block(), solo.block()];
+    const first = solo.block();
+    const second = solo.block();
     solo.all(...proposals(rivals(solo, 2)));
     t.strictSame(solo.all(...votes('commit', second)).deliver, []);
     solo.all(give(second));
@@ -464,7 +467,8 @@ t.test(
   'PBFT-C-1, PBFT-VC-2: a lower block that is prepared later does not replace the highest certificate',
   async (t) => {
     const solo = new Solo().connect();
-    const [one, two] = [solo.block(), solo.block()];
+    const one = solo.block();
+    const two = solo.block();
     solo.all(heard(0, proposal(one)), heard(0, proposal(two)));
     t.equal(solo.hear(1, vote('prepare', two)).lock?.height, 2);
     t.equal(solo.hear(1, vote('prepare', one)).lock, null);

@@ -102,7 +102,8 @@ t.test('[PLACE-5] a deposed member gets the lead back after 30 s, and the next t
 
 t.test('[PLACE-1] an echo counts only with the challenge, and a peer gets at most two echoes a second', async (t) => {
   const { cluster } = spread(OUTLIER, { perSecond: 1 });
-  const [epoch, challenge] = [asEpoch(0), new Uint8Array(32)];
+  const epoch = asEpoch(0);
+  const challenge = new Uint8Array(32);
   let echoes = 0;
   cluster.network.watch = (from, to, { message }) => {
     if (from === 0 && to === 1 && message.kind === 'echo') echoes += 1;

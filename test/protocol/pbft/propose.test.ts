@@ -24,7 +24,8 @@ const offered = (sender: number, bundles: readonly SignedBundle[], holders: read
 
 t.test('BODY-6: a small bundle travels as its body, unless all live members hold it', async (t) => {
   const solo = unanswered(0);
-  const [everywhere, lacked] = [sized(solo), sized(solo)];
+  const everywhere = sized(solo);
+  const lacked = sized(solo);
   const out = solo.all(...offered(1, [everywhere], [2, 3]), ...offered(2, [lacked], [1]));
   t.match(
     out.send.flatMap(({ message }) => (message.kind === 'pre-prepare' ? [message.outline] : [])),
@@ -35,7 +36,8 @@ t.test('BODY-6: a small bundle travels as its body, unless all live members hold
 
 t.test('BODY-6: a bundle that the uplink has no room for is proposed when a quorum holds it', async (t) => {
   const solo = unanswered(0);
-  const [other, bundle] = [sized(solo, LARGE), sized(solo, LARGE)];
+  const other = sized(solo, LARGE);
+  const bundle = sized(solo, LARGE);
   t.strictSame(traffic(solo.hear(1, offer([other, bundle]))), []);
   t.strictSame(traffic(solo.all(...heldBy([1], [bundle], 1))), [], 'the same holder again');
   const out = solo.all(...heldBy([2], [bundle], 1));
@@ -55,7 +57,9 @@ t.test('BODY-6: bodies leave the send window when their block is prepared', asyn
 
 t.test('BODY-6: the lanes take turns, and each is served in its order', async (t) => {
   const solo = replica({ self: 0, parameters: { blockBundlesMax: 2 } });
-  const [a, b, c] = [several(solo, 4), several(solo, 3), several(solo, 1)];
+  const a = several(solo, 4);
+  const b = several(solo, 3);
+  const c = several(solo, 1);
   const out = solo.all(...[a, b, c].map((bundles, i) => heard(i + 1, { kind: 'forward', bundles })));
   t.strictSame(
     proposed(out).map(({ bundles }) => referencesOf(bundles)),

@@ -261,7 +261,8 @@ t.test('REC-5: back from quarantine, a replica votes from the base of its view o
     } as const;
     solo.all(...[0, 1, 2].map((id) => heard(id, standing)));
     for (let height = 1; height <= 5; height++) solo.decide(solo.block());
-    const [six, seven] = [solo.block(), solo.block()];
+    const six = solo.block();
+    const seven = solo.block();
     solo.all(heard(0, proposal(six)), heard(0, proposal(seven)));
     const holding = { [kind]: solo.certificate(kind === 'prepared' ? 'prepare' : 'commit', seven) };
     const entered = solo.hear(1, solo.newView(1, [holding]));

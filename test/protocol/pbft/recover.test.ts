@@ -16,7 +16,8 @@ t.test(
   'PBFT-PP-8: after a restart the whole chain of the view is there again, through its base and above',
   async (t) => {
     const solo = new Solo().connect();
-    const [one, two] = [solo.block(), solo.block()];
+    const one = solo.block();
+    const two = solo.block();
     solo.all(heard(0, proposal(one)), heard(0, proposal(two)));
     const prepared = solo.certificate('prepare', two);
     solo.hear(1, solo.newView(1, [{ prepared }]));

@@ -198,7 +198,8 @@ t.test('A5, PACE-1: a primary that always delays one session of a client is repl
 
 /** True if ordering has resumed and the view changes have stopped. */
 function isStable(cluster: Cluster, tally: { readonly done: number }): boolean {
-  const [before, views] = [tally.done, started(cluster).length];
+  const before = tally.done;
+  const views = started(cluster).length;
   cluster.run(T);
   return tally.done - before >= 10 && started(cluster).length === views;
 }
@@ -304,7 +305,8 @@ function honestLife(seed: number, n: number): { readonly cluster: Cluster; reado
   const random = new Random(1_000 * n + seed);
   const parameters = { window: random.pick([1, 4, 8]), blockBundlesMax: random.pick([4, 64, 1024]) };
   const cluster = new Cluster({ n, seed, parameters });
-  const [delay, write] = [random.pick([2, 20, 80]), random.pick([3, 30, 120])];
+  const delay = random.pick([2, 20, 80]);
+  const write = random.pick([3, 30, 120]);
   cluster.faults = { delayMs: [1, delay], loss: 0, repeat: 0, writeMs: [1, write], inOrder: true };
   const load = { clients: random.pick([1, 4, 12]), ahead: random.pick([1, 4, 16]), bytes: random.pick([32, 4_000]) };
   cluster.run(100);

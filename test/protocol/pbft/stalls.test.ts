@@ -123,7 +123,8 @@ t.test('STALL-2: only a primary that asks for a later view is followed at once, 
 });
 
 t.test('STALL-3: timers use the monotonic clock; block times use the wall clock', async (t) => {
-  let [wall, monotonic] = [1_000_000, 50];
+  let wall = 1_000_000;
+  let monotonic = 50;
   const clock = new Clock({ wall: () => wall, monotonic: () => monotonic });
   t.equal(clock.now(), 1_000_000);
   wall += 3_600_000;

@@ -85,7 +85,8 @@ t.test('PBFT-VC-2: a restarted backup votes again for what it had accepted, and 
 
 t.test('PBFT-VC-2: neither certificate goes back', async (t) => {
   const solo = replica();
-  const [first, second] = [solo.block(), solo.block()];
+  const first = solo.block();
+  const second = solo.block();
   solo.all(...proposals([first, second]), ...votes('prepare', second));
   const out = solo.all(...votes('prepare', first));
   t.strictSame([out.lock, out.events], [null, [{ type: 'prepared', view: 0, height: 1 }]]);
@@ -107,7 +108,8 @@ t.test('PBFT-VC-2: a commit certificate is not replaced by an older one for the 
 
 t.test('PBFT-VC-2: a restart keeps both certificates and the accepted blocks for the next view', async (t) => {
   const solo = replica();
-  const [first, second] = [solo.block(), solo.block()];
+  const first = solo.block();
+  const second = solo.block();
   solo.decide(first);
   solo.all(...proposals([second]));
   const lock = solo.certificate('prepare', second);
@@ -199,7 +201,9 @@ t.test('GRD-18: a log that has lost the request leads to no later view: the same
 
 t.test('GEN-3: no proposal, vote or commit of a view is carried into the next one', async (t) => {
   const solo = replica();
-  const [first, second, third] = [solo.block(), solo.block(), solo.block()];
+  const first = solo.block();
+  const second = solo.block();
+  const third = solo.block();
   solo.all(...proposals([first, third]), ...votes('prepare', first));
   enter(solo, 4);
   t.strictSame(

@@ -32,7 +32,8 @@ t.test('[LOOP-1] votes that may complete a quorum are urgent, as are conflicts, 
   const rival = altered(block, { proposer: asReplicaId(1) });
   const presses = (message: PbftMessage, sender: number, others: readonly number[] = []) =>
     solo.core.presses(message, asReplicaId(sender), new Set(others.map(asReplicaId)));
-  const [prepare, commit] = [vote('prepare', block), vote('commit', block)];
+  const prepare = vote('prepare', block);
+  const commit = vote('commit', block);
   t.notOk(presses(prepare, 1, [1]), 'one of three');
   t.notOk(presses(prepare, 2, [1]), 'two of three');
   t.ok(presses(prepare, 3, [1, 2]), 'with its own');
@@ -106,8 +107,10 @@ t.test('LOOP-1: a status is urgent if it has news, and always between views and 
 t.test('LOOP-2, WHY-9: a vote is wanted up to a quorum, and if it contradicts what is counted', async (t) => {
   const solo = replica();
   enter(solo, 4);
-  const [first, block] = [solo.block(), solo.block()];
-  const [prepare, commit] = [vote('prepare', block, 4), vote('commit', block, 4)];
+  const first = solo.block();
+  const block = solo.block();
+  const prepare = vote('prepare', block, 4);
+  const commit = vote('commit', block, 4);
   const hash = other(1);
   solo.all(...proposals([first, block], 4));
   t.strictSame([wants(solo, prepare), wants(solo, prepare, 1, [2]), wants(solo, prepare, 3)], [true, false, false]);
@@ -130,7 +133,8 @@ t.test('LOOP-2, WHY-9: a vote is wanted up to a quorum, and if it contradicts wh
 
 t.test('WHY-8: every vote of the view is wanted at the next height that nobody has voted for', async (t) => {
   const solo = replica();
-  const [base, block] = [solo.block(), solo.block()];
+  const base = solo.block();
+  const block = solo.block();
   leave(solo);
   enter(solo, 4, { prepared: solo.certificate('prepare', base) });
   solo.all(give(base));

@@ -216,7 +216,8 @@ t.test('RAFT-E-3: a replica that lacks a committed entry leads only if the rule 
     t.ok(orders(cluster, client));
     const leader = leaderOf(cluster);
     // The next candidate never receives the entry. The third replica has it, but does not know that it is committed.
-    const [candidate, holder] = [(leader + 1) % 3, (leader + 2) % 3];
+    const candidate = (leader + 1) % 3;
+    const holder = (leader + 2) % 3;
     const height = cluster.height(leader) + 1;
     cluster.tamper = (from, to, message) =>
       from === leader && message.kind === 'append-entries' && (to === candidate || message.decided >= height)

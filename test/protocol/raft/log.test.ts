@@ -423,7 +423,8 @@ t.test(
     t.ok(orders(cluster, client));
     cluster.run(T);
     const first = leaderOf(cluster);
-    const [second, follower] = [(first + 1) % 3, (first + 2) % 3];
+    const second = (first + 1) % 3;
+    const follower = (first + 2) % 3;
     // Three entries are queued for the follower only. The leader crashes before storing them.
     cluster.nodes[follower]!.stalledUntil = cluster.now + 3 * T;
     cluster.slowMs = (id) => (id === first ? 40 : 0);

@@ -205,7 +205,8 @@ t.test('[EPO-28] [WIRE-40] receipts: an inclusion proof, or the end, and nothing
       t.not(verdict(fileOf(rival, entry, inclusion)), 'ok', `${height} with the inclusion proof of another`);
   }
   // The inclusion proof of the certified block above proves those below.
-  const [low, high] = [world.blocks[2]!, world.blocks[4]!];
+  const low = world.blocks[2]!;
+  const high = world.blocks[4]!;
   const linked = {
     headerBytes: low.block.headerBytes,
     links: world.blocks.slice(3, 5).map(({ block }) => block.headerBytes),
@@ -224,11 +225,9 @@ t.test('[WIRE-40] a receipt has the fields that it needs, and each counts', (t) 
   const world = worldWith();
   const fresh = () => ({ genesis: world.genesis, crypto: native, epochs: epochsOf(world) });
   const verdict = (file: unknown, context = fresh()) => codeOf(verifyTransactionReceipt(JSON.stringify(file), context));
-  const [old, end, young] = [
-    fileOf(world, world.blocks[1]!),
-    fileOf(world, world.blocks[5]!),
-    fileOf(world, world.blocks[7]!),
-  ];
+  const old = fileOf(world, world.blocks[1]!);
+  const end = fileOf(world, world.blocks[5]!);
+  const young = fileOf(world, world.blocks[7]!);
   const [link] = world.links.map(toHex);
   t.equal(verdict({ ...old, epochs: [link] }), 'receipt-malformed', 'links, in epoch 0');
   t.equal(verdict(young), 'ok');

@@ -198,7 +198,8 @@ t.test('[REC-22] [REC-23] an accepted hash does not replace the signatures of a 
 });
 
 t.test('[REC-24] a chain tells the base of a recovery from other blocks and from an ordinary end', async (t) => {
-  const [recovered, ordinary] = [chainOf(recoveryProof), chainOf(link1)];
+  const recovered = chainOf(recoveryProof);
+  const ordinary = chainOf(link1);
   t.strictSame([recovered.lastRecovered, ordinary.lastRecovered], [1, 0]);
   t.equal(recovered.recoveredAt(epoch0.epoch, headAt(2))?.epoch, 1);
   t.equal(recovered.recoveredAt(epoch0.epoch, { ...headAt(2), hash: other }), null);

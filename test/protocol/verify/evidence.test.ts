@@ -214,7 +214,8 @@ t.test('EVD-3: a view-change denies a commit of its epoch with an earlier positi
 });
 
 t.test('EVD-3: only votes of one view and epoch can be for two chains', async (t) => {
-  const [low, high] = [voteAt('prepare', 1), voteAt('commit', 2)];
+  const low = voteAt('prepare', 1);
+  const high = voteAt('commit', 2);
   for (const pair of [votesOfOneView(low, high), votesOfOneView(high, low)]) t.same(pair, [low.message, high.message]);
   for (const odd of [
     said(0, viewChange(1)),
@@ -248,7 +249,8 @@ t.test('EVD-1, EVD-2: any change makes a piece of evidence invalid', async (t) =
     t.match(verifyEvidence(Uint8Array.of(...bytes, 0), context), { refused: 'payload-malformed' }, `${name}: a rest`);
   }
   // Changes each field separately, and checks the reason for the refusal.
-  const [first, second] = [fx.signed(vote('commit', 4, 1, 1)), fx.signed(vote('commit', 4, 1, 2))];
+  const first = fx.signed(vote('commit', 4, 1, 1));
+  const second = fx.signed(vote('commit', 4, 1, 2));
   const number = { commit: 18, prepare: 17, status: 1, 'pre-prepare': 16 } as const;
   const parts = (changes: Partial<Record<string, WireValue>> = {}): Bytes => {
     const p = {

@@ -303,7 +303,8 @@ t.test('[WIRE-19] the sender is a member, also if the caller names the key', asy
 t.test('[WIRE-19] a value of Paxos or Raft is of this chain and this epoch', async (t) => {
   const values = [first, fx.block([], { chainId: other }), fx.block([], { epoch: 1 })];
   const expected = ['ok', 'chain-mismatch', 'chain-mismatch'];
-  const [term, zero] = [asView(1), asHeight(0)];
+  const term = asView(1);
+  const zero = asHeight(0);
   t.strictSame(
     values.map((value) => check({ kind: 'accept', epoch: value.header.epoch, ballot: term, value })),
     expected,

@@ -44,8 +44,11 @@ import * as fx from '../../support/wire/fixtures.ts';
 t.setTimeout(0);
 
 const most = Number.MAX_SAFE_INTEGER;
-const [epoch, view, height] = [asEpoch(most), asView(most), asHeight(most)];
-const [hash, headerBytes] = [fx.hashOf(1), fx.filled(1, 256)];
+const epoch = asEpoch(most);
+const view = asView(most);
+const height = asHeight(most);
+const hash = fx.hashOf(1);
+const headerBytes = fx.filled(1, 256);
 const limits = storedParameters;
 const hashes = (count: number) => Array.from({ length: count }, () => hash);
 

@@ -204,7 +204,8 @@ t.test('VER-1: both ends choose the highest common format', async (t) => {
 
 t.test('VER-2 VER-3: unknown fields of a hello are signed, and a refusal waits for the proof', async (t) => {
   for (const isCovered of [true, false]) {
-    const [a, b] = [speaking('initiator', 7, 8), speaking('responder', 1, 1)];
+    const a = speaking('initiator', 7, 8);
+    const b = speaking('responder', 1, 1);
     b.machine.start();
     const plain = signFrame(a.machine.start()[0]!, a.key);
     // One more field in the array: [1, [2]].

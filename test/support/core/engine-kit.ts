@@ -13,7 +13,9 @@ import { epoch, other, said, signatureOf, small, text } from './solo.ts';
 
 export const { genesis } = settingOf(4, small);
 export const quorums = byzantineQuorums(4);
-export const [A, B, C] = [other(0xa), other(0xb), other(0xc)];
+export const A = other(0xa);
+export const B = other(0xb);
+export const C = other(0xc);
 
 /** The host that a core gives to its checkpoints. The interval is 4. */
 export class Host {

@@ -332,7 +332,8 @@ export class PaxosSolo {
   }
 }
 
-export const [one, two] = [asHeight(1), asHeight(2)];
+export const one = asHeight(1);
+export const two = asHeight(2);
 export const four = asView(4);
 export const peer = asReplicaId(1);
 

@@ -21,7 +21,10 @@ import { SimReplica, type Surroundings } from '../../../sim/world/replica.ts';
 import { standInCrypto, standInKey } from '../../../sim/world/signatures.ts';
 
 /** The course of each run, in ms. Clients are quiet at its end. */
-export const [TROUBLE_AT, HEALED_AT, QUIET_AT, END_AT] = [2_500, 8_500, 21_000, 28_000];
+export const TROUBLE_AT = 2_500;
+export const HEALED_AT = 8_500;
+export const QUIET_AT = 21_000;
+export const END_AT = 28_000;
 /** One submission is made in each step, and a look is taken after every second one. */
 const STEP_MS = 250;
 

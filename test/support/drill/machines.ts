@@ -172,7 +172,8 @@ export class Host {
 
   static async boot(site: Site, name: string, number: number, passphrase: string): Promise<Host> {
     const cable = `cable-${++Host.#booted}`;
-    const [folder, group] = [join(site.folder, `host-on-${cable}`), join(site.group, cable)];
+    const folder = join(site.folder, `host-on-${cable}`);
+    const group = join(site.group, cable);
     fs.mkdirSync(group);
     const unshare = 'unshare --net --mount --propagation private --pid --ipc --uts --kill-child'.split(' ');
     const script = ['sh', projectPath('test/support/drill/boot.sh'), folder, name, group, site.folder];

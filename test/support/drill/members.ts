@@ -8,7 +8,8 @@ import { Party, SETTINGS } from './party.ts';
 
 export async function memberAdded(net: Consortium): Promise<void> {
   const number = net.newAddress();
-  const [author, newcomer] = [net.anyone(), new Party(net.site, `new-${number}`, net.software.release)];
+  const author = net.anyone();
+  const newcomer = new Party(net.site, `new-${number}`, net.software.release);
   await newcomer.getHost(number, net.software);
   await net.introduce(newcomer.laptop);
   const operator = hexIn(await newcomer.laptop.run(pages.found('synod keys generate operator.key')));
@@ -97,7 +98,8 @@ export async function keyStolen(net: Consortium): Promise<void> {
   const victim = net.anyone();
   const { shell } = victim;
   const config = JSON.parse(shell.read('config.json'));
-  const [oldKey, newKey] = [config.key, `after-${net.shop.height}.key`];
+  const oldKey = config.key;
+  const newKey = `after-${net.shop.height}.key`;
   const stolen = shell.read(oldKey);
 
   await shell.run(pages.change('synod keys generate new.key --sign-state', { 'new.key': newKey }));

@@ -146,7 +146,8 @@ export class EpochNet {
   observer = async (name: string, more: object): Promise<string> => {
     mkdirSync(join(this.dir, 'net', name));
     await this.ok('keys', 'generate', `net/${name}/replica.key`, '--unencrypted', '--sign-state', 'net/genesis.json');
-    const [port, httpPort] = [await freePort(), await freePort()];
+    const port = await freePort();
+    const httpPort = await freePort();
     const config = {
       genesis: '../genesis.json',
       member: name,
@@ -164,7 +165,8 @@ export class EpochNet {
   /** Waits until a node has nearly caught up with another one that keeps deciding. */
   isClose = (name: string, to: string): Promise<void> =>
     this.eventually(`${name} is at the head`, async () => {
-      const [there, here] = [await this.status(to), await this.status(name)];
+      const there = await this.status(to);
+      const here = await this.status(name);
       return here !== null && there !== null && here.epoch === there.epoch && here.height >= there.height;
     });
 }

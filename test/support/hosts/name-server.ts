@@ -6,7 +6,8 @@ import { once } from 'node:events';
 /** `silent`: no answer at all. `ipv4-only`: 127.0.0.4, and no answer for IPv6. A name without an entry does not exist. */
 export type Zone = Map<string, '::1' | `127.${string}` | 'silent' | 'ipv4-only'>;
 
-const [A, AAAA] = [1, 28];
+const A = 1;
+const AAAA = 28;
 
 export async function nameServer(zone: Zone) {
   /** The names of the questions for IPv4 addresses, without retransmissions. */
@@ -16,7 +17,8 @@ export async function nameServer(zone: Zone) {
     const labels: string[] = [];
     let at = 12;
     for (; query[at] !== 0; at += query[at]! + 1) labels.push(query.toString('latin1', at + 1, at + 1 + query[at]!));
-    const [name, type] = [labels.join('.').toLowerCase(), query.readUInt16BE(at + 1)];
+    const name = labels.join('.').toLowerCase();
+    const type = query.readUInt16BE(at + 1);
     const id = `${name} ${query.readUInt16BE(0)}`;
     if (type === A && !seen.has(id)) asked.push(name);
     seen.add(id);

@@ -29,7 +29,8 @@ export function evaluate(
   [before, after]: readonly [Scrapes, Scrapes],
   expected: readonly Expectation[],
 ): string {
-  const [first, then] = [seriesOf(before), seriesOf(after)];
+  const first = seriesOf(before);
+  const then = seriesOf(after);
   const minutes = Math.max(...expected.map(({ minute }) => minute));
   const test = {
     interval: '1m',

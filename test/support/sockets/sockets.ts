@@ -52,7 +52,8 @@ export class Relay {
 
   static async open(t: { teardown(done: () => unknown): void }, to: string): Promise<Relay> {
     const relay = new Relay(to);
-    const [plain, secure] = [createHttpServer(), createHttpsServer(identity)];
+    const plain = createHttpServer();
+    const secure = createHttpsServer(identity);
     for (const server of [plain, secure])
       new WebSocketServer({ server }).on('connection', (near) => relay.#pass(near, server === secure));
     const listener = createTcpServer((socket) => {

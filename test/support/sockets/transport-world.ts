@@ -36,7 +36,10 @@ export function keyOf(name: string): Key {
 }
 
 export const chainId = asHash(new Uint8Array(32).fill(7));
-export const [zero, one, two, three] = [asReplicaId(0), asReplicaId(1), asReplicaId(2), asReplicaId(3)];
+export const zero = asReplicaId(0);
+export const one = asReplicaId(1);
+export const two = asReplicaId(2);
+export const three = asReplicaId(3);
 export const memberKeys = new Map([zero, one, two, three].map((id) => [id, keyOf(`member ${id}`)]));
 export const members: readonly Member[] = [...memberKeys].map(([id, { publicKey }]) => ({
   id,
