@@ -1,4 +1,5 @@
-// Builds the tarballs `synod` and `synod-client` from dist/. Usage: `npm run pack [-- FOLDER]`; the default folder is dist-packages/.
+// Builds the tarballs `synod` and `synod-client` from dist/. Usage: `npm run pack [-- FOLDER]`;
+// the default folder is dist-packages/.
 
 import { execFileSync } from 'node:child_process';
 import {
@@ -44,7 +45,8 @@ try {
   pack({
     manifest: { name: 'synod', description: project.description, bin: project.bin },
     readme: 'README.md',
-    dependencies: [...Object.keys(project.dependencies), 'abstract-leveldown', 'node-gyp-build'], // the last two for rocksdb
+    // The last two for rocksdb.
+    dependencies: [...Object.keys(project.dependencies), 'abstract-leveldown', 'node-gyp-build'],
     // Workers and child processes are started by path, so no import leads to them.
     modules: ['dist/cli', 'dist/daemon', 'dist/drivers', 'dist/examples']
       .flatMap(filesIn)

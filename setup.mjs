@@ -37,7 +37,9 @@ const SOURCE_FOLDERS = [
   'storage',
   'test',
 ];
-/** Written after a successful build. dist/.tsbuildinfo is not enough, since a failed or type-only run also updates it. */
+/**
+ * Written after a successful build. dist/.tsbuildinfo is not enough, since a failed or type-only run also updates it.
+ */
 const builtStamp = join(root, 'dist', '.built');
 
 requireNode();
@@ -70,9 +72,10 @@ function install() {
 }
 
 /**
- * Checks that the database runs, once per installation and Node version, so that no replica crashes on it later. A prebuilt binary that
- * does not fit this Node aborts the process with SIGABRT (rocksdb 5.2.1 does from Node 22 on). Tries the engine that storage/open.ts would
- * choose: rocksdb before Node 22 if it has a binary, otherwise classic-level.
+ * Checks that the database runs, once per installation and Node version, so that no replica crashes on it later. A
+ * prebuilt binary that does not fit this Node aborts the process with SIGABRT (rocksdb 5.2.1 does from Node 22 on).
+ * Tries the engine that storage/open.ts would choose:
+ * rocksdb before Node 22 if it has a binary, otherwise classic-level.
  */
 function probeDatabase() {
   const stamp = join(root, 'node_modules', '.synod-database');

@@ -81,7 +81,9 @@ async function measure(seconds: number, withApplication: boolean): Promise<{ rat
   }
 }
 
-/** Waits until the application has reached the height. Throws unless it has applied every transfer of the last sender. */
+/**
+ * Waits until the application has reached the height. Throws unless it has applied every transfer of the last sender.
+ */
 async function executed(url: string, height: number, sent: number): Promise<void> {
   const query = `${url}/v1/query/state?data=${Buffer.from(`nonce/${idOf(sent - 1)}`).toString('hex')}&height=${height}`;
   for (const end = performance.now() + PATIENCE_MS; performance.now() < end; await pause(20)) {

@@ -15,7 +15,9 @@ export interface DelaysResult {
   readonly protocol: Protocol;
   readonly n: number;
   readonly delayMs: number;
-  /** Median times from request to answer, at the leader and at another replica. Without a leader both measure the same. */
+  /**
+   * Median times from request to answer, at the leader and at another replica. Without a leader both measure the same.
+   */
   readonly leaderMs: number;
   readonly elsewhereMs: number;
 }

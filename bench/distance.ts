@@ -55,7 +55,10 @@ export interface DistanceResult {
   readonly placements: readonly { regions: readonly Region[]; limitMs: number; waits: readonly Wait[] }[];
 }
 
-/** Submits one transaction at a member. Resolves when the answer has come, to a function that throws unless the answer is right. */
+/**
+ * Submits one transaction at a member.
+ * Resolves when the answer has come, to a function that throws unless the answer is right.
+ */
 type Ask = (member: Host) => Promise<() => void>;
 
 export async function measureDistance(plan: DistancePlan, say: (what: string) => void): Promise<DistanceResult> {
@@ -88,7 +91,8 @@ async function measureSynod(hosts: readonly Host[], { seconds, warmupSeconds }: 
     args: ['--app', modulePath('examples/accounts/ledger.ts')],
   });
   const genesis = readFileSync(join(cluster.directory, 'genesis.json'));
-  // Each transfer has a new sender, so that none waits for another's nonce. Its proved outcome is that the sender has no money.
+  // Each transfer has a new sender, so that none waits for another's nonce.
+  // Its proved outcome is that the sender has no money.
   const transfer = () => {
     const user = new UserKey(randomBytes(32));
     return user.sign(cluster.genesis.chainId, { to: user.id, amount: 1, nonce: 0 });

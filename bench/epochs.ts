@@ -74,7 +74,8 @@ export async function measureEpochs(options: {
     transactionBytes: 256,
     bundle: 1,
     pace: { kind: 'closed', outstanding: 1 },
-    // V8 is slow to compile code that runs only 100 times a second. Interpreted code would pause longer than a warm replica does.
+    // V8 is slow to compile code that runs only 100 times a second.
+    // Interpreted code would pause longer than a warm replica does.
     warmupMs: 25_000,
     ms: 20 * 60_000,
     timeline: true,
@@ -237,8 +238,9 @@ function begunAt(cluster: BenchCluster, epoch: number): number {
 }
 
 /**
- * Returns the time of each checkpoint exchange: from the client's acknowledgement of its block until a quorum logs it as stable. This
- * includes writing the state, and signing, sending and counting the votes. The times come from one machine, to the millisecond.
+ * Returns the time of each checkpoint exchange: from the client's acknowledgement of its block until a quorum logs it
+ * as stable. This includes writing the state, and signing, sending and counting the votes.
+ * The times come from one machine, to the millisecond.
  */
 function checkpointsOf(cluster: BenchCluster, acks: PhaseResult['timeline']): number[] {
   const ackAt = new Map(acks.map(([, ack, height]) => [height, ack]));

@@ -93,7 +93,8 @@ class Member {
     const proposer = genesis.initial.members.find(({ name }) => name === task.name)!.id;
     const bundles = many(1_000, (i) => this.bundle(i, { validUntil: asHeight(1_000) }));
     const chainState = new ChainState({ sha256: native.sha256, genesis });
-    const { block } = chainState.build([], { bundles, time: asWallTime(Date.now()), proposer })!; // the bundles are in order
+    // The bundles are in order.
+    const { block } = chainState.build([], { bundles, time: asWallTime(Date.now()), proposer })!;
     const header = { ...block.header, height: asHeight(height) };
     const headerBytes = encodeHeader(header);
     return { ...block, header, headerBytes, hash: blockHash(native.sha256, headerBytes) };

@@ -139,8 +139,9 @@ export interface LatencyFloor {
 }
 
 /**
- * Returns the minimum time of one commit: the sum of the hops, synced writes and signatures on the fastest quorum's path (paths.ts). With
- * 'together', the replicas' concurrent writes and signatures use the times measured with n concurrent processes.
+ * Returns the minimum time of one commit: the sum of the hops, synced writes and signatures on the fastest quorum's
+ * path (paths.ts). With 'together',
+ * the replicas' concurrent writes and signatures use the times measured with n concurrent processes.
  */
 export function latencyFloor(
   floors: Floors,

@@ -22,19 +22,22 @@ export function pathOf(protocol: Protocol, n: number): Path {
   const { quorum } = quorumsAmong(protocol, n);
   switch (protocol) {
     case 'pbft':
-      // Client, primary, prepare, commit, receipt; the client's bundle and the proposal are signed alone, prepare and commit by all at once.
+      // Client, primary, prepare, commit, receipt;
+      // the client's bundle and the proposal are signed alone, prepare and commit by all at once.
       return {
         hops: 5,
         syncs: 2,
         signs: { alone: 2, shared: 2 },
-        // The bundle at the primary, the certificate at the client; bundle and proposal at a backup, prepares and commits but one's own.
+        // The bundle at the primary, the certificate at the client;
+        // bundle and proposal at a backup, prepares and commits but one's own.
         verifies: { alone: 1 + quorum, shared: 2 + (quorum - 2) + (quorum - 1) },
       };
     case 'multi-paxos':
     case 'cheap-paxos':
     case 'fast-paxos':
     case 'raft':
-      // Client, accept (append), accepted, receipt; the leader writes while the others do. Two members of three are enough.
+      // Client, accept (append), accepted, receipt; the leader writes while the others do.
+      // Two members of three are enough.
       return {
         hops: 4,
         syncs: 1,

@@ -109,7 +109,8 @@ function phasesOf({ transactionBytes, bundle, seconds, withLatency }: Scenario):
     warmupMs: Math.min(unloadedWarmupMs, 5 * ms),
   };
   const steady: Phase = { ...common, name: steadyName, pace: { kind: 'open-share', share: 0.5 } };
-  // The unloaded phase comes last, when all code is compiled. A replica runs for years, and its first minute is not typical.
+  // The unloaded phase comes last, when all code is compiled.
+  // A replica runs for years, and its first minute is not typical.
   return [saturated, steady, unloaded];
 }
 

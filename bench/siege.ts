@@ -90,7 +90,10 @@ export const measureSiege = (seconds: number, say: (what: string) => void): Prom
     }
   });
 
-/** Returns the table. Each attack of the last member is compared with the seconds just before it, in which that member is down. */
+/**
+ * Returns the table. Each attack of the last member is compared with the seconds just before it,
+ * in which that member is down.
+ */
 export const measureFaultyMember = (
   attacks: readonly MemberAttack[],
   { seconds, viewTimeoutMs }: { seconds: number; viewTimeoutMs: number | null },
@@ -144,7 +147,9 @@ export const measureFaultyMember = (
     }
   }, viewTimeoutMs);
 
-/** Returns the table of many users with one transaction each in flight: with an SDK client each, and at the HTTP APIs. */
+/**
+ * Returns the table of many users with one transaction each in flight: with an SDK client each, and at the HTTP APIs.
+ */
 export const measureCrowd = (seconds: number): Promise<string> =>
   withCluster(async (cluster) => {
     const agent = new Agent({ keepAlive: true });

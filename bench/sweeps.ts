@@ -120,7 +120,10 @@ async function measure(system: System, task: UsersTask): Promise<Omit<Point, 'sy
   };
 }
 
-/** Returns transactions per second, or null without a limit. Every byte must reach n-1 members, and all uplinks can share that work. */
+/**
+ * Returns transactions per second, or null without a limit.
+ * Every byte must reach n-1 members, and all uplinks can share that work.
+ */
 export function bestRate({ links, transactionBytes }: SweepPlan): number | null {
   if (links === null) return null;
   return (125_000 * links.mbit.reduce((sum, each) => sum + each)) / (links.mbit.length - 1) / transactionBytes;

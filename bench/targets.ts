@@ -27,7 +27,10 @@ const viewTimeoutsMax = 2;
 const pauseLatenciesMax = 3;
 const catchUpShareMin = 1 / 2;
 const residentMiBMax = 400;
-/** Memory is flat if the last quarter divided by the second is at most this. A short run is still filling caches and write buffers. */
+/**
+ * Memory is flat if the last quarter divided by the second is at most this.
+ * A short run is still filling caches and write buffers.
+ */
 const growthMax = 1.25;
 
 /** Returns the targets that this run has measured. */

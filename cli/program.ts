@@ -33,7 +33,9 @@ import { complete, completionCommand } from './shared/completion.ts';
 import { EXIT, explainError } from './shared/errors.ts';
 import { installPipeHandling, ReaderGone } from './shared/output.ts';
 
-/** The commands under their headings, in the order of the help. Loading all of them takes longer than most commands do. */
+/**
+ * The commands under their headings, in the order of the help. Loading all of them takes longer than most commands do.
+ */
 const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> = {
   'Try it:': {
     demo: async () => (await import('./dev/demo.ts')).demoCommand(),

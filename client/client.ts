@@ -61,7 +61,10 @@ import { Pipeline } from './submit/pipeline.ts';
 import type { BundleReceipt, Receipt } from './submit/receipt.ts';
 import { bundleReceiptOf, CommittedWaiter, receiptOf, type Shape, type Waiter } from './submit/waiter.ts';
 
-/** One replica reports that it holds the bundle. This is no proof: the client tracks the bundle until the outcome is certain. */
+/**
+ * One replica reports that it holds the bundle. This is no proof:
+ * the client tracks the bundle until the outcome is certain.
+ */
 export interface Accepted<R> {
   /** The replica that accepted the bundle. Null if the receipt arrived first. */
   readonly replica: string | null;
@@ -378,7 +381,8 @@ export class Client {
         waiter.accepted = (replica) => resolve({ replica, committed });
         push(waiter);
       });
-      // Callers that await only acceptance must not crash on an unhandled rejection. Errors of `push` still reject the outer promise.
+      // Callers that await only acceptance must not crash on an unhandled rejection.
+      // Errors of `push` still reject the outer promise.
       committed.catch(reject);
     });
   }
@@ -490,7 +494,7 @@ export class Client {
     return Promise.resolve();
   }
 
-  // ---- members, of this epoch and the next ---------------------------------------------------------------------------
+  // ---- members, of this epoch and the next --------------------------------------------------------------------------
 
   #connection(
     to: Pick<ConnectionOptions, 'member' | 'name' | 'url' | 'publicKey'>,
@@ -506,7 +510,10 @@ export class Client {
     });
   }
 
-  /** [EPO-25] Keeps the connections to members that stay. The caller's address is used until a later epoch names another. */
+  /**
+   * [EPO-25] Keeps the connections to members that stay.
+   * The caller's address is used until a later epoch names another.
+   */
   #reconnect(): void {
     const before = this.#connections.splice(0);
     for (const member of mainMembers(this.epochs.last)) {
@@ -579,7 +586,7 @@ export class Client {
     else this.#learnt();
   }
 
-  // ---- what happens on the connections -------------------------------------------------------------------------------
+  // ---- what happens on the connections ------------------------------------------------------------------------------
 
   #opened(connection: ReplicaConnection): void {
     this.#emitter.emit('connected', { replica: connection.name });

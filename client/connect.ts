@@ -34,7 +34,9 @@ export interface ReplicaAddress {
 }
 
 export interface SourceAddress extends ReplicaAddress {
-  /** [AUTH-10] The key that must answer, in hex. A browser, or a `wss://` address, needs it to read from a closed node. */
+  /**
+   * [AUTH-10] The key that must answer, in hex. A browser, or a `wss://` address, needs it to read from a closed node.
+   */
   readonly publicKey?: string | undefined;
 }
 
@@ -42,23 +44,25 @@ export interface ConnectRequest {
   /** The genesis, or the bytes of its document. Every proof is checked against it. */
   readonly genesis: Genesis | Bytes;
   /**
-   * [REC-23] Hashes, in hex, of the recoveries that the caller accepts. They must come from the operators, never from a replica. Default:
-   * those of `genesis`, or none.
+   * [REC-23] Hashes, in hex, of the recoveries that the caller accepts. They must come from the operators, never from a
+   * replica. Default: those of `genesis`, or none.
    */
   readonly recoveries?: readonly string[];
   /** The known epochs. The client adds those that it learns (docs/reference/sdk.md). Default: only the first. */
   readonly epochs?: EpochChain;
   /**
-   * At least f+1 members (one in crash-fault mode), preferably all. Members of an earlier epoch are enough if one of them knows the later
-   * epochs. The client then finds the current members at the addresses that their epoch names.
+   * At least f+1 members (one in crash-fault mode), preferably all. Members of an earlier epoch are enough if one of
+   * them knows the later epochs. The client then finds the current members at the addresses that their epoch names.
    */
   readonly replicas: readonly ReplicaAddress[];
   /**
-   * Nodes that are not members, and may serve streams. Their blocks are verified, but may not be the newest. With sources and no replicas,
-   * a client can only follow, and no member confirms its head.
+   * Nodes that are not members, and may serve streams. Their blocks are verified, but may not be the newest. With
+   * sources and no replicas, a client can only follow, and no member confirms its head.
    */
   readonly sources?: readonly SourceAddress[];
-  /** The content of a key file, or a seed of 32 bytes. Without one the client can only read, and uses a temporary key. */
+  /**
+   * The content of a key file, or a seed of 32 bytes. Without one the client can only read, and uses a temporary key.
+   */
   readonly key?: SecretKey | Bytes | string;
   /** Opens an encrypted key file. Only in Node. */
   readonly passphrase?: string;
@@ -152,7 +156,10 @@ interface Knowing {
   readonly crypto: Crypto;
 }
 
-/** Checks the given replicas. An unknown name may belong to a later epoch, so the given addresses are asked for epoch proofs. */
+/**
+ * Checks the given replicas. An unknown name may belong to a later epoch,
+ * so the given addresses are asked for epoch proofs.
+ */
 async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Promise<void> {
   const { openSocket } = settings;
   const timeoutMs = learnTimeoutMs(settings);
@@ -177,8 +184,8 @@ async function knowMembers({ epochs, replicas, settings, crypto }: Knowing): Pro
 }
 
 /**
- * [EPO-31] Compares the epochs learned above `given` with those of every node, because old keys can sign a second history. The epochs that
- * the caller gave are never questioned.
+ * [EPO-31] Compares the epochs learned above `given` with those of every node, because old keys can sign a second
+ * history. The epochs that the caller gave are never questioned.
  */
 async function compareEpochs({ epochs, replicas, settings, crypto }: Knowing, given: Epoch): Promise<void> {
   const { openSocket } = settings;

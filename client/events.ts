@@ -8,7 +8,9 @@ export interface ClientEvents {
   connected: { readonly replica: string };
   /** A working connection ended; it is tried again after a pause. */
   disconnected: { readonly replica: string; readonly code: string };
-  /** The node at this address did not prove the replica's key, or belongs to another chain. The client retries slowly. */
+  /**
+   * The node at this address did not prove the replica's key, or belongs to another chain. The client retries slowly.
+   */
   refused: { readonly replica: string; readonly code: string };
   /** A replica sent what an honest one never sends, or withholds what others have; it is used last for a while. */
   suspected: { readonly replica: string; readonly code: string };
@@ -18,9 +20,15 @@ export interface ClientEvents {
   head: { readonly height: Height };
   /** A new epoch was proved. `members` are the names of its members, by number. */
   epoch: { readonly epoch: Epoch; readonly members: readonly string[] };
-  /** A head that this client accepted is not in the chain that ended its epoch: keys of that epoch have signed two histories. */
+  /**
+   * A head that this client accepted is not in the chain that ended its epoch:
+   * keys of that epoch have signed two histories.
+   */
   fork: { readonly epoch: Epoch; readonly height: Height };
-  /** Bundles are signed under a new session, since the one before ended by a final refusal (docs/reference/sdk.md, "Submitting"). */
+  /**
+   * Bundles are signed under a new session,
+   * since the one before ended by a final refusal (docs/reference/sdk.md, "Submitting").
+   */
   session: { readonly session: number };
 }
 

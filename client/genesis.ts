@@ -17,7 +17,8 @@ export function accepting(genesis: Genesis, recoveries: readonly string[] = []):
   if (recoveries.length === 0) return genesis;
   const hashes = recoveries.map((hash) => fromHex(hash));
   if (hashes.some((hash) => hash?.length !== 32)) throw new ClientError('option-invalid', { option: 'recoveries' });
-  return { ...genesis, recoveries: [...(genesis.recoveries ?? []), ...hashes.map((hash) => asHash(hash!))] }; // checked above
+  // Checked above.
+  return { ...genesis, recoveries: [...(genesis.recoveries ?? []), ...hashes.map((hash) => asHash(hash!))] };
 }
 
 /** Returns the parsed genesis document. @throws ClientError `genesis-invalid` or `genesis-older`. */

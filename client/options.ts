@@ -20,16 +20,20 @@ export interface ClientOptions {
   /** The client closes a connection if a query for the head stays unanswered this long. Default 10,000. */
   readonly silenceMsMax?: number;
   /**
-   * Without a receipt for so long, the oldest bundles go to more replicas: to f+1 others first, then to all, with doubling
-   * pauses. Longer while receipts usually take longer. Default: twice viewTimeoutMs, at least 500.
+   * Without a receipt for so long, the oldest bundles go to more replicas: to f+1 others first, then to all, with
+   * doubling pauses. Longer while receipts usually take longer. Default: twice viewTimeoutMs, at least 500.
    */
   readonly retryMs?: number;
   /**
-   * If the oldest bundle is still in flight after one to two such intervals, it also goes to f+1 backups, which then time the primary
-   * (PACE-1). Longer while receipts usually take longer. Default: an eighth of viewTimeoutMs, at least 50.
+   * If the oldest bundle is still in flight after one to two such intervals, it also goes to f+1 backups, which then
+   * time the primary (PACE-1). Longer while receipts usually take longer. Default:
+   * an eighth of viewTimeoutMs, at least 50.
    */
   readonly escalateMs?: number;
-  /** Bundles go to the nearest member if the round trip to the primary is this much longer than two to that member. Default 20. */
+  /**
+   * Bundles go to the nearest member if the round trip to the primary is this much longer than two to that member.
+   * Default 20.
+   */
   readonly nearMs?: number;
   /** How long a transaction may wait for others while bundles are in flight. 0: never. Default 2. */
   readonly bundleDelayMs?: number;
@@ -41,13 +45,21 @@ export interface ClientOptions {
   readonly queueTransactionsMax?: number;
   /** Their bytes. Default 33,554,432. */
   readonly queueBytesMax?: number;
-  /** For how many blocks above the known head a bundle is valid. Default: 10,000, at most half of validUntilHorizon. A young session gets less (SES-2). */
+  /**
+   * For how many blocks above the known head a bundle is valid. Default: 10,000, at most half of validUntilHorizon. A
+   * young session gets less (SES-2).
+   */
   readonly validBlocks?: number;
   /** Session id and the sequence of its first bundle. Default: a random session, from 1. */
   readonly session?: { readonly id: number; readonly firstSequence: number };
-  /** Blocks that a `follow` holds before its consumer takes them; at least twice the window of the chain. Default 64. */
+  /**
+   * Blocks that a `follow` holds before its consumer takes them; at least twice the window of the chain. Default 64.
+   */
   readonly followBlocksMax?: number;
-  /** A stream changes its replica if that one is silent this long while others have higher certified heads. Default: as retryMs. */
+  /**
+   * A stream changes its replica if that one is silent this long while others have higher certified heads. Default:
+   * as retryMs.
+   */
   readonly withholdMs?: number;
   /** The transport. Default: ws. */
   readonly openSocket?: OpenSocket;
@@ -55,7 +67,9 @@ export interface ClientOptions {
 
 export type Settings = Required<Omit<ClientOptions, 'session'>> & Pick<ClientOptions, 'session'>;
 
-/** Throws ClientError 'option-unknown' if `given` has a name that `known` lacks. The compiler keeps `known` complete. */
+/**
+ * Throws ClientError 'option-unknown' if `given` has a name that `known` lacks. The compiler keeps `known` complete.
+ */
 export function refuseUnknown<T extends object>(given: T | undefined, known: Record<keyof NoInfer<T>, unknown>): void {
   for (const option in given)
     if (!Object.hasOwn(known, option)) throw new ClientError('option-unknown', { option, known: Object.keys(known) });

@@ -36,7 +36,10 @@ export function compareBytes(a: Bytes, b: Bytes): number {
 
 const digits = ascii('0123456789abcdef');
 const HEX_PIECE_BYTES = 32;
-/** Reused buffer. A string made in one call is flat. A string that grows digit by digit is a tree, expensive to hash, compare and keep. */
+/**
+ * Reused buffer. A string made in one call is flat.
+ * A string that grows digit by digit is a tree, expensive to hash, compare and keep.
+ */
 const hexCodes: number[] = new Array<number>(2 * HEX_PIECE_BYTES).fill(0);
 
 export function toHex(bytes: Bytes): string {
@@ -55,7 +58,10 @@ export function toHex(bytes: Bytes): string {
   return out;
 }
 
-/** Decodes hex of either case and even length, or returns undefined. The text is untrusted, and may have half a megabyte. */
+/**
+ * Decodes hex of either case and even length, or returns undefined.
+ * The text is untrusted, and may have half a megabyte.
+ */
 export function fromHex(text: string): Bytes | undefined {
   if (text.length % 2 !== 0 || !/^[0-9a-fA-F]*$/.test(text)) return undefined;
   const out = new Uint8Array(text.length / 2);

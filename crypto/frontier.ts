@@ -17,8 +17,8 @@ export interface FrontierState {
 }
 
 /**
- * Returns the frontier of the leaves from `start` on, given the frontier of all leaves. `start` must be a multiple of a power of two that
- * is at least the number of these leaves.
+ * Returns the frontier of the leaves from `start` on, given the frontier of all leaves. `start` must be a multiple of a
+ * power of two that is at least the number of these leaves.
  */
 export function frontierFrom({ size, hashes }: FrontierState, start: number): FrontierState {
   const rest = size - start;
@@ -47,7 +47,10 @@ export class Frontier {
     return new Frontier(sha256, 0, []);
   }
 
-  /** Restores a frontier from state() or from a peer. Returns undefined if it is malformed. Check root() to know that it is correct. */
+  /**
+   * Restores a frontier from state() or from a peer. Returns undefined if it is malformed.
+   * Check root() to know that it is correct.
+   */
   static restore(sha256: Sha256, { size, hashes }: FrontierState): Frontier | undefined {
     if (!Number.isSafeInteger(size) || size < 0 || !Array.isArray(hashes)) return undefined;
     if (hashes.length !== bitsSet(size)) return undefined;

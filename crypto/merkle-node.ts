@@ -8,8 +8,8 @@ import type { Sha256 } from './provider.ts';
 
 export const HASH_BYTES = 32;
 
-// Reused, since a hash function neither calls back nor keeps its input: leaves and nodes are hashed by the million, and a
-// fresh array costs about as much as the hash itself.
+// Reused, since a hash function neither calls back nor keeps its input: leaves and nodes are hashed by the million, and
+// a fresh array costs about as much as the hash itself.
 const leafInput = new Uint8Array(64 << 10);
 const nodeInput = new Uint8Array(1 + 2 * HASH_BYTES);
 nodeInput[0] = 1;

@@ -19,8 +19,8 @@
 // - (d) costs 8 comparisons and refuses what (e) would still let pass: R the identity, which needs S = k*a mod L, a
 //   signature that only the key's owner can make, and that needs no commitment to a nonce.
 // - (c) makes a signature non-malleable: S + L is refused. The signer can still make many signatures of one message.
-// - The rule accepts every signature of RFC 8032 section 5.1.6 with an honestly generated key (except for a nonce of 0 mod L,
-//   one chance in 2^252).
+// - The rule accepts every signature of RFC 8032 section 5.1.6 with an honestly generated key (except for a nonce of 0
+//   mod L, one chance in 2^252).
 // - Batch verification is cofactored, hence another rule: never use it.
 //
 // The parts may be evaluated in any order, since a signature is accepted only if all hold.
@@ -71,7 +71,9 @@ export function isSmallOrder(bytes: Bytes): boolean {
   });
 }
 
-/** True if this is the only encoding that RFC 8032 section 5.1.3 allows. Does not check that the point is on the curve. */
+/**
+ * True if this is the only encoding that RFC 8032 section 5.1.3 allows. Does not check that the point is on the curve.
+ */
 export function isCanonical(point: Bytes): boolean {
   const sign = point[31]! >= 0x80;
   const top = point[31]! % 0x80;

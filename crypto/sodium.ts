@@ -33,9 +33,10 @@ export const sodium = load();
 const HALF = Buffer.from('f7e97a2e8d31092c6bce7b51ef7c6f0a00000000000000000000000000000008', 'hex');
 
 /**
- * Whether these 32 bytes are the encoding of a point P in the prime-order subgroup, which is whether L * P is the identity. Computed as
- * 2 * ((L + 1) / 2 * P) = P, which needs no encoding of the identity. libsodium's own test (crypto_core_ed25519_is_valid_point) must not be used
- * alone: some versions also accept P + (0, -1), which is CVE-2025-69277. False if libsodium is not on this platform.
+ * Whether these 32 bytes are the encoding of a point P in the prime-order subgroup, which is whether L * P is the
+ * identity. Computed as 2 * ((L + 1) / 2 * P) = P, which needs no encoding of the identity. libsodium's own test
+ * (crypto_core_ed25519_is_valid_point) must not be used alone: some versions also accept P + (0, -1), which is
+ * CVE-2025-69277. False if libsodium is not on this platform.
  */
 export function isInSubgroup(publicKey: Bytes): boolean {
   if (sodium === undefined) return false;

@@ -18,7 +18,10 @@ import { Frontier, type FrontierState, frontierFrom } from './frontier.ts';
 import { merkleRoot } from './merkle.ts';
 import type { Sha256 } from './provider.ts';
 
-/** The frontier is kept each time that the size is one less than a multiple of this power of two: the next leaf completes large subtrees. */
+/**
+ * The frontier is kept each time that the size is one less than a multiple of this power of two:
+ * the next leaf completes large subtrees.
+ */
 export const FRONTIER_INTERVAL = 64;
 
 /** Returns the largest size up to this one whose frontier is kept, or -1. */
@@ -29,7 +32,9 @@ export const isFrontierKept = (size: number): boolean => lastKept(size) === size
 
 export interface SparseTree {
   readonly sha256: Sha256;
-  /** The frontier that was kept last when the tree had at most `size` leaves; that of the empty tree if there is none. */
+  /**
+   * The frontier that was kept last when the tree had at most `size` leaves; that of the empty tree if there is none.
+   */
   frontier(size: number): Promise<FrontierState>;
   /** The hashes of the leaves [start, end). Fewer if one of them is missing. */
   leaves(start: number, end: number): Promise<readonly Bytes[]>;
@@ -109,7 +114,10 @@ export async function rootOf(tree: SparseTree, { start, end }: Range): Promise<B
   return root;
 }
 
-/** Returns all leaves of the range, or null. A range above two intervals is not read, since it means that a frontier is missing. */
+/**
+ * Returns all leaves of the range, or null.
+ * A range above two intervals is not read, since it means that a frontier is missing.
+ */
 async function leavesOf(tree: SparseTree, { start, end }: Range): Promise<readonly Bytes[] | null> {
   if (end - start > 2 * FRONTIER_INTERVAL) return null;
   const leaves = await tree.leaves(start, end);

@@ -66,10 +66,10 @@ export class MerkleTree {
   /**
    * Proof that the leaves [start, end) are those of the tree: at most 2 log2(size) hashes.
    *
-   * Order, for other implementations: keep the half-open interval [lo, hi) of nodes, first [start, end), and the number n
-   * of nodes of the level, first the tree's size. While n > 1: if lo is odd, node lo - 1 is appended to `left`; if hi is
-   * odd and hi < n, node hi is appended to `right`; then lo = floor(lo / 2), hi = ceil(hi / 2), n = ceil(n / 2). The proof
-   * is `left` followed by `right`, each from the leaves up. Throws unless 0 <= start < end <= size.
+   * Order, for other implementations: keep the half-open interval [lo, hi) of nodes, first [start, end), and the number
+   * n of nodes of the level, first the tree's size. While n > 1: if lo is odd, node lo - 1 is appended to `left`; if hi
+   * is odd and hi < n, node hi is appended to `right`; then lo = floor(lo / 2), hi = ceil(hi / 2), n = ceil(n / 2). The
+   * proof is `left` followed by `right`, each from the leaves up. Throws unless 0 <= start < end <= size.
    */
   rangeProof(start: number, end: number): Bytes[] {
     if (!Number.isSafeInteger(start) || start < 0 || start >= end || end > this.size)

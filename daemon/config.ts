@@ -316,7 +316,10 @@ export interface Address {
   readonly port: number;
 }
 
-/** [OPS-14] Returns the options of `listen`. Without a host, Node takes both families, or IPv4 if the kernel has no IPv6. */
+/**
+ * [OPS-14] Returns the options of `listen`.
+ * Without a host, Node takes both families, or IPv4 if the kernel has no IPv6.
+ */
 export const bindingOf = ({ host, port }: Address) => (host === '::' ? { port } : { host, port });
 
 export type LogLevel = Settings['log']['level'];
@@ -380,7 +383,10 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
   };
 }
 
-/** [AUTH-10] Returns the key of the source or member from which this node reads. Undefined for a source without a key in the config. */
+/**
+ * [AUTH-10] Returns the key of the source or member from which this node reads.
+ * Undefined for a source without a key in the config.
+ */
 export function expectedKey(
   { name, url }: ReplicaAddress,
   { sources }: NodeConfig,
@@ -403,7 +409,10 @@ export const dataPaths = (dataDir: string) => ({
   recorderDir: join(dataDir, RECORDER_FOLDER),
 });
 
-/** [REC-23] The file beside the genesis document that lists accepted recoveries, one hash per line. It is trusted as much as that document. */
+/**
+ * [REC-23] The file beside the genesis document that lists accepted recoveries, one hash per line.
+ * It is trusted as much as that document.
+ */
 export const recoveriesFile = (genesis: string): string => join(dirname(genesis), 'recoveries');
 
 function readRecoveries(file: string): readonly Hash[] | ConfigProblem {

@@ -43,12 +43,21 @@ import type { SeriesName } from './series.ts';
 
 export type { Lane };
 
-/** Authenticated connections to the peers. Frames are whole, encoded and signed. Delivery is at most once, in order per lane. */
+/**
+ * Authenticated connections to the peers. Frames are whole, encoded and signed.
+ * Delivery is at most once, in order per lane.
+ */
 export interface PeerTransport {
-  /** If the peer is disconnected or its queue is full, a frame is dropped and counted. The core retransmits important messages. */
+  /**
+   * If the peer is disconnected or its queue is full, a frame is dropped and counted.
+   * The core retransmits important messages.
+   */
   send(to: ReplicaId, frame: Bytes, lane: Lane): void;
   broadcast(frame: Bytes, lane: Lane): void;
-  /** Disconnects a peer for a while, because it broke the protocol. `isSigned` is false if only the connection identifies the sender. */
+  /**
+   * Disconnects a peer for a while, because it broke the protocol.
+   * `isSigned` is false if only the connection identifies the sender.
+   */
   punish(peer: ReplicaId, code: string, isSigned?: boolean): void;
   connectedPeers(): readonly ReplicaId[];
   close(): Promise<void>;
@@ -74,9 +83,15 @@ export interface ReplicaPort {
   readonly self: ReplicaId;
   readonly crypto: Crypto;
   readonly log: LogStore;
-  /** Takes a decoded bundle with a verified signature. The verdict arrives through `admission`. False if the queue is full: answer `busy`. */
+  /**
+   * Takes a decoded bundle with a verified signature. The verdict arrives through `admission`.
+   * False if the queue is full: answer `busy`.
+   */
   submit(bundle: SignedBundle): boolean;
-  /** Resolves in bounded time to a refusal, or to a height decided here that covers every result reported before this call (CFT-RP-1). */
+  /**
+   * Resolves in bounded time to a refusal,
+   * or to a height decided here that covers every result reported before this call (CFT-RP-1).
+   */
   readPoint(): Promise<ReadPoint>;
   /** The core's reports on itself, a height and a bundle (protocol/core.ts). */
   explain(): Explanation;
@@ -84,7 +99,10 @@ export interface ReplicaPort {
   explainBundle(digest: Hash): BundleExplanation;
   /** Returns the grants after the last decided block, by issuer. Empty on an open chain. */
   grants(): Grants;
-  /** Returns the key's grant, unless it has ended by this host's clock. Always null on an open chain, which has no `document.issuers`. */
+  /**
+   * Returns the key's grant, unless it has ended by this host's clock.
+   * Always null on an open chain, which has no `document.issuers`.
+   */
   grantOf(key: Bytes): Grant | null;
   /** Absent at an observer, which has no pool. */
   explainPool?(): PoolExplanation;
@@ -102,12 +120,17 @@ export interface ReplicaPort {
   head(): { readonly height: Height; readonly hash: Hash; readonly certificate: Certificate | null };
   /** Returns the function that ends the subscription. */
   subscribe(events: ReplicaEvents): () => void;
-  /** Refuses new bundles, waits briefly for those in flight, and closes. Resolves when everything is on disk and closed. */
+  /**
+   * Refuses new bundles, waits briefly for those in flight, and closes. Resolves when everything is on disk and closed.
+   */
   drain(): Promise<void>;
 }
 
 export interface ReplicaEvents {
-  /** Newly decided blocks, in order. A certificate is null if a later block covers it, nearly always in the same call (core.ts). */
+  /**
+   * Newly decided blocks, in order.
+   * A certificate is null if a later block covers it, nearly always in the same call (core.ts).
+   */
   decided?(blocks: readonly Proven[]): void;
   /** `bundle-invalid`: the bundle was admitted in an earlier epoch, but is invalid in this one (EPO-15). */
   admission?(digest: Hash, code: AdmissionCode | 'bundle-invalid'): void;
@@ -115,8 +138,8 @@ export interface ReplicaEvents {
   /** The process must end: a write failed, or an invariant broke. The cause has been logged. */
   fatal?(error: Error): void;
   /**
-   * The epoch has ended, and this replica does nothing more. `written` resolves to true when the whole epoch is durable; then the next
-   * replica may begin (EPO-12). If it resolves to false, `fatal` gives the reason.
+   * The epoch has ended, and this replica does nothing more. `written` resolves to true when the whole epoch is
+   * durable; then the next replica may begin (EPO-12). If it resolves to false, `fatal` gives the reason.
    */
   ended?(end: EpochEnd, written: Promise<boolean>): void;
 }

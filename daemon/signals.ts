@@ -15,7 +15,10 @@ export type ProcessEvent = NodeJS.Signals | 'debugger';
 /** No host has this address (RFC 5737), so a debugger cannot listen on it. */
 const NOWHERE = '192.0.2.1';
 
-/** [KEY-6] The option for every Node that synod starts. It also covers the time before the first line of code, and overrides NODE_OPTIONS. */
+/**
+ * [KEY-6] The option for every Node that synod starts.
+ * It also covers the time before the first line of code, and overrides NODE_OPTIONS.
+ */
 export const NO_DEBUGGER = `--inspect-port=${NOWHERE}:0`;
 
 /** Each of these asks a replica to end. */
@@ -41,8 +44,8 @@ let tell = (event: ProcessEvent): void => void process.stderr.write(`synod: ${de
 const held: ProcessEvent[] = [];
 
 /**
- * [KEY-6] From now on no signal opens a debugger or writes this process's memory to a file, whatever options Node was given.
- * [KEY-7] With `hold`, no signal ends this process by itself either: each one waits for `onSignals`.
+ * [KEY-6] From now on no signal opens a debugger or writes this process's memory to a file, whatever options Node was
+ * given. [KEY-7] With `hold`, no signal ends this process by itself either: each one waits for `onSignals`.
  */
 export function takeSignals({ hold }: { readonly hold: boolean }): void {
   if (hold) tell = (event) => void held.push(event);
@@ -63,7 +66,10 @@ function listenTo(signal: NodeJS.Signals): void {
   for (const listener of others) process.off(signal, listener);
 }
 
-/** [KEY-6] Closes the debugger that an option opened, or a signal before `takeSignals`. Node may act on such a signal a moment later. */
+/**
+ * [KEY-6] Closes the debugger that an option opened, or a signal before `takeSignals`.
+ * Node may act on such a signal a moment later.
+ */
 export function closeDebugger(): void {
   if (inspector.url() === undefined) return;
   for (;;) {

@@ -88,7 +88,9 @@ function locate(wanted, from = '.') {
   return path in lock || from === '.' ? path : locate(wanted, dirname(from));
 }
 
-/** Copies these packages and all that they need, and returns what each needs. `npm install` would ignore our lockfile. */
+/**
+ * Copies these packages and all that they need, and returns what each needs. `npm install` would ignore our lockfile.
+ */
 function copyPackages(first) {
   const paths = new Set(first);
   const needs = new Map();

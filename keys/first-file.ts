@@ -13,8 +13,9 @@ import { errnoOf } from './errors.ts';
 const noLinks = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EMLINK'];
 
 /**
- * Gives the finished draft its name. The draft may be gone afterwards. Without hard links, an empty file reserves the name first. If a
- * crash leaves that file, every reader refuses it as damaged. Rejects with EEXIST if the name is taken.
+ * Gives the finished draft its name. The draft may be gone afterwards. Without hard links, an empty file reserves the
+ * name first. If a crash leaves that file, every reader refuses it as damaged.
+ * Rejects with EEXIST if the name is taken.
  */
 export async function nameFirst(draft: string, path: string, linkFile: typeof link = link): Promise<void> {
   try {

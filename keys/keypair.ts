@@ -100,7 +100,10 @@ export class SecretKey {
   }
 }
 
-/** [KEY-1] The only function that signs. Returns 64 bytes. Only for keys/: the guard and the client's signer control its input. */
+/**
+ * [KEY-1] The only function that signs. Returns 64 bytes. Only for keys/:
+ * the guard and the client's signer control its input.
+ */
 export function signBytes(secret: SecretKey, bytes: Bytes): Bytes {
   return sign(null, bytes, keyObjectOf(secret));
 }

@@ -56,7 +56,8 @@ export interface LoadKeyOptions {
 }
 
 /**
- * [KEY-3] Loads a key and checks that its halves match. The file must be readable only by its owner, or be a container's secret.
+ * [KEY-3] Loads a key and checks that its halves match.
+ * The file must be readable only by its owner, or be a container's secret.
  * @throws KeyError key-file-missing, key-file-mode, key-file-owner, key-file-invalid, key-file-io, key-passphrase,
  * key-passphrase-missing, key-mismatch
  */
@@ -98,7 +99,8 @@ async function readKeyFile(path: string): Promise<{ text: string; wasShared: boo
       throw new KeyError('key-file-invalid', { path });
     // Windows has no user ids.
     const self = process.geteuid?.();
-    // Containers get a secret as a file of root that one group may read and nobody may write. No umask makes such a mode by accident.
+    // Containers get a secret as a file of root that one group may read and nobody may write.
+    // No umask makes such a mode by accident.
     const isSecret = (mode & 0o777) === 0o440;
     // [OPS-15] Kubernetes gives this mode to every file of a volume at each mount, if the pod has an `fsGroup`.
     const wasShared = (mode & 0o777) === 0o660 && uid === self && process.getgroups?.().includes(gid) === true;

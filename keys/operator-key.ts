@@ -16,7 +16,10 @@ export interface OperatorSigner {
   signControl(digest: Hash): Bytes;
 }
 
-/** [KEY-5] An operator's key signs changes of one chain's epochs, and nothing in the layout of a vote, a bundle or a frame. */
+/**
+ * [KEY-5] An operator's key signs changes of one chain's epochs, and nothing in the layout of a vote,
+ * a bundle or a frame.
+ */
 export function operatorSigner(secret: SecretKey, chainId: Hash): OperatorSigner {
   return {
     publicKey: secret.publicKey,

@@ -12,8 +12,8 @@ import { textOf } from './text-file.ts';
 
 export type PassphraseSource =
   /**
-   * The first line of a file, such as a mounted secret. Its mode is not checked: container runtimes mount secrets as world-readable files
-   * in a private file system.
+   * The first line of a file, such as a mounted secret. Its mode is not checked: container runtimes mount secrets as
+   * world-readable files in a private file system.
    */
   | { readonly from: 'file'; readonly path: string }
   /** Erased from the environment when it is read, so that no child process inherits it: read it once. */
@@ -58,8 +58,8 @@ async function read(source: PassphraseSource): Promise<string> {
 }
 
 /**
- * [KEY-8] Overwrites the variable in the initial environment, which /proc/PID/environ shows even after a deletion. These bytes are in the
- * process's own memory, and nothing refers to a deleted variable.
+ * [KEY-8] Overwrites the variable in the initial environment, which /proc/PID/environ shows even after a deletion.
+ * These bytes are in the process's own memory, and nothing refers to a deleted variable.
  */
 function eraseInitial(name: string): void {
   try {

@@ -12,7 +12,10 @@ import { GuardRefusal } from './errors.ts';
 /** The bytes that a frame of this chain signs: a domain tag of their own, the chain, the kind and the payload. */
 export type FrameSigningBytes = (kind: Kind, payload: Bytes) => Bytes;
 
-/** Kinds that bind the sender or have their own layout. They are signed only as a pledge, as a proposal or by signBundle. */
+/**
+ * Kinds that bind the sender or have their own layout.
+ * They are signed only as a pledge, as a proposal or by signBundle.
+ */
 const bindingKinds: ReadonlySet<string> = new Set([
   'prepare',
   'commit',
@@ -35,8 +38,8 @@ const bundleTag = domainTag('synod-v1:bundle');
 const newline = 10;
 
 /**
- * [GRD-11] Returns the bytes to sign. The kind must be known and non-binding, and the bytes must not look like a vote or a bundle. The
- * bytes are checked because `frameBytes` comes from outside.
+ * [GRD-11] Returns the bytes to sign. The kind must be known and non-binding, and the bytes must not look like a vote
+ * or a bundle. The bytes are checked because `frameBytes` comes from outside.
  * @throws GuardRefusal guard-binding-kind, guard-unknown-kind
  */
 export function statementBytes(frameBytes: FrameSigningBytes, kind: string, payload: Bytes): Bytes {
@@ -53,7 +56,9 @@ export function assertFrame(kind: string, bytes: Bytes): void {
     throw new GuardRefusal('guard-binding-kind', { kind });
 }
 
-/** A checkpoint note is text that ends with a newline; a frame starts with a zero-padded tag. Neither can be the other. */
+/**
+ * A checkpoint note is text that ends with a newline; a frame starts with a zero-padded tag. Neither can be the other.
+ */
 export function assertNote(bytes: Bytes): void {
   if (bytes.at(-1) !== newline || bytes.includes(0))
     throw new GuardRefusal('guard-binding-kind', { kind: 'checkpoint' });

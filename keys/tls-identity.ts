@@ -20,7 +20,9 @@ function der(tag: number, ...parts: readonly Uint8Array[]): Buffer {
   return Buffer.concat([Uint8Array.of(tag, ...(body.length < 128 ? [] : [0x81]), body.length), body]);
 }
 
-/** Returns a new Ed25519 key and a self-signed certificate of version 1 (RFC 5280, section 4.1; RFC 8410), both as PEM. */
+/**
+ * Returns a new Ed25519 key and a self-signed certificate of version 1 (RFC 5280, section 4.1; RFC 8410), both as PEM.
+ */
 export function makeTlsIdentity(): { readonly key: string; readonly cert: string } {
   const { publicKey, privateKey } = generateKeyPairSync('ed25519');
   const ed25519 = der(SEQUENCE, der(OID, Uint8Array.of(43, 101, 112)));

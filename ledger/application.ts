@@ -28,8 +28,8 @@ type Eventually<Value> = Value | Promise<Value>;
 
 /**
  * A deterministic state machine: every answer depends on the blocks so far, and on nothing else.
- * The default export of an application's module is a class that implements this, with a constructor that takes no arguments.
- * synod calls one method at a time, and waits for its result.
+ * The default export of an application's module is a class that implements this, with a constructor that takes no
+ * arguments. synod calls one method at a time, and waits for its result.
  */
 export interface Application {
   /** 1 to 32 characters of a-z, 0-9 and -. Default: `app`. */
@@ -43,14 +43,21 @@ export interface Application {
   open(chain: AppContext): Eventually<OpenedState>;
   /**
    * Executes the block above the current position, and stores its effects and its height atomically.
-   * An invalid transaction must have no effect, and must not throw. If this method throws, synod restarts the application.
+   * An invalid transaction must have no effect, and must not throw.
+   * If this method throws, synod restarts the application.
    */
   execute(block: OrderedBlock): Eventually<Executed>;
-  /** Judges a submitted transaction without any state. This only saves work: `execute` may still get transactions that `admit` refuses. */
+  /**
+   * Judges a submitted transaction without any state. This only saves work:
+   * `execute` may still get transactions that `admit` refuses.
+   */
   admit?(transaction: Uint8Array): Eventually<'valid' | Refusal>;
   /** Answers `GET /v1/query/PATH` from the current state. `path` has no leading slash. */
   query?(path: string, data: Uint8Array): Eventually<Answer | Refusal>;
-  /** Runs last in a clean stop, for up to 15 seconds. Then synod kills every process that the application has started. A crash skips this. */
+  /**
+   * Runs last in a clean stop, for up to 15 seconds. Then synod kills every process that the application has started.
+   * A crash skips this.
+   */
   close?(): Eventually<void>;
   /** With snapshots, a new member starts from a certified state instead of the first block. */
   readonly snapshots?: Snapshots;
@@ -68,13 +75,25 @@ export interface ChainFacts {
   /** 32 bytes. Make it a part of everything that users sign. */
   readonly chainId: Uint8Array;
   readonly name: string;
-  /** An existing directory that only this copy of the application uses. Leave alone the names in it that begin with `synod-` or `.synod-`. */
+  /**
+   * An existing directory that only this copy of the application uses.
+   * Leave alone the names in it that begin with `synod-` or `.synod-`.
+   */
   readonly directory: string;
-  /** Call this often during long work, such as a migration in `open`: it starts the time limit anew. `execute`, `admit` and `query` get no more time. */
+  /**
+   * Call this often during long work, such as a migration in `open`: it starts the time limit anew.
+   * `execute`, `admit` and `query` get no more time.
+   */
   progress?(): void;
-  /** Call this with each transaction's position in `block.transactions`, and with null after the last. The log then names the one that fails or hangs. */
+  /**
+   * Call this with each transaction's position in `block.transactions`, and with null after the last. The log then
+   * names the one that fails or hangs.
+   */
   executing?(position: number | null): void;
-  /** Present in a check or a test. Call this with the steps of each block, so that a finding can name a transaction and a key. */
+  /**
+   * Present in a check or a test.
+   * Call this with the steps of each block, so that a finding can name a transaction and a key.
+   */
   trace?(steps: readonly TracedStep[]): void;
 }
 
@@ -91,9 +110,13 @@ export interface TracedStep {
 
 /** The argument of `open`. */
 export interface AppContext extends ChainFacts {
-  /** The settings in the genesis document, as JSON text, or `{}`. They never change, so build the first state from them. */
+  /**
+   * The settings in the genesis document, as JSON text, or `{}`. They never change, so build the first state from them.
+   */
   readonly settings: string;
-  /** The operator's arguments for this node, such as a port. They differ between nodes, so no result may depend on them. */
+  /**
+   * The operator's arguments for this node, such as a port. They differ between nodes, so no result may depend on them.
+   */
   readonly options: readonly string[];
   /**
    * Starts a program, whose output goes to the log. If the program ends, the application is restarted.
@@ -104,7 +127,10 @@ export interface AppContext extends ChainFacts {
   start(command: readonly string[]): Promise<void>;
   /** Has the application restarted, with this reason in the log. This is for faults outside a call. */
   fail(reason: string): void;
-  /** Absent in a copy that only restores or checks a state. Such a copy may run beside the real one, so it must open no port. */
+  /**
+   * Absent in a copy that only restores or checks a state.
+   * Such a copy may run beside the real one, so it must open no port.
+   */
   readonly node?: AppNode | undefined;
 }
 
@@ -126,7 +152,10 @@ export interface AppNode {
    * @throws Error with a code of {@link AppNode.submit}.
    */
   tick(): Promise<number>;
-  /** Returns the lowest block that this node's log keeps, as of the last `execute`. Records about earlier blocks may be dropped. */
+  /**
+   * Returns the lowest block that this node's log keeps, as of the last `execute`.
+   * Records about earlier blocks may be dropped.
+   */
   lowest?(): number;
 }
 
@@ -150,14 +179,21 @@ export interface OrderedBlock {
   readonly hash: Uint8Array;
   /** Milliseconds since 1970, as the replicas have agreed. Use this instead of a clock. */
   readonly time: number;
-  /** The version and the settings, as JSON text, that the operators have signed for this block. Otherwise 1 and `{}`. */
+  /**
+   * The version and the settings, as JSON text, that the operators have signed for this block. Otherwise 1 and `{}`.
+   */
   readonly version: number;
   readonly settings: string;
   /** In order, without synod's own control and filler transactions. May be empty. */
   readonly transactions: readonly Uint8Array[];
-  /** For each transaction: the client key, of 32 bytes, that has signed its bundle. On an open chain keys cost nothing. */
+  /**
+   * For each transaction: the client key, of 32 bytes, that has signed its bundle. On an open chain keys cost nothing.
+   */
   readonly submitters: readonly Uint8Array[];
-  /** For each transaction: its index in the whole block, as a receipt has it. Absent if that is its position in `transactions`. */
+  /**
+   * For each transaction: its index in the whole block, as a receipt has it.
+   * Absent if that is its position in `transactions`.
+   */
   readonly indexes?: readonly number[] | undefined;
 }
 
@@ -183,16 +219,28 @@ export interface Snapshot extends Position {
 }
 
 export interface Snapshots {
-  /** Copies the current state, or a slightly earlier one. The copy must stay readable until the second next call, or until the process ends. */
+  /**
+   * Copies the current state, or a slightly earlier one.
+   * The copy must stay readable until the second next call, or until the process ends.
+   */
   take(): Eventually<Snapshot>;
-  /** If the copy is made in the background: false while `chunk` would have to wait. synod then goes on with blocks, and asks again. */
+  /**
+   * If the copy is made in the background: false while `chunk` would have to wait.
+   * synod then goes on with blocks, and asks again.
+   */
   isReady?(snapshot: Snapshot, index: number): boolean;
   chunk(snapshot: Snapshot, index: number): Eventually<Uint8Array>;
-  /** Fills a new, empty state. The chunks are untrusted: compute the returned hash from their content. synod compares it with the certified hash. */
+  /**
+   * Fills a new, empty state. The chunks are untrusted: compute the returned hash from their content.
+   * synod compares it with the certified hash.
+   */
   restore(snapshot: Snapshot, chunks: AsyncIterable<Uint8Array>): Eventually<Position>;
 }
 
-/** The argument of `export function* samples(context)`. A module may export this generator of transactions for `synod app check`. */
+/**
+ * The argument of `export function* samples(context)`.
+ * A module may export this generator of transactions for `synod app check`.
+ */
 export interface SampleContext {
   readonly chainId: Uint8Array;
   /** Returns a whole number from 0 up to, but without, `below`. The check's seed decides it. */

@@ -3,7 +3,8 @@
 // the contract, and at ledger.ts for the base class. docs/learn/ledger.md is the guide.
 
 /**
- * Write an application (a ledger) that runs on synod. Extend {@link Ledger}, or implement {@link Application} for full control.
+ * Write an application (a ledger) that runs on synod.
+ * Extend {@link Ledger}, or implement {@link Application} for full control.
  *
  * @example A counter for each user; save it as counter.ts, and run `synod dev --app counter.ts`
  * ```ts

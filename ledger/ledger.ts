@@ -66,7 +66,10 @@ export abstract class Ledger<Value = unknown> implements Application {
   #dueAt = Number.POSITIVE_INFINITY;
   #loggedHeight = 0;
 
-  /** Judges a transaction whose signature and nonce are right. A refusal or an exception undoes its writes, but uses up its nonce. */
+  /**
+   * Judges a transaction whose signature and nonce are right.
+   * A refusal or an exception undoes its writes, but uses up its nonce.
+   */
   abstract apply(signed: Signed, block: OrderedBlock): Effect;
 
   /** Writes the first state, from the settings in the genesis document. */
@@ -75,10 +78,15 @@ export abstract class Ledger<Value = unknown> implements Application {
   /** Runs first in each block. An exception here stops the application. */
   begin?(block: OrderedBlock): Effect;
 
-  /** Runs once for each timer that is due, before the block's transactions. A refusal or an exception undoes its writes. */
+  /**
+   * Runs once for each timer that is due, before the block's transactions. A refusal or an exception undoes its writes.
+   */
   timer?(name: string, block: OrderedBlock): Effect;
 
-  /** Override this for other signatures. The result must depend only on the bytes, and each signer needs a short name of its own. */
+  /**
+   * Override this for other signatures.
+   * The result must depend only on the bytes, and each signer needs a short name of its own.
+   */
   read(transaction: Bytes): Signed | Refusal {
     return readSigned(transaction, this.state.chainId);
   }
@@ -171,7 +179,10 @@ export abstract class Ledger<Value = unknown> implements Application {
     });
   }
 
-  /** [OUT-1] Only the occurrence that uses the nonce has an outcome. So no copy can prove that a paid payment was refused. */
+  /**
+   * [OUT-1] Only the occurrence that uses the nonce has an outcome.
+   * So no copy can prove that a paid payment was refused.
+   */
   #transact(position: number, block: OrderedBlock, traced: TracedStep, outcomes: OutcomeLine[]): Result {
     const store = this.#store;
     const transaction = block.transactions[position]!;

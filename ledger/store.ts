@@ -45,7 +45,8 @@ const ROWS_AT_ONCE = 8_192;
 const FORMAT = 1;
 const SYNC = { ms: 1_000, blocks: 64 };
 
-// Only a few commits wait for the disk. A power failure may undo the last blocks as a whole, and synod then executes them again.
+// Only a few commits wait for the disk.
+// A power failure may undo the last blocks as a whole, and synod then executes them again.
 const schema = `
   PRAGMA journal_mode = WAL;
   PRAGMA synchronous = NORMAL;
@@ -66,7 +67,10 @@ const encoder = new TextEncoder();
 export class Store {
   /** True while `init` or `begin` runs. Only those may write the keys of nonces and timers. */
   isInHook = false;
-  /** [MAP-7] An error of the disk, the stack or the memory inside this store. It ends the step, even if the ledger has caught it. */
+  /**
+   * [MAP-7] An error of the disk, the stack or the memory inside this store.
+   * It ends the step, even if the ledger has caught it.
+   */
   fault: unknown;
   height = 0;
   #opened: ReturnType<typeof openParts> | undefined;
@@ -110,7 +114,9 @@ export class Store {
     return { height: this.height, hash: this.#hash, ...(chainId && { chainId, blockHash }) };
   }
 
-  /** Frees memory, unless a block is under way. Reads fill it too, and a quiet chain has no block that would free it. */
+  /**
+   * Frees memory, unless a block is under way. Reads fill it too, and a quiet chain has no block that would free it.
+   */
   trim(): void {
     if (!this.#isInTransaction && this.parts.map.isFull) this.#atomically(() => this.parts.map.flush());
   }
@@ -145,7 +151,10 @@ export class Store {
     for (const [key, text] of this.#undo?.splice(kept).reverse() ?? []) this.parts.map.set(key, text);
   }
 
-  /** [MAP-2] Runs the steps of a block, and stores their writes and outcomes with the height. After an exception, open a new store. */
+  /**
+   * [MAP-2] Runs the steps of a block, and stores their writes and outcomes with the height.
+   * After an exception, open a new store.
+   */
   execute(block: OrderedBlock, steps: (outcomes: OutcomeLine[]) => Result[]): Executed {
     const { chain, database, map, archive, sql } = this.parts;
     const { height } = block;
@@ -279,7 +288,10 @@ export class Store {
   }
 }
 
-/** [VER-5] Marks an empty database with this build's format. Refuses a database of another format before anything is written. */
+/**
+ * [VER-5] Marks an empty database with this build's format.
+ * Refuses a database of another format before anything is written.
+ */
 function claimFormat(database: Database, path: string): void {
   database.exec('PRAGMA busy_timeout = 5000');
   const found = Number(database.prepare('PRAGMA user_version').all()[0]?.user_version);

@@ -80,7 +80,10 @@ const columnOf = (key: MapKey): string => (typeof key === 'string' ? `s${key.rep
 export const keyIn = (column: string): MapKey =>
   column === 'log' ? LOG_KEY : column.slice(1).replace(ESCAPES, (_, hex) => String.fromCharCode(Number(`0x${hex}`)));
 
-/** A line of a snapshot or of the journal: the key as JSON, a tab, and the value. Only the journal has lines without a value. */
+/**
+ * A line of a snapshot or of the journal: the key as JSON, a tab, and the value.
+ * Only the journal has lines without a value.
+ */
 export function parseLine(line: string): [key: MapKey, text: string] {
   const [name = '', text = ''] = line.split('\t', 2);
   return [name.startsWith('[') ? LOG_KEY : String(JSON.parse(name)), text];
@@ -211,7 +214,10 @@ export class StoredMap {
     });
   }
 
-  /** Builds one of the tree's 256 parts, and returns the hash so far. In any other order, each page would be written many times. */
+  /**
+   * Builds one of the tree's 256 parts, and returns the hash so far.
+   * In any other order, each page would be written many times.
+   */
   hashLoaded(part: number): Bytes {
     const rows = this.#sql.takeLeaves.all((part + 1) * PART_ROWS);
     const leaves = rows.flatMap((row) => leavesIn(bytesIn(row.leaves)));

@@ -19,7 +19,10 @@ export const LEDGER_LIMITS = {
 const isPlain = (value: object): boolean =>
   Array.isArray(value) || (Object.getPrototypeOf(value) ?? Object.prototype) === Object.prototype;
 
-/** Returns why JSON would change the value, or why it is too large. Null if it is valid. A field that is undefined counts as absent. */
+/**
+ * Returns why JSON would change the value, or why it is too large. Null if it is valid.
+ * A field that is undefined counts as absent.
+ */
 export function flawOf(value: unknown, depthMax: number, charsMax: number): string | null {
   // Shared parts can make a small object stand for a huge text.
   let chars = 0;

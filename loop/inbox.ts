@@ -147,7 +147,10 @@ export class PeerInbox<Frame> {
     return times.length === 0 ? null : Math.min(...times);
   }
 
-  /** [SHARE-2] True if the peer's connection of this lane should not be read now. Either connection can fill either queue. */
+  /**
+   * [SHARE-2] True if the peer's connection of this lane should not be read now.
+   * Either connection can fill either queue.
+   */
   isBlocked(from: ReplicaId, lane: Lane): boolean {
     const { shares } = this.#parts;
     const { framesPerPeerMax, frameBytesPerPeerMax } = LOOP_LIMITS;
@@ -159,7 +162,10 @@ export class PeerInbox<Frame> {
     return lane === 'bulk' && (isHalfFull || shares?.isThrottled(from, 'bulk') === true);
   }
 
-  /** Queues a frame, and returns true if a turn is due. Frames beyond a queue's limit are dropped; the peer will retransmit. */
+  /**
+   * Queues a frame, and returns true if a turn is due. Frames beyond a queue's limit are dropped;
+   * the peer will retransmit.
+   */
   push(arrived: Arrived<Frame>): boolean {
     const { opener, now, dropped, shares } = this.#parts;
     const { from, frame, key } = arrived;
@@ -202,7 +208,10 @@ export class PeerInbox<Frame> {
     return core.presses(message, sender, this.#waiting.like(message));
   }
 
-  /** Decodes a frame of a kind that may wait. Returns null for other kinds and for irregular frames, which the turn handles. */
+  /**
+   * Decodes a frame of a kind that may wait.
+   * Returns null for other kinds and for irregular frames, which the turn handles.
+   */
   #glance(arrived: Arrived<Frame>, kind = ''): SignedMessage<ReplicaMessage> | 'unwanted' | null {
     const { opener, core } = this.#parts;
     if (core.presses === undefined || arrived.key !== undefined || mayWait[kind] === undefined) return null;

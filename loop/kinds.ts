@@ -38,7 +38,8 @@ const LANES: Partial<Record<ReplicaMessage['kind'], Lane>> = {
   'state-chunk': 'bulk',
   'checkpoint-proof': 'bulk',
 };
-export const laneOf = (kind: string | undefined): Lane => LANES[kind as ReplicaMessage['kind']] ?? 'vote'; // other keys give undefined
+// Other keys give undefined.
+export const laneOf = (kind: string | undefined): Lane => LANES[kind as ReplicaMessage['kind']] ?? 'vote';
 
 /** True for pledges that any peer may relay, because their signatures prove them. */
 export function canBeCarried(kind: ReplicaMessage['kind']): boolean {

@@ -49,7 +49,10 @@ export interface LoopParts<Frame> {
   readonly wallAheadMs: () => number;
   /** [DISK-2] Default: never. */
   readonly isDiskLow?: (() => boolean) | undefined;
-  /** [STALL-1] Returns this replica's stalls since the last call, and its `lag` if that has changed. `lateMs` is how late this step is. */
+  /**
+   * [STALL-1] Returns this replica's stalls since the last call, and its `lag` if that has changed.
+   * `lateMs` is how late this step is.
+   */
   readonly stalls: (lateMs: number) => readonly Input[];
   readonly step: Core['step'];
   readonly deliver: (blocks: readonly Proven[]) => void;
@@ -162,7 +165,10 @@ export class Loop<Frame> {
     return ready;
   }
 
-  /** Returns inputs for the stalls since the last step and for a change of the wall clock. They precede all other inputs. */
+  /**
+   * Returns inputs for the stalls since the last step and for a change of the wall clock.
+   * They precede all other inputs.
+   */
   #ownStalls(now: Millis): Input[] {
     const { stalls, wallAheadMs } = this.#parts;
     const told: Input[] = [...stalls(now - this.#wakeAt)];

@@ -19,7 +19,10 @@ export interface Pending {
 
 export const nothingPending = (): Pending => ({ records: [], pledges: [], lock: null, lead: null, readmit: null });
 
-/** True if a vote or its precondition waits, so a write must begin now. Records alone can wait: the quorum that prepared them holds them. */
+/**
+ * True if a vote or its precondition waits, so a write must begin now. Records alone can wait:
+ * the quorum that prepared them holds them.
+ */
 export const isUrgent = ({ pledges, lock, lead, readmit }: Pending): boolean =>
   pledges.length > 0 || lead !== null || lock !== null || readmit !== null;
 
@@ -42,7 +45,10 @@ export function gather(pending: Pending, ready: Ready): void {
   pending.readmit = ready.readmit ?? pending.readmit;
 }
 
-/** Drops pledges that became useless while the disk was slow: for decided heights, past views, or checkpoints below a stable one. */
+/**
+ * Drops pledges that became useless while the disk was slow:
+ * for decided heights, past views, or checkpoints below a stable one.
+ */
 function forgetStale(pending: Pending, { deliver, pledges, events }: Ready): void {
   let decided: number = deliver.at(-1)?.block.header.height ?? 0;
   let view = 0;

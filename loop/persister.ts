@@ -130,8 +130,8 @@ export class Persister {
   }
 
   /**
-   * Returns what to write now. The guard records the pledges that it allows; a refused pledge is never signed and does not affect the
-   * others.
+   * Returns what to write now. The guard records the pledges that it allows; a refused pledge is never signed and does
+   * not affect the others.
    * The marks refer to the log's position before this write (GRD-13).
    */
   begin(): Write {

@@ -22,7 +22,9 @@ export function run<T>(reading: Reading<T>, read?: unknown): Eventually<T> {
   }
 }
 
-/** Returns the same computation, which tells `spent` how long each of its steps took. Waiting for a read does not count. */
+/**
+ * Returns the same computation, which tells `spent` how long each of its steps took. Waiting for a read does not count.
+ */
 export function* timed<T>(reading: Reading<T>, stopwatch: () => () => number, spent: (ms: number) => void): Reading<T> {
   for (let read: unknown; ; ) {
     const elapsed = stopwatch();

@@ -135,10 +135,14 @@ export class FetchServer {
     return yield* this.#withTail(blocks);
   }
 
-  /** Used if no block that fits has its own certificate. Adds the headers up to the next certified block, and drops blocks to make room. */
+  /**
+   * Used if no block that fits has its own certificate.
+   * Adds the headers up to the next certified block, and drops blocks to make room.
+   */
   *#withTail(blocks: CertifiedBlock[]): Reading<Blocks> {
     let bytes = blocks.reduce((sum, entry) => sum + certifiedBlockBytes(entry), TAIL_BYTES_MAX);
-    while (blocks.length > 1 && bytes > PAYLOAD_BYTES_MAX) bytes -= certifiedBlockBytes(blocks.pop()!); // there is one more
+    // There is one more.
+    while (blocks.length > 1 && bytes > PAYLOAD_BYTES_MAX) bytes -= certifiedBlockBytes(blocks.pop()!);
     const last = blocks.at(-1)!; // never emptied
     const from = asHeight(last.block.header.height + 1);
     const to = asHeight(last.block.header.height + LINKS_MAX);
@@ -173,7 +177,8 @@ export class FetchServer {
     if (isRefusal(content)) throw new Error(`the log holds a malformed checkpoint at ${height}`);
     const tree = yield* now(this.#treeAt(height, content.stateDigest));
     const bytes = yield* this.#bytes(height, chunk);
-    if (tree === null || !equalBytes(leafHash(this.#sha256, bytes), tree.leaf(chunk))) return null; // chunk < STATE_CHUNKS
+    // Chunk < STATE_CHUNKS.
+    if (tree === null || !equalBytes(leafHash(this.#sha256, bytes), tree.leaf(chunk))) return null;
     return { kind: 'state-chunk', height, chunk, bytes, proof: tree.inclusionProof(chunk) };
   }
 

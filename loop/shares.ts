@@ -36,7 +36,9 @@ export const SHARE_LIMITS = {
   creditMs: 250,
   /** The most for one piece of work, because a garbage collection may fall into the measurement. */
   chargeMsMax: { vote: 100, bulk: 500 },
-  /** Shares bind for this long after a vote of this replica. For as long, a source of bundles competes with the others. */
+  /**
+   * Shares bind for this long after a vote of this replica. For as long, a source of bundles competes with the others.
+   */
   contentionMs: 1_000,
   /** A peer is reported if it has waited again and again for this long. */
   reportMs: 1_000,
@@ -86,7 +88,10 @@ export class PeerShares {
   readonly #incomeMs = { vote: 0, bulk: 0 };
   /** When each peer, and this replica's own clients, last brought a bundle. */
   readonly #sources = new Map<ReplicaId, number>();
-  /** By digest: what each peer has paid for a body, so that a copy takes nobody's refund. Twice as many bodies as the store holds. */
+  /**
+   * By digest: what each peer has paid for a body, so that a copy takes nobody's refund.
+   * Twice as many bodies as the store holds.
+   */
   readonly #paid = new BoundedCache<Map<ReplicaId, number>, string>(12_288);
   readonly #throttled = new Map<ReplicaId, { readonly since: number; readonly at: number }>();
   #contendedAt = Number.NEGATIVE_INFINITY;
@@ -144,7 +149,10 @@ export class PeerShares {
     this.#incomeMs.vote += SHARE_PRICES.lateVote;
   }
 
-  /** [SHARE-4] Notes bundles that a peer or this replica's clients want ordered. Every other peer earns a part of their price. */
+  /**
+   * [SHARE-4] Notes bundles that a peer or this replica's clients want ordered.
+   * Every other peer earns a part of their price.
+   */
   offered(source: ReplicaId, bundles: readonly SignedBundle[]): void {
     if (bundles.length === 0) return;
     const earnedMs = priceOf(bundles) / 2 / this.#faulty;
@@ -153,7 +161,9 @@ export class PeerShares {
     this.#sources.set(source, this.#parts.now());
   }
 
-  /** [SHARE-4] Notes the verified bodies of a forward or an offer that took `ms`, and returns what their sender owes. */
+  /**
+   * [SHARE-4] Notes the verified bodies of a forward or an offer that took `ms`, and returns what their sender owes.
+   */
   bodies(from: ReplicaId, bundles: readonly SignedBundle[], ms: number): number {
     const { core, self, now } = this.#parts;
     const priceMs = priceOf(bundles);

@@ -13,7 +13,10 @@ export const UPLINK_LIMITS = {
   breakMs: 1_000,
   /** The report and the pacing last for this long after the uplink was last full. */
   calmMs: 5_000,
-  /** One peer's answers get this many times the bytes that ordering can send to one peer. All peers together then outrun the chain. */
+  /**
+   * One peer's answers get this many times the bytes that ordering can send to one peer.
+   * All peers together then outrun the chain.
+   */
   answerFactor: 1.25,
   /** A paced answer holds the blocks for this long, and at least one. */
   answerMs: 200,
@@ -43,7 +46,9 @@ export class UplinkWatch {
     return at - since >= UPLINK_LIMITS.reportMs && now - at < UPLINK_LIMITS.calmMs;
   }
 
-  /** [LINK-23] Returns the rate for one peer's answers, in bytes per ms. Infinity if ordering does not need the uplink. */
+  /**
+   * [LINK-23] Returns the rate for one peer's answers, in bytes per ms. Infinity if ordering does not need the uplink.
+   */
   #answerRate(now: number): number {
     if (now - this.#full.at >= UPLINK_LIMITS.calmMs) return Number.POSITIVE_INFINITY;
     return (UPLINK_LIMITS.answerFactor * this.#core.uplink().bytesPerSecond) / 1_000;
@@ -54,7 +59,10 @@ export class UplinkWatch {
     return UPLINK_LIMITS.answerMs * this.#answerRate(now);
   }
 
-  /** Returns how long an answer to this peer must wait, in whole ms. `bytes` returns its size, and is called only if needed. */
+  /**
+   * Returns how long an answer to this peer must wait, in whole ms.
+   * `bytes` returns its size, and is called only if needed.
+   */
   answerDelayMs(peer: ReplicaId, now: number, bytes: () => number): number {
     const rate = this.#answerRate(now);
     if (rate === Number.POSITIVE_INFINITY) return 0;

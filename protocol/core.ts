@@ -63,11 +63,19 @@ export interface Core {
   step(inputs: readonly Input[], now: Millis): Ready;
   /** If the last step threw, the evidence that it had found and could not return. Otherwise empty. */
   readonly found: readonly Evidence[];
-  /** [EPO-12] The chain state as of this core's last records, only for the core of the next epoch. Null until the epoch has ended. */
+  /**
+   * [EPO-12] The chain state as of this core's last records, only for the core of the next epoch.
+   * Null until the epoch has ended.
+   */
   readonly successor: ChainState | null;
-  /** [EPO-15] [PBFT-VC-8] Takes over waiting times and suspicions from the core of the previous epoch. Call it before the first step. */
+  /**
+   * [EPO-15] [PBFT-VC-8] Takes over waiting times and suspicions from the core of the previous epoch.
+   * Call it before the first step.
+   */
   takeOver(before: Core): void;
-  /** [SES-11] If the session table is full, the decided height, for which the caller submits a filler. Otherwise null. */
+  /**
+   * [SES-11] If the session table is full, the decided height, for which the caller submits a filler. Otherwise null.
+   */
   readonly fillerHeight: Height | null;
   /**
    * True if the message is worth the cost of verifying its signatures. A late vote often is not.
@@ -77,7 +85,8 @@ export interface Core {
   /**
    * [LOOP-1] True if a wanted message, or this replica's own pledge, can change anything and so needs a step now.
    * `others` are the senders of equal messages that the core has not counted yet.
-   * If this returns false, the caller may postpone the message, unverified, until the next step. If the method is absent, postpone nothing.
+   * If this returns false, the caller may postpone the message, unverified, until the next step.
+   * If the method is absent, postpone nothing.
    */
   presses?(message: ReplicaMessage, sender: ReplicaId, others: ReadonlySet<ReplicaId>): boolean;
   /**
@@ -89,11 +98,17 @@ export interface Core {
   readonly primary?: ReplicaId;
   /** Returns the bundle if it waits in the pool, so that the caller need not decode or verify it again. */
   pooled(digest: Hash): SignedBundle | undefined;
-  /** Returns the replica's status for `synod why`, /readyz, the dashboard and the metrics. The explain methods change nothing. */
+  /**
+   * Returns the replica's status for `synod why`, /readyz, the dashboard and the metrics.
+   * The explain methods change nothing.
+   */
   explain(): Explanation;
   /** Returns the progress of one height at this replica, and its voters. */
   explainHeight(height: Height): HeightExplanation;
-  /** Returns the status of an undecided bundle. `digest` is the bundle's digest, or the SHA-256 of one of its transactions. */
+  /**
+   * Returns the status of an undecided bundle.
+   * `digest` is the bundle's digest, or the SHA-256 of one of its transactions.
+   */
   explainBundle(digest: Hash): BundleExplanation;
   /** Returns what waits in the pool, for the console. */
   explainPool(): PoolExplanation;
@@ -104,8 +119,8 @@ export interface Core {
   /**
    * [FLR-1] Returns the core's whole state as bytes (recording/snapshot.ts), and changes nothing.
    * The same state gives the same bytes, and a restored core behaves exactly like this one.
-   * A snapshot includes the pool (up to 64 MiB) and the sessions (up to 72 MiB), and takes a few milliseconds per megabyte.
-   * If the snapshot would exceed `bytesMax`, returns null as early as possible.
+   * A snapshot includes the pool (up to 64 MiB) and the sessions (up to 72 MiB), and takes a few milliseconds per
+   * megabyte. If the snapshot would exceed `bytesMax`, returns null as early as possible.
    */
   snapshot(): Bytes;
   snapshot(bytesMax: number): Bytes | null;
@@ -125,7 +140,8 @@ export type Input =
   | { readonly type: 'refused'; readonly pledge: ReplicaPledge }
   /**
    * An authenticated connection to a peer has opened. The core retransmits what the peer may have missed.
-   * `secret` is 32 bytes that no peer can guess. Without it, a PBFT core measures no distances, and never moves the lead (PLACE-1).
+   * `secret` is 32 bytes that no peer can guess.
+   * Without it, a PBFT core measures no distances, and never moves the lead (PLACE-1).
    */
   | { readonly type: 'connected'; readonly peer: ReplicaId; readonly secret?: Bytes }
   /** The connection has closed. This is only a hint, never a reason to distrust the peer. */
@@ -140,9 +156,15 @@ export type Input =
   | { readonly type: 'transfer-leadership' }
   /** `Ready.readmit` is durable, so the quarantine is over. */
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height }
-  /** A client asks for a read point (crash/reads.ts), and gets one answer in `Ready.reads`. `id` must be unique among pending reads. */
+  /**
+   * A client asks for a read point (crash/reads.ts), and gets one answer in `Ready.reads`.
+   * `id` must be unique among pending reads.
+   */
   | { readonly type: 'read'; readonly id: number }
-  /** [LINK-4] The longest delay of this replica's event loop in a usual heartbeat, in ms; initially 0. Report larger changes. */
+  /**
+   * [LINK-4] The longest delay of this replica's event loop in a usual heartbeat, in ms; initially 0.
+   * Report larger changes.
+   */
   | { readonly type: 'lag'; readonly ms: number }
   /** This replica has stalled. Report a stall while it lasts, and count each millisecond only once. */
   | Stall
@@ -168,7 +190,10 @@ export interface Ready {
   readonly records: readonly LogRecord[];
   /** Unsigned messages to send after the write. Only the guard can sign them, once it has recorded them. */
   readonly pledges: readonly Pledged[];
-  /** The highest prepared certificate, if it changed. The guard stores it beside its votes, so that it survives the loss of the log. */
+  /**
+   * The highest prepared certificate, if it changed.
+   * The guard stores it beside its votes, so that it survives the loss of the log.
+   */
   readonly lock: Certificate | null;
   /** Set when this replica becomes the primary of a view. The guard must record the view before the first proposal. */
   readonly lead: View | null;
@@ -201,7 +226,10 @@ export interface Ready {
 
 export interface EpochEnd {
   readonly next: EpochDocument;
-  /** The epoch proof: proves `next` to anyone who knows the old epoch. In crash-fault mode engine/crash-proof.ts adds its certificate. */
+  /**
+   * The epoch proof: proves `next` to anyone who knows the old epoch.
+   * In crash-fault mode engine/crash-proof.ts adds its certificate.
+   */
   readonly proof: Omit<EpochProof, 'certificate'> & Pick<Decided, 'certificate'>;
   /** The bundles left in the pool, in order. Pass them to the next core. */
   readonly waiting: readonly SignedBundle[];
@@ -211,7 +239,10 @@ export interface EpochEnd {
 
 export interface Pledged {
   readonly pledge: ReplicaPledge;
-  /** If false, sign the pledge but do not send it. For example, a primary's prepare has already left as its proposal's signature (PBFT-PP-5). */
+  /**
+   * If false, sign the pledge but do not send it.
+   * For example, a primary's prepare has already left as its proposal's signature (PBFT-PP-5).
+   */
   readonly broadcast: boolean;
   /** The recipients. Default: all other replicas. */
   readonly to?: Audience | undefined;
@@ -227,7 +258,10 @@ export interface Outgoing<Message> {
 
 export interface Decided {
   readonly block: Block;
-  /** Null if the certificate of a later block, nearly always in the same Ready, covers this one. Also null in crash-fault mode (duty 4). */
+  /**
+   * Null if the certificate of a later block, nearly always in the same Ready, covers this one.
+   * Also null in crash-fault mode (duty 4).
+   */
   readonly certificate: Certificate | null;
 }
 
@@ -236,7 +270,10 @@ export interface Admission {
   readonly code: AdmissionCode;
 }
 
-/** Everything that any replica acknowledged before the read began is at or below `height`, which this replica has decided (CFT-RP-1). */
+/**
+ * Everything that any replica acknowledged before the read began is at or below `height`,
+ * which this replica has decided (CFT-RP-1).
+ */
 export type ReadAnswer = { readonly id: number } & ({ readonly height: Height } | { readonly refused: ReadRefusal });
 
 /** Stable codes; docs/reference/causes.md says what each means. */
@@ -266,7 +303,9 @@ export type CoreEvent =
   | { readonly type: 'checkpoint-installed'; readonly height: Height }
   | { readonly type: 'catching-up'; readonly from: Height; readonly to: Height }
   | { readonly type: 'caught-up'; readonly height: Height }
-  /** In quarantine: enough peers have answered. A block above `height` must be decided before this replica votes again. */
+  /**
+   * In quarantine: enough peers have answered. A block above `height` must be decided before this replica votes again.
+   */
   | { readonly type: 'quarantine-bounded'; readonly height: Height }
   /** The quarantine is over. This replica never votes at or below this view of the epoch, or this height. */
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height };

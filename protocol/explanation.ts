@@ -44,7 +44,10 @@ export interface Explanation {
   readonly stalls: StallsView;
   /** [WHY-9] Members against which this replica holds evidence, by ascending id. */
   readonly proven: readonly ReplicaId[];
-  /** [DISK-2] Members whose disks are low, by rising id. With more than `lowMax`, only control and grant transactions are ordered. */
+  /**
+   * [DISK-2] Members whose disks are low, by rising id.
+   * With more than `lowMax`, only control and grant transactions are ordered.
+   */
   readonly disks: { readonly low: readonly ReplicaId[]; readonly lowMax: number };
   /** All other replicas, by rising id. */
   readonly peers: readonly PeerView[];
@@ -52,9 +55,15 @@ export interface Explanation {
 
 /** The time in blocks (engine/wall-clock.ts). */
 export interface ClockView {
-  /** How far this replica's wall clock is ahead of the others', in ms; negative if behind. Null if fewer than a quorum report. */
+  /**
+   * How far this replica's wall clock is ahead of the others', in ms; negative if behind.
+   * Null if fewer than a quorum report.
+   */
   readonly offMs: number | null;
-  /** How far the chain's time is ahead of the clocks, in ms, because they were once ahead. 0 if within the allowed drift. */
+  /**
+   * How far the chain's time is ahead of the clocks, in ms, because they were once ahead.
+   * 0 if within the allowed drift.
+   */
   readonly chainAheadMs: number;
   /** The allowed drift of a clock. */
   readonly driftMsMax: number;
@@ -64,7 +73,10 @@ export interface ClockView {
 
 /** [PACE-2] A backup's account of the primary. */
 export interface PaceView {
-  /** The time for which the primary was late, less half of the other time, and the limit at which this replica suspects it. */
+  /**
+   * The time for which the primary was late, less half of the other time,
+   * and the limit at which this replica suspects it.
+   */
   readonly lateMs: number;
   readonly lateMsMax: number;
   /** How long a bundle or block may wait for its decision. */
@@ -118,7 +130,10 @@ export const waitKinds = [
   'heartbeat',
   /** This replica's own mark that it leads the view. */
   'lead',
-  /** In quarantine: first the peers' answers, then a block at this height that a quorum of others has prepared and decided. */
+  /**
+   * In quarantine: first the peers' answers,
+   * then a block at this height that a quorum of others has prepared and decided.
+   */
   'standing',
   'readmission',
   /** Crash-fault mode: a majority must report that it has no leader before an election starts. */
@@ -174,12 +189,15 @@ export interface TurnoutView {
 export interface HeightExplanation {
   readonly height: Height;
   /**
-   * 'committed': a commit certificate covers the height, but its block or a lower one is missing. 'pruned': decided and since deleted.
-   * For a decided height, ask the log: the core keeps neither its hash nor its votes.
+   * 'committed': a commit certificate covers the height, but its block or a lower one is missing. 'pruned': decided and
+   * since deleted. For a decided height, ask the log: the core keeps neither its hash nor its votes.
    */
   readonly stage: 'unknown' | 'proposed' | 'prepared' | 'committed' | 'decided' | 'pruned';
   readonly view: View;
-  /** The blocks proposed or voted for at this height; several only if a replica is faulty. Empty once the height is decided. */
+  /**
+   * The blocks proposed or voted for at this height; several only if a replica is faulty.
+   * Empty once the height is decided.
+   */
   readonly candidates: readonly Candidate[];
 }
 

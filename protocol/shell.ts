@@ -75,7 +75,9 @@ export abstract class Shell {
     return undefined;
   }
 
-  /** [BODY-3] The primary that must know who holds a body. Null in crash-fault mode, in which only a leader gets offers. */
+  /**
+   * [BODY-3] The primary that must know who holds a body. Null in crash-fault mode, in which only a leader gets offers.
+   */
   protected get primaryForOffers(): ReplicaId | null {
     return null;
   }
@@ -291,7 +293,10 @@ export abstract class Shell {
     return snapshotOf(this.s, { own: this.ownState, wakeAt: this.#wakeAt }, bytesMax);
   }
 
-  /** [FLR-1] Loads a snapshot into this core, or returns why the bytes are invalid. For inspection only, never for voting. */
+  /**
+   * [FLR-1] Loads a snapshot into this core, or returns why the bytes are invalid.
+   * For inspection only, never for voting.
+   */
   restored(snapshot: Bytes): this | SnapshotRefusal {
     const wakeAt = loadSnapshot(this.s, snapshot, this.ownState);
     if (typeof wakeAt !== 'number') return wakeAt;

@@ -26,7 +26,10 @@ export function memberIn(document: EpochDocument, node: number): ReplicaId | nul
 export const nodeOf = ({ members }: EpochDocument, member: ReplicaId): number =>
   Number((members[member]?.name ?? 'node--1').slice('node-'.length));
 
-/** [PBFT-B-3] Returns `ready`, or fails if one honest replica refuses another. Tests that inject lies check the refusals themselves. */
+/**
+ * [PBFT-B-3] Returns `ready`, or fails if one honest replica refuses another.
+ * Tests that inject lies check the refusals themselves.
+ */
 export function deserved(
   { byzantine, rolledBack, wasRolledBack }: Record<'byzantine' | 'rolledBack' | 'wasRolledBack', ReadonlySet<number>>,
   { id, epoch }: { readonly id: ReplicaId; readonly epoch: EpochDocument },

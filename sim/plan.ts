@@ -36,7 +36,10 @@ export interface PlanOptions {
   readonly protocol?: Protocol;
   /** Replicas; null: drawn. */
   readonly n: number | null;
-  /** Replicas that may be permanently broken, lie or lose state at once. Default and maximum: as many as n replicas tolerate. */
+  /**
+   * Replicas that may be permanently broken, lie or lose state at once. Default and maximum:
+   * as many as n replicas tolerate.
+   */
   readonly f?: number | null;
   /** Length of the safety phase in simulated milliseconds, at least 1000. */
   readonly ms: number;
@@ -44,7 +47,10 @@ export interface PlanOptions {
   readonly realSignatures: boolean | null;
   /** Whether the operators change the epoch. Default: in one run out of three. */
   readonly changes?: boolean | null;
-  /** True leaves out closed chains and the faults of `drawAroundCore`. For tests that pin a seed to one situation in a core. */
+  /**
+   * True leaves out closed chains and the faults of `drawAroundCore`.
+   * For tests that pin a seed to one situation in a core.
+   */
   readonly coreOnly?: boolean;
 }
 
@@ -75,20 +81,30 @@ export interface Plan {
   readonly troubleMs: number;
   /** Whether the run continues after recovery, to check that the chain does not stop again. */
   readonly watchesProgress: boolean;
-  /** Ordinary faults, then epoch changes, leadership transfers, wrong clocks and those around the core. A fault's number is its index here. */
+  /**
+   * Ordinary faults, then epoch changes, leadership transfers, wrong clocks and those around the core.
+   * A fault's number is its index here.
+   */
   readonly faults: readonly Fault[];
 }
 
 /**
- * Cheap Paxos drops a failed main, and only the other mains know the later decisions. If they all fail before it rejoins, the protocol
- * stops (Lamport and Massa, section 3.2). So permanent faults begin only after all mains have been healthy for this long.
+ * Cheap Paxos drops a failed main, and only the other mains know the later decisions. If they all fail before it
+ * rejoins, the protocol stops (Lamport and Massa, section 3.2).
+ * So permanent faults begin only after all mains have been healthy for this long.
  */
 export const MAINS_WELL_MS = 12_000;
-/** Replicas that may lose state or be broken at once, in runs with epoch changes. The smallest network tolerates no more. */
+/**
+ * Replicas that may lose state or be broken at once, in runs with epoch changes.
+ * The smallest network tolerates no more.
+ */
 export const FORGETFUL_WITH_CHANGES_MAX = 1;
 /** The lease of Multi-Paxos, in runs that have one. It is as long as the shortest view timeout that is drawn. */
 const LEASE_MS = 400;
-/** The habits of clients in a run with a wide window. A primary goes far ahead only with large blocks, and only if many bundles wait. */
+/**
+ * The habits of clients in a run with a wide window.
+ * A primary goes far ahead only with large blocks, and only if many bundles wait.
+ */
 const FILLS_WINDOWS: Partial<Habits> = {
   clients: 1,
   everyMs: 1_500,
@@ -121,7 +137,8 @@ export function drawPlan(options: PlanOptions): Plan {
     operators: hasOperators,
     issuers: isClosed ? ISSUER_NAMES.map((name) => toHex(keyPair(name).publicKey)) : undefined,
     parameters: { ...plan.parameters, ...(isSmall ? { validUntilHorizon: SHORT_HORIZON } : {}) },
-    // [REQ-2] A primary owes no bundle that has expired, or that finds the table full (SES-5). With a small table most bundles do.
+    // [REQ-2] A primary owes no bundle that has expired, or that finds the table full (SES-5).
+    // With a small table most bundles do.
     dawdling: isSmall ? null : plan.dawdling,
     faults: [...plan.faults, ...faults],
   };
@@ -234,7 +251,9 @@ function withinBound(faults: readonly Fault[]): Fault[] {
   });
 }
 
-/** Draws a slow primary for half of the runs. Some of its delays keep the second bound of progress, and some break it. */
+/**
+ * Draws a slow primary for half of the runs. Some of its delays keep the second bound of progress, and some break it.
+ */
 function drawTrial(random: Random): Dawdling | null {
   if (random.chance(0.5)) return null;
   const how = random.pick(['constant', 'constant', 'trickle', 'adaptive', 'censor'] as const);

@@ -4,7 +4,9 @@
 // Each user of randomness gets a stream of its own from `seedOf(seed, STREAM.name)`. An extra draw in one stream then
 // changes no other stream. Tests pin seeds, so a change to these functions changes what those tests cover.
 
-/** The number of each random stream of a run, for `seedOf`. A new stream gets an unused number. Never change a number. */
+/**
+ * The number of each random stream of a run, for `seedOf`. A new stream gets an unused number. Never change a number.
+ */
 export const STREAM = {
   // The cluster and the injector.
   network: 1,

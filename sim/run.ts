@@ -104,7 +104,9 @@ export interface RunResult {
 
 /** Clients keep submitting for this long in the liveness phase, so that there is something to order. */
 const STILL_BUSY_MS = 1_000;
-/** How long a healed replica may stay in quarantine. The limit is the same, because readmission needs decided blocks. */
+/**
+ * How long a healed replica may stay in quarantine. The limit is the same, because readmission needs decided blocks.
+ */
 export const READMISSION_MS_MAX = LIVENESS_MS_MAX;
 const HEADS_AGREE_MS_MAX = 60_000;
 /** No run can open a million sessions. The size is no parameter of a chain, so the other entries count as taken. */
@@ -346,7 +348,10 @@ class Simulation {
     if (!this.#broken.has(id)) this.#faulty.delete(id);
   }
 
-  /** The proof's model makes no claim about a faulty replica (checks/model-checks.ts). So only a planned fault may make a replica one. */
+  /**
+   * The proof's model makes no claim about a faulty replica (checks/model-checks.ts).
+   * So only a planned fault may make a replica one.
+   */
   #checkExemptions(): void {
     const rolledBack = this.#faults.flatMap((fault) => (fault.kind === 'rollback' ? fault.node : []));
     for (const { id } of this.#cluster.nodes)

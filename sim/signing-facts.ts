@@ -19,7 +19,9 @@ export interface SigningFacts {
   readonly of: SignedMessage<unknown>;
   /** The signer's epoch, to which the sender's number refers. */
   readonly epoch: number;
-  /** True if a member signed the message and it contains no proofs. Receivers in the same epoch may skip verification. */
+  /**
+   * True if a member signed the message and it contains no proofs. Receivers in the same epoch may skip verification.
+   */
   readonly trusted: boolean;
   /** True if the checks have seen the message. A retransmission is the same object. */
   looked: boolean;
@@ -46,6 +48,9 @@ export function signingFactsOf(signed: SignedMessage<unknown>): SigningFacts | u
 export const originOf = ({ signature }: SignedMessage<unknown>): number | undefined =>
   factsBySignature.get(signature)?.epoch;
 
-/** Returns a substitute for a signed message. Also replaces the payload, because a recording stores only that, and a replay must get the same input (FLR-2). */
+/**
+ * Returns a substitute for a signed message. Also replaces the payload, because a recording stores only that, and a
+ * replay must get the same input (FLR-2).
+ */
 export const heardInstead = (signed: SignedMessage<unknown>, message: ReplicaMessage): Verified<ReplicaMessage> =>
   asVerified({ ...signed, message, payload: encodePayload(message) });

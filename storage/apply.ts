@@ -60,7 +60,10 @@ export interface Applied {
 
 type Of<T extends LogRecord['type']> = Extract<LogRecord, { type: T }>;
 
-/** Turns records into a batch, in their order. Throws InvariantViolation on a contradiction: the caller is broken, not the disk. */
+/**
+ * Turns records into a batch, in their order. Throws InvariantViolation on a contradiction:
+ * the caller is broken, not the disk.
+ */
 export async function applyRecords(context: ApplyContext, records: readonly LogRecord[]): Promise<Applied> {
   const run = new Run(context);
   for (const record of records) await run.apply(record);
@@ -145,7 +148,10 @@ class Run {
     this.#state.pending.add(height, { hash, ...record, body });
   }
 
-  /** [LOG-7] Extends the decided chain by one stored block, whose parent is the head. Deletes the other blocks of that height. */
+  /**
+   * [LOG-7] Extends the decided chain by one stored block, whose parent is the head.
+   * Deletes the other blocks of that height.
+   */
   #decide({ height, hash, certificate, bundles }: Of<'decided'>): void {
     const state = this.#state;
     assert(height === state.head + 1, `the decided chain has no gap: ${height} after ${state.head}`);
@@ -176,7 +182,10 @@ class Run {
     else this.#decided.set(height, { ...inBatch, certificate });
   }
 
-  /** [LOG-13] Deletes undecided blocks and acceptances up to `height`. Others have decided those heights, and this replica only helped. */
+  /**
+   * [LOG-13] Deletes undecided blocks and acceptances up to `height`.
+   * Others have decided those heights, and this replica only helped.
+   */
   #forgetAccepted(height: number): void {
     const { accepted, pending, head } = this.#state;
     for (const known of this.#accepted.keys()) if (known <= height) this.#accepted.delete(known);
@@ -212,7 +221,10 @@ class Run {
     retireChunks(state, this.#context.pins.heights(state.head));
   }
 
-  /** [LOG-10] Moves the head up to a checkpoint of the peers. Every decided block stays, and the heights in between become a gap. */
+  /**
+   * [LOG-10] Moves the head up to a checkpoint of the peers.
+   * Every decided block stays, and the heights in between become a gap.
+   */
   #reset({ height, header, content, certificate }: Of<'reset-to-checkpoint'>): void {
     const state = this.#state;
     assert(this.#header(header, height) !== undefined, 'a checkpoint of this chain and of its height');

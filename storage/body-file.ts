@@ -49,7 +49,10 @@ export class BodyFile {
     return this.#bytes;
   }
 
-  /** Appends the values durably, and returns the offset of the first. After an error the content is unknown, so do not append again. */
+  /**
+   * Appends the values durably, and returns the offset of the first.
+   * After an error the content is unknown, so do not append again.
+   */
   async append(values: readonly Bytes[]): Promise<number> {
     const start = this.#bytes;
     const stage = this.#stage;
@@ -111,8 +114,8 @@ export interface FileSpan {
 }
 
 /**
- * Returns the bodies at these locations, in order, or undefined if there is no such file. A truncated file gives short bodies, which the
- * caller detects by length and checksum. Throws system errors.
+ * Returns the bodies at these locations, in order, or undefined if there is no such file. A truncated file gives short
+ * bodies, which the caller detects by length and checksum. Throws system errors.
  */
 export async function readParts(path: string, parts: readonly FileSpan[]): Promise<readonly Bytes[] | undefined> {
   let handle: FileHandle;

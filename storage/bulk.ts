@@ -57,7 +57,9 @@ interface BulkParts {
   readonly bytesMin: number | undefined;
 }
 
-/** Wraps the engine with files for bodies. On failure, closes the engine and throws `storage-damaged` or a read error. */
+/**
+ * Wraps the engine with files for bodies. On failure, closes the engine and throws `storage-damaged` or a read error.
+ */
 export async function withBulk(parts: BulkParts): Promise<KeyValueStore> {
   const { engine, directory } = parts;
   try {
@@ -214,7 +216,8 @@ class BulkStore implements KeyValueStore {
       await this.#unlink(file);
       this.#orphans.delete(file);
     }
-    // Each start begins a new file. Without this call, a node that restarts often would keep files that retention has emptied.
+    // Each start begins a new file.
+    // Without this call, a node that restarts often would keep files that retention has emptied.
     await this.#dropFiles();
     const number = this.#next++;
     this.#stage ??= makeStage();
@@ -254,8 +257,8 @@ class BulkStore implements KeyValueStore {
   }
 
   /**
-   * Deletes the oldest files as long as no body of their heights is left. Keeps the current file. Iterates over the live map, since
-   * concurrent writes change the heights of the current file.
+   * Deletes the oldest files as long as no body of their heights is left. Keeps the current file. Iterates over the
+   * live map, since concurrent writes change the heights of the current file.
    */
   async #dropFiles(): Promise<void> {
     for (const [file, { lowest, highest }] of this.#known) {

@@ -47,7 +47,8 @@ export interface ConvertOptions extends Pick<LogOptions, 'sha256' | 'chainId'> {
 }
 
 /**
- * [LOG-17] Returns the engine that the log had before, or undefined if there is no log. Removes what an interrupted conversion has left.
+ * [LOG-17] Returns the engine that the log had before, or undefined if there is no log.
+ * Removes what an interrupted conversion has left.
  * @throws StorageError; `storage-locked` if a node or another conversion has the log open
  */
 export async function convertLog(directory: string, options: ConvertOptions): Promise<Backend | undefined> {

@@ -47,7 +47,10 @@ export async function syncDirectory(directory: string): Promise<void> {
 /** The last write that was requested for each file, until it ends. */
 const lastWrites = new Map<string, Promise<void>>();
 
-/** Writes a file atomically and durably, with mode 0600. Writes of one file share a draft, so they run in the order of the calls. */
+/**
+ * Writes a file atomically and durably, with mode 0600.
+ * Writes of one file share a draft, so they run in the order of the calls.
+ */
 export async function writeWhole(path: string, content: Uint8Array, modified?: Date, mode = 0o600): Promise<void> {
   const key = resolve(path);
   const run = () => replaceFile(path, content, mode, modified);
@@ -80,8 +83,9 @@ async function replaceFile(path: string, content: Uint8Array, mode: number, modi
   await syncDirectory(dirname(path));
 }
 
-// [OPS-11] The one way to fill a folder. The folder itself is never renamed, and nothing is written beside it: it may be a mount point or a
-// link, and its parent may be read-only. So the draft is inside the folder, and one rename decides that the draft counts.
+// [OPS-11] The one way to fill a folder. The folder itself is never renamed, and nothing is written beside it: it may
+// be a mount point or a link, and its parent may be read-only. So the draft is inside the folder, and one rename
+// decides that the draft counts.
 
 const OWN = '.synod-';
 const DRAFT = `${OWN}draft-`;
@@ -94,11 +98,17 @@ const LEAVING = `${OWN}leaving`;
 /** Every reader needs one of these, so a folder in which they have not arrived is never taken for complete. */
 const arriveLast = ['party.json', 'genesis.json', 'config.json'];
 
-/** Returns the names in a folder, without drafts, content that was set aside, and `lost+found`. A missing folder has none. */
+/**
+ * Returns the names in a folder, without drafts, content that was set aside, and `lost+found`.
+ * A missing folder has none.
+ */
 export const contentOf = (folder: string): string[] =>
   existsSync(folder) ? readdirSync(folder).filter((name) => name !== 'lost+found' && !name.startsWith(OWN)) : [];
 
-/** Fills a missing or empty folder, completely or not at all. Rejects with ENOTEMPTY if it has content. `mode` is for a missing one. */
+/**
+ * Fills a missing or empty folder, completely or not at all. Rejects with ENOTEMPTY if it has content.
+ * `mode` is for a missing one.
+ */
 export async function fillFolder(folder: string, fill: (draft: string) => Promise<void>, mode = 0o700): Promise<void> {
   const isNew = !existsSync(folder);
   const draft = await newDraft(folder, mode);
@@ -150,7 +160,10 @@ export async function setContentAside(folder: string): Promise<string> {
   return leave(folder);
 }
 
-/** Completes what a crash has interrupted. Call this before you read a folder whose content is ever replaced or set aside. */
+/**
+ * Completes what a crash has interrupted.
+ * Call this before you read a folder whose content is ever replaced or set aside.
+ */
 export async function settleFolder(folder: string): Promise<void> {
   const next = join(folder, NEXT);
   const arriving = join(folder, ARRIVING);

@@ -166,7 +166,10 @@ export async function checkValues(kv: KeyValueStore, journal: Journal, lowest: n
   if (group.length > 0) await flush();
 }
 
-/** True if the key is below the lowest height. The journal does not list such deletions, since the bounds record implies them. */
+/**
+ * True if the key is below the lowest height.
+ * The journal does not list such deletions, since the bounds record implies them.
+ */
 function isBelow(key: Bytes, lowest: number): boolean {
   const parsed = parseKey(key);
   if (parsed === undefined || parsed.number < 0) return false;

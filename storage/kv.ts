@@ -28,7 +28,10 @@ export interface KvRange {
   readonly values?: boolean;
 }
 
-/** Keys have 1 to 64 bytes, ordered as unsigned bytes. The caller must not change bytes that it has passed in or received. */
+/**
+ * Keys have 1 to 64 bytes, ordered as unsigned bytes.
+ * The caller must not change bytes that it has passed in or received.
+ */
 export interface KeyValueStore {
   /** For logs and metrics only. */
   readonly name: string;
@@ -42,7 +45,10 @@ export interface KeyValueStore {
   write(ops: readonly KvOp[]): Promise<void>;
   /** Reads from a snapshot taken at the first step. */
   range(range: KvRange): AsyncIterable<KvEntry>;
-  /** Gives the disk space of deleted keys in [gte, lt) back to the operating system. In the background, may take seconds. */
+  /**
+   * Gives the disk space of deleted keys in [gte, lt) back to the operating system.
+   * In the background, may take seconds.
+   */
   reclaim(gte: Bytes, lt: Bytes): Promise<void>;
   /** Bytes on disk. */
   sizeBytes(): Promise<number>;

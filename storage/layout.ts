@@ -33,8 +33,8 @@ import { StorageError } from './errors.ts';
 export const FORMAT_VERSION = 6;
 
 export const column = {
-  // Bodies sort below all small, often rewritten records. So a table of new blocks overlaps no table of older blocks, and the engine does
-  // not rewrite the chain as it grows (docs/explain/adr/0002-storage.md).
+  // Bodies sort below all small, often rewritten records. So a table of new blocks overlaps no table of older blocks,
+  // and the engine does not rewrite the chain as it grows (docs/explain/adr/0002-storage.md).
   body: 0x00,
   meta: 0x01,
   hardState: 0x02,
@@ -208,7 +208,10 @@ export function decodeDecided(key: Bytes, value: Bytes): DecidedRecord {
 }
 
 export interface CheckpointRecord {
-  /** The header of the block at the checkpoint's height. Null if that block was not decided here when the record was written. */
+  /**
+   * The header of the block at the checkpoint's height.
+   * Null if that block was not decided here when the record was written.
+   */
   readonly header: Bytes | null;
   readonly content: Bytes;
   readonly certificate: Bytes | null;

@@ -112,7 +112,10 @@ class Log implements LogStore {
   readonly #state: LogState;
   readonly #recent: RecentBlocks;
   readonly #pins: RetentionPins;
-  /** The state that readers see. It follows the writer's state when a batch is durable; `lowest` and the floors move earlier. */
+  /**
+   * The state that readers see. It follows the writer's state when a batch is durable;
+   * `lowest` and the floors move earlier.
+   */
   readonly #view: {
     lowest: number;
     gaps: readonly Gap[];
@@ -400,7 +403,9 @@ class Log implements LogStore {
     this.#position = position;
   }
 
-  /** [LOG-8] Adds the deletions that housekeeping has planned, if they are ready and the retention still allows them. */
+  /**
+   * [LOG-8] Adds the deletions that housekeeping has planned, if they are ready and the retention still allows them.
+   */
   #addPurge(batch: Batch): void {
     const purge = this.#purge;
     this.#purge = undefined;

@@ -24,10 +24,16 @@ import type { StoredBlock } from '../protocol/chain/log-records.ts';
 import { damaged, decodeHeaderRecord, keys, parseKey, verifyChecksum } from './layout.ts';
 import { type ReaderContext, readDecidedRange } from './reader.ts';
 
-/** [LOG-16] Returns the first height whose header is still needed below `lowest`. The frontier before that height is needed too. */
+/**
+ * [LOG-16] Returns the first height whose header is still needed below `lowest`.
+ * The frontier before that height is needed too.
+ */
 export const headersFrom = (lowest: number): number => lowest - (lowest % FRONTIER_INTERVAL);
 
-/** [LOG-15] Returns the proof that the block at `height` is under the log root of the block at `end`. Undefined if a needed block is missing. */
+/**
+ * [LOG-15] Returns the proof that the block at `height` is under the log root of the block at `end`.
+ * Undefined if a needed block is missing.
+ */
 export async function readInclusionProof(
   context: ReaderContext,
   roots: Roots,
@@ -57,7 +63,10 @@ export interface Tile {
 
 export type TileRead = readonly Bytes[] | 'undecided' | 'pruned';
 
-/** [WIRE-50] Returns the hashes or entries of a tile. Each needs the header of its last block, and above level 0 one frontier. */
+/**
+ * [WIRE-50] Returns the hashes or entries of a tile.
+ * Each needs the header of its last block, and above level 0 one frontier.
+ */
 export async function readTile(context: ReaderContext, roots: Roots, { level, index, width }: Tile): Promise<TileRead> {
   const span = level === 'entries' ? 1 : TILE_WIDTH ** level;
   const start = index * TILE_WIDTH * span;
@@ -81,8 +90,8 @@ export async function readTile(context: ReaderContext, roots: Roots, { level, in
 }
 
 /**
- * [LOG-18] Returns the frontiers that become known if these blocks fill a gap. That includes those of stored blocks above them, which were
- * filled in earlier. Returns none if the block before them is missing, or has no frontier.
+ * [LOG-18] Returns the frontiers that become known if these blocks fill a gap. That includes those of stored blocks
+ * above them, which were filled in earlier. Returns none if the block before them is missing, or has no frontier.
  */
 export async function frontiersWith(context: ReaderContext, blocks: readonly StoredBlock[]): Promise<FrontierState[]> {
   const { sha256, kv } = context;

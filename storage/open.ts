@@ -26,22 +26,27 @@ export interface StoreOptions {
 
 export interface EngineLocation {
   readonly backend: Backend;
-  /** The folder of the engine's files: the log's directory, or after a conversion a folder in it with the engine's name. */
+  /**
+   * The folder of the engine's files: the log's directory, or after a conversion a folder in it with the engine's name.
+   */
   readonly folder: string;
 }
 
 /** The file that names the engine. A slash after the name says that the engine has its own folder. */
 const MARK = 'BACKEND';
 
-/** The file that names the log's format. An engine rewrites files when it opens, so the number inside the log comes too late. */
+/**
+ * The file that names the log's format.
+ * An engine rewrites files when it opens, so the number inside the log comes too late.
+ */
 const FORMAT = 'FORMAT';
 
 /** From this major version of Node on, loading rocksdb 5.2.1 aborts the process. setup.mjs has the same limit. */
 const ROCKS_NODE_END = 22;
 
 /**
- * Opens or creates the directory, mode 0700. Throws `storage-backend-unavailable` if this Node cannot load the directory's engine. Also
- * throws the engine's own errors.
+ * Opens or creates the directory, mode 0700. Throws `storage-backend-unavailable` if this Node cannot load the
+ * directory's engine. Also throws the engine's own errors.
  */
 export async function openStore(directory: string, options: StoreOptions = {}): Promise<KeyValueStore> {
   await makeDirectory(directory);
@@ -62,7 +67,10 @@ export async function openStore(directory: string, options: StoreOptions = {}): 
 export const openEngine = ({ backend, folder }: EngineLocation): Promise<KeyValueStore> =>
   backend === 'rocksdb' ? openRocks(folder) : openClassic(folder);
 
-/** [LOG-17] Opens the engine that `findEngine` has named. Throws `storage-locked` if a conversion has replaced it meanwhile. */
+/**
+ * [LOG-17] Opens the engine that `findEngine` has named.
+ * Throws `storage-locked` if a conversion has replaced it meanwhile.
+ */
 export async function lockEngine(directory: string, position: EngineLocation): Promise<KeyValueStore> {
   const engine = await openEngine(position);
   try {
@@ -74,7 +82,10 @@ export async function lockEngine(directory: string, position: EngineLocation): P
   }
 }
 
-/** Returns undefined if the directory has no engine yet. Throws `storage-damaged` if its mark and its files contradict each other. */
+/**
+ * Returns undefined if the directory has no engine yet.
+ * Throws `storage-damaged` if its mark and its files contradict each other.
+ */
 export async function findEngine(directory: string): Promise<EngineLocation | undefined> {
   const damaged = (why: string) => new StorageError('storage-damaged', { kind: 'engine', directory, why });
   const names = await namesIn(directory);
@@ -97,7 +108,10 @@ export async function findEngine(directory: string): Promise<EngineLocation | un
   return { backend, folder };
 }
 
-/** [VER-5] Refuses a log of another format before any file is changed. If the file is damaged, the log's meta record decides. */
+/**
+ * [VER-5] Refuses a log of another format before any file is changed.
+ * If the file is damaged, the log's meta record decides.
+ */
 async function checkFormatFile(directory: string): Promise<void> {
   const found = Number(await attempt(directory, () => readFile(join(directory, FORMAT), 'utf8')));
   if (found > 0) checkFormat(found);

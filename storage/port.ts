@@ -53,14 +53,14 @@ export interface LogStore {
   /** [LOG-10] The blocks that the retention asks for and the log lacks. The first gap may lie below `lowest`. */
   readonly gaps: readonly Gap[];
   /**
-   * One synced batch; resolves to its position when it is durable. One at a time. The first failure is final: every later call of
-   * any method rejects with the same error, since nobody knows what is durable, and the process must end.
+   * One synced batch; resolves to its position when it is durable. One at a time. The first failure is final: every
+   * later call of any method rejects with the same error, since nobody knows what is durable, and the process must end.
    * Rejects with StorageError, or with InvariantViolation if the records contradict the log.
    */
   write(records: readonly LogRecord[]): Promise<LogPosition>;
   /**
-   * Reports the floor that is durable in the guard's file. The journal below it may be deleted. A value that is too low only keeps more
-   * journal. If it is too high, the next start cannot find the guard's floor and fails.
+   * Reports the floor that is durable in the guard's file. The journal below it may be deleted. A value that is too low
+   * only keeps more journal. If it is too high, the next start cannot find the guard's floor and fails.
    */
   moveFloor(floor: LogPosition): void;
   /** Keeps at least this many decided blocks, regardless of `retainBlocks`. The current epoch sets this minimum. */
@@ -71,24 +71,33 @@ export interface LogStore {
   retainFrom(height: number): void;
   /** Without `retainFrom`, the log would keep the blocks from this height on. */
   readonly wantedFrom: number;
-  /** [LOG-20] Keeps the state of this stable checkpoint, and the blocks above it, while `owner` fetches them. `retainAtMost` still binds. */
+  /**
+   * [LOG-20] Keeps the state of this stable checkpoint, and the blocks above it,
+   * while `owner` fetches them. `retainAtMost` still binds.
+   */
   pin(owner: PinOwner, height: Height): void;
   /**
-   * [LOG-18] Stores consecutive blocks of a gap, between two calls of `write`. Resolves to false, and stores nothing, if they do not link
-   * to their stored neighbours.
+   * [LOG-18] Stores consecutive blocks of a gap, between two calls of `write`. Resolves to false, and stores nothing,
+   * if they do not link to their stored neighbours.
    */
   fill(blocks: readonly FilledBlock[]): Promise<boolean>;
   /** [LOG-8] Deletes all that the retention allows, in batches of its own. Without this call, only `write` deletes. */
   prune(): Promise<void>;
   /** Gives the space of deleted blocks back to the file system now, however little it is. May take seconds. */
   reclaim(): Promise<void>;
-  /** Returns what a start would find now, for a replica in quarantine that begins the next epoch (EPO-12). Do not call during a write. */
+  /**
+   * Returns what a start would find now, for a replica in quarantine that begins the next epoch (EPO-12).
+   * Do not call during a write.
+   */
   recover(): Promise<RecoveredLog>;
   readDecided(height: Height): Promise<StoredBlock | undefined>;
   readDecidedRange(query: DecidedRangeQuery): Promise<DecidedRange>;
   /** Returns a block, decided or not. Undefined if it is not stored. */
   readBlock(height: Height, hash: Hash): Promise<BlockBytes | undefined>;
-  /** [LOG-15] Returns the proof that a decided block is below the decided block at `end`. Undefined if either is not stored. */
+  /**
+   * [LOG-15] Returns the proof that a decided block is below the decided block at `end`.
+   * Undefined if either is not stored.
+   */
   readInclusionProof(height: Height, end: Height): Promise<EpochInclusion | undefined>;
   /** [WIRE-50] Returns a tile of the log tree, or the reason why the log cannot compute it. */
   readTile(tile: Tile): Promise<TileRead>;
@@ -96,7 +105,10 @@ export interface LogStore {
   findBundle(digest: Hash): Promise<Height | undefined>;
   /** The checkpoint at this height, stable or not; without a height the newest stable one. */
   readCheckpoint(height?: Height): Promise<CheckpointRead | undefined>;
-  /** Returns the chunk's newest version at or below the checkpoint. Only the last two stable checkpoints, and pinned ones, are complete. */
+  /**
+   * Returns the chunk's newest version at or below the checkpoint.
+   * Only the last two stable checkpoints, and pinned ones, are complete.
+   */
   readStateChunk(checkpointHeight: Height, chunk: number): Promise<Bytes | undefined>;
   /** Bytes on disk. */
   sizeBytes(): Promise<number>;

@@ -37,7 +37,10 @@ export interface DecidedRangeQuery {
 export interface DecidedRange {
   /** Consecutive from `from`. Empty if `from` is not stored. Ends before a gap. */
   readonly blocks: readonly StoredBlock[];
-  /** With `toCertificate`, if no block within the budget has a certificate: the following headers, up to the first certified one. */
+  /**
+   * With `toCertificate`, if no block within the budget has a certificate:
+   * the following headers, up to the first certified one.
+   */
   readonly proof: readonly StoredHeader[];
   /** The last of `blocks`, or of `proof`, has a certificate. */
   readonly proven: boolean;
@@ -134,13 +137,19 @@ async function findProof(context: ReaderContext, after: Found): Promise<readonly
   return proof;
 }
 
-/** Returns the last height of the stored blocks that follow each other from `from` on. Less than `from` if that block is missing. */
+/**
+ * Returns the last height of the stored blocks that follow each other from `from` on.
+ * Less than `from` if that block is missing.
+ */
 function endFrom({ view }: ReaderContext, from: number): number {
   if (lacks(view, from)) return from - 1;
   return (view.gaps.find((gap) => gap.from > from)?.from ?? view.head + 1) - 1;
 }
 
-/** Returns decided entries and headers from..to, from memory if possible. Returns none if the first ones were pruned meanwhile. */
+/**
+ * Returns decided entries and headers from..to, from memory if possible.
+ * Returns none if the first ones were pruned meanwhile.
+ */
 async function find(context: ReaderContext, from: number, to: number): Promise<readonly Found[]> {
   const { kv, recent, view } = context;
   if (to > endFrom(context, from)) return [];

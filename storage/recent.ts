@@ -23,7 +23,10 @@ export class RecentBlocks {
     return this.#blocks.get(height);
   }
 
-  /** Blocks arrive by rising height, so the first in the map is the oldest. A block known already is replaced in its place. */
+  /**
+   * Blocks arrive by rising height, so the first in the map is the oldest.
+   * A block known already is replaced in its place.
+   */
   set(block: StoredBlock): void {
     const known = this.#blocks.get(block.height);
     if (known !== undefined) this.#bytes -= sizeOf(known);

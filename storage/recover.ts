@@ -112,7 +112,10 @@ export async function load(
   };
 }
 
-/** [LOG-1] Checks format and chain in the meta record. Claims an empty directory, unless signatures depend on an earlier log. */
+/**
+ * [LOG-1] Checks format and chain in the meta record.
+ * Claims an empty directory, unless signatures depend on an earlier log.
+ */
 async function claim(kv: KeyValueStore, { chainId, floor }: LogOptions): Promise<void> {
   const meta = await kv.get(keys.meta);
   if (meta !== undefined) {

@@ -26,7 +26,10 @@ export class RetentionPins {
     this.#now = now;
   }
 
-  /** Begins or renews the owner's only pin. Does nothing if the state is gone: `log` has the heights of its last two stable checkpoints. */
+  /**
+   * Begins or renews the owner's only pin. Does nothing if the state is gone:
+   * `log` has the heights of its last two stable checkpoints.
+   */
   set(owner: PinOwner, height: number, log: { head: number; stable: number; previousStable: number }): void {
     const pinned = this.heights(log.head);
     if (height !== log.stable && height !== log.previousStable && !pinned.includes(height)) return;

@@ -22,7 +22,10 @@ export const purgeDeletesMax = 8192;
 export const chunkDeletesMax = 256;
 export const journalDeletesMax = 64;
 
-/** [LOG-3] The journal always keeps the minimum. Above the maximum, its oldest entries are deleted even without a checkpoint. */
+/**
+ * [LOG-3] The journal always keeps the minimum.
+ * Above the maximum, its oldest entries are deleted even without a checkpoint.
+ */
 export const journalEntriesMin = 256;
 export const journalEntriesMax = 16_384;
 
@@ -32,14 +35,17 @@ export const reclaimBytes = 64 << 20;
 /** Decided blocks to keep below the head. */
 export type RetainBlocks = number | 'all';
 
-/** [LOG-8] Returns the height below which blocks may be deleted. The newest stable checkpoint's block and all above it stay. */
+/**
+ * [LOG-8] Returns the height below which blocks may be deleted.
+ * The newest stable checkpoint's block and all above it stay.
+ */
 export function lowestWanted(state: LogState, retainBlocks: number): number {
   return Math.max(state.bounds.lowest, Math.min(state.head - retainBlocks, state.stable));
 }
 
 /**
- * [LOG-3] Returns the sequence below which journal entries may be deleted. Keeps the floor and, up to the maximum, the entries of the last
- * two stable checkpoints.
+ * [LOG-3] Returns the sequence below which journal entries may be deleted. Keeps the floor and, up to the maximum, the
+ * entries of the last two stable checkpoints.
  */
 export function journalWanted(state: LogState, floorSequence: number): number {
   const newest = state.position.sequence + 1;
@@ -54,7 +60,10 @@ export interface Purge {
   readonly bodyBytes: number;
 }
 
-/** Returns the deletions for the next heights below `target`. Ignores damage in those records, but throws errors of the engine. */
+/**
+ * Returns the deletions for the next heights below `target`.
+ * Ignores damage in those records, but throws errors of the engine.
+ */
 export async function planPurge(kv: KeyValueStore, state: LogState, target: number): Promise<Purge> {
   const { bounds, previousStable } = state;
   // A gap has nothing to delete, however long it is.

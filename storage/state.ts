@@ -36,7 +36,10 @@ export interface LogState {
   chunkGarbage: { readonly chunk: number; readonly height: number }[];
 }
 
-/** [LOG-9] Moves the versions older than what the last two stable checkpoints need to the garbage, except those of `pinned` checkpoints. */
+/**
+ * [LOG-9] Moves the versions older than what the last two stable checkpoints need to the garbage,
+ * except those of `pinned` checkpoints.
+ */
 export function retireChunks(state: LogState, pinned: readonly number[] = []): void {
   for (const [chunk, versions] of state.chunkVersions) {
     let keepFrom = 0;

@@ -292,7 +292,8 @@ function execute(job: Job, ports: string, onOutput: (chunk: Buffer) => void): Pr
     child.on('error', (error) => {
       problem ??= `could not be started: ${error.message}`;
     });
-    // Act on `exit`, not on `close`: processes that the test left behind may hold the pipe open, and must not outlive the test.
+    // Act on `exit`, not on `close`:
+    // processes that the test left behind may hold the pipe open, and must not outlive the test.
     child.on('exit', () => {
       out.processorSeconds = childrenSecondsSinceLastCall();
       killGroup(child.pid);

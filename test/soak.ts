@@ -1,5 +1,5 @@
-// `npm run soak`: tries what CI's fixed seeds cannot show. Half of the time goes to fresh seeds, and half to the search for attacks.
-// Each part is a call of `synod sim`, which prints every failure with the command that replays it.
+// `npm run soak`: tries what CI's fixed seeds cannot show. Half of the time goes to fresh seeds, and half to the search
+// for attacks. Each part is a call of `synod sim`, which prints every failure with the command that replays it.
 
 import { spawnSync } from 'node:child_process';
 import { randomInt } from 'node:crypto';

@@ -48,7 +48,10 @@ const attemptsMax = 4;
 const logLinesMax = 30;
 
 export interface ClusterOptions {
-  /** A number of replicas on the loopback interface, or their hosts. On given hosts a chain has the default size of bundles. */
+  /**
+   * A number of replicas on the loopback interface, or their hosts.
+   * On given hosts a chain has the default size of bundles.
+   */
   readonly replicas: number | readonly Host[];
   /** Default: pbft. */
   readonly protocol?: Protocol;
@@ -101,8 +104,8 @@ export class BenchCluster {
   }
 
   /**
-   * Resolves when every replica is ready. On a busy machine one replica may abandon the first view before the others start, and stay out of
-   * it. Then the cluster restarts, because a missing replica would change the measurement.
+   * Resolves when every replica is ready. On a busy machine one replica may abandon the first view before the others
+   * start, and stay out of it. Then the cluster restarts, because a missing replica would change the measurement.
    */
   static async start(options: ClusterOptions): Promise<BenchCluster> {
     for (let attempt = 1; ; attempt++) {
@@ -250,7 +253,10 @@ export function setField(config: string, name: keyof NodeConfigDocument, value: 
   writeFileSync(config, JSON.stringify({ ...document, [name]: value }));
 }
 
-/** Uses the working directory, because the system's temporary directory is often in memory, so writes would not reach a disk. */
+/**
+ * Uses the working directory, because the system's temporary directory is often in memory,
+ * so writes would not reach a disk.
+ */
 export function makeDirectory(): string {
   mkdirSync('data', { recursive: true });
   return mkdtempSync(resolve('data', 'bench-'));

@@ -32,7 +32,10 @@ export async function onLoopback(count: number): Promise<Host[]> {
   return peers.map((listen) => ({ launcher: [], listen, api: { host, port: listen.port + count }, peers }));
 }
 
-/** Returns a host for each uplink in `mbit`. `delayMs` gives the delay between two hosts, which is added in each direction. */
+/**
+ * Returns a host for each uplink in `mbit`.
+ * `delayMs` gives the delay between two hosts, which is added in each direction.
+ */
 export async function behindRelay(
   mbit: readonly number[],
   delayMs: (from: number, to: number) => number,
@@ -74,7 +77,10 @@ export async function isolate(): Promise<number | null> {
   return code ?? 1;
 }
 
-/** Returns a host for each uplink in `mbit`, with real TCP behind the kernel's token bucket. Call it once, and only if `isIsolated`. */
+/**
+ * Returns a host for each uplink in `mbit`, with real TCP behind the kernel's token bucket.
+ * Call it once, and only if `isIsolated`.
+ */
 export function inNamespaces(mbit: readonly number[]): Host[] {
   const run = (...commands: string[]) => execFileSync('sh', ['-ec', commands.join('\n')]);
   const peers = mbit.map((_, i) => ({ host: `10.77.0.${i + 1}`, port: 7_000 }));

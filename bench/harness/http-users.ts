@@ -72,7 +72,8 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
       if (isMeasuring) latency.record(performance.now() - since);
     }
   };
-  // A block answers many users at once, so a phase ends at a commit. It also lasts until there are as many commits as users.
+  // A block answers many users at once, so a phase ends at a commit.
+  // It also lasts until there are as many commits as users.
   const phase = (ms: number, mark: 'begin' | 'end') =>
     new Promise<number>((resolve) => {
       const due = performance.now() + ms;

@@ -26,7 +26,8 @@ export function usageOf(pid: number | undefined): Usage | null {
   if (pid === undefined) return null;
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-    // The name of the process may hold anything, spaces and brackets included; after its last bracket the fields are plain.
+    // The name of the process may hold anything, spaces and brackets included;
+    // after its last bracket the fields are plain.
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
     const resident = /^VmRSS:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'));
     if (resident === null) return null;

@@ -6,7 +6,10 @@
 
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 
-/** Median round trips in ms between AWS regions, measured by cloudping.co in July 2025, both directions averaged. Columns follow the rows. */
+/**
+ * Median round trips in ms between AWS regions, measured by cloudping.co in July 2025,
+ * both directions averaged. Columns follow the rows.
+ */
 const ROUND_TRIPS = {
   Frankfurt: [4, 18, 12, 23, 27, 13, 10, 93, 104, 143, 93, 205, 227, 161, 251, 129],
   London: [18, 3, 11, 31, 14, 27, 20, 78, 88, 129, 79, 187, 213, 170, 266, 117],

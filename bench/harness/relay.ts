@@ -10,7 +10,10 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import type { Address } from '../../daemon/config.ts';
 import { pause } from './task.ts';
 
-/** The shape of an uplink, in the relay and in the kernel: its queue, its bucket, and the largest piece that it sends at once. */
+/**
+ * The shape of an uplink, in the relay and in the kernel:
+ * its queue, its bucket, and the largest piece that it sends at once.
+ */
 export const SHAPE = { queueMs: 100, burstBytes: 65_536, pieceBytes: 16_000 } as const;
 /** An Ethernet frame of 1,514 bytes carries 1,448 bytes of a TCP stream. */
 const PAYLOAD_SHARE = 1_448 / 1_514;
@@ -31,7 +34,10 @@ export class Uplink {
   }
 }
 
-/** Returns an address that leads to `target`, and adds `delayMs` in each direction. The relay does not keep this process alive. */
+/**
+ * Returns an address that leads to `target`, and adds `delayMs` in each direction.
+ * The relay does not keep this process alive.
+ */
 export async function relayTo(target: Address, dialer: Uplink, listener: Uplink, delayMs: number): Promise<Address> {
   const server = createServer({ noDelay: true, allowHalfOpen: true }, (near) => {
     const far = connect({ ...target, noDelay: true, allowHalfOpen: true });

@@ -109,8 +109,8 @@ function cometCommands(hosts: readonly Host[], directory: string): string[][] {
 }
 
 function etcdCommands(hosts: readonly Host[], directory: string): string[][] {
-  // All members must know a member by one URL, so a relay charges both directions to the listener. That is right for etcd's streams,
-  // whose messages flow from the listener to the dialer.
+  // All members must know a member by one URL, so a relay charges both directions to the listener. That is right for
+  // etcd's streams, whose messages flow from the listener to the dialer.
   const urls = hosts.map(({ peers }, i) => `http://${hostAndPort(peers[i]!)}`);
   return hosts.map(({ listen, api }, i) => [
     ...['etcd', `--name=m${i}`, `--data-dir=${join(directory, `m${i}`)}`, '--log-level=error'],

@@ -90,7 +90,10 @@ const oddValue = (random: DrawBelow): string => ODD_VALUES[random(ODD_VALUES.len
 const garbage = (random: DrawBelow): Bytes =>
   random(2) === 0 ? Buffer.from(oddValue(random)) : noise(1 + random(200), random);
 
-/** A mutation breaks a signature. So a stranger signs the body with one field odd or missing. Null if the transaction has no signed body. */
+/**
+ * A mutation breaks a signature. So a stranger signs the body with one field odd or missing.
+ * Null if the transaction has no signed body.
+ */
 function signedNonsense(transaction: Bytes, chainId: Bytes, random: DrawBelow): Bytes | null {
   const signed = readSigned(transaction, chainId);
   // A recorded body may be too deep to write again.

@@ -170,7 +170,10 @@ export class Twins {
     return isDone ? next : this.#execute(next, block, expected);
   }
 
-  /** Counts the results of the samples, and fails for an exception. A real history may have those, and nothing can change it. */
+  /**
+   * Counts the results of the samples, and fails for an exception.
+   * A real history may have those, and nothing can change it.
+   */
   #look({ results }: Executed): void {
     const block = this.#block!; // one has been executed
     if (block.samples === undefined) return;

@@ -182,7 +182,9 @@ function openEvidenceFile(file: string, genesis: Genesis): OpenedEvidenceFile {
   return { file, bytes, epochs, evidence: readEvidenceFile(bytes, genesis, native, epochs) };
 }
 
-/** The files in a node's data/evidence have no epoch proofs. Such a file is valid if another source proves its epochs. */
+/**
+ * The files in a node's data/evidence have no epoch proofs. Such a file is valid if another source proves its epochs.
+ */
 function heldBy(
   { file, bytes, epochs, evidence }: OpenedEvidenceFile,
   genesis: Genesis,
@@ -197,7 +199,9 @@ function heldBy(
   throw notHeld(file, evidence.refused, evidence.problem);
 }
 
-/** Writes a self-contained evidence file. If two histories have different members, uses the history that proves most. */
+/**
+ * Writes a self-contained evidence file. If two histories have different members, uses the history that proves most.
+ */
 function writeProofs(out: string, genesis: Genesis, { culprits }: AuditReport): void {
   const all = culprits.flatMap(({ proofs }) => proofs.map(({ piece }) => piece));
   if (all.length === 0) return note(`${out}: not written, because nothing is proved`);

@@ -194,7 +194,10 @@ function endsWell(
   return certificate !== null && (end === undefined || end.height === height || inclusion != null);
 }
 
-/** [WIRE-37] Returns the proofs up to the first block's epoch. The blocks prove later epochs, except those that a recovery started. */
+/**
+ * [WIRE-37] Returns the proofs up to the first block's epoch.
+ * The blocks prove later epochs, except those that a recovery started.
+ */
 function proofsFor({ height, epoch }: BlockHeader, epochs: EpochChain): readonly Bytes[] {
   const proofs = proofsTo(epochs, asEpoch(Math.max(epoch, epochs.lastRecovered)));
   if (proofs !== null) return proofs;

@@ -133,7 +133,10 @@ export async function readChains(
   }
 }
 
-/** The last blocks of the epochs whose ends are known before any block is read, by height. They are blocks of the chain like any other. */
+/**
+ * The last blocks of the epochs whose ends are known before any block is read, by height.
+ * They are blocks of the chain like any other.
+ */
 function endsOf(sources: readonly Source[]): ReadonlyMap<number, readonly Branch[]> {
   const ends = new Map<number, Branch[]>();
   for (const source of sources)
@@ -251,8 +254,8 @@ export function forkOfEpochs(sources: readonly Source[]): Fork | null {
 }
 
 /**
- * Returns the fork made by a certified block above the certified end of its epoch. The files need not share a height. The audit checks
- * whether the block builds on that end.
+ * Returns the fork made by a certified block above the certified end of its epoch. The files need not share a height.
+ * The audit checks whether the block builds on that end.
  */
 export function forkAfterEnd(sources: readonly Source[], files: readonly ChainSource[]): Fork | null {
   for (const end of [...endsOf(sources).values()].flat())
@@ -269,7 +272,10 @@ export function forkAfterEnd(sources: readonly Source[], files: readonly ChainSo
   return null;
 }
 
-/** Returns the missing ranges between a file's last block and the end of its epoch. Without them, the two cannot be compared. */
+/**
+ * Returns the missing ranges between a file's last block and the end of its epoch.
+ * Without them, the two cannot be compared.
+ */
 export function gapsBelowEnds(sources: readonly Source[], files: readonly ChainSource[]): MissingBlocks[] {
   const ends = [...endsOf(sources).values()].flat().map(({ certificates }) => certificates[0]!); // one of each end
   return files.flatMap(({ file, runs, to: last }) => {
@@ -288,7 +294,10 @@ function reachedFrom(height: number, files: readonly ChainSource[]): number {
 
 export type MissingBlocks = Extract<Need, { readonly what: 'blocks' }> & { readonly file: string };
 
-/** Yields the runs that build on a block with a control transaction but stay in its epoch. The end may come from another file. */
+/**
+ * Yields the runs that build on a block with a control transaction but stay in its epoch.
+ * The end may come from another file.
+ */
 export function* continuationsIn(sources: readonly Source[], files: readonly ChainSource[]) {
   const ends = new Map<string, Continuation['end'] & Pick<Source, 'epochs'>>();
   for (const { epochs } of sources)

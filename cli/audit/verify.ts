@@ -125,7 +125,9 @@ async function complete(file: string, options: Options): Promise<EpochChain> {
 
 const submissionAnswerSchema = z.object({ status: z.literal('committed'), receipts: z.tuple([z.unknown()]) });
 
-/** Returns the file's text. If the file is an answer of `POST /v1/transactions` with one receipt, returns that receipt. */
+/**
+ * Returns the file's text. If the file is an answer of `POST /v1/transactions` with one receipt, returns that receipt.
+ */
 function readReceipt(file: string): string {
   if (statSync(file).size > RECEIPT_CHARS_MAX) throw notProved(file, 'receipt-malformed', 'larger than any receipt');
   const text = readTextFile(file);

@@ -91,8 +91,8 @@ export const progressSchema = z.object({
 });
 
 /**
- * [CON-14] Returns the most advanced stage and height that `oneHonest` members sign, or else the least advanced one, unconfirmed.
- * Answers that go further are listed as claims. Undefined if there is no answer.
+ * [CON-14] Returns the most advanced stage and height that `oneHonest` members sign, or else the least advanced one,
+ * unconfirmed. Answers that go further are listed as claims. Undefined if there is no answer.
  */
 export function agreedProgress(answers: ReadonlyMap<string, z.output<typeof progressSchema>>, oneHonest: number) {
   const all = [...answers].map(([name, answer]) => ({ ...answer, replica: { name } }));

@@ -1,9 +1,9 @@
 // `synod status`: prints a table with each member's view, height, pool (mempool) and version, and below it the health
 // status of `synod why`.
 //
-// The rows come from the members' signed reports (shared/check-health.ts). Observers sign no reports, so they appear only if
-// their HTTP API is known. Unlike `why`, this command exits with 0 even if the network is unhealthy, as long as one
-// node answers.
+// The rows come from the members' signed reports (shared/check-health.ts). Observers sign no reports, so they appear
+// only if their HTTP API is known. Unlike `why`, this command exits with 0 even if the network is unhealthy, as long as
+// one node answers.
 
 import { describeBuild } from '../../daemon/version.ts';
 import type { MemberStatus } from '../../inspect/reports/feed.ts';

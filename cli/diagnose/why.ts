@@ -2,8 +2,8 @@
 // main file of its folder.
 //
 // No single node can answer that question. A node that is cut off sees all others as down, and a faulty node may lie.
-// So the command asks every member for a signed report (shared/check-health.ts), and inspect/why/ weighs the reports. This
-// file only prints the result, in this order:
+// So the command asks every member for a signed report (shared/check-health.ts), and inspect/why/ weighs the reports.
+// This file only prints the result, in this order:
 //   1. The headline, further causes and the remedy. Each cause has a stable code (docs/reference/causes.md).
 //   2. If the network is not healthy: the members that gave no report, and what the user's own node waits for.
 //   3. With `--since`: the incidents that the members remember. An incident that too few members confirm is printed
@@ -80,7 +80,9 @@ async function why(options: OptionsOf<typeof define>): Promise<void> {
     await writeLine(line);
 }
 
-/** Returns the incidents of the last `sinceMs`, oldest first. An HTTP API signs nothing, so its list confirms nothing. */
+/**
+ * Returns the incidents of the last `sinceMs`, oldest first. An HTTP API signs nothing, so its list confirms nothing.
+ */
 async function pastOf({ reader, endpoints }: HealthCheck, sinceMs: number, timeoutMs: number) {
   const signed =
     reader && (await askMembers(reader.network, reader.key, 'incidents', incidentListSchema, { timeoutMs }));

@@ -72,7 +72,9 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
   ];
 }
 
-/** One word for each value of a byte. Never change the list: parties with different versions must hear the same words. */
+/**
+ * One word for each value of a byte. Never change the list: parties with different versions must hear the same words.
+ */
 const wordList = `acorn actor airport album almond anchor angel apple apron arrow artist atlas autumn avocado baby bacon
 balloon bamboo banana barrel basket beaver bicycle biscuit blanket bottle bridge bronze buffalo butter
 cabbage cactus camel candle canyon captain carpet castle cherry chicken chimney circus cloud cobra
@@ -92,5 +94,8 @@ thunder tiger toast tobacco tower tractor triangle trumpet tulip tunnel turtle u
 valley vanilla velvet village vinegar violin volcano wagon walnut water wedding whale whistle window wolf
 yacht yellow yoga zebra zigzag zipper`.split(/\s/);
 
-/** [FND-3] Returns a word for every byte. An assembler could find two documents that share a prefix of b bits in 2^(b/2) tries. */
+/**
+ * [FND-3] Returns a word for every byte.
+ * An assembler could find two documents that share a prefix of b bits in 2^(b/2) tries.
+ */
 export const chainWords = (chainId: Bytes): string[] => Array.from(chainId, (byte) => wordList[byte]!);

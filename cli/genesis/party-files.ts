@@ -43,7 +43,10 @@ const schema = z.strictObject({
 
 export const signStateIn = (directory: string): string => dataPaths(join(directory, DATA_DIRECTORY)).signState;
 
-/** Creates the directory as a whole, so that the key never exists without its sign-state. Returns the path of the party file. */
+/**
+ * Creates the directory as a whole, so that the key never exists without its sign-state.
+ * Returns the path of the party file.
+ */
 export async function createParty(
   directory: string,
   { name, address }: Pick<Party, 'name' | 'address'>,

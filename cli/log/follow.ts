@@ -111,7 +111,9 @@ async function follow(options: Options): Promise<void> {
   await saver.save();
 }
 
-/** [OPS-13] Ends the half line that a power loss may have left in the output file. It would spoil the next block's line. */
+/**
+ * [OPS-13] Ends the half line that a power loss may have left in the output file. It would spoil the next block's line.
+ */
 async function endHalfLine(): Promise<void> {
   const output = fstatSync(1);
   if (!output.isFile() || output.size === 0) return;

@@ -77,7 +77,10 @@ export async function verifyFiles(data: string, isWanted = (_path: string) => tr
   }
 }
 
-/** Returns the backups that `--keep` has written into a folder, the oldest first. Numbers order them, since a clock may be wrong. */
+/**
+ * Returns the backups that `--keep` has written into a folder, the oldest first.
+ * Numbers order them, since a clock may be wrong.
+ */
 export const numberedIn = (folder: string): string[] =>
   contentOf(folder)
     .filter((name) => /^backup-\d{6}$/.test(name))
@@ -107,7 +110,10 @@ export async function openBackup(from: string, find = findNode): Promise<OwnFile
   return files;
 }
 
-/** Returns the verified folder `data` of any member's backup. `path` is that folder, the backup, or a folder of numbered backups. */
+/**
+ * Returns the verified folder `data` of any member's backup.
+ * `path` is that folder, the backup, or a folder of numbered backups.
+ */
 export async function openHistory(path: string, genesis: Genesis): Promise<string> {
   const inner = join(newestIn(path), DATA_DIRECTORY);
   const data = existsSync(inner) ? inner : resolve(path);

@@ -228,7 +228,9 @@ function describeSignState({ quarantined, frozen, hasSigned, view, epoch }: Sign
   return `valid, has signed up to view ${view}${epoch === 0 ? '' : ` of epoch ${epoch}`}`;
 }
 
-/** Opens the log with all startup checks. Returns a description, and the members of its last epoch. @throws StorageError */
+/**
+ * Opens the log with all startup checks. Returns a description, and the members of its last epoch. @throws StorageError
+ */
 async function lookAtLog(
   { config, genesis }: OwnFiles,
   floor: LogPosition,
@@ -254,7 +256,10 @@ async function replaceLog({ config: { logDir }, keys }: OwnFiles): Promise<void>
   await writeLine('the replica begins with an empty log, and fetches everything from its peers');
 }
 
-/** [REC-8] Accepts the new location of a sign-state. Refuses a file that is missing, damaged, locked or of another owner. */
+/**
+ * [REC-8] Accepts the new location of a sign-state.
+ * Refuses a file that is missing, damaged, locked or of another owner.
+ */
 async function settle({ signState, owner }: OwnKeyFiles): Promise<void> {
   if ((await inspectSignState(signState, owner)) === undefined)
     throw new GuardError('guard-missing', { path: signState });
@@ -263,8 +268,8 @@ async function settle({ signState, owner }: OwnKeyFiles): Promise<void> {
 }
 
 /**
- * [REC-1] [REC-10] Replaces the sign-states of all keys with quarantined ones: if one is lost, the others may be outdated. The epoch in a
- * new file has no meaning; the log's epoch is written at startup.
+ * [REC-1] [REC-10] Replaces the sign-states of all keys with quarantined ones: if one is lost, the others may be
+ * outdated. The epoch in a new file has no meaning; the log's epoch is written at startup.
  */
 async function readmit(files: OwnFiles, isForced: boolean): Promise<void> {
   const { config, keys } = files;
@@ -310,7 +315,10 @@ async function undo({ keys }: OwnFiles): Promise<void> {
   });
 }
 
-/** Returns null if the file is missing or damaged. Leaves a locked file alone. @throws GuardError guard-locked, guard-lock-unavailable, guard-wrong-owner */
+/**
+ * Returns null if the file is missing or damaged. Leaves a locked file alone. @throws GuardError guard-locked,
+ * guard-lock-unavailable, guard-wrong-owner
+ */
 async function validSignStateAt({ signState, owner }: OwnKeyFiles): Promise<SignStateSummary | null> {
   try {
     return (await inspectSignState(signState, owner)) ?? null;
@@ -332,7 +340,10 @@ async function isAtHome(path: string): Promise<boolean> {
 
 const ASIDE = '.aside-';
 
-/** `noteOf` returns the path of the file's note. The note moves second, because a file without its note is never put back (REC-12). */
+/**
+ * `noteOf` returns the path of the file's note.
+ * The note moves second, because a file without its note is never put back (REC-12).
+ */
 async function moveAside(path: string, noteOf?: (path: string) => string): Promise<void> {
   const stamp = new Date().toISOString().replace(/[-:.]/g, '');
   let aside = `${path}${ASIDE}${stamp}`;

@@ -156,7 +156,8 @@ class Run {
       return await this.#replay(recording);
     } catch (error) {
       if (error instanceof Complaint || error instanceof ReaderGone) throw error;
-      // A state with the right fields may still hold invalid values. replay/replay.ts handles errors in the core's steps.
+      // A state with the right fields may still hold invalid values.
+      // replay/replay.ts handles errors in the core's steps.
       throw new Complaint({
         code: 'recording-malformed',
         sentence: `segment ${head.number} of ${file}: what it shows makes no sense: ${printable(String(error))}`,

@@ -20,7 +20,10 @@ export interface ReportedApp {
 
 type ReportedApps = readonly ReportedApp[];
 
-/** [APP-32] Returns the lowest block from which a quorum would follow a repair. Null unless the applications of a quorum stand still. */
+/**
+ * [APP-32] Returns the lowest block from which a quorum would follow a repair.
+ * Null unless the applications of a quorum stand still.
+ */
 export function repairHeight(epoch: EpochDocument, reported: ReportedApps): number | null {
   const heights = reported.flatMap(({ app }) => (app === undefined || app.isWorking ? [] : app.settled));
   const settled = heights.sort((a, b) => a - b)[quorumsOf(epoch).quorum - 1];

@@ -104,7 +104,10 @@ export const epochCommand = (name: string) =>
 
 export type EpochOptions = OptionsOf<typeof epochCommand> & { readonly json?: true };
 
-/** [REC-32] A recovery is judged for the epoch that its own file proves. The members cannot be asked, because they are stopped. */
+/**
+ * [REC-32] A recovery is judged for the epoch that its own file proves.
+ * The members cannot be asked, because they are stopped.
+ */
 async function epochFor(file: string, { body, annex }: ControlFile, options: EpochOptions): Promise<EpochAtHand> {
   if (annex === undefined) return epochAtHand(options, body.changes);
   const { genesis } = findGenesis(options);
@@ -316,7 +319,10 @@ async function submit(file: string, options: OptionsOf<typeof defineSubmit>): Pr
   }
 }
 
-/** Returns the epoch that this change began, or undefined if the change is still open. Throws if another change has voided it. */
+/**
+ * Returns the epoch that this change began, or undefined if the change is still open.
+ * Throws if another change has voided it.
+ */
 function outcomeOf(epochs: EpochChain, control: Control): EpochDocument | undefined {
   for (const next of epochs.documents.slice(control.body.epoch + 1)) {
     const proof = decodeEpochProof(epochs.proofs[next.epoch - 1]!); // every later epoch has its proof
@@ -347,8 +353,8 @@ const notTaken = (last: string): Complaint =>
 const APART_MS = 1_000;
 
 /**
- * [CON-7] Members count by their signed reports. Future members, and those that cannot be asked for one, count by their HTTP APIs.
- * So do all members if no report arrives, because this host may reach only those APIs.
+ * [CON-7] Members count by their signed reports. Future members, and those that cannot be asked for one, count by their
+ * HTTP APIs. So do all members if no report arrives, because this host may reach only those APIs.
  * Omits those without any address, because they may not be down.
  */
 async function askHeights(network: Network): Promise<readonly ReportedHeight[]> {

@@ -31,7 +31,10 @@ import { appWarnings } from './app-plan.ts';
 import { checkRepair, epochAtHand, epochCommand, heightOf, refused, showPlan } from './control.ts';
 import { planOf } from './epoch-plan.ts';
 
-/** The default validity of a change, in blocks: months even if a faulty member makes a thousand blocks a second to let the change expire. */
+/**
+ * The default validity of a change, in blocks:
+ * months even if a faulty member makes a thousand blocks a second to let the change expire.
+ */
 const VALID_BLOCKS = 10_000_000_000;
 
 /** Adds a command that writes a change, and returns it. */
@@ -362,7 +365,10 @@ interface RulesOptions extends Where {
 const askMs = 5_000;
 const fileBytesMax = 1 << 20;
 
-/** [VER-7] Returns the change with the valid statements that were found. If a member has made several, the lowest counts. */
+/**
+ * [VER-7] Returns the change with the valid statements that were found.
+ * If a member has made several, the lowest counts.
+ */
 async function rulesChange(
   document: EpochDocument,
   rules: number,

@@ -33,7 +33,10 @@ export interface Memory {
   /** The encoded epoch proofs up to the latest epoch that the member knows. */
   readonly proofs: readonly Bytes[];
   readonly member: string;
-  /** True if the member knows its votes in this epoch, and signs no more. False for an observer, or after a lost sign-state. */
+  /**
+   * True if the member knows its votes in this epoch, and signs no more.
+   * False for an observer, or after a lost sign-state.
+   */
   readonly isFrozen: boolean;
   readonly found: readonly Found[];
   /** [REC-33] The log has these blocks without a gap. */
@@ -49,7 +52,10 @@ export interface LogAtHand {
   readonly recovered: Pick<RecoveredLog, 'accepted'> & Partial<Pick<RecoveredLog, 'checkpoint'>>;
 }
 
-/** [REC-21] The certificate that the guard holds (`lock`), the last one among the decided blocks, and that of the epoch's `start`. */
+/**
+ * [REC-21] The certificate that the guard holds (`lock`), the last one among the decided blocks,
+ * and that of the epoch's `start`.
+ */
 export async function certifiedIn(own: LogAtHand, lock: Bytes | null, start?: Certificate): Promise<Found[]> {
   const { log } = own;
   const certificates = lock === null ? [] : [certificateIn(lock)];

@@ -89,7 +89,8 @@ export async function freeze(node: string | undefined, { out, plan }: OptionsOf<
         'If another log has one, give this member a new key instead. If none has, create a new network.',
       );
     if (out === undefined) return writeLine(`nothing is frozen; a recovery of epoch ${last.epoch} needs ${signers}`);
-    // [FND-4] Refuses a file that was put back. A founder that never started could not bind later, because it has a log now.
+    // [FND-4] Refuses a file that was put back.
+    // A founder that never started could not bind later, because it has a log now.
     if (key !== null) await bindSignState(key, hadLog);
     const lock = key === null ? 'forgotten' : await freezeEpoch(key, last.epoch);
     const isFrozen = lock !== 'forgotten';

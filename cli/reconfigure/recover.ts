@@ -227,7 +227,10 @@ function pairsOf(flag: string, texts: readonly string[] = []): [string, string][
   });
 }
 
-/** [REC-33] Returns the checkpoint with which a member without a log reaches the base, and the steps that remain for operators. */
+/**
+ * [REC-33] Returns the checkpoint with which a member without a log reaches the base,
+ * and the steps that remain for operators.
+ */
 function supplyOf(base: RecoveryBase, epoch: EpochDocument, epochs: EpochChain, evidence: readonly FileCertificates[]) {
   const holders = evidence.flatMap((file) => (holds(file, base.certificate.hash) && file.memory) || []);
   const members = holders.filter(({ member }) => epoch.members.some(({ name }) => name === member));
@@ -311,7 +314,10 @@ async function evidenceIn(file: string, genesis: Genesis, epochs: EpochChain): P
   };
 }
 
-/** [REC-23] Makes a replica or verifier on this host trust the recovery. [REC-35] Writes nothing unless the node can start afterwards. */
+/**
+ * [REC-23] Makes a replica or verifier on this host trust the recovery.
+ * [REC-35] Writes nothing unless the node can start afterwards.
+ */
 async function accept(file: string, where: Where): Promise<void> {
   announceDefault(where);
   const { config, genesisFile } = locate(where);
@@ -349,7 +355,9 @@ async function accept(file: string, where: Where): Promise<void> {
   if (config !== null) await writeLine(['next: synod start', node, isMember ? [] : '--observe'].flat().join(' '));
 }
 
-/** Returns true if the node is a member after the recovery. Throws if its key or its log would keep it from starting. */
+/**
+ * Returns true if the node is a member after the recovery. Throws if its key or its log would keep it from starting.
+ */
 async function checkNode(file: string, files: OwnFiles, epochs: EpochChain): Promise<boolean> {
   const { config, genesis, keys } = files;
   const self = epochs.last.members.find(({ name }) => name === config.member);

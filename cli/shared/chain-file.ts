@@ -99,8 +99,8 @@ export type OpenVerifier = (
 ) => Pick<ChainVerifier, 'feed' | 'pending' | 'lacksInclusion'>;
 
 /**
- * Yields the blocks in order, and a final problem if it stops early. [WIRE-41] Nothing is proven until the file ends without a problem. In
- * an ended epoch, the last blocks may show that the first ones are forged.
+ * Yields the blocks in order, and a final problem if it stops early. [WIRE-41] Nothing is proven until the file ends
+ * without a problem. In an ended epoch, the last blocks may show that the first ones are forged.
  * @param epochs receives the epochs that the file proves
  */
 export async function* readChainFile(

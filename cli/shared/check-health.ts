@@ -58,7 +58,10 @@ export async function checkHealth(
   return typeof snapshot === 'string' ? snapshot : { snapshot, answers: new Map(), endpoints, localNode: undefined };
 }
 
-/** If the members refuse the key, or none answers, asks the known HTTP APIs. `network.epochs` learns the members' later epochs. */
+/**
+ * If the members refuse the key, or none answers, asks the known HTTP APIs.
+ * `network.epochs` learns the members' later epochs.
+ */
 export async function checkNetworkHealth(
   network: Network,
   key: SecretKey,

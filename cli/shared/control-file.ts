@@ -25,7 +25,10 @@ export const hexBytes = z
   .string()
   .refine((text) => text.length % 2 === 0 && /^[0-9a-f]+$/.test(text), 'lower-case hex');
 
-/** [REC-32] [REC-33] The epoch proofs and the checkpoint that a member with an old backup needs. Nobody signs them: they prove themselves. */
+/**
+ * [REC-32] [REC-33] The epoch proofs and the checkpoint that a member with an old backup needs. Nobody signs them:
+ * they prove themselves.
+ */
 const annex = z.strictObject({ links: z.array(hexBytes), state: hexBytes.optional() });
 
 export type ControlFile = Control & { readonly annex?: z.output<typeof annex> | undefined };

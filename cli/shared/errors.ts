@@ -341,7 +341,10 @@ function withFacts(sentence: string, fields: Readonly<Record<string, string | nu
   return facts.length === 0 ? sentence : `${sentence} (${facts.join(', ')})`;
 }
 
-/** True for an operating system error: a missing file, a port in use, a full disk. Node's message names the path or port. */
+/**
+ * True for an operating system error: a missing file, a port in use, a full disk.
+ * Node's message names the path or port.
+ */
 function isSystemError(error: unknown): error is Error & { readonly code: string } {
   return error instanceof Error && 'syscall' in error && 'code' in error && typeof error.code === 'string';
 }

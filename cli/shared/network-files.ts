@@ -33,7 +33,10 @@ export const CONFIG_FILE = 'config.json';
 export const SCHEMA_FILE = 'config.schema.json';
 export const REPLICA_KEY_FILE = 'replica.key';
 export const CLIENT_KEY_FILE = 'client.key';
-/** Holds one operator key for each member. Move the keys off this machine, and away from the replicas, once the network exists. */
+/**
+ * Holds one operator key for each member.
+ * Move the keys off this machine, and away from the replicas, once the network exists.
+ */
 export const OPERATORS_DIRECTORY = 'operators';
 export const DATA_DIRECTORY = 'data';
 /** On a real host the HTTP API listens this far above the replica's port, on the loopback interface. */
@@ -142,7 +145,10 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
   };
 }
 
-/** Creates a network of `count` replicas on the loopback interface, with unencrypted keys. The default ports are free ones. */
+/**
+ * Creates a network of `count` replicas on the loopback interface, with unencrypted keys.
+ * The default ports are free ones.
+ */
 export async function createLocalNetwork(
   plan: Pick<NetworkPlan, 'directory' | 'name' | 'protocol' | 'issuers' | 'app' | 'parameters'>,
   count: number,

@@ -179,7 +179,9 @@ export function announceDefault(where: Where): void {
 
 // ---- what is there ----------------------------------------------------------------------------------------------
 
-/** Returns the config of one node, and [OPS-16] makes root the node's user. Throws if the path names a whole network. */
+/**
+ * Returns the config of one node, and [OPS-16] makes root the node's user. Throws if the path names a whole network.
+ */
 export function findNode(node: Where | string | undefined): NodeConfig {
   const config = readNode(node);
   becomeUserOf(config);
@@ -216,7 +218,10 @@ export interface KnownReplica {
   readonly url: string;
   /** The HTTP API, as far as known. */
   readonly http: string | null;
-  /** True if given on the command line, or the replica's own port. A config's `peers` may be older than the current epoch. */
+  /**
+   * True if given on the command line, or the replica's own port.
+   * A config's `peers` may be older than the current epoch.
+   */
   readonly isGiven: boolean;
 }
 
@@ -336,7 +341,9 @@ export const localUrl = ({ listen: { host, port } }: NodeConfig): string =>
 
 const isAny = (host: string): boolean => host === '0.0.0.0' || host === '::';
 
-/** Reads addresses from the configs. Prefers the address that peers dial, since a replica may listen on every interface. */
+/**
+ * Reads addresses from the configs. Prefers the address that peers dial, since a replica may listen on every interface.
+ */
 function replicasOf(directory: string, genesis: Genesis): KnownReplica[] {
   const configs = readdirSync(directory, { withFileTypes: true })
     .filter((entry) => entry.isDirectory() && existsSync(join(directory, entry.name, CONFIG_FILE)))

@@ -65,13 +65,18 @@ export async function ownFilesOf(node: string | undefined, find = findNode): Pro
   return { config, genesis, keys };
 }
 
-/** [FND-4] Refuses an unbound sign-state beside a log: it was put back, and lacks every vote. @throws GuardError guard-copied */
+/**
+ * [FND-4] Refuses an unbound sign-state beside a log: it was put back, and lacks every vote.
+ * @throws GuardError guard-copied
+ */
 export async function assertNotPutBack(config: NodeConfig, { signState, owner }: OwnKeyFiles): Promise<void> {
   if (hasRun(config) && (await inspectSignState(signState, owner))?.bound === false)
     throw new GuardError('guard-copied', { path: signState });
 }
 
-/** [LOG-17] Holds the sign-state locks while `use` runs. They exclude the replica and a conversion. @throws GuardError */
+/**
+ * [LOG-17] Holds the sign-state locks while `use` runs. They exclude the replica and a conversion. @throws GuardError
+ */
 export async function whileLocked<Result>(
   keys: readonly OwnKeyFiles[],
   use: () => Result | Promise<Result>,
@@ -110,14 +115,17 @@ export async function withOwnLog<Result>(
   }
 }
 
-/** Returns undefined if the file is missing. A replica without its key cannot return, but its files can be inspected. */
+/**
+ * Returns undefined if the file is missing. A replica without its key cannot return, but its files can be inspected.
+ */
 function publicKeyIn(path: string): Bytes | undefined {
   return existsSync(path) ? fromHex(inspectKeyFile(path).publicKey) : undefined;
 }
 
 /**
- * Returns the path of a key's sign-state. As at startup, a file beside the key has priority. `synod init` puts the genesis key's file in
- * the data directory. For any other key the file goes beside the key, unless it is already in the data directory.
+ * Returns the path of a key's sign-state. As at startup, a file beside the key has priority. `synod init` puts the
+ * genesis key's file in the data directory.
+ * For any other key the file goes beside the key, unless it is already in the data directory.
  */
 async function signStateOf(
   config: NodeConfig,

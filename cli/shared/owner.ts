@@ -11,8 +11,8 @@ import { contentOf } from '../../storage/files.ts';
 import { note } from './output.ts';
 
 /**
- * If this process is root, it becomes the owner of the first path that exists, for good. A container's secret does not count.
- * That user first gets the folder `out`, if it is missing, or empty and root's alone.
+ * If this process is root, it becomes the owner of the first path that exists, for good. A container's secret does not
+ * count. That user first gets the folder `out`, if it is missing, or empty and root's alone.
  */
 export function becomeOwnerOf(paths: readonly string[], out?: string): void {
   if (process.geteuid?.() !== 0) return;

@@ -63,7 +63,10 @@ export async function fetchEvidenceFiles(base: string, timeoutMs: number): Promi
   return files;
 }
 
-/** Returns the epochs that a replica can prove. Null if the answer is missing or invalid. @throws HistoryError rules-unknown */
+/**
+ * Returns the epochs that a replica can prove. Null if the answer is missing or invalid.
+ * @throws HistoryError rules-unknown
+ */
 export async function fetchEpochs(base: string, genesis: Genesis, timeoutMs: number): Promise<EpochChain | null> {
   const bytes = await fetchBytes(`${base}/v1/epochs`, timeoutMs);
   if (bytes === null) return null;
@@ -122,7 +125,10 @@ export function useTokensIn(directory: string): void {
   }
 }
 
-/** [AUTH-8] Returns the header with the token for this URL, if there is one. Only the URL counts, because a server can claim any name. */
+/**
+ * [AUTH-8] Returns the header with the token for this URL, if there is one.
+ * Only the URL counts, because a server can claim any name.
+ */
 export function authorizationFor(
   url: string,
   file = process.env.SYNOD_TOKEN_FILE || defaultTokenFile,

@@ -32,7 +32,10 @@ interface Others {
   readonly quorum: number;
 }
 
-/** [REC-11] Returns why this member must not enter quarantine now. Null if enough others vote, or if it has no vote in the latest known epoch. */
+/**
+ * [REC-11] Returns why this member must not enter quarantine now.
+ * Null if enough others vote, or if it has no vote in the latest known epoch.
+ */
 export async function votesProblem(files: OwnFiles): Promise<Complaint | null> {
   const { member } = files.config;
   const epochs = epochsOf(files);

@@ -28,7 +28,10 @@ import type { SimOptions } from './sim.ts';
 import { simulateAll } from './workers.ts';
 
 const DEFAULT_SEEDS = { from: 1, to: 100 };
-/** Limits on the runs spent to shrink one failure, and on the failures shrunk. The first few are enough to start debugging. */
+/**
+ * Limits on the runs spent to shrink one failure, and on the failures shrunk.
+ * The first few are enough to start debugging.
+ */
 const SHRINK_RUNS_MAX = 200;
 const FAILURES_SHRUNK_MAX = 3;
 const FAILURES_SHOWN_MAX = 20;
@@ -110,7 +113,7 @@ function digestOf(digests: ReadonlyMap<number, string>): string {
   return toHex(native.sha256(encodeUtf8(lines.join('')))).slice(0, 32);
 }
 
-// ---- failures -----------------------------------------------------------------------------------------------------------
+// ---- failures -------------------------------------------------------------------------------------------------------
 
 interface Finding {
   readonly seed: number;
@@ -160,7 +163,7 @@ function replayOf({ seed, n, f, ms, realSignatures, changes, only, protocol = 'p
   return parts.join(' ');
 }
 
-// ---- what is printed ------------------------------------------------------------------------------------------------------
+// ---- what is printed ------------------------------------------------------------------------------------------------
 
 interface Report {
   readonly totals: Totals;
@@ -239,7 +242,10 @@ class Progress {
   }
 }
 
-/** Runs a script from the playground. Returns the exit code: 1 if the chain forked, a check failed, or the run ended early. */
+/**
+ * Runs a script from the playground. Returns the exit code:
+ * 1 if the chain forked, a check failed, or the run ended early.
+ */
 export async function runScript(source: string, { json, trace, svg }: SimOptions): Promise<number> {
   if ([json, trace, svg].filter(Boolean).length > 1) throw usageError('--trace, --json and --svg exclude each other');
   const lines: string[] = [];

@@ -13,8 +13,8 @@ import { simulateWithLog } from '../../sim/trials/real-log.ts';
 import { Complaint } from '../shared/errors.ts';
 
 /**
- * Most allocations of a run are short-lived. With the default of 16 MB, garbage collection takes a fifth of the time (seeds 1 to 24). With
- * 64 from the start, a run takes 7 % less time than with up to 32 (seeds 13 to 32).
+ * Most allocations of a run are short-lived. With the default of 16 MB, garbage collection takes a fifth of the time
+ * (seeds 1 to 24). With 64 from the start, a run takes 7 % less time than with up to 32 (seeds 13 to 32).
  */
 const YOUNG_MEGABYTES = 64;
 
@@ -39,7 +39,9 @@ export async function simulateAll(
   });
 }
 
-/** Each task goes to a process of this program, which answers it with one message. Tasks and answers must survive JSON. */
+/**
+ * Each task goes to a process of this program, which answers it with one message. Tasks and answers must survive JSON.
+ */
 export async function askAll<Task extends object>(
   program: URL,
   tasks: Iterator<Task>,

@@ -18,8 +18,9 @@ import type * as wire from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 
 /**
- * A decided block. Bundles and transactions are views into a received frame of up to a megabyte: copy them to keep them for long.
- * `bundles` is null if only headers were requested. `certificate` is null if a later block's certificate covers this one.
+ * A decided block. Bundles and transactions are views into a received frame of up to a megabyte: copy them to keep them
+ * for long. `bundles` is null if only headers were requested.
+ * `certificate` is null if a later block's certificate covers this one.
  */
 export type FollowedBlock = ProvenBlock;
 
@@ -40,7 +41,10 @@ export interface FollowChainOptions {
 export class FollowChain {
   readonly #options: FollowChainOptions;
   readonly #epochs: EpochChain;
-  /** The last proven block, or the block right before the first. If the hash is null, the chain starts at the first certificate. */
+  /**
+   * The last proven block, or the block right before the first.
+   * If the hash is null, the chain starts at the first certificate.
+   */
   #head: Omit<TrustedHead, 'hash'> & { readonly hash: TrustedHead['hash'] | null };
   #began = false;
   /** Null until the first block has come from the present replica. */
@@ -62,7 +66,9 @@ export class FollowChain {
   get began(): boolean {
     return this.#began;
   }
-  /** [EPO-28] True if the replica has sent certified blocks without the proof that they lead to the end of their epoch. */
+  /**
+   * [EPO-28] True if the replica has sent certified blocks without the proof that they lead to the end of their epoch.
+   */
   get lacksInclusionProof(): boolean {
     return this.#verifier?.lacksInclusionProof === true;
   }

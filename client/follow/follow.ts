@@ -31,7 +31,9 @@ import type { Settings } from '../options.ts';
 import { FollowChain, type FollowedBlock } from './follow-chain.ts';
 
 export interface FollowRequest {
-  /** `newest`: the highest certified block that is known now, and all after it. `oldest`: the first that is still kept. */
+  /**
+   * `newest`: the highest certified block that is known now, and all after it. `oldest`: the first that is still kept.
+   */
   readonly from?: 'oldest' | 'newest' | number;
   /** The last height wanted. If absent, the stream waits for new blocks forever. */
   readonly to?: number;
@@ -109,7 +111,9 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   /** Nodes that have refused this client's key since the last block, each with the time of its first refusal. */
   readonly #refusals = new Map<string, number>();
   #prunedAnswers = 0;
-  /** Counts `inclusion-unproven` failures since the last block. Each doubles the pause before all nodes are asked again. */
+  /**
+   * Counts `inclusion-unproven` failures since the last block. Each doubles the pause before all nodes are asked again.
+   */
   #inclusionFailures = 0;
   #prunedRounds = 0;
   #behindSince: number | null = null;
@@ -211,7 +215,8 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       return;
     }
     this.#source.tick(now);
-    // The replica accepts only the client's main connection, or went down before this one opened. No event would report that.
+    // The replica accepts only the client's main connection, or went down before this one opened.
+    // No event would report that.
     if (this.#source.state !== 'open' && now - this.#dialledAt > settings.withholdMs) {
       this.#leave('unreachable', 'keep');
       return;
@@ -394,7 +399,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#grant();
   }
 
-  /** [EPO-28] Leaves the replica without suspicion. It may not have seen the end of the epoch yet, and then cannot have the proof. */
+  /**
+   * [EPO-28] Leaves the replica without suspicion.
+   * It may not have seen the end of the epoch yet, and then cannot have the proof.
+   */
   #leaveUnproved(): void {
     this.#inclusionFailures += 1;
     this.#leave('inclusion-unproven', 'keep');
@@ -442,7 +450,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     }
   }
 
-  /** True if a node that was not tried yet offers a block below this height. One node's claim must not make the stream skip that block. */
+  /**
+   * True if a node that was not tried yet offers a block below this height.
+   * One node's claim must not make the stream skip that block.
+   */
   #isOffered(below: Height): boolean {
     const { connections, sources } = this.#world;
     const others = [...connections, ...sources].filter(

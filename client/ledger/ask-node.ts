@@ -44,7 +44,10 @@ const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.
 const isSocket = ({ url }: NodeAddress): boolean => /^wss?:/.test(url);
 const plain = (text: string): string => text.slice(0, 200).replace(/[^ -~]/g, '');
 
-/** Returns the answer or the application's refusal, and adds the node's epochs to `epochs`. @throws NodeUnavailable, ClientError */
+/**
+ * Returns the answer or the application's refusal, and adds the node's epochs to `epochs`.
+ * @throws NodeUnavailable, ClientError
+ */
 export async function askNode(node: NodeAddress, question: Question, epochs: EpochChain, signal: AbortSignal) {
   const { path, data, height } = question;
   const route = `/v1/proofs/${path.split('/').map(encodeURIComponent).join('/')}?data=${toHex(data)}&height=${height}`;

@@ -47,7 +47,10 @@ export interface CertifiedState {
 }
 
 export interface KnownHistory {
-  /** Epoch proofs that the verifier knows, such as `client.epochs.proofs`. Keys of the epochs that they end certify nothing. */
+  /**
+   * Epoch proofs that the verifier knows, such as `client.epochs.proofs`.
+   * Keys of the epochs that they end certify nothing.
+   */
   readonly epochs?: readonly Bytes[];
   /** Hashes of the accepted recoveries. */
   readonly recoveries?: readonly Bytes[];

@@ -24,8 +24,8 @@ export type MapKey = string | readonly [string];
 
 /**
  * The pages of a tree. The top page has the number 1, and the pages below page n have the numbers 16n to 16n + 15.
- * A bucket holds leaves, in the order of their paths. An inner page holds the hashes of 31 nodes, of which the last 16 are pages.
- * The children of its node n are 2n and 2n + 1, and zeros stand for a node without leaves.
+ * A bucket holds leaves, in the order of their paths. An inner page holds the hashes of 31 nodes, of which the last 16
+ * are pages. The children of its node n are 2n and 2n + 1, and zeros stand for a node without leaves.
  */
 export interface TreePages {
   get(id: number): Bytes | undefined;
@@ -237,7 +237,10 @@ function withChange(bucket: Bytes, change: Bytes): Bytes {
   return bucket;
 }
 
-/** Returns the first bit, from `bit` on, in which two or more leaves differ, and the offset of the first leaf that has it set. */
+/**
+ * Returns the first bit, from `bit` on, in which two or more leaves differ,
+ * and the offset of the first leaf that has it set.
+ */
 function branchOf(bucket: Bytes, from: number, to: number, bit: number): { bit: number; middle: number } {
   const last = to - LEAF_BYTES;
   while (bit < 255 && bitOf(bucket, bit, from) === bitOf(bucket, bit, last)) bit++;

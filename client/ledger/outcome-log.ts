@@ -20,7 +20,10 @@ export const OWN_PATHS = {
   outcomes: 'synod/outcomes',
   /** The data is a height in decimal. The value is a JSON list, with 0 or a refusal's code for each transaction. */
   results: 'synod/results',
-  /** The data is a transaction's SHA-256. The value is the JSON `[height, position]`, where `position` counts as `block.transactions` does. */
+  /**
+   * The data is a transaction's SHA-256.
+   * The value is the JSON `[height, position]`, where `position` counts as `block.transactions` does.
+   */
   position: 'synod/place',
 } as const;
 
@@ -64,7 +67,10 @@ export function encodeRangeProof({ first, range, head, mapProof }: RangeProof): 
   return concat(lengths, ...range, new TextEncoder().encode(head), mapProof);
 }
 
-/** [OUT-2] Returns the outcomes and their position in the log. Null unless the proof leads from them to this application hash. */
+/**
+ * [OUT-2] Returns the outcomes and their position in the log.
+ * Null unless the proof leads from them to this application hash.
+ */
 export function verifyOutcomes(hash: Bytes, lines: Bytes, proof: Bytes) {
   if (proof.length < HEAD_BYTES) return null;
   const reader = new LayoutReader(proof);

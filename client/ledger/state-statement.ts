@@ -27,7 +27,10 @@ export const statementSchema = stateSchema.extend({
 /** The answers of `GET /v1/query/{path}` and `GET /v1/statements/{height}`. */
 export const answerSchema = stateSchema.extend({ value: hexSchema.nullable(), proof: hexSchema.nullable() });
 export const servedSchema = statementSchema.extend({ epochs: z.array(hexSchema) });
-/** The answer of `GET /v1/proofs/{path}`, and a file for `synod verify`. Nothing proves the question in `path` and `data`. */
+/**
+ * The answer of `GET /v1/proofs/{path}`, and a file for `synod verify`.
+ * Nothing proves the question in `path` and `data`.
+ */
 export const certifiedAnswerSchema = answerSchema.extend({
   path: z.string(),
   data: hexSchema,

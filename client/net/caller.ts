@@ -42,7 +42,8 @@ export class Caller {
   constructor(options: CallerOptions) {
     const { crypto, document, expected, binding } = options;
     const { chainId, epoch } = document;
-    // [AUTH-10] Without TLS or an expected key, the dialled host could pass the whole connection on to another node, and read along.
+    // [AUTH-10] Without TLS or an expected key,
+    // the dialled host could pass the whole connection on to another node, and read along.
     const signer = binding !== null || expected !== null ? options.signer : undefined;
     this.#options = options;
     this.#signer = signer ?? clientSigner(SecretKey.generate(), chainId);

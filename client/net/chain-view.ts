@@ -63,7 +63,10 @@ export class ChainView {
     return this.#quorums;
   }
 
-  /** Enters the latest known epoch, at view 0. If the end of an epoch shows that the previous head is not in the chain, returns that head. */
+  /**
+   * Enters the latest known epoch, at view 0.
+   * If the end of an epoch shows that the previous head is not in the chain, returns that head.
+   */
   enter(): Certificate | null {
     this.#document = this.#epochs.last;
     this.#quorums = quorumsOf(this.#document);

@@ -32,7 +32,10 @@ export interface ConversationRequest {
   readonly openSocket: OpenSocket;
   /** For each step: the connection with its handshake, and each answer. */
   readonly timeoutMs: number;
-  /** True if the node's pings restart the timeout too. The connection then lasts while the node lives, and the caller times the answers. */
+  /**
+   * True if the node's pings restart the timeout too.
+   * The connection then lasts while the node lives, and the caller times the answers.
+   */
   readonly staysOpen?: boolean;
 }
 
@@ -45,7 +48,10 @@ export interface Received<Wanted extends Kind = Kind> {
   readonly frame: Frame;
 }
 
-/** [CON-18] The bytes that a node may send after each query: an answer, and news of an epoch or a view. Small frames count as larger. */
+/**
+ * [CON-18] The bytes that a node may send after each query: an answer, and news of an epoch or a view.
+ * Small frames count as larger.
+ */
 const ALLOWANCE_BYTES = 2 * FRAME_BYTES_MAX;
 const FRAME_BYTES_MIN = 16 << 10;
 /** A node pings every two seconds. A ping that follows another one sooner than this counts as a frame. */
@@ -97,7 +103,9 @@ export class Conversation {
     return null;
   }
 
-  /** Yields the node's messages in order, until the conversation has ended. A later loop continues where one has left. */
+  /**
+   * Yields the node's messages in order, until the conversation has ended. A later loop continues where one has left.
+   */
   async *messages(): AsyncGenerator<Received, void> {
     while (this.isOpen || this.#inbox.length > 0) {
       const received = this.#inbox.shift();

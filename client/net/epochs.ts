@@ -69,7 +69,10 @@ export interface RefusedProof {
   readonly epoch: Epoch | null;
 }
 
-/** Adds the proofs in order, and stops at the first invalid one. Returns that one, or null. Skips known proofs, since every replica sends them. */
+/**
+ * Adds the proofs in order, and stops at the first invalid one. Returns that one, or null.
+ * Skips known proofs, since every replica sends them.
+ */
 export function learnProofs(epochs: EpochChain, proofs: readonly Bytes[]): RefusedProof | null {
   for (const bytes of proofs) {
     if (epochs.knows(bytes)) continue;

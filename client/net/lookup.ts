@@ -11,7 +11,9 @@ import { BoundedCache } from '../../crypto/cache.ts';
 const LOOKUP_MS_MAX = 5_000;
 /** After this time the next name server is asked, and a refusal no longer counts as prompt. */
 const RETRY_MS = 1_000;
-/** How long a caller waits for a better answer if an address is known: the last good one, or one of the other family. */
+/**
+ * How long a caller waits for a better answer if an address is known: the last good one, or one of the other family.
+ */
 const PATIENCE_MS = 250;
 const NAMES_MAX = 1_024;
 const ADDRESSES_MAX = 16;
@@ -36,7 +38,10 @@ export class Names {
     this.#resolve = resolve;
   }
 
-  /** Returns the last good addresses if the lookup fails or is slow. A slow lookup goes on, until all callers have aborted. */
+  /**
+   * Returns the last good addresses if the lookup fails or is slow.
+   * A slow lookup goes on, until all callers have aborted.
+   */
   async addressesOf(name: string, signal?: AbortSignal): Promise<Addresses> {
     signal?.throwIfAborted();
     const lookup = this.#running.get(name) ?? this.#start(name);

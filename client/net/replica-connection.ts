@@ -110,7 +110,10 @@ export class ReplicaConnection {
   readonly url: string;
   readonly #options: ConnectionOptions;
   #member: Member | null;
-  /** The key to trust: the member's key in the current epoch, or the key that a non-member has proved on this connection. */
+  /**
+   * The key to trust: the member's key in the current epoch,
+   * or the key that a non-member has proved on this connection.
+   */
   #key: Bytes | null;
   readonly #stranger: ReplicaId;
   #state: ConnectionState = 'closed';
@@ -155,8 +158,8 @@ export class ReplicaConnection {
     return this.#member?.publicKey ?? this.#options.publicKey;
   }
   /**
-   * [EPO-22] [EPO-23] Updates the member's number and key for the next epoch. An open connection continues as soon as the other end has
-   * proved that key. Returns true if this object can still be used.
+   * [EPO-22] [EPO-23] Updates the member's number and key for the next epoch. An open connection continues as soon as
+   * the other end has proved that key. Returns true if this object can still be used.
    */
   enter(member: Member): boolean {
     const isSameKey = equalBytes(this.#key ?? noKey, member.publicKey);
@@ -312,7 +315,10 @@ export class ReplicaConnection {
     this.#socket = settings.openSocket(this.url, events, this.#keyHint());
   }
 
-  /** [NET-3] Returns a key hint if an earlier attempt has ended. The first attempt has none, because a key hint shows the client's key to the path. */
+  /**
+   * [NET-3] Returns a key hint if an earlier attempt has ended.
+   * The first attempt has none, because a key hint shows the client's key to the path.
+   */
   #keyHint(): string | undefined {
     const { signer } = this.#options;
     if (this.#attempts === 0 || signer === undefined || this.expected === undefined) return undefined;
@@ -376,7 +382,9 @@ export class ReplicaConnection {
     return crypto.verify(sender, frameSigningBytes(epoch().chainId, kind, payload), signature);
   }
 
-  /** [EPO-23] Handles the proof of a new key. Only the epoch proofs, which follow, show that the key is the member's. */
+  /**
+   * [EPO-23] Handles the proof of a new key. Only the epoch proofs, which follow, show that the key is the member's.
+   */
   #rekeyed(frame: Frame): void {
     // Do not suspect the member: somebody else may hold its replaced key.
     const refusal = this.#caller?.keys?.receive(frame) ?? null;

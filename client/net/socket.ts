@@ -10,7 +10,10 @@ import { lookupUntil } from './lookup.ts';
 import { bindingOf, directTls, isProxied, tlsUrl } from './tls.ts';
 
 export interface SocketEvents {
-  /** `binding` is the TLS exporter (RFC 9266), if the node itself ends the socket's TLS. Without it, queries are bound to the session. */
+  /**
+   * `binding` is the TLS exporter (RFC 9266), if the node itself ends the socket's TLS.
+   * Without it, queries are bound to the session.
+   */
   open(binding?: Bytes | null): void;
   /** One whole message; the memory belongs to the receiver. */
   message(bytes: Bytes): void;
@@ -62,7 +65,8 @@ export const openWebSocket: OpenSocket = (url, events, keyHint) => {
       followRedirects: false,
       lookup: lookupUntil(closing.signal),
       handshakeTimeout: handshakeTimeoutMs,
-      // A mask of zeros: masking guards against proxies that a script in a browser could deceive, and costs a copy of every frame.
+      // A mask of zeros: masking guards against proxies that a script in a browser could deceive,
+      // and costs a copy of every frame.
       generateMask: () => undefined,
       ...boundedReceiver,
     });
@@ -125,7 +129,9 @@ interface Corkable {
   uncork(): void;
 }
 
-/** Returns the underlying socket, since ws has no cork. If it is missing, the only effect is one write for each frame. */
+/**
+ * Returns the underlying socket, since ws has no cork. If it is missing, the only effect is one write for each frame.
+ */
 function rawSocketOf(socket: WebSocket): Corkable | undefined {
   // The cast reads an undocumented field of ws, so the field is checked before use.
   const raw = (socket as unknown as { _socket?: Partial<Corkable> })._socket;

@@ -7,7 +7,10 @@ import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import type { Bytes } from '../../crypto/bytes.ts';
 
-/** [NET-1] True if the address is that of a TLS proxy, whose certificate is checked. Otherwise the node itself ends the TLS connection. */
+/**
+ * [NET-1] True if the address is that of a TLS proxy, whose certificate is checked.
+ * Otherwise the node itself ends the TLS connection.
+ */
 export const isProxied = (url: string): boolean => ['wss:', 'https:'].includes(new URL(url).protocol);
 
 /** A node's own certificate proves nothing. With one small key share, a key hint fits into the first packet. */
@@ -19,7 +22,10 @@ export function tlsUrl(url: string): string {
   return protocol === 'ws:' || protocol === 'http:' ? `wss://${hostname}:${port || 80}${pathname}${search}` : url;
 }
 
-/** [NET-1] Returns the channel binding of RFC 9266: both ends of one TLS connection get the same, and nobody else. Null: plain text, or closed. */
+/**
+ * [NET-1] Returns the channel binding of RFC 9266: both ends of one TLS connection get the same, and nobody else.
+ * Null: plain text, or closed.
+ */
 export function bindingOf(socket: Socket): Bytes | null {
   if (!(socket instanceof TLSSocket) || socket.destroyed) return null;
   return socket.exportKeyingMaterial(32, 'EXPORTER-Channel-Binding', Buffer.alloc(0));

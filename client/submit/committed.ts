@@ -44,7 +44,10 @@ export interface BundleClaim {
   readonly signedAt: number;
   /** As the caller gave them. */
   readonly transactions: readonly Bytes[];
-  /** Returns the transactions as signed. Called only if `transactions` do not fit the proof, since the caller may have changed them. */
+  /**
+   * Returns the transactions as signed.
+   * Called only if `transactions` do not fit the proof, since the caller may have changed them.
+   */
   readonly signed: () => readonly Bytes[];
 }
 

@@ -58,7 +58,10 @@ export class Doubts {
     this.#world = world;
   }
 
-  /** Records a replica's claim, made at its own `height`, that the bundle can never be ordered. True if this is the first such claim. */
+  /**
+   * Records a replica's claim, made at its own `height`, that the bundle can never be ordered.
+   * True if this is the first such claim.
+   */
   claim(connection: ReplicaConnection, bundle: InFlight, { code, height }: Pick<Doubt, 'code' | 'height'>): boolean {
     bundle.doubts ??= new Map();
     const before = bundle.doubts.get(connection.id);
@@ -69,7 +72,9 @@ export class Doubts {
     return true;
   }
 
-  /** Called once the certified head has reached valid-until. Every replica that has reached it too knows the outcome. */
+  /**
+   * Called once the certified head has reached valid-until. Every replica that has reached it too knows the outcome.
+   */
   expire(bundle: InFlight): void {
     for (const connection of this.#world.connections) {
       const height = connection.claim?.height ?? asHeight(0);
@@ -127,7 +132,9 @@ export class Doubts {
     return codes.find(enough) ?? null;
   }
 
-  /** Forgets all conclusions when an epoch begins. Members and their numbers may differ, so the client must ask again. */
+  /**
+   * Forgets all conclusions when an epoch begins. Members and their numbers may differ, so the client must ask again.
+   */
   enter(): void {
     for (const bundle of this.#doubted) bundle.doubts = null;
     this.#doubted.clear();
@@ -141,16 +148,17 @@ export class Doubts {
 }
 
 /**
- * [WIRE-28] Returns what an honest replica's answer proves, or null if nothing yet. The replica has decided every block up to `height`, and
- * those from `lowest` on do not hold the bundle. Blocks decided before the bundle was signed cannot hold it either.
+ * [WIRE-28] Returns what an honest replica's answer proves, or null if nothing yet. The replica has decided every block
+ * up to `height`, and those from `lowest` on do not hold the bundle.
+ * Blocks decided before the bundle was signed cannot hold it either.
  */
 function conclusionOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryAnswer): DoubtCode | null {
   // No honest replica calls a bundle of this client invalid, so this conclusion needs no blocks.
   if (doubt.code === 'bundle-invalid') return 'bundle-invalid';
   if (doubt.code === 'app-refused') return 'app-refused';
   const over = height >= bundle.lastHeight;
-  // If the session had passed the sequence, the block that advanced it is at or below `doubt.height`. A replica that is behind may mean an
-  // earlier session with the same number, which was forgotten since.
+  // If the session had passed the sequence, the block that advanced it is at or below `doubt.height`. A replica that is
+  // behind may mean an earlier session with the same number, which was forgotten since.
   const passed = doubt.code === 'sequence-passed' && doubt.height >= bundle.signedAt && height >= doubt.height;
   const forbidden = isForbidden(doubt.code) && height >= doubt.height;
   if (!passed && !over && !forbidden) return null;
@@ -159,7 +167,10 @@ function conclusionOf(bundle: InFlight, doubt: Doubt, { lowest, height }: QueryA
   return over ? 'expired' : doubt.code;
 }
 
-/** True if another query may change the conclusion. A session past the sequence may still be forgotten, but expiry is final. */
+/**
+ * True if another query may change the conclusion.
+ * A session past the sequence may still be forgotten, but expiry is final.
+ */
 function isOpen({ conclusion }: Doubt): boolean {
   return conclusion === null || conclusion === 'sequence-passed';
 }

@@ -86,7 +86,8 @@ export class Sender {
       clearInterval(timer);
       this.#listeners.delete(listener);
     }
-    // Replicas also refuse a bundle that is already in the log. A refusal is never the outcome `never`: a faulty primary may ignore it.
+    // Replicas also refuse a bundle that is already in the log. A refusal is never the outcome `never`:
+    // a faulty primary may ignore it.
     const outcome = await search(client, digest, prepared, Math.max(refusedAt, client.head().height));
     if (outcome.status === 'pending') throw refusal.signal.reason;
     return outcome;

@@ -16,7 +16,10 @@ const WINDOW_BYTES_MIN = 32 << 10;
 const WINDOW_BUNDLES = 64;
 const BUNDLE_BYTES_MIN = 4 << 10;
 
-/** [LINK-43] The limit on a client's bytes in flight. It follows the rate of receipts, as the window of FAST TCP does (Wei and others, 2006). */
+/**
+ * [LINK-43] The limit on a client's bytes in flight.
+ * It follows the rate of receipts, as the window of FAST TCP does (Wei and others, 2006).
+ */
 export class ByteWindow {
   bytesMax = WINDOW_BYTES_FIRST;
   /** The time for a receipt if this client has no queue, in ms. */
@@ -40,7 +43,10 @@ export class ByteWindow {
 
 /** A member's share halves for each such time that the client has waited for it longer than for the best member. */
 const HALVING_MS = 2_000;
-/** It also halves for so many bundles that wait for the member's uplink now. Without this quick signal the shares oscillate. */
+/**
+ * It also halves for so many bundles that wait for the member's uplink now.
+ * Without this quick signal the shares oscillate.
+ */
 const HALVING_QUEUED = 4;
 /** [LINK-46] The halvings for a bundle that a member refused, or kept for too long. */
 const FAULT_HALVINGS = { refused: 1, kept: 8 } as const;
@@ -48,14 +54,18 @@ const FAULT_HALVINGS = { refused: 1, kept: 8 } as const;
 const HALVINGS_MAX = 16;
 
 /**
- * [LINK-45] Divides bundles among the members. A session is ordered in sequence, so a slow member delays the receipts of all others too.
- * Therefore only the wait for the oldest bundle counts. The shares settle when the client waits equally long for each member.
+ * [LINK-45] Divides bundles among the members. A session is ordered in sequence, so a slow member delays the receipts
+ * of all others too. Therefore only the wait for the oldest bundle counts.
+ * The shares settle when the client waits equally long for each member.
  */
 export class Carriers<Member extends { readonly id: number }> {
   /** By member number. `credit` is the bytes that are due to the member. */
   readonly #accounts = new Map<number, { blameMs: number; credit: number }>();
 
-  /** Returns the member that carries the next `bytes`, by smooth weighted round robin. Undefined if there are no members. */
+  /**
+   * Returns the member that carries the next `bytes`, by smooth weighted round robin.
+   * Undefined if there are no members.
+   */
   pick(members: readonly Member[], bytes: number, queuedAt: (member: Member) => number = () => 0): Member | undefined {
     if (members.length === 0) return undefined;
     const accounts = members.map((member) => this.#account(member));

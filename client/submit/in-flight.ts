@@ -43,7 +43,10 @@ export interface InFlight {
   readonly session: number;
   readonly sequence: number;
   readonly validUntil: Height;
-  /** The highest block that can hold the bundle. May be below `validUntil` for a change of epoch, which must happen in time and only once. */
+  /**
+   * The highest block that can hold the bundle.
+   * May be below `validUntil` for a change of epoch, which must happen in time and only once.
+   */
   lastHeight: Height;
   /** The known head at signing. No block up to this height holds the bundle. */
   readonly signedAt: Height;

@@ -47,7 +47,10 @@ export class Nearest<Member extends Measured> {
     }
   }
 
-  /** [LINK-48] Gives the member up if it has failed. Receipts take `meanMs`, and the oldest bundle has waited for `waitedMs`. */
+  /**
+   * [LINK-48] Gives the member up if it has failed.
+   * Receipts take `meanMs`, and the oldest bundle has waited for `waitedMs`.
+   */
   judge(meanMs: number, waitedMs: number, now: number): void {
     if (this.member === null) return;
     if (this.member.trusted && meanMs <= MEAN_MAX * this.#directMs && waitedMs <= WAIT_MAX * this.#directMs) return;

@@ -55,9 +55,15 @@ const pauseMsMin = 5;
 const pauseMsMax = 1_000;
 /** The pause between retries doubles this often at most. */
 const retryDoublingsMax = 4;
-/** One in so many retries without progress also goes to replicas that should hold the bundle: a refusal may have been lost. */
+/**
+ * One in so many retries without progress also goes to replicas that should hold the bundle:
+ * a refusal may have been lost.
+ */
 const fullRetryEvery = 3;
-/** [LINK-43] [LINK-45] In units of `retryMs`: how long links count as full after a member has said so, and the longest patience then. */
+/**
+ * [LINK-43] [LINK-45] In units of `retryMs`:
+ * how long links count as full after a member has said so, and the longest patience then.
+ */
 const fullRetries = 16;
 const fullPatienceRetries = 8;
 
@@ -84,12 +90,18 @@ export class Pipeline {
   readonly #doubts: Doubts;
   readonly #latency = new Latency();
   readonly #nearest: Nearest<ReplicaConnection>;
-  /** `used` is true once this client has signed a bundle in the session, and `begun` once it has a receipt. `validUntil` is that of the last bundle. */
+  /**
+   * `used` is true once this client has signed a bundle in the session, and `begun` once it has a receipt.
+   * `validUntil` is that of the last bundle.
+   */
   #session: { readonly id: number; next: number; validUntil: Height; used: boolean; begun?: true };
   readonly #bytes = new ByteWindow();
   #bytesInFlight = 0;
   #carriers = new Carriers<ReplicaConnection>();
-  /** When a member last said that its uplink is full, when receipts were last slow, and when a target last refused an early bundle. */
+  /**
+   * When a member last said that its uplink is full, when receipts were last slow,
+   * and when a target last refused an early bundle.
+   */
   #fullAt = Number.NEGATIVE_INFINITY;
   #slowAt = Number.NEGATIVE_INFINITY;
   #gapAt = Number.NEGATIVE_INFINITY;
@@ -215,8 +227,9 @@ export class Pipeline {
   }
 
   /**
-   * [EPO-7] Returns the last height at which these transactions can be ordered. Null if they contain an invalid control transaction. Such a
-   * bundle must get no sequence number: replicas would always refuse it, and order nothing after it.
+   * [EPO-7] Returns the last height at which these transactions can be ordered. Null if they contain an invalid control
+   * transaction. Such a bundle must get no sequence number:
+   * replicas would always refuse it, and order nothing after it.
    */
   #lastHeight(transactions: readonly Bytes[]): Height | null {
     const control = transactions.find(isControl);
@@ -244,7 +257,10 @@ export class Pipeline {
     this.#world.newSession(this.#session.id);
   }
 
-  /** Returns the near member, or else the primary. If the primary is unreachable or suspected, returns f+1 others, the next leaders first. */
+  /**
+   * Returns the near member, or else the primary.
+   * If the primary is unreachable or suspected, returns f+1 others, the next leaders first.
+   */
   #targets(): ReplicaConnection[] {
     const primary = this.#primary();
     const near = this.#nearest.member;
@@ -257,7 +273,10 @@ export class Pipeline {
     return connections.find(({ id }) => id === chain.primary);
   }
 
-  /** [LINK-47] Looks for a near member after a receipt from the primary. Raft's followers hear of decisions from the leader, so they save nothing. */
+  /**
+   * [LINK-47] Looks for a near member after a receipt from the primary.
+   * Raft's followers hear of decisions from the leader, so they save nothing.
+   */
   #chooseNearest(from: ReplicaConnection, ms: number, now: number): void {
     const { chain, connections } = this.#world;
     if (this.#nearest.member !== null || from !== this.#primary() || chain.document.protocol === 'raft') return;
@@ -298,7 +317,10 @@ export class Pipeline {
     connection.sendFrame(bundle.frame);
   }
 
-  /** Sends each target, in order, the bundles in flight that were not sent on its current connection, and that no carrier holds. */
+  /**
+   * Sends each target, in order, the bundles in flight that were not sent on its current connection,
+   * and that no carrier holds.
+   */
   #catchUp(targets: readonly ReplicaConnection[]): void {
     for (const connection of targets) {
       for (const bundle of this.#flight.values()) {
@@ -361,7 +383,10 @@ export class Pipeline {
     return this.#flight.values().next().value;
   }
 
-  /** Sends a bundle to backups, once, if it was also the oldest at the last check. Backups cannot time a bundle that only the primary has. */
+  /**
+   * Sends a bundle to backups, once, if it was also the oldest at the last check.
+   * Backups cannot time a bundle that only the primary has.
+   */
   #escalate(now: number): void {
     const oldest = this.#oldest();
     const before = this.#watched;
@@ -372,7 +397,10 @@ export class Pipeline {
       if (!oldest.sentOn.includes(connection.serial)) this.#send(connection, oldest);
   }
 
-  /** [LINK-46] Gives all bundles of the oldest bundle's carrier to one other member. Returns false if there is no such member. */
+  /**
+   * [LINK-46] Gives all bundles of the oldest bundle's carrier to one other member.
+   * Returns false if there is no such member.
+   */
   #move({ carrier, sentOn }: InFlight, now: number): boolean {
     const untried = this.#possibleCarriers(now).filter(({ serial }) => !sentOn.includes(serial));
     const bundles = [...this.#flight.values()].filter((bundle) => bundle.carrier === carrier);
@@ -395,7 +423,10 @@ export class Pipeline {
     this.#retryAt = Math.min(this.#retryAt, performance.now() + this.#world.settings.escalateMs * 2 ** this.#retries);
   }
 
-  /** [BUD-8] Sends the oldest bundles to replicas that lack them. A replica that drops a bundle reports that (REQ-3), or loses its connection. */
+  /**
+   * [BUD-8] Sends the oldest bundles to replicas that lack them.
+   * A replica that drops a bundle reports that (REQ-3), or loses its connection.
+   */
   #retry(now: number): void {
     const { settings, chain } = this.#world;
     this.#retries += 1;
@@ -414,7 +445,7 @@ export class Pipeline {
     }
   }
 
-  // ---- answers of replicas -------------------------------------------------------------------------------------------
+  // ---- answers of replicas ------------------------------------------------------------------------------------------
 
   admission(connection: ReplicaConnection, { digest, code, height }: BundleAdmission): void {
     const bundle = this.#flight.get(keyOf(digest));
@@ -453,7 +484,8 @@ export class Pipeline {
         this.#pause(connection, bundle, false);
         return;
       case 'control-refused':
-        // This depends on the replica's epoch and height, so it is not final. Retries end at the bundle's valid-until at the latest.
+        // This depends on the replica's epoch and height, so it is not final.
+        // Retries end at the bundle's valid-until at the latest.
         this.#pause(connection, bundle, false);
         return;
       case 'valid-until-too-far':
@@ -515,7 +547,8 @@ export class Pipeline {
         bundle.mayBeLost = true;
         // The signers are not known yet. The client asks again after it has learned their epoch.
         if (committed.refused === 'certificate-epoch') return this.#world.outdated(connection);
-        // [EPO-28] The replica has made the receipt before it knew the end of the epoch. It is asked again, and others too.
+        // [EPO-28] The replica has made the receipt before it knew the end of the epoch.
+        // It is asked again, and others too.
         if (committed.refused === 'inclusion-unproven') {
           this.#retrySoon();
           continue;
@@ -554,7 +587,7 @@ export class Pipeline {
     if (this.#flight.size === 0) this.#retryAt = Number.POSITIVE_INFINITY;
   }
 
-  // ---- final refusals ------------------------------------------------------------------------------------------------
+  // ---- final refusals -----------------------------------------------------------------------------------------------
 
   #doubt(connection: ReplicaConnection, bundle: InFlight, claim: Pick<Doubt, 'code' | 'height'>): void {
     if (!this.#doubts.claim(connection, bundle, claim)) return;
@@ -572,8 +605,8 @@ export class Pipeline {
     this.#settle(bundle);
     const error = new ClientError(code, { session, sequence, validUntil });
     for (const waiter of bundle.batch.waiters) waiter.failed(error);
-    // If another bundle has this sequence, the session continues. If none ever will, no later bundle of the session can be ordered. Queued
-    // transactions were meant to follow this bundle, so they fail too, and the caller decides.
+    // If another bundle has this sequence, the session continues. If none ever will, no later bundle of the session can
+    // be ordered. Queued transactions were meant to follow this bundle, so they fail too, and the caller decides.
     if (never) {
       const ended = new ClientError('session-ended', { session, sequence, because: code });
       for (const other of later) {

@@ -94,7 +94,10 @@ export class SubmitQueue {
       this.#close();
   }
 
-  /** Queues a separate bundle after all earlier transactions. Throws ClientError: as push, bundle-empty, bundle-too-large. */
+  /**
+   * Queues a separate bundle after all earlier transactions. Throws ClientError:
+   * as push, bundle-empty, bundle-too-large.
+   */
   pushBundle(transactions: readonly Bytes[], waiter: Waiter): void {
     if (transactions.length === 0) throw new ClientError('bundle-empty');
     let bytes = bundleOverheadBytes;
@@ -113,8 +116,8 @@ export class SubmitQueue {
   }
 
   /**
-   * Returns the next bundle to sign, or undefined. If `idle`, nothing is in flight, and the open bundle does not wait. The bundle ends with
-   * the transaction that reaches `bytesWanted`, unless the caller made the bundle.
+   * Returns the next bundle to sign, or undefined. If `idle`, nothing is in flight, and the open bundle does not wait.
+   * The bundle ends with the transaction that reaches `bytesWanted`, unless the caller made the bundle.
    */
   take(idle: boolean, bytesWanted = Number.POSITIVE_INFINITY): QueuedBundle | undefined {
     const whole = this.#closed[this.#first] ?? (idle || this.#ripe ? this.#open : null);
@@ -196,7 +199,10 @@ export class SubmitQueue {
   }
 }
 
-/** [LINK-43] Removes the first transactions from the batch, and returns them. Returns the batch itself if nothing would be left. */
+/**
+ * [LINK-43] Removes the first transactions from the batch, and returns them.
+ * Returns the batch itself if nothing would be left.
+ */
 function cut(batch: QueuedBundle, bytesWanted: number): QueuedBundle {
   const { transactions, waiters } = batch;
   if (batch.bytes <= bytesWanted) return batch;

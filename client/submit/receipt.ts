@@ -77,7 +77,10 @@ export class Receipt {
     return file;
   }
 
-  /** Verifies the file again, as a third party would. Returns undefined if it is invalid, which only changed bytes can cause. */
+  /**
+   * Verifies the file again, as a third party would.
+   * Returns undefined if it is invalid, which only changed bytes can cause.
+   */
   verify(): ProvenTransaction | undefined {
     const { genesis, crypto, epochs, receipt, transactions } = this.#bundle;
     const file = transactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#position);

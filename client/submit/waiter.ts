@@ -9,7 +9,10 @@ import { BundleReceipt, Receipt } from './receipt.ts';
 export interface Waiter {
   /** Called at most once, before `committed`. Null if the caller does not wait for acceptance. */
   accepted: ((replica: string) => void) | null;
-  /** `position` is the waiter's index in its bundle. That is the transaction's index, unless the waiter is for the whole bundle. */
+  /**
+   * `position` is the waiter's index in its bundle.
+   * That is the transaction's index, unless the waiter is for the whole bundle.
+   */
   committed(bundle: CommittedBundle, position: number): void;
   failed(error: ClientError): void;
 }
@@ -19,7 +22,10 @@ export type Shape<R> = (bundle: CommittedBundle, position: number) => R;
 export const receiptOf: Shape<Receipt> = (bundle, position) => new Receipt(bundle, position);
 export const bundleReceiptOf: Shape<BundleReceipt> = (bundle) => new BundleReceipt(bundle);
 
-/** A class instead of closures: each transaction in flight has one waiter, and fewer objects mean less garbage collection. */
+/**
+ * A class instead of closures:
+ * each transaction in flight has one waiter, and fewer objects mean less garbage collection.
+ */
 export class CommittedWaiter<R> implements Waiter {
   accepted: ((replica: string) => void) | null = null;
   readonly #view: Shape<R>;

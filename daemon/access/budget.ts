@@ -119,14 +119,18 @@ export class Budget {
   }
 
   /**
-   * Returns the account for what an address does without a known key. [NET-6] `handshakes` is for the steps before a caller can name its key.
-   * That account never waits, because a known key may be behind the address. Its debt only slows the address's other accounts.
+   * Returns the account for what an address does without a known key. [NET-6] `handshakes` is for the steps before a
+   * caller can name its key. That account never waits, because a known key may be behind the address. Its debt only
+   * slows the address's other accounts.
    */
   ofAddress(address: string, purpose: 'handshakes' | 'strangers' | 'http' | 'metrics'): Account {
     return this.#account(() => Object.assign(this.#debt(address, purpose), { isCapped: purpose === 'handshakes' }));
   }
 
-  /** [BUD-3] Returns the account of a connection that has just proved this key. `hasToken`: the operator has given the key a token. */
+  /**
+   * [BUD-3] Returns the account of a connection that has just proved this key. `hasToken`:
+   * the operator has given the key a token.
+   */
   ofClient(address: string, key: Bytes, hasToken = false): Account {
     const name = toHex(key);
     const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
@@ -228,7 +232,10 @@ export class Account {
     return true;
   }
 
-  /** Runs a job whose price is not known in advance. An account runs one such job at a time, so it overdraws by at most one job. */
+  /**
+   * Runs a job whose price is not known in advance.
+   * An account runs one such job at a time, so it overdraws by at most one job.
+   */
   async run<Result>(job: () => Promise<Result>): Promise<Result> {
     const debt = this.#debt();
     debt.jobs += 1;

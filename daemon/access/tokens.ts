@@ -43,7 +43,10 @@ export interface Bearer {
 
 const hashOf = (token: string): Buffer => createHash('sha256').update(token).digest();
 
-/** [AUTH-4] Returns a token's client key. The holder lacks the salt and the disk lacks the token, so neither can sign alone. */
+/**
+ * [AUTH-4] Returns a token's client key.
+ * The holder lacks the salt and the disk lacks the token, so neither can sign alone.
+ */
 const keyOf = (token: string, salt: string): SecretKey =>
   SecretKey.fromSeed(createHmac('sha256', salt).update(token).digest());
 
@@ -69,7 +72,10 @@ export class Tokens {
       : [];
   }
 
-  /** Returns null if the file is missing or damaged. The read is synchronous, to keep strangers out of the threads that write the log. */
+  /**
+   * Returns null if the file is missing or damaged.
+   * The read is synchronous, to keep strangers out of the threads that write the log.
+   */
   read(name: string): TokenRecord | null {
     if (!TOKEN_NAME.test(name)) return null;
     try {

@@ -48,7 +48,9 @@ interface Round {
   readonly hashes: Map<ReplicaId, string>;
   readonly isCertified: boolean;
   readonly isSigned: boolean;
-  /** True if so many other members sign other hashes that this one can get no quorum. At least one of them is honest. */
+  /**
+   * True if so many other members sign other hashes that this one can get no quorum. At least one of them is honest.
+   */
   rulesOut(hash: string): boolean;
   /** True if this node's hash is ruled out. */
   readonly differs: boolean;
@@ -57,7 +59,10 @@ interface Round {
 export class Agreement {
   /** Resolves after the abort. */
   readonly ended: Promise<void>;
-  /** [APP-7] The first height at which this node differs, and whether a quorum has signed another state. Null while it agrees. */
+  /**
+   * [APP-7] The first height at which this node differs, and whether a quorum has signed another state.
+   * Null while it agrees.
+   */
   difference: { readonly height: number; readonly isWrong: boolean } | null = null;
   readonly #parts: Parts;
   readonly #reachedAt = new Recent<number>(STATES_MAX);
@@ -135,7 +140,10 @@ export class Agreement {
     }
   }
 
-  /** Asks all members, and returns as soon as a quorum agrees, so slow members delay nothing. Null if this node lacks the block's hash. */
+  /**
+   * Asks all members, and returns as soon as a quorum agrees, so slow members delay nothing.
+   * Null if this node lacks the block's hash.
+   */
   async #ask(height: number): Promise<Round | null> {
     const { executor, replica, peers, highWaterMarks, statements } = this.#parts;
     const { document, self } = replica;

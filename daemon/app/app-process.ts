@@ -20,7 +20,9 @@ export interface AppProcessOptions {
   readonly chain: OpenFacts;
   /** The application's local options. */
   readonly options?: readonly string[] | undefined;
-  /** [APP-40] Takes the first few of the application's own transactions, and never rejects. Absent: it cannot submit. */
+  /**
+   * [APP-40] Takes the first few of the application's own transactions, and never rejects. Absent: it cannot submit.
+   */
   readonly submit?: (transactions: readonly Bytes[]) => Promise<Submitted>;
   /** [APP-34] Code with another hash is not loaded. */
   readonly pinned?: string | undefined;
@@ -166,7 +168,10 @@ export class AppProcess {
     return this.#call({ method: 'take' }, bill);
   }
 
-  /** [MAP-5] Other calls go on while the chunk is not ready. Throws as soon as `isKept` says that later snapshots have replaced this one. */
+  /**
+   * [MAP-5] Other calls go on while the chunk is not ready.
+   * Throws as soon as `isKept` says that later snapshots have replaced this one.
+   */
   async chunk(snapshot: Snapshot, index: number, bill?: Bill, isKept = () => true): Promise<Bytes> {
     for (; isKept(); await pause(CHUNK_PAUSE_MS)) {
       const chunk = await this.#call<Bytes | null>({ method: 'chunk', snapshot, index, mayPostpone: true }, bill);

@@ -194,7 +194,10 @@ export class AppService implements AppGate {
     return process !== null && process.backlog < BACKLOG_MAX ? process : null;
   }
 
-  /** [APP-3] Operators must be able to change the network while no application runs, so control transactions always pass. */
+  /**
+   * [APP-3] Operators must be able to change the network while no application runs,
+   * so control transactions always pass.
+   */
   admit(transactions: readonly Bytes[], account: Account): AppVerdict | Promise<AppVerdict> {
     if (!transactions.some(isForApp)) return 'valid';
     const app = this.#available;
@@ -290,7 +293,10 @@ export class AppService implements AppGate {
     }
   }
 
-  /** Returns the statement for a checkpoint or a recent height of the current epoch. Null for other heights, and on an observer. */
+  /**
+   * Returns the statement for a checkpoint or a recent height of the current epoch.
+   * Null for other heights, and on an observer.
+   */
   async statement(height: number, account: Account): Promise<StateStatement | null> {
     const state = this.executor.states.get(height);
     const statement =
@@ -407,7 +413,10 @@ export class Statements {
     return found?.epoch === replica.document.epoch && found.key === toHex(publicKey()) && maySign(found) ? found : null;
   }
 
-  /** Returns null below the current epoch, on an observer, and for a state that must not be signed. The account pays for a new signature. */
+  /**
+   * Returns null below the current epoch, on an observer, and for a state that must not be signed.
+   * The account pays for a new signature.
+   */
   sign(state: StateAtHeight, account?: Account): StateStatement | null {
     const { replica, publicKey, signStatement, maySign } = this.#parts;
     const { epoch, start, members } = replica.document;

@@ -231,7 +231,8 @@ readFrames(channel, CALL_JSON_MAX, (message) => {
     send({ value: await answer(call), micros: 1_000 * (performance.now() - began) });
   });
 });
-// [APP-16] If the write fails, the parent is dead. Then the watching thread ends this process together with its children.
+// [APP-16] If the write fails, the parent is dead.
+// Then the watching thread ends this process together with its children.
 channel.on('end', () =>
   enqueue('close', async () => {
     if (restoring === undefined) await app?.close?.();

@@ -30,7 +30,10 @@ function versionOf(specifier: string, importer: string): string {
   return manifest === undefined ? '' : String(JSON.parse(readFileSync(manifest, 'utf8')).version);
 }
 
-/** Covers the module, the files that it imports by a path, directly or not, and the versions of the packages that those import. */
+/**
+ * Covers the module, the files that it imports by a path, directly or not,
+ * and the versions of the packages that those import.
+ */
 export function codeHashOf(module: string): string {
   const hash = createHash('sha256');
   // A driver is a part of synod, so it may change with a rolling upgrade.
@@ -49,7 +52,10 @@ export function codeHashOf(module: string): string {
 
 const pins = new Map<string, string>();
 
-/** [APP-34] Returns the hash that the module had when this process first asked. Only a deliberate restart loads other code. */
+/**
+ * [APP-34] Returns the hash that the module had when this process first asked.
+ * Only a deliberate restart loads other code.
+ */
 export function pinnedHashOf(module: string): string {
   if (!pins.has(module)) pins.set(module, codeHashOf(module));
   return pins.get(module)!; // set above

@@ -35,7 +35,10 @@ export const FAIR_QUEUE_LIMITS = {
   aheadMs: 100,
   /** One submission passes this often anyway, because other members may keep the application busy. */
   waitMsMax: 1_000,
-  /** The bytes of waiting submissions: of one account, and of all. An account's first submission has room up to twice the total. */
+  /**
+   * The bytes of waiting submissions: of one account, and of all.
+   * An account's first submission has room up to twice the total.
+   */
   accountBytesMax: 4 << 20,
   bytesMax: 16 << 20,
   /** Beyond this, accounts share one queue. */

@@ -37,7 +37,9 @@ export function sendFrame(stream: Duplex, message: object, sent?: (error?: Error
   stream.write(frame, sent);
 }
 
-/** Calls `receive` for each message. A malformed frame, or an exception in `receive`, destroys the stream with an error. */
+/**
+ * Calls `receive` for each message. A malformed frame, or an exception in `receive`, destroys the stream with an error.
+ */
 export function readFrames(stream: Duplex, jsonMax: number, receive: (message: unknown) => void): void {
   let target = Buffer.alloc(HEAD_BYTES);
   let filled = 0;

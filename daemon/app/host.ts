@@ -45,7 +45,10 @@ export interface AppHost {
   hurry?(): void;
   /** Leaves an empty state, and returns the folder that keeps the old one. */
   setAside(): Promise<string>;
-  /** Reads a small file that travels with a state, such as `synod-diverged`. The application can change it. Call `start` first. */
+  /**
+   * Reads a small file that travels with a state, such as `synod-diverged`. The application can change it.
+   * Call `start` first.
+   */
   readNote(name: `synod-${string}`, slot?: Slot): Promise<Bytes | null>;
   writeNote(name: `synod-${string}`, bytes: Bytes | null, slot?: Slot): Promise<void>;
   freeBytes(): Promise<number>;
@@ -65,7 +68,10 @@ export function appHostOf({
   return app === undefined ? null : new ChildHost(app, join(dataDir, 'app'), appOptions, dev);
 }
 
-/** Runs the application as a child of this process. The state's folder may be a mount point or a link, so drafts lie inside it. */
+/**
+ * Runs the application as a child of this process.
+ * The state's folder may be a mount point or a link, so drafts lie inside it.
+ */
 export class ChildHost implements AppHost {
   readonly module: string;
   readonly options: readonly string[];
@@ -130,7 +136,10 @@ export class ChildHost implements AppHost {
     return bavail * bsize;
   }
 
-  /** [APP-16] Makes `work` the only user of the slots, and gives it the first one's folder. Waits for a user that may be closing. */
+  /**
+   * [APP-16] Makes `work` the only user of the slots, and gives it the first one's folder.
+   * Waits for a user that may be closing.
+   */
   async using<Value>(slots: readonly [Slot, ...Slot[]], work: (directory: string) => Promise<Value>): Promise<Value> {
     const late = pause(CLOSE_MS_MAX + 2_000, true, { ref: false });
     const userOf = () => slots.map((slot) => this.#users.get(slot)).find((user) => user !== undefined);

@@ -47,7 +47,10 @@ import type { HighWaterMarks } from './certified.ts';
 import type { Executor } from './executor.ts';
 import type { AppHost, Slot } from './host.ts';
 
-/** The latest epoch that was known when the state's blocks were executed. A state without this note has a quorum's signatures. */
+/**
+ * The latest epoch that was known when the state's blocks were executed.
+ * A state without this note has a quorum's signatures.
+ */
 const NOTE = 'synod-epoch';
 
 /** Returns the epoch in the state's note, or null if the state has no note. */

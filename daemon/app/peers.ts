@@ -43,7 +43,10 @@ import { type Deferred, deferred } from '../deferred.ts';
 const STATEMENT_MS_MAX = 3_000;
 /** A node pings its clients every two seconds. A line that gets no ping for this long is dead. */
 const SILENCE_MS_MAX = 10_000;
-/** The time between two dials of one address. It doubles while lines end early, but a question waits only for the minimum. */
+/**
+ * The time between two dials of one address.
+ * It doubles while lines end early, but a question waits only for the minimum.
+ */
 const REDIAL_MS = { min: 250, max: 8_000 };
 /** A subscription reaches at least `ahead` blocks beyond this node's state, and grows by at least `step`. */
 const SUBSCRIPTION = { ahead: 64, step: 16 };
@@ -157,7 +160,9 @@ export class Peers {
     return [...others, ...sources];
   }
 
-  /** Returns the state that so many members confirm that no other one can get a quorum. At least one of them is honest. */
+  /**
+   * Returns the state that so many members confirm that no other one can get a quorum. At least one of them is honest.
+   */
   async stateAt(height: number): Promise<StateAtHeight | null> {
     const answers = await Promise.all(
       this.urls.map((url) => this.talk(url, STATEMENT_MS_MAX, (ask) => ask('statement', height))),
@@ -188,12 +193,17 @@ export class Peers {
     for (const { line } of this.#lines.values()) line.subscribe(height);
   }
 
-  /** Returns the statement that this node pushes, unverified. Null if the height is not subscribed, or the line ends. May never resolve. */
+  /**
+   * Returns the statement that this node pushes, unverified.
+   * Null if the height is not subscribed, or the line ends. May never resolve.
+   */
   async pushed(url: string, height: number): Promise<StateStatement | null> {
     return (await this.#lines.get(url)?.line.pushes.get(height)?.promise) ?? null;
   }
 
-  /** Asks for a statement, and returns it unverified. Returns null at once if `openMax` questions to that node are open. */
+  /**
+   * Asks for a statement, and returns it unverified. Returns null at once if `openMax` questions to that node are open.
+   */
   async asked(url: string, height: number, openMax = Number.POSITIVE_INFINITY): Promise<StateStatement | null> {
     const line = this.#line(url);
     if (line === undefined || line.questions.length >= openMax) return null;
@@ -257,7 +267,10 @@ const PUSH_MS_MAX = 500;
 
 type Collection = Promise<StateStatement[] | null>;
 
-/** [APP-43] Collects a quorum's statements of one state, for clients that can reach only this node. All askers of a height share the work. */
+/**
+ * [APP-43] Collects a quorum's statements of one state, for clients that can reach only this node.
+ * All askers of a height share the work.
+ */
 export class Certifier {
   readonly #peers: Pick<Peers, 'urls' | 'pushed' | 'asked'>;
   readonly #pushMsMax: number;

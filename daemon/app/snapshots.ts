@@ -67,7 +67,8 @@ export class Offers {
       const mustWait = isOwn
         ? this.#restUntil === Number.POSITIVE_INFINITY
         : isPinned || this.#isCopying || now < this.#restUntil;
-      // [APP-8] A slow snapshot outlasts its question. The asker finds it at the next try, and decides whether it is recent enough.
+      // [APP-8] A slow snapshot outlasts its question.
+      // The asker finds it at the next try, and decides whether it is recent enough.
       if (mustWait && !isOwn && newer !== undefined)
         return { height: newer.snapshot.height, chunks: newer.snapshot.chunks };
       if (mustWait || this.app.position.height < height) return null;

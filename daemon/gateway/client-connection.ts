@@ -264,7 +264,10 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     }
   }
 
-  /** [AUTH-5] True if the client may read now. Ask before each answer, because a query can wait until after a revocation. */
+  /**
+   * [AUTH-5] True if the client may read now.
+   * Ask before each answer, because a query can wait until after a revocation.
+   */
   #mayRead(): boolean {
     return this.#gateway.mayRead(this.#socket);
   }
@@ -301,7 +304,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       // This verdict depends only on the bytes, not on the sender.
       return this.#answer(digestOf(), 'bundle-invalid');
     }
-    // Later faults are in the frame, not in the bundle. Do not sign a refusal of the digest: a relay could show it to the bundle's client.
+    // Later faults are in the frame, not in the bundle. Do not sign a refusal of the digest:
+    // a relay could show it to the bundle's client.
     if (!equalBytes(frame.sender, bundle.client)) return this.#end('bundle-sender');
     if (this.#gateway.draining()) return this.#answer(bundle.digest, 'busy');
     const key = keyOf(bundle.digest);
@@ -418,7 +422,10 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     });
   }
 
-  /** Queues the query behind all earlier ones. A state is large, so it must not be read faster than the client receives it. */
+  /**
+   * Queues the query behind all earlier ones.
+   * A state is large, so it must not be read faster than the client receives it.
+   */
   #queryState(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
     const { limits, state, app, signer, detail } = this.#gateway;
     const read = async () => {
@@ -546,7 +553,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #answer(digest: Hash, code: BundleAdmission['code']): void {
     const { replica } = this.#gateway;
     if (code !== 'pooled' && code !== 'queued') this.account.surcharge(this.account.prices.frame);
-    // Use the core's height. A state from peers may be above the delivered head, and may be the reason for this verdict.
+    // Use the core's height. A state from peers may be above the delivered head,
+    // and may be the reason for this verdict.
     const { height } = code === 'expired' || code === 'sequence-passed' ? replica.explain() : replica.head();
     this.#outbox.admission({ digest, code, height });
   }

@@ -72,8 +72,9 @@ export class FollowSource {
   }
 
   /**
-   * Returns a frame with the first wanted blocks. Undefined if they are missing or not yet provable. If possible, a frame ends at a
-   * certified block. If the stream's last block has no certificate, the headers up to a certified block follow, only as proof.
+   * Returns a frame with the first wanted blocks. Undefined if they are missing or not yet provable. If possible, a
+   * frame ends at a certified block.
+   * If the stream's last block has no certificate, the headers up to a certified block follow, only as proof.
    */
   async frame(wanted: FrameWanted, account: Account): Promise<FollowFrame | undefined> {
     const { from, to, headersOnly, endsAtTo } = wanted;

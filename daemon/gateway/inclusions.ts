@@ -41,8 +41,9 @@ export class Inclusions {
   }
 
   /**
-   * Adds to consecutive blocks the inclusion proofs that a follower needs: on the last certified block, and at least every LINKS_MAX blocks. The last
-   * block of an epoch needs none. Returns synchronously if none of their epochs has ended.
+   * Adds to consecutive blocks the inclusion proofs that a follower needs: on the last certified block, and at least
+   * every LINKS_MAX blocks. The last block of an epoch needs none.
+   * Returns synchronously if none of their epochs has ended.
    */
   put(blocks: readonly StreamedBlock[]): readonly StreamedBlock[] | Promise<readonly StreamedBlock[]> {
     const first = blocks[0] === undefined ? undefined : decodeHeader(blocks[0].headerBytes);

@@ -15,7 +15,10 @@ export interface GatewayLimits {
   readonly queuedBytesMax: number;
   /** Bundles of one connection whose receipt is outstanding. */
   readonly connectionBundlesMax: number;
-  /** Bundles of all connections whose receipt is outstanding; above half of it a connection gets no more than its even share. */
+  /**
+   * Bundles of all connections whose receipt is outstanding;
+   * above half of it a connection gets no more than its even share.
+   */
   readonly waitingBundlesMax: number;
   /** Bytes of pool memory for all clients of this replica. Other replicas forward their clients' bundles too. */
   readonly poolRoom: number;
@@ -23,7 +26,10 @@ export interface GatewayLimits {
   readonly turnMsMax: number;
   /** Above this many unsent bytes, no blocks or frames are read for a connection. */
   readonly bufferedBytesHigh: number;
-  /** Above this many unsent bytes, a connection is closed as stalled. Lower than the transport's limit, which sends no code. */
+  /**
+   * Above this many unsent bytes, a connection is closed as stalled.
+   * Lower than the transport's limit, which sends no code.
+   */
   readonly bufferedBytesMax: number;
   /** Bytes of block bodies in one frame of a stream, or one read of the log. */
   readonly followBytesMax: number;

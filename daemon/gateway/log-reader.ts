@@ -145,7 +145,9 @@ function certificateOf(bytes: Bytes | null): Certificate | null {
   return certificate;
 }
 
-/** Splits a body into bundles without hashing. The store has checked the bytes, and the follower verifies everything. */
+/**
+ * Splits a body into bundles without hashing. The store has checked the bytes, and the follower verifies everything.
+ */
 function bundlesOf({ height, bytes }: StoredBlock): readonly BundleBytes[] {
   const bundles = splitBody(bytes.body, Number.POSITIVE_INFINITY);
   if ('refused' in bundles) throw new Error(`log: the body of block ${height} is not what was written`);

@@ -42,7 +42,10 @@ export class AnswerQueue {
     this.#send(this.#signer.signFrame({ kind: 'receipts', answer, receipts: receipt === null ? [] : [receipt] }));
   }
 
-  /** [AUTH-5] Answers that no block was searched. The connection stays open, because a client that may not read may still await receipts. */
+  /**
+   * [AUTH-5] Answers that no block was searched.
+   * The connection stays open, because a client that may not read may still await receipts.
+   */
   unsearched({ question, digest }: QueryBundle, height: Height): void {
     this.answer({ question, digest, lowest: asHeight(height + 1), height }, null);
   }

@@ -15,7 +15,10 @@ import { costOf, POOL_LIMITS } from '../../protocol/engine/pool-limits.ts';
 const BUNDLE_COST_MIN = POOL_LIMITS.poolCostMax / POOL_LIMITS.poolBundlesMax;
 export const roomOf = (bundle: SignedBundle): number => Math.max(BUNDLE_COST_MIN, costOf(bundle));
 
-/** [BUD-5] An address may hold as much as is still free. So one address gets half of the room, three get a quarter each, and a newcomer finds some. */
+/**
+ * [BUD-5] An address may hold as much as is still free.
+ * So one address gets half of the room, three get a quarter each, and a newcomer finds some.
+ */
 export class PoolShares {
   /** By address, in the unit of the room. */
   readonly #held = new Map<string, number>();

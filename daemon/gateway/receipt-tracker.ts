@@ -42,7 +42,10 @@ export interface ReceiptWaiter {
 /** `busy`: the replica refuses the bundle, and the tracker could not check whether it was decided before. */
 export type TrackerCode = AdmissionCode | 'busy' | 'bundle-invalid';
 
-/** The result of a search for a bundle. No certified block from `lowest` to `height` holds it, except the one in `found`. */
+/**
+ * The result of a search for a bundle.
+ * No certified block from `lowest` to `height` holds it, except the one in `found`.
+ */
 export interface Looked {
   readonly found: Delivered | null;
   readonly lowest: Height;
@@ -59,7 +62,10 @@ const storedBlocksMax = 4;
 const promptMax = 8;
 /** This many lookups in the log run at once. Further lookups wait in a queue. */
 const lookupsMax = 8;
-/** Above this many queued lookups, refused bundles are not looked up. Queries always are, since each client runs one at a time. */
+/**
+ * Above this many queued lookups, refused bundles are not looked up.
+ * Queries always are, since each client runs one at a time.
+ */
 const lookupsWaitingMax = 4096;
 
 interface Entry {
@@ -267,7 +273,10 @@ export class ReceiptTracker {
     if (code !== 'known') this.#refuse(entry, stored === null ? code : 'busy');
   }
 
-  /** Returns undefined if the lookup was skipped or failed. The store reports read errors, and the replica stops for them. */
+  /**
+   * Returns undefined if the lookup was skipped or failed.
+   * The store reports read errors, and the replica stops for them.
+   */
   async #findQuietly({ digest, waiting: [first] }: Entry): Promise<Delivered | null | undefined> {
     if (this.#lookupQueue.length >= lookupsWaitingMax) return undefined;
     return await this.find(digest, first?.account).catch(() => undefined);
@@ -286,7 +295,10 @@ function tell(entry: Entry, code: TrackerCode, final: boolean): void {
   for (const waiting of entry.waiting) waiting.admission(entry.digest, code, final);
 }
 
-/** Splits rising blocks into those that a certificate covers, their own or a later one's, and those that still lack one (BLK-7). */
+/**
+ * Splits rising blocks into those that a certificate covers, their own or a later one's,
+ * and those that still lack one (BLK-7).
+ */
 export function certify(blocks: readonly Decided[]): { readonly chains: CertifiedChain[]; readonly rest: Decided[] } {
   const chains: CertifiedChain[] = [];
   let open: Decided[] = [];

@@ -19,16 +19,24 @@
 
 import type { ReplicaPort } from '../ports.ts';
 
-/** The backlog in the pool, in seconds of the uplink. It must outlast a busy turn of the event loop, or the uplink idles. */
+/**
+ * The backlog in the pool, in seconds of the uplink.
+ * It must outlast a busy turn of the event loop, or the uplink idles.
+ */
 const BACKLOG_SECONDS = 0.1;
 /** How often a full uplink is checked for room. */
 const CHECK_MS = 5;
-/** [LINK-31] The least gap between paced bundles, for each member. Every replica then checks at most 400 of them in a second, for each key. */
+/**
+ * [LINK-31] The least gap between paced bundles, for each member.
+ * Every replica then checks at most 400 of them in a second, for each key.
+ */
 const GAP_MS_PER_MEMBER = 2.5;
 /** The bytes that each round takes off every debt. */
 const ROUND_BYTES = 4_096;
 
-/** Gives its members equal bytes, however large their pieces are (deficit round robin; Shreedhar and Varghese, 1995). */
+/**
+ * Gives its members equal bytes, however large their pieces are (deficit round robin; Shreedhar and Varghese, 1995).
+ */
 export class DeficitRoundRobin<Member> {
   /** The bytes that each member has had in advance. The first member is the next to be served. */
   readonly #debts = new Map<Member, number>();
@@ -77,7 +85,10 @@ export class UplinkQueue {
     return this.#senders.size === 0 && this.#replica.uplink?.().isFull !== true;
   }
 
-  /** [LINK-30] The size for a new bundle, in bytes. A link that is not full yet may still be thin, so the backlog limits the size then. */
+  /**
+   * [LINK-30] The size for a new bundle, in bytes.
+   * A link that is not full yet may still be thin, so the backlog limits the size then.
+   */
   get bundleBytes(): number {
     const load = this.#replica.uplink?.();
     if (load === undefined) return Number.POSITIVE_INFINITY;
@@ -85,7 +96,10 @@ export class UplinkQueue {
     return Math.max(load.bundleBytes, BACKLOG_SECONDS * load.bytesPerSecond);
   }
 
-  /** [LINK-31] Returns the least time between two paced bundles, in ms. Infinity if links are short of room, since small bundles waste it. */
+  /**
+   * [LINK-31] Returns the least time between two paced bundles, in ms.
+   * Infinity if links are short of room, since small bundles waste it.
+   */
   gapMs(members: number): number {
     const load = this.#replica.uplink?.();
     if (load === undefined || load.isOffering || !this.isFree) return Number.POSITIVE_INFINITY;

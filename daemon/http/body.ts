@@ -11,7 +11,10 @@ import type { PoolShares } from '../gateway/pool-shares.ts';
 import { type Exchange, isFault } from './exchange.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 
-/** Reads the whole body and passes it to `use`, or returns a problem. The memory counts against the address until `use` has ended. */
+/**
+ * Reads the whole body and passes it to `use`, or returns a problem.
+ * The memory counts against the address until `use` has ended.
+ */
 export async function withBody<Result>(
   { request, address }: Exchange,
   { bytesMax, memory }: { readonly bytesMax: number; readonly memory: PoolShares },
@@ -44,7 +47,8 @@ function collect(request: IncomingMessage, bytesMax: number, tooLarge: Problem):
     let bytes = 0;
     request.on('data', (chunk: Buffer) => {
       if (bytes + chunk.length > bytesMax) {
-        // Discard the rest until the request times out. A client that is disconnected while it sends never reads the answer.
+        // Discard the rest until the request times out.
+        // A client that is disconnected while it sends never reads the answer.
         request.removeAllListeners('data');
         request.resume();
         resolve(tooLarge);

@@ -85,7 +85,10 @@ export function receiptsFit(epoch: Epoch, count: number, epochs: Pick<EpochChain
   return 2 * count * proofs.reduce((bytes, proof) => bytes + proof.length, 0) <= epochsCharsMax;
 }
 
-/** Returns the position of the transactions. Unless `epochs` is null, adds a receipt for each, in the format of `synod verify`. */
+/**
+ * Returns the position of the transactions.
+ * Unless `epochs` is null, adds a receipt for each, in the format of `synod verify`.
+ */
 export function committedForm(delivered: Delivered, slice: BundleSlice, epochs: EpochChain | null) {
   const { first, count } = slice;
   const { bundle, receipt, maker } = delivered;
@@ -103,7 +106,10 @@ export function committedForm(delivered: Delivered, slice: BundleSlice, epochs: 
   };
 }
 
-/** [WIRE-26] Returns the same as transactionReceipt in protocol/verify/verify.ts. Reuses the block's tree, so each receipt costs O(log n). */
+/**
+ * [WIRE-26] Returns the same as transactionReceipt in protocol/verify/verify.ts.
+ * Reuses the block's tree, so each receipt costs O(log n).
+ */
 export function transactionReceipts(
   { bundle, receipt, maker }: Delivered,
   { first, count, known = 0 }: BundleSlice,

@@ -21,8 +21,8 @@ export class HostNames {
   }
 
   /**
-   * [HTTP-1] [HTTP-2] Returns why these headers are refused, or null. A program that sends neither header is not a browser. An IP address
-   * needs no check, because a page can rebind only a name to this host.
+   * [HTTP-1] [HTTP-2] Returns why these headers are refused, or null. A program that sends neither header is not a
+   * browser. An IP address needs no check, because a page can rebind only a name to this host.
    */
   refuse({ host = '', origin }: IncomingHttpHeaders): Problem | null {
     const name = nameIn(host);
@@ -40,7 +40,10 @@ export class HostNames {
     );
   }
 
-  /** [HTTP-2] Returns the headers that let a page of a named site read the answer. No cookie counts here, so none is allowed. */
+  /**
+   * [HTTP-2] Returns the headers that let a page of a named site read the answer.
+   * No cookie counts here, so none is allowed.
+   */
   corsHeaders({ host = '', origin }: IncomingHttpHeaders): [name: string, value: string][] {
     if (origin === undefined || !this.#isOwnPage(origin, host)) return [];
     return [
@@ -61,7 +64,10 @@ export class HostNames {
   }
 }
 
-/** Returns the answer to a browser's question before a request, or null for other requests. A browser sends no token with it. */
+/**
+ * Returns the answer to a browser's question before a request, or null for other requests.
+ * A browser sends no token with it.
+ */
 export function preflightReply({ method, headers }: IncomingMessage): Reply | null {
   if (method !== 'OPTIONS' || headers.origin === undefined) return null;
   const allowed = {

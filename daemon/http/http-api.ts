@@ -129,7 +129,10 @@ export class HttpApi {
   readonly #idle = new Set<Duplex>();
   /** Requests being answered, by address. */
   readonly #requests: PoolShares;
-  /** [HTTP-5] The memory of unsent answers. Strangers may reach the first three, which must not take the room of the chain's users. */
+  /**
+   * [HTTP-5] The memory of unsent answers.
+   * Strangers may reach the first three, which must not take the room of the chain's users.
+   */
   readonly #answersBytes = { public: 0, probe: 0, metrics: 0, chain: 0 };
   /** Open requests, without the first two of each connection. */
   #pipelined = 0;
@@ -285,7 +288,10 @@ export class HttpApi {
     });
   }
 
-  /** [HTTP-4] Returns a promise for the end of this response or of its connection. Null if the connection takes no more requests. */
+  /**
+   * [HTTP-4] Returns a promise for the end of this response or of its connection.
+   * Null if the connection takes no more requests.
+   */
   #track(socket: Socket, response: ServerResponse): Promise<void> | null {
     const open = this.#connections.get(socket);
     if (open === undefined || open.size >= this.#limits.pipelinedMax) return null;
@@ -391,7 +397,9 @@ export class HttpApi {
     return { address: clientKey, account };
   }
 
-  /** [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one. */
+  /**
+   * [BUD-6] Holds a refusal back until its address can pay for it. Meanwhile a new connection may displace this one.
+   */
   async #payRefusal(request: IncomingMessage, account: Account): Promise<void> {
     const { socket } = request.resume();
     // With more waiting steps than connections, the client sends without waiting for answers.
@@ -435,7 +443,10 @@ export class HttpApi {
     return reply.status;
   }
 
-  /** [HTTP-7] Writes some of the due answers in each turn. One block can answer thousands of submissions, and votes must not wait for them all. */
+  /**
+   * [HTTP-7] Writes some of the due answers in each turn.
+   * One block can answer thousands of submissions, and votes must not wait for them all.
+   */
   #writeDue(): void {
     for (const write of this.#due.splice(0, this.#limits.answersPerTurnMax)) write();
     if (this.#due.length > 0) setImmediate(() => this.#writeDue());

@@ -50,7 +50,10 @@ export class IdempotencyKeys {
     });
   }
 
-  /** [AUTH-4] If the table is full, the owner with the most keys loses one. So a flood cannot make another token's retry run twice. */
+  /**
+   * [AUTH-4] If the table is full, the owner with the most keys loses one.
+   * So a flood cannot make another token's retry run twice.
+   */
   #set(owner: string, key: string, entry: Entry): void {
     const own = this.#owners.get(owner) ?? new Map<string, Entry>();
     if (!own.delete(key)) this.#size += 1;

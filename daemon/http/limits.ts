@@ -20,7 +20,10 @@ export interface HttpLimits {
   readonly headersMsMax: number;
   /** To the end of the body. */
   readonly requestMsMax: number;
-  /** For a connection between requests. Must exceed a load balancer's timeout (often 60 s), or the balancer may use a closed connection. */
+  /**
+   * For a connection between requests.
+   * Must exceed a load balancer's timeout (often 60 s), or the balancer may use a closed connection.
+   */
   readonly keepAliveMsMax: number;
   /** For a connection without any traffic. Longer than a POST may wait. */
   readonly idleMsMax: number;
@@ -32,13 +35,18 @@ export interface HttpLimits {
   readonly queuedBytesMax: number;
   /** Memory of the answers that are being sent, for each group of routes (HTTP-5). */
   readonly answersBytesMax: number;
-  /** Answers to submissions that are written in one turn of the event loop. Fewer would make smaller bundles, which cost more. */
+  /**
+   * Answers to submissions that are written in one turn of the event loop.
+   * Fewer would make smaller bundles, which cost more.
+   */
   readonly answersPerTurnMax: number;
   /** How long open requests may take when the API closes. */
   readonly closeMsMax: number;
 }
 
-/** [BUD-7] An address may hold this many times the free room. A load balancer is one address, and gets seven eighths. */
+/**
+ * [BUD-7] An address may hold this many times the free room. A load balancer is one address, and gets seven eighths.
+ */
 export const SHARE_FACTOR = 7;
 
 /** Each byte of an answer to a GET is charged as this many hashed bytes, for encoding and copying it. */

@@ -8,7 +8,10 @@ import type { PoolShares } from '../gateway/pool-shares.ts';
 import { DeficitRoundRobin } from '../gateway/uplink-queue.ts';
 import type { Submission } from './submission.ts';
 
-/** The queue's rate is known after this time without a gap. Older measurements lose half of their weight in the same time. */
+/**
+ * The queue's rate is known after this time without a gap.
+ * Older measurements lose half of their weight in the same time.
+ */
 const MEASURED_MS = 2_000;
 
 /** Each transaction is an object of its own, which takes about this much memory beside its bytes. */

@@ -94,7 +94,9 @@ const windowMs = 5_000;
 /** If a window's median delay is above this, the process counts as unresponsive. */
 const medianDelayMsMax = 1_000;
 
-/** Measures the event loop's delay. A replica whose loop stalls looks dead to its peers, so a supervisor should know. */
+/**
+ * Measures the event loop's delay. A replica whose loop stalls looks dead to its peers, so a supervisor should know.
+ */
 export class LoopHealth {
   readonly #delays = new LoopDelays();
   readonly #timer: NodeJS.Timeout;

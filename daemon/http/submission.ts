@@ -46,8 +46,9 @@ export function parseSubmission(
 }
 
 /**
- * Returns a problem if the body is too complex to parse, or null. JSON.parse takes 100 ms for half a megabyte of fields, and 35 ms for as
- * much nesting. A valid body has one comma per transaction and two opening brackets, and neither in its strings.
+ * Returns a problem if the body is too complex to parse, or null. JSON.parse takes 100 ms for half a megabyte of
+ * fields, and 35 ms for as much nesting.
+ * A valid body has one comma per transaction and two opening brackets, and neither in its strings.
  */
 function tooRich(body: Bytes, { bundleTransactionsMax }: Parameters): Problem | null {
   let commas = 0;

@@ -200,8 +200,8 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   }
 
   /**
-   * [EPO-15] Called when the epoch has ended. Bundles in flight continue in the next epoch, without this submitter. Their clients are told
-   * at once where to ask for the receipt.
+   * [EPO-15] Called when the epoch has ended. Bundles in flight continue in the next epoch, without this submitter.
+   * Their clients are told at once where to ask for the receipt.
    */
   leaveEpoch(): void {
     this.drain();
@@ -245,8 +245,9 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     switch (code) {
       case 'sequence-passed':
       case 'busy':
-        // Passed: only this process has the key, and it abandons a session if it does not know whether a bundle was ordered. So this same bundle was
-        // ordered, in blocks that a state transfer skipped. Busy: the tracker could not check whether the bundle was ordered.
+        // Passed: only this process has the key, and it abandons a session if it does not know whether a bundle was
+        // ordered. So this same bundle was ordered, in blocks that a state transfer skipped. Busy: the tracker could
+        // not check whether the bundle was ordered.
         return this.#elsewhere(landed);
       case 'not-granted':
       case 'grant-refused':
@@ -262,7 +263,10 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     }
   }
 
-  /** Refuses an expired bundle only if all blocks that could hold it were searched. After a state transfer, some may be missing. */
+  /**
+   * Refuses an expired bundle only if all blocks that could hold it were searched.
+   * After a state transfer, some may be missing.
+   */
   async #expired(digest: Hash): Promise<void> {
     const looked = await this.#tracker.look(digest).catch(() => null);
     if (looked?.found) return this.delivered([looked.found]);
@@ -274,7 +278,10 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     this.#refuseAll(jobs, 'not-ordered');
   }
 
-  /** Tells the clients where to ask for the receipt. The bundle may be in blocks that this replica lacks, so a retry could order it twice. */
+  /**
+   * Tells the clients where to ask for the receipt.
+   * The bundle may be in blocks that this replica lacks, so a retry could order it twice.
+   */
   #elsewhere({ session, jobs }: Landed): void {
     renew(session);
     for (const job of jobs) {
@@ -298,7 +305,8 @@ export class Submitter implements ReceiptWaiter, BundleSender {
 
   #fill(): void {
     const { uplink } = this.#parts;
-    // [EPO-8] [LINK-34] A control or grant transaction skips the fair queues. It gets its own bundle, so that no other request is refused with it.
+    // [EPO-8] [LINK-34] A control or grant transaction skips the fair queues.
+    // It gets its own bundle, so that no other request is refused with it.
     while (this.#urgent.bytes > 0 && this.#byDigest.size < flightsMax + flightsUsual)
       this.#send(this.#urgent.take(0, 0));
     while (this.#queue.bytes > 0 && uplink.isFree) if (this.sendBundle() === 0) return this.#awaitGap();

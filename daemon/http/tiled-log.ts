@@ -34,7 +34,10 @@ export async function checkpointNote(
   return { status: 200, contentType: 'text/plain; charset=utf-8', body };
 }
 
-/** [WIRE-50] Returns a hash tile or an entry bundle. The address pays before the read, so parallel requests gain nothing. */
+/**
+ * [WIRE-50] Returns a hash tile or an entry bundle.
+ * The address pays before the read, so parallel requests gain nothing.
+ */
 export async function tile({ log }: ReplicaPort, { path, account }: Exchange): Promise<Reply<never> | Problem> {
   const blame = { field: 'path' };
   const wanted = parseTilePath(path.get('path') ?? '');
@@ -56,7 +59,10 @@ export async function tile({ log }: ReplicaPort, { path, account }: Exchange): P
   return { status: 200, contentType: 'application/octet-stream', body: concat(...parts) };
 }
 
-/** Returns the tile that `<L>/<N>[.p/<W>]` names, or null. Slashes may be escaped, because generated clients escape them. */
+/**
+ * Returns the tile that `<L>/<N>[.p/<W>]` names, or null.
+ * Slashes may be escaped, because generated clients escape them.
+ */
 export function parseTilePath(path: string): Tile | null {
   const [, level, index, width] = tilePath.exec(path.replace(/%2f/gi, '/')) ?? [];
   if (index === undefined || Number(level) > levelMax || Number(width) >= TILE_WIDTH) return null;

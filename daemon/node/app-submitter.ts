@@ -89,7 +89,10 @@ export class AppSubmitter {
     return { transactions, bundleBytes };
   }
 
-  /** Returns the submitter. Its key is derived from the node's key, so it needs no file and comes back with every backup. */
+  /**
+   * Returns the submitter. Its key is derived from the node's key,
+   * so it needs no file and comes back with every backup.
+   */
   #submitterOf({ tracker, uplink, now }: Gateway): Submitter {
     const { replica, logger } = this.#parts;
     const nodeKey = this.#parts.nodeKey();

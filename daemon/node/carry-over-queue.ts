@@ -43,7 +43,10 @@ export class CarryOverQueue {
     return this.#waiting.length > 0;
   }
 
-  /** Puts a client's new bundle behind the others; returns false if there is no room. `from`: the protocol of this epoch. */
+  /**
+   * Puts a client's new bundle behind the others; returns false if there is no room. `from`:
+   * the protocol of this epoch.
+   */
   follow(bundle: SignedBundle, from: Protocol): boolean {
     if (this.#waiting.length >= LOOP_LIMITS.bundlesMax || this.#bytes >= LOOP_LIMITS.bundleBytesMax) return false;
     this.#push(bundle, from);

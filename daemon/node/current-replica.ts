@@ -48,8 +48,9 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   }
 
   /**
-   * [EPO-15] [EPO-22] Switches to the next replica at once, with the connections, the pooled bundles, and all input since the epoch ended.
-   * A frame belongs to the member that has its key. [EPO-23] If that key is new, it must belong to the same member.
+   * [EPO-15] [EPO-22] Switches to the next replica at once, with the connections, the pooled bundles, and all input
+   * since the epoch ended. A frame belongs to the member that has its key.
+   * [EPO-23] If that key is new, it must belong to the same member.
    */
   enter(next: Replica, transport: PeerTransport, waiting: readonly SignedBundle[]): void {
     const { members, protocol } = this.#now.document;

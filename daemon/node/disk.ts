@@ -69,7 +69,10 @@ type Sized = Pick<BlockHeader, 'height' | 'payloadBytes' | 'bundleCount'>;
 const bytesOf = ({ payloadBytes, bundleCount }: Sized): number =>
   BLOCK_BYTES + payloadBytes + bundleCount * BUNDLE_BYTES;
 
-/** [DISK-1] Computes how many of the newest blocks fit into a byte limit. Counts written bytes, since files shrink long after a deletion. */
+/**
+ * [DISK-1] Computes how many of the newest blocks fit into a byte limit.
+ * Counts written bytes, since files shrink long after a deletion.
+ */
 export class BlockBudget {
   readonly #bytesMax: number;
   /** Bytes of all blocks up to a height, rising. */

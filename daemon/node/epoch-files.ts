@@ -94,7 +94,9 @@ export async function readEpochs(path: string, genesis: Genesis, logger: Logger)
   return null;
 }
 
-/** Builds an epoch proof from the epoch's last block, certificate and control transaction. Null if the log lacks them. */
+/**
+ * Builds an epoch proof from the epoch's last block, certificate and control transaction. Null if the log lacks them.
+ */
 async function proofOutOf(log: LogStore, epoch: Epoch): Promise<Bytes | null> {
   const height = await lastOf(log, epoch);
   const { blocks } = await log.readDecidedRange({ from: height, to: height, bytesMax: 1 << 20 });

@@ -38,7 +38,10 @@ import type { NodeContext } from './services.ts';
 /** Signatures remembered as valid: a few windows of votes of a large cluster. */
 const SEEN_SIGNATURES_MAX = 8_192;
 
-/** Hooks for tests that put an adversary around a real replica (test/support/lying-replica.ts). Only code can set them: no flag, file or message can. */
+/**
+ * Hooks for tests that put an adversary around a real replica (test/support/lying-replica.ts).
+ * Only code can set them: no flag, file or message can.
+ */
 export interface Between {
   core?(core: Core, membership: { readonly genesis: Genesis; readonly self: ReplicaId }): void;
   peers?(transport: PeerTransport): PeerTransport;

@@ -119,7 +119,9 @@ export class EpochScout {
     this.#schedule(this.#pauseMs * (0.5 + Math.random() / 2));
   }
 
-  /** [EPO-32] Checks for later epochs. Members of an ended epoch could keep a replica there, and sign any blocks for it. */
+  /**
+   * [EPO-32] Checks for later epochs. Members of an ended epoch could keep a replica there, and sign any blocks for it.
+   */
   async #compare(): Promise<void> {
     const { own, epochs, behind, logger } = this.#parts;
     const now = performance.now();
@@ -168,7 +170,10 @@ function sayUnknownRecovery(url: string, { code }: Learnt, logger: Logger): void
     );
 }
 
-/** [EPO-32] Asks every known address for later epochs before this replica trusts its peers. Stores the result in the epochs file. */
+/**
+ * [EPO-32] Asks every known address for later epochs before this replica trusts its peers.
+ * Stores the result in the epochs file.
+ */
 export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logger: Logger): Promise<void> {
   const epochs = (await readEpochs(config.epochsFile, genesis, logger)) ?? new EpochChain({ genesis, crypto: native });
   const before = epochs.last.epoch;
@@ -180,7 +185,10 @@ export async function askBeforeStart(config: NodeConfig, genesis: Genesis, logge
   await writeEpochs(config.epochsFile, epochs, genesis);
 }
 
-/** [DNS-1] Returns the configured addresses, then the last one of each present or former member. A member that often moves counts once. */
+/**
+ * [DNS-1] Returns the configured addresses, then the last one of each present or former member.
+ * A member that often moves counts once.
+ */
 export function knownAddresses(epochs: EpochChain, peers: Iterable<string>): string[] {
   const addresses = new Map<string, string>();
   for (const { members } of epochs.documents)

@@ -319,7 +319,10 @@ export class MemberNode {
     this.#finishSwitch(current);
   }
 
-  /** Takes a guard in quarantine into the epoch. Returns the log if that had to be read for the votes that the guard has forgotten. */
+  /**
+   * Takes a guard in quarantine into the epoch.
+   * Returns the log if that had to be read for the votes that the guard has forgotten.
+   */
   async #carryQuarantine(guard: Guard, { next: { epoch }, endsQuarantine }: EpochEnd): Promise<RecoveredLog | null> {
     if (guard.state.epoch !== epoch) guard.beginEpoch(epoch);
     if (endsQuarantine === true) {
@@ -350,7 +353,9 @@ export class MemberNode {
     return { run: this.#newest, guard, foreseen: connected };
   }
 
-  /** Moves all parts to the next epoch. This must stay synchronous, so that no message finds them in different epochs. */
+  /**
+   * Moves all parts to the next epoch. This must stay synchronous, so that no message finds them in different epochs.
+   */
   #switchEpoch({ run, guard, foreseen }: Prepared, { next, waiting }: EpochEnd): void {
     const { guards, evidence } = this.#parts;
     const { transport, gateway } = this.#services;
@@ -405,7 +410,9 @@ export class MemberNode {
   }
 }
 
-/** [EPO-35] Returns the node's role in this epoch. If the document lists one of the keys, `guard` must be that key's. */
+/**
+ * [EPO-35] Returns the node's role in this epoch. If the document lists one of the keys, `guard` must be that key's.
+ */
 function roleIn(
   { config, keys, epochs, mayObserve }: MemberContext & Pick<Parts, 'epochs'>,
   last: Course['last'],
@@ -436,7 +443,10 @@ function transportEpoch({ config, genesis, guards, epochs, logger }: Parts, { ow
   };
 }
 
-/** Maps peers of the previous epoch run to their numbers in this epoch. Omits peers whose keys are no longer members' keys. */
+/**
+ * Maps peers of the previous epoch run to their numbers in this epoch.
+ * Omits peers whose keys are no longer members' keys.
+ */
 function numbersIn({ members }: EpochDocument, { own }: EpochRun, peers: readonly ReplicaId[]): ReplicaId[] {
   const keys = new Set(peers.map((peer) => toHex(own.members[peer]!.publicKey)));
   return members.filter(({ publicKey }) => keys.has(toHex(publicKey))).map(({ id }) => id);

@@ -42,7 +42,10 @@ export async function loadKeys({ key, nextKey, passphraseFile }: NodeConfig, log
   return keys;
 }
 
-/** Returns the path of a key's sign-state. A key that came after the network was made has that file beside it (`synod keys generate --sign-state`). */
+/**
+ * Returns the path of a key's sign-state. A key that came after the network was made has that file beside it
+ * (`synod keys generate --sign-state`).
+ */
 function signStateOf({ signState }: NodeConfig, keyPath: string): string {
   const beside = `${keyPath}.sign-state`;
   return existsSync(beside) ? beside : signState;
@@ -50,7 +53,10 @@ function signStateOf({ signState }: NodeConfig, keyPath: string): string {
 
 export const hasRun = ({ logDir }: NodeConfig): boolean => existsSync(join(logDir, 'BACKEND'));
 
-/** [FND-4] Binds a founder's sign-state at its first start, if the genesis document gives the key to this member. Returns true if it did. */
+/**
+ * [FND-4] Binds a founder's sign-state at its first start,
+ * if the genesis document gives the key to this member. Returns true if it did.
+ */
 export async function bindFounder(
   config: NodeConfig,
   keys: readonly OwnKey[],
@@ -63,7 +69,9 @@ export async function bindFounder(
   return bindSignState({ path: signStateOf(config, key.path), owner }, hasRun(config));
 }
 
-/** [FND-5] Opens a key's guard, and never creates its file. Otherwise deleting the file would let the key vote twice. */
+/**
+ * [FND-5] Opens a key's guard, and never creates its file. Otherwise deleting the file would let the key vote twice.
+ */
 async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey, chainId: Hash): Promise<Guard> {
   const path = signStateOf(config, keyPath);
   const guard = await openGuard({
@@ -83,7 +91,10 @@ async function openGuardOf(config: NodeConfig, { path: keyPath, secret }: OwnKey
   return guard;
 }
 
-/** [KEY-8] False if this key has no sign-state. If the guard cannot be opened, throws now, before the key becomes a member's key. */
+/**
+ * [KEY-8] False if this key has no sign-state.
+ * If the guard cannot be opened, throws now, before the key becomes a member's key.
+ */
 export async function hasGuard(config: NodeConfig, key: OwnKey, chainId: Hash): Promise<boolean> {
   if (!existsSync(signStateOf(config, key.path))) return false;
   await (await openGuardOf(config, key, chainId)).close();
@@ -91,8 +102,8 @@ export async function hasGuard(config: NodeConfig, key: OwnKey, chainId: Hash): 
 }
 
 /**
- * Opens the guard of the key that signed last, which knows the latest log position. The guard of a replaced key names a position that the
- * log may have dropped long ago.
+ * Opens the guard of the key that signed last, which knows the latest log position. The guard of a replaced key names a
+ * position that the log may have dropped long ago.
  */
 export async function openLatestGuard(config: NodeConfig, keys: readonly OwnKey[], chainId: Hash): Promise<Guard> {
   const paths = keys.map(({ path }) => signStateOf(config, path));
@@ -132,7 +143,10 @@ export const listingIn = (document: EpochDocument, config: NodeConfig, keys: rea
   isMember: !('refused' in membershipIn(document, config, keys)),
 });
 
-/** [AUTH-6] Returns the key with which this node reads from others: its member's key in this epoch, or else its newest key. */
+/**
+ * [AUTH-6] Returns the key with which this node reads from others:
+ * its member's key in this epoch, or else its newest key.
+ */
 export function readingKey(keys: readonly OwnKey[], { members }: EpochDocument): SecretKey {
   const own = keys.find(({ secret }) => members.some(({ publicKey }) => equalBytes(publicKey, secret.publicKey)));
   return (own ?? keys.at(-1)!).secret; // never empty
@@ -150,8 +164,8 @@ export async function guardOf(
 }
 
 /**
- * [EPO-23] Opens the guard of the next key early; null if there is none. Otherwise all members would wait for this disk at the switch.
- * [KEY-8] Also, a guard that cannot be opened would stop this replica at the switch.
+ * [EPO-23] Opens the guard of the next key early; null if there is none. Otherwise all members would wait for this disk
+ * at the switch. [KEY-8] Also, a guard that cannot be opened would stop this replica at the switch.
  */
 export async function openSpare(
   guard: Guard,

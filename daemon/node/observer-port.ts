@@ -86,7 +86,7 @@ export class ObserverPort implements ReplicaPort {
     this.#writingSince = underWay ? this.#parts.now() : null;
   }
 
-  // ---- for the APIs --------------------------------------------------------------------------------------------------
+  // ---- for the APIs -------------------------------------------------------------------------------------------------
 
   submit(): boolean {
     return false;

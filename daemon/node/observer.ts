@@ -57,7 +57,10 @@ const progressMs = 2_000;
 const UNWRITTEN_RECORDS_MAX = 1_024;
 /** Payload bytes of the blocks among them. */
 const UNWRITTEN_BYTES_MAX = 16 << 20;
-/** The size of a write while the observer is far behind. Small writes are slow, because each step waits for a busy thread. */
+/**
+ * The size of a write while the observer is far behind.
+ * Small writes are slow, because each step waits for a busy thread.
+ */
 const BULK_BYTES = 4 * bulkBytesMin;
 const BULK_RECORDS = UNWRITTEN_RECORDS_MAX / 2;
 /** The pause before a retry, if no node is reachable or none has usable data. */
@@ -79,8 +82,8 @@ export interface ObserveOptions {
 }
 
 /**
- * [EPO-17] [EPO-19] Resolves to true when `until` is reached, and to false if aborted. [EPO-32] Also false if a member is catching up, and
- * no reachable node has the next blocks.
+ * [EPO-17] [EPO-19] Resolves to true when `until` is reached, and to false if aborted. [EPO-32] Also false if a member
+ * is catching up, and no reachable node has the next blocks.
  */
 export async function observe(options: ObserveOptions): Promise<boolean> {
   const { config, keys, until, logger, signal } = options;
@@ -213,13 +216,16 @@ function allNodes(config: NodeConfig, epochs: EpochChain): SourceAddress[] {
   return [...members, ...config.sources];
 }
 
-/** [REC-34] True if a recovery has begun the latest epoch, and this log is not there yet. Perhaps only one node has the base. */
+/**
+ * [REC-34] True if a recovery has begun the latest epoch, and this log is not there yet.
+ * Perhaps only one node has the base.
+ */
 const isRecovering = ({ observer, epochs }: Following): boolean =>
   epochs.lastRecovered === epochs.last.epoch && observer.document.epoch < epochs.last.epoch;
 
 /**
- * Connects to the members and the sources. If fewer than f+1 members answer at the configured addresses, tries the epoch's addresses, and
- * then only the sources.
+ * Connects to the members and the sources. If fewer than f+1 members answer at the configured addresses, tries the
+ * epoch's addresses, and then only the sources.
  */
 async function reach(following: Following): Promise<Client | null> {
   const { keys, config, genesis, epochs, logger } = following;
@@ -247,9 +253,9 @@ const warnOfFork = (logger: Logger, source: string): void =>
   );
 
 /**
- * [EPO-30] Asks all nodes for their epochs before trusting any block, because the keys of an ended epoch can sign any history of it. Throws
- * if nodes report different ends and this node cannot choose. That is so if it has stored nothing yet, or [EPO-31] if at least as many
- * configured nodes disagree as agree.
+ * [EPO-30] Asks all nodes for their epochs before trusting any block, because the keys of an ended epoch can sign any
+ * history of it. Throws if nodes report different ends and this node cannot choose. That is so if it has stored nothing
+ * yet, or [EPO-31] if at least as many configured nodes disagree as agree.
  */
 async function learnAll({ observer, learnt, config, epochs, logger }: Following): Promise<void> {
   const asked = new Set<string>();
@@ -280,7 +286,10 @@ async function learnAll({ observer, learnt, config, epochs, logger }: Following)
   if (epochs.last.epoch > before) await learnt();
 }
 
-/** [DNS-1] Returns null at once if the observer is stopped, because dead nodes use up every timeout. A client that comes later is closed. */
+/**
+ * [DNS-1] Returns null at once if the observer is stopped, because dead nodes use up every timeout.
+ * A client that comes later is closed.
+ */
 function reachUnlessStopped(following: Following): Promise<Client | null> {
   const { signal } = following;
   return new Promise((resolve, reject) => {
@@ -295,8 +304,8 @@ function reachUnlessStopped(following: Following): Promise<Client | null> {
 }
 
 /**
- * Follows the chain across epochs; the client finds new members by itself. Returns true if the caller may give up, because no node is
- * reachable or nothing arrived for a minute.
+ * Follows the chain across epochs; the client finds new members by itself. Returns true if the caller may give up,
+ * because no node is reachable or nothing arrived for a minute.
  */
 async function follow(following: Following): Promise<boolean> {
   const { observer, port, write, learnt, isThere, until, config, epochs, logger, signal } = following;
@@ -339,7 +348,8 @@ async function follow(following: Following): Promise<boolean> {
       pump();
     });
   };
-  // Blocks that arrive during a write share the next write. When far behind, wait until the blocks are worth their own files.
+  // Blocks that arrive during a write share the next write.
+  // When far behind, wait until the blocks are worth their own files.
   const pump = () => {
     if (writing !== null || unwritten.length === 0) return;
     const isBehind = client.head().height > observer.height + observer.document.parameters.window;
@@ -380,7 +390,8 @@ async function follow(following: Following): Promise<boolean> {
       port.saw(client.head().height);
       port.took({ block, certificate });
       pump();
-      // Blocks stay in memory until they are written. Wait only until there is room, so that disk and processor work in parallel.
+      // Blocks stay in memory until they are written.
+      // Wait only until there is room, so that disk and processor work in parallel.
       while (writing !== null && isFull()) await writing;
       if (performance.now() - saidAt > progressMs) {
         saidAt = performance.now();
@@ -393,8 +404,8 @@ async function follow(following: Following): Promise<boolean> {
       logger.info({ epoch: observer.document.epoch, height: observer.height }, 'the epoch has ended');
       await flush();
       await learnt();
-      // [EPO-24] The other members begin the epoch before they connect to newcomers. If they cannot begin without this node, join after a
-      // timeout.
+      // [EPO-24] The other members begin the epoch before they connect to newcomers. If they cannot begin without this
+      // node, join after a timeout.
       clearTimeout(leaving ?? undefined);
       leaving = isThere() ? setTimeout(end, observer.document.parameters.viewTimeoutMs) : null;
     }
@@ -416,7 +427,10 @@ async function follow(following: Following): Promise<boolean> {
   return isIdle;
 }
 
-/** [EPO-20] Installs a checkpoint above the head, from any node or else from a recovery (REC-33). False if there is none. */
+/**
+ * [EPO-20] Installs a checkpoint above the head, from any node or else from a recovery (REC-33).
+ * False if there is none.
+ */
 async function takeCheckpoint(following: Following, client: Client): Promise<boolean> {
   const { observer, config, genesis, epochs, keys, logger } = following;
   const signer = clientSigner(readingKey(keys, epochs.last), genesis.chainId);

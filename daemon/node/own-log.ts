@@ -66,9 +66,9 @@ export async function openOwnLog(
 }
 
 /**
- * [REC-24] If an accepted recovery has ended this log's epoch or a later one, decides the blocks up to the end and writes the next epoch's state. If a
- * block is missing, the log stays unchanged, and the node fetches the blocks from others (EPO-19). A crash is harmless, because the next
- * start repeats this.
+ * [REC-24] If an accepted recovery has ended this log's epoch or a later one, decides the blocks up to the end and
+ * writes the next epoch's state. If a block is missing, the log stays unchanged, and the node fetches the blocks from
+ * others (EPO-19). A crash is harmless, because the next start repeats this.
  */
 async function recoverEpoch(own: OwnLog, { config, genesis, logger }: Omit<OwnLogOptions, 'floor'>): Promise<OwnLog> {
   const { log, recovered } = own;

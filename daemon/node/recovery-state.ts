@@ -39,8 +39,8 @@ export async function packState(log: Pick<LogStore, 'readCheckpoint' | 'readStat
 }
 
 /**
- * Returns the state if a quorum has signed it, in the epoch that the recovery ends or in the one before. Otherwise null.
- * The keys of older epochs do not count, because they may have been stolen since.
+ * Returns the state if a quorum has signed it, in the epoch that the recovery ends or in the one before. Otherwise
+ * null. The keys of older epochs do not count, because they may have been stolen since.
  */
 export function openState(bytes: Bytes | null, epochs: EpochChain, ended: number): FetchedState | null {
   const limits = { bytesMax: STATE_BYTES_MAX, depthMax: 1, valuesMax: 3 + STATE_CHUNKS };

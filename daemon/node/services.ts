@@ -100,7 +100,10 @@ export interface Services {
   readonly gateway: Gateway;
   readonly transport: Transport;
   readonly addresses: { readonly listen: string; readonly http: string | null };
-  /** Refuses new requests, waits for `finish`, and then disconnects the clients. The ports stay open until `resources` closes. */
+  /**
+   * Refuses new requests, waits for `finish`, and then disconnects the clients.
+   * The ports stay open until `resources` closes.
+   */
   drain(finish?: () => Promise<void>): Promise<void>;
 }
 

@@ -24,7 +24,10 @@ const SLOTS_MIN = 2;
 const CLIENTS_FIRST = 1024;
 const HTTP_FIRST = 512;
 
-/** [NET-5] Returns the limits of the transport, the client API and the HTTP API, and the limit of open files that all settings need. */
+/**
+ * [NET-5] Returns the limits of the transport, the client API and the HTTP API,
+ * and the limit of open files that all settings need.
+ */
 export function socketLimits(
   { limits }: Pick<NodeConfig, 'limits'>,
   members: number,

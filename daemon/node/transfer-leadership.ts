@@ -17,7 +17,10 @@ export interface TransferAnswer {
   readonly after: string | null;
 }
 
-/** The command creates `request`. The node deletes that file when it begins, and writes `answer` as JSON when it has finished. */
+/**
+ * The command creates `request`.
+ * The node deletes that file when it begins, and writes `answer` as JSON when it has finished.
+ */
 export const transferFiles = ({ dataDir }: NodeConfig) => ({
   request: join(dataDir, 'transfer-leadership'),
   answer: join(dataDir, 'transfer-leadership-answer'),

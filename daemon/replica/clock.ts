@@ -24,14 +24,18 @@ export class Clock {
     this.#monotonicBegan = monotonic();
   }
 
-  /** Returns whole milliseconds since 1970: the wall clock at the start, plus the monotonic time since then. Never decreases. */
+  /**
+   * Returns whole milliseconds since 1970: the wall clock at the start, plus the monotonic time since then.
+   * Never decreases.
+   */
   now(): Millis {
     return asMillis(Math.floor(this.#now));
   }
 
   /**
-   * How far the wall clock is ahead of `now`, in whole milliseconds; negative: behind. A change of one millisecond is ignored, because
-   * the wall clock has no finer steps. Otherwise every other step of the core would get, and record, a new value.
+   * How far the wall clock is ahead of `now`, in whole milliseconds; negative: behind. A change of one millisecond is
+   * ignored, because the wall clock has no finer steps.
+   * Otherwise every other step of the core would get, and record, a new value.
    */
   wallAheadMs(): number {
     const aheadMs = Math.round(this.#readWall() - this.#now);

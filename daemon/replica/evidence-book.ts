@@ -44,7 +44,9 @@ import { encodeFrame } from '../../protocol/wire/codec.ts';
 import { writeWhole } from '../../storage/files.ts';
 import type { Logger, Meter } from '../ports.ts';
 
-/** [ACC-2] The oldest pieces are kept, because later offences prove nothing more. Of the new-views, the newest are kept. */
+/**
+ * [ACC-2] The oldest pieces are kept, because later offences prove nothing more. Of the new-views, the newest are kept.
+ */
 export const EVIDENCE_LIMITS = {
   piecesPerMemberMax: 16,
   bytesPerMemberMax: 4 << 20,
@@ -115,7 +117,10 @@ export class EvidenceBook implements EvidenceSource {
     this.#options = options;
   }
 
-  /** Loads the stored files. An invalid file is logged and left unchanged. @throws a system error if the directory is not accessible */
+  /**
+   * Loads the stored files. An invalid file is logged and left unchanged.
+   * @throws a system error if the directory is not accessible
+   */
   static async open(options: EvidenceOptions): Promise<EvidenceBook> {
     const book = new EvidenceBook(options);
     await mkdir(options.directory, { recursive: true, mode: 0o700 });
@@ -154,7 +159,10 @@ export class EvidenceBook implements EvidenceSource {
     return [...this.#newViews.values()].sort((a, b) => a.epoch - b.epoch || a.view - b.view);
   }
 
-  /** [ACC-2] Stores a pair of conflicting statements. If the offence is already proven or there is no room, only counts it. */
+  /**
+   * [ACC-2] Stores a pair of conflicting statements.
+   * If the offence is already proven or there is no room, only counts it.
+   */
   found({ culprit, first, second }: Evidence): void {
     const { genesis, document, epochs, crypto, meter, logger } = this.#options;
     const peer = document.members[culprit]?.name ?? String(culprit);
@@ -208,7 +216,10 @@ export class EvidenceBook implements EvidenceSource {
     return bytes === null ? null : this.#proven(bytes);
   }
 
-  /** [WIRE-37] Adds the epoch proofs, for a reader that has only the genesis document. On disk they are stored once, in the epochs file. */
+  /**
+   * [WIRE-37] Adds the epoch proofs, for a reader that has only the genesis document.
+   * On disk they are stored once, in the epochs file.
+   */
   #proven(bytes: Bytes): Bytes {
     const { genesis, epochs, crypto } = this.#options;
     const records = epochs === undefined ? [] : decodeEvidenceFile(bytes, genesis.chainId);

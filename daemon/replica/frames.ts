@@ -50,7 +50,9 @@ export function frameInbox({ core, shares, verify, meter, now, refused, requeste
   return new PeerInbox({ core, shares, opener, now, refused, requested, dropped });
 }
 
-/** Returns a context in which the peer already has this key, only to open its frame. The content is verified as usual. */
+/**
+ * Returns a context in which the peer already has this key, only to open its frame. The content is verified as usual.
+ */
 const underKey = (verify: VerifyContext, from: ReplicaId, publicKey: Bytes): VerifyContext => ({
   ...verify,
   members: verify.members.map((member) => (member.id === from ? { ...member, publicKey } : member)),

@@ -43,8 +43,8 @@ export class LoopLag {
   }
 
   /**
-   * Returns the whole milliseconds of stall since the last call. Called for each core step. `lateMs` is the step's delay, which the core
-   * sees by itself. `oldestFrameAt` is the arrival time of the oldest unread frame, or null.
+   * Returns the whole milliseconds of stall since the last call. Called for each core step. `lateMs` is the step's
+   * delay, which the core sees by itself. `oldestFrameAt` is the arrival time of the oldest unread frame, or null.
    */
   take(lateMs: number, oldestFrameAt: number | null): number {
     const now = this.#now();
@@ -59,7 +59,10 @@ export class LoopLag {
     return Math.floor(Math.max(behind ? since : 0, this.#delayMs(now)));
   }
 
-  /** [LINK-4] Returns the longest delay of a usual heartbeat, if that has changed much since it was last returned. Otherwise null. */
+  /**
+   * [LINK-4] Returns the longest delay of a usual heartbeat,
+   * if that has changed much since it was last returned. Otherwise null.
+   */
   takeUsualMs(): number | null {
     if (Math.abs(this.#usualMs - this.#reportedMs) < RESOLUTION_MS / 2 + this.#reportedMs / 4) return null;
     this.#reportedMs = Math.round(this.#usualMs);

@@ -105,7 +105,8 @@ export class Speaker implements Voice {
     if (this.#writing !== null || this.#stopped) return;
     const { due } = this.#persister;
     if (due === 'now') {
-      // Write after the sockets are flushed (transport/connection.ts), so that peers check a proposal while the primary stores it.
+      // Write after the sockets are flushed (transport/connection.ts),
+      // so that peers check a proposal while the primary stores it.
       if (!this.#persisting) process.nextTick(() => this.#persist());
       this.#persisting = true;
     }
@@ -168,8 +169,8 @@ export class Speaker implements Voice {
   // ---- sending ----------------------------------------------------------------------------------------------------
 
   /**
-   * Signs and sends at once a message that is not a pledge. A proposal's signature is this replica's prepare, which the guard allows before
-   * the mark is written. Returns the size of the payload.
+   * Signs and sends at once a message that is not a pledge. A proposal's signature is this replica's prepare, which the
+   * guard allows before the mark is written. Returns the size of the payload.
    */
   sendStatement(to: Audience, message: Exclude<ReplicaMessage, ReplicaPledge>): number {
     const { guard, self } = this.#parts;
@@ -188,8 +189,8 @@ export class Speaker implements Voice {
   }
 
   /**
-   * Returns null if the proposal contradicts an earlier signature, or if such a conflict has burned the view (GRD-17). The guard then
-   * refuses the matching prepare too, and the core is told. Any other refusal is a bug.
+   * Returns null if the proposal contradicts an earlier signature, or if such a conflict has burned the view (GRD-17).
+   * The guard then refuses the matching prepare too, and the core is told. Any other refusal is a bug.
    */
   #signProposal({ view, block }: PrePrepare): Bytes | null {
     const { epoch, height } = block.header;

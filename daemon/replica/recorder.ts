@@ -79,7 +79,10 @@ export interface RecorderOptions {
 export const RECORDER_LIMITS = {
   /** A new segment replaces the oldest, so three quarters of the ring always remain. */
   segments: 4,
-  /** The file limit, which allows for small segments that ended early. A ring of many GiB may have twice the files that fill it. */
+  /**
+   * The file limit, which allows for small segments that ended early.
+   * A ring of many GiB may have twice the files that fill it.
+   */
   filesMin: 64,
   /** If more bytes wait for the disk, the segment ends early. Its initial state does not count. */
   waitingBytesMax: 16 << 20,

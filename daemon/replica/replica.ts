@@ -251,7 +251,10 @@ export class Replica implements PeerEvents {
     if (proposed !== null) this.#phases.saw(proposed);
   }
 
-  /** Steps the core, and stores its evidence even if it throws. The evidence may be the reason for the throw (REC-9, PBFT-C-3). */
+  /**
+   * Steps the core, and stores its evidence even if it throws.
+   * The evidence may be the reason for the throw (REC-9, PBFT-C-3).
+   */
   #stepped(inputs: readonly Input[], now: Millis): Ready {
     const { core, evidence, recorder } = this.#parts;
     try {
@@ -339,7 +342,10 @@ export class Replica implements PeerEvents {
     for (const subscriber of this.#subscribers) subscriber.ended?.(end, written);
   }
 
-  /** Sets the timer. Nearly every step moves the wake time later, so an earlier timer is left to fire and is then set again. */
+  /**
+   * Sets the timer. Nearly every step moves the wake time later,
+   * so an earlier timer is left to fire and is then set again.
+   */
   #setAlarm(): void {
     if (this.#alarm !== null) {
       if (this.#alarmAt <= this.#loop.wakeAt) return;
@@ -363,7 +369,8 @@ export class Replica implements PeerEvents {
     if (open >= LOOP_LIMITS.requestsPerPeerMax) return;
     this.#requests.set(from, open + 1);
     const charge = (ms: number) => this.#shares?.charge(from, 'bulk', ms);
-    // [SHARE-1] Blocks are paid in advance. Otherwise many large answers would be under way before the first is charged.
+    // [SHARE-1] Blocks are paid in advance.
+    // Otherwise many large answers would be under way before the first is charged.
     const isLarge = request.kind === 'fetch-blocks' || request.kind === 'fetch-block';
     const advanceMs = isLarge ? 4 * SHARE_PRICES.byteOut * FRAME_BYTES_MAX : 0;
     charge(advanceMs);
@@ -431,7 +438,10 @@ export class Replica implements PeerEvents {
     };
   }
 
-  /** [PLACE-6] Gives up the lead. Returns the primary's names before and after, when another member leads, or else after four view timeouts. */
+  /**
+   * [PLACE-6] Gives up the lead.
+   * Returns the primary's names before and after, when another member leads, or else after four view timeouts.
+   */
   async transferLeadership(): Promise<{ before: string | null; after: string | null }> {
     const leader = () => {
       const { phase, primary } = this.view.core.explain();

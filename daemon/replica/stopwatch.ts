@@ -7,10 +7,15 @@
 /** Some systems count processor time in coarse ticks, so shorter times are taken from the clock. */
 const TICK_MS = 2;
 
-/** The last reading of the processor time. A reading is a system call, so all work that begins within a tick shares one. */
+/**
+ * The last reading of the processor time. A reading is a system call, so all work that begins within a tick shares one.
+ */
 let reading = { at: Number.NEGATIVE_INFINITY, usage: process.cpuUsage() };
 
-/** Returns a function that tells the processor time since this call, in milliseconds. It may tell about a tick too much, never too little. */
+/**
+ * Returns a function that tells the processor time since this call, in milliseconds.
+ * It may tell about a tick too much, never too little.
+ */
 export function stopwatch(): () => number {
   const began = performance.now();
   if (began - reading.at > TICK_MS) reading = { at: began, usage: process.cpuUsage() };

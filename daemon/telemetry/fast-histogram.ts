@@ -10,7 +10,9 @@ import { assert } from '../../protocol/base/assert.ts';
 
 export type Labels = Readonly<Record<string, string>>;
 
-/** A series with more label sets than this folds the rest into 'other': a label must never become a way to fill memory. */
+/**
+ * A series with more label sets than this folds the rest into 'other': a label must never become a way to fill memory.
+ */
 const labelSetsMax = 1024;
 
 /** One value of type C for each set of labels. */

@@ -124,7 +124,9 @@ export class Poller {
     this.#talk?.send({ kind: 'query-explain', nonce: this.#query.nonce });
   }
 
-  /** [CON-3] Returns why the message is refused, or null. Anybody on the path can cause a refusal, so it accuses nobody. */
+  /**
+   * [CON-3] Returns why the message is refused, or null. Anybody on the path can cause a refusal, so it accuses nobody.
+   */
   #take(message: GatewayMessage, { kind, payload, signature }: Frame): string | null {
     const { epochs, crypto, learnsEpochs } = this.#request;
     const { chainId } = epochs.last;

@@ -45,7 +45,10 @@ export class NetworkWatch {
     this.overview = new Overview(parts);
   }
 
-  /** Returns the snapshot of the latest answers. From now on, asks each member every `pauseMs`; null ends all connections. */
+  /**
+   * Returns the snapshot of the latest answers. From now on, asks each member every `pauseMs`;
+   * null ends all connections.
+   */
   look(pauseMs: number | null = POLL_MS): NetworkSnapshot {
     const { epochs, own, localNode } = this.#parts;
     const { members } = epochs.last;
@@ -57,7 +60,10 @@ export class NetworkWatch {
     return this.overview.update(answers, performance.now());
   }
 
-  /** [CON-7] Waits until each member has answered or failed. If something is wrong and unless `isBrief`, watches a moment longer, to expose false reports. */
+  /**
+   * [CON-7] Waits until each member has answered or failed. If something is wrong and unless `isBrief`, watches a
+   * moment longer, to expose false reports.
+   */
   async checkHealth({ isBrief = false, look = () => this.look() }): Promise<NetworkSnapshot> {
     const { timeoutMs } = this.#parts;
     const isGathered = () => [...this.pollers.values()].every(({ isSettled }) => isSettled);

@@ -46,7 +46,8 @@ export class Acceptors {
         if (!server.listening) copy.close();
         if (left === 0) child.kill();
       });
-      // Given the server itself, the child would accept connections too. Node's cluster module also sends the bare handle.
+      // Given the server itself, the child would accept connections too.
+      // Node's cluster module also sends the bare handle.
       child.send(ACCEPTORS, (server as Server & { _handle: Server })._handle);
     } catch (error) {
       onError(error);

@@ -39,7 +39,9 @@ interface Entry {
 export class HandshakeAdmission {
   readonly #limits: AdmissionLimits;
   readonly #sockets = new Set<Socket>();
-  /** Oldest first, by `address:port` of the other end. That is the same on a TLS socket and on the TCP socket under it. */
+  /**
+   * Oldest first, by `address:port` of the other end. That is the same on a TLS socket and on the TCP socket under it.
+   */
   readonly #waiting = new Map<string, Entry>();
   readonly #strangers = new Crowd<Entry>();
   readonly #members = new Crowd<Entry>();

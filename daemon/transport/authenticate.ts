@@ -47,9 +47,14 @@ export interface AuthenticateOptions {
   readonly side: 'initiator' | 'responder';
   /** The key that must answer; null: any that the rules allow. */
   readonly expected: Bytes | null;
-  /** [NET-1] True if the handshake must sign the TLS connection under it. A client's hello can decline that (WIRE-51). */
+  /**
+   * [NET-1] True if the handshake must sign the TLS connection under it. A client's hello can decline that (WIRE-51).
+   */
   readonly isBound: boolean;
-  /** Gets the key that the first frame claims, before any signature is checked. Calls `goOn` now, later or never. Default: now. */
+  /**
+   * Gets the key that the first frame claims, before any signature is checked.
+   * Calls `goOn` now, later or never. Default: now.
+   */
   readonly admit?: (key: Bytes, goOn: () => void) => void;
   /** Called once on success. The callee then owns the connection's handlers. */
   readonly done: (peer: RemoteEnd, session: ConnectionKeys) => void;
@@ -122,7 +127,10 @@ export function authenticate({
   for (const message of handshake.start()) connection.send(signedFrame(message, credentials));
 }
 
-/** [EPO-23] Returns the frame that must precede any use of the current key. Null if the other end already knows this key. */
+/**
+ * [EPO-23] Returns the frame that must precede any use of the current key.
+ * Null if the other end already knows this key.
+ */
 export function rekeyFrame(session: ConnectionKeys, credentials: Credentials): Bytes | null {
   const message = session.renew({ key: credentials.key, epoch: credentials.epoch() });
   return message === null ? null : signedFrame(message, credentials);

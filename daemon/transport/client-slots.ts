@@ -48,7 +48,10 @@ export class ClientSlots<Client extends SlotClient> {
     this.#limits = limits;
   }
 
-  /** [NET-4] Returns the client that must leave for this one; null if there is room. Returns the newcomer itself if all others come first. */
+  /**
+   * [NET-4] Returns the client that must leave for this one; null if there is room.
+   * Returns the newcomer itself if all others come first.
+   */
   add(client: Client): Client | null {
     const isGranted = this.#hasGrantedSlot(client);
     const leaves = this.#displacedBy(client, client.isNamed || isGranted);
@@ -84,7 +87,10 @@ export class ClientSlots<Client extends SlotClient> {
     this.#strangers.delete(client);
   }
 
-  /** Makes regulars of strangers that have been served for a while. An attacker can wait too, so regulars get only half of the slots. */
+  /**
+   * Makes regulars of strangers that have been served for a while.
+   * An attacker can wait too, so regulars get only half of the slots.
+   */
   promote(now: number): void {
     const { clientsMax, connectionsPerAddressMax, regularAfterMs } = this.#limits;
     for (const client of this.#granted) {

@@ -22,8 +22,8 @@ export interface ClientSocket {
   /** Bytes given to `send` that the system has not taken yet. */
   readonly bufferedBytes: number;
   /**
-   * Never throws, and does nothing after the close. Announces a new key of this replica before using it. Above client.socketBytesMax,
-   * closes the connection with `reader-stalled`.
+   * Never throws, and does nothing after the close. Announces a new key of this replica before using it. Above
+   * client.socketBytesMax, closes the connection with `reader-stalled`.
    */
   send(frame: Bytes): void;
   /** Ends the connection with a stable code; `closed` follows. */

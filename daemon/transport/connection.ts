@@ -31,7 +31,9 @@ import { FrameMeter } from './frame-meter.ts';
 import type { ConnectionLimits, TransportOptions } from './options.ts';
 import type { Flow } from './tally.ts';
 
-/** WebSocket close codes: RFC 6455 section 7.4.1, and ours from 4000 on. The reason is always the stable code in words. */
+/**
+ * WebSocket close codes: RFC 6455 section 7.4.1, and ours from 4000 on. The reason is always the stable code in words.
+ */
 export const closeCode = {
   goingAway: 1001,
   protocol: 1002,
@@ -44,7 +46,10 @@ export const closeCode = {
   punished: 4003,
 } as const;
 
-/** A scrap is a small piece that ends no frame. Nobody is charged for a frame until it ends, and each piece costs a read. */
+/**
+ * A scrap is a small piece that ends no frame.
+ * Nobody is charged for a frame until it ends, and each piece costs a read.
+ */
 const SCRAP_BYTES_MAX = 1024;
 const SCRAPS_PER_SECOND_MAX = 4096;
 /** What is still read after this side has closed. A frame or a piece counts as a scrap at least. */
@@ -75,7 +80,10 @@ export class Connection {
   /** When the last answered ping was sent, or else when the connection was opened. */
   provenAt: number;
   onFrame: (bytes: Bytes) => void = () => {};
-  /** Called exactly once. The code is ours if this side closed. Otherwise it is `closed`, or `peer: ` and the other side's reason. */
+  /**
+   * Called exactly once. The code is ours if this side closed. Otherwise it is `closed`, or `peer: ` and the other
+   * side's reason.
+   */
   onClose: (code: string) => void = () => {};
   /** The socket has room again after `bufferedBytes` was beyond its limit. */
   onDrain: () => void = () => {};
@@ -227,8 +235,8 @@ export class Connection {
       if (this.#probeUntil !== undefined) this.#probeUntil += stalledMs;
     }
     if (this.#pinged === '' && now - this.#pingedAt >= this.#options.pingIntervalMs) this.#ping(now);
-    // A peer that reads our backlog is alive, even if the ping is still queued. Only a backlog from the last sweep counts, because the
-    // kernel accepts some data without any reader.
+    // A peer that reads our backlog is alive, even if the ping is still queued. Only a backlog from the last sweep
+    // counts, because the kernel accepts some data without any reader.
     const buffered = this.#socket.writableLength;
     const flushed = this.#sentBytes - buffered;
     if (buffered > 0 && this.#backlogged && flushed > this.#flushedBytes) this.#showsLife(now);
@@ -367,8 +375,8 @@ const wsRefusals: Readonly<Record<string, string>> = {
 };
 
 /**
- * Copies a small frame, so that a stored vote does not keep a read buffer of up to 64 KiB alive. Buffer's pool of 8 KiB limits the waste.
- * Measured on Node 20.20 with 200 bytes: 0.2 us, against 0.7 us for a separate allocation.
+ * Copies a small frame, so that a stored vote does not keep a read buffer of up to 64 KiB alive. Buffer's pool of 8 KiB
+ * limits the waste. Measured on Node 20.20 with 200 bytes: 0.2 us, against 0.7 us for a separate allocation.
  */
 function detached(data: Buffer): Bytes {
   return data.length * 2 < data.buffer.byteLength ? Buffer.from(data) : data;

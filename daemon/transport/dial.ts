@@ -19,7 +19,10 @@ import type { TransportOptions } from './options.ts';
 export interface DialTls {
   /** PEM. Default: the system's authorities. */
   readonly ca?: string;
-  /** Default true. The handshake proves the peer's key either way; TLS adds privacy, and only if the certificate is checked. */
+  /**
+   * Default true. The handshake proves the peer's key either way;
+   * TLS adds privacy, and only if the certificate is checked.
+   */
   readonly rejectUnauthorized?: boolean;
 }
 
@@ -59,8 +62,8 @@ export function dial({ url, keyHint, tls, options, opened, failed }: DialOptions
     maxBufferedChunks: options.messageChunksMax,
     maxHeaderSize: options.headerBytesMax,
     closeTimeout: options.closeMsMax,
-    // RFC 6455 requires unpredictable masks, so that browsers cannot attack proxies with chosen bytes. Between replicas a zero mask is
-    // enough, and saves a copy of a broadcast frame for each peer.
+    // RFC 6455 requires unpredictable masks, so that browsers cannot attack proxies with chosen bytes. Between replicas
+    // a zero mask is enough, and saves a copy of a broadcast frame for each peer.
     generateMask: (mask: Buffer) => mask.fill(0),
   };
   const way = isProxied(url)
@@ -102,8 +105,8 @@ const TEST_PINGS = 32;
 const TEST_PAYLOAD = Buffer.alloc(125);
 
 /**
- * [WHY-22] True if a new connection opens, and then loses a burst of 4 KiB. No backlog waits in front of this burst, and a slow opening
- * extends its time. So a full or thin uplink passes the test.
+ * [WHY-22] True if a new connection opens, and then loses a burst of 4 KiB. No backlog waits in front of this burst,
+ * and a slow opening extends its time. So a full or thin uplink passes the test.
  */
 export function losesLargePackets(target: Omit<DialOptions, 'opened' | 'failed'>): Promise<boolean> {
   const began = performance.now();

@@ -48,7 +48,10 @@ export class PeerFailure {
     this.#refused = wire === null ? { builds, at: this.#context.now() } : null;
   }
 
-  /** [WHY-20] Logs the reason when it changes. `known`: a problem that needs no dial. `isStuck`: a lane of a connected peer is silent. */
+  /**
+   * [WHY-20] Logs the reason when it changes. `known`: a problem that needs no dial. `isStuck`:
+   * a lane of a connected peer is silent.
+   */
   sweep(now: number, known: string | null, isStuck: boolean): void {
     if ((isStuck || this.#losses > 0) && now >= this.#testAt) void this.#test();
     const builds = this.#refused !== null && now - this.#refused.at < REMEMBER_MS ? this.#refused.builds : undefined;

@@ -22,7 +22,9 @@ function extendedLengthBytes(shortLength: number): number {
 export class FrameMeter {
   /** Control frames whose header has been seen. Only grows. */
   controlFrames = 0;
-  /** The current frame's header: bytes read, total size (known from the second byte), and the end of the length field. */
+  /**
+   * The current frame's header: bytes read, total size (known from the second byte), and the end of the length field.
+   */
   #headerRead = 0;
   #headerLength = 2;
   #lengthEnd = 2;
@@ -55,7 +57,10 @@ export class FrameMeter {
       this.#unfinished = { started: this.#started, since: now, bytes: this.#messageBytes };
   }
 
-  /** True if the current message arrives slower than `bytesPerSecond`, after `graceMs`. Pings inside the message do not count. */
+  /**
+   * True if the current message arrives slower than `bytesPerSecond`, after `graceMs`.
+   * Pings inside the message do not count.
+   */
   tooSlow(now: number, bytesPerSecond: number, graceMs: number): boolean {
     if (this.#unfinished === undefined) return false;
     const counted = now - this.#unfinished.since - graceMs;

@@ -15,7 +15,10 @@ export interface ConnectionLimits {
   /** Beyond these the connection is not read until the second is over: a flood waits in its sender's own buffers. */
   readonly ingressFramesPerSecondMax: number;
   readonly ingressBytesPerSecondMax: number;
-  /** Above this many buffered bytes, frames are queued (lanes) or the connection is closed (clients). One turn may exceed it. */
+  /**
+   * Above this many buffered bytes, frames are queued (lanes) or the connection is closed (clients).
+   * One turn may exceed it.
+   */
   readonly socketBytesMax: number;
 }
 
@@ -26,7 +29,10 @@ export interface LaneLimits extends ConnectionLimits {
 }
 
 export interface TransportOptions {
-  /** The largest WebSocket message: the largest frame, plus room for a changed envelope. A larger one closes the connection. */
+  /**
+   * The largest WebSocket message: the largest frame, plus room for a changed envelope.
+   * A larger one closes the connection.
+   */
   readonly messageBytesMax: number;
   /** Fragments of one message. Ours are sent whole. */
   readonly messageFragmentsMax: number;

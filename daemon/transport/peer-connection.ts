@@ -31,10 +31,15 @@ import { type Connection, closeCode } from './connection.ts';
 import type { Context } from './context.ts';
 import { type Dialled, type DialTls, dial, losesLargePackets } from './dial.ts';
 
-/** The dialled side sends this first, to accept the connection. It is MessagePack's nil, which is never a valid frame. */
+/**
+ * The dialled side sends this first, to accept the connection. It is MessagePack's nil, which is never a valid frame.
+ */
 const WELCOME: Bytes = Uint8Array.of(0xc0);
 
-/** The numbers of both ends in the current epoch. The same end is always lower, because members keep their order (EPO-22). */
+/**
+ * The numbers of both ends in the current epoch.
+ * The same end is always lower, because members keep their order (EPO-22).
+ */
 export interface ConnectionEnds {
   readonly self: ReplicaId;
   readonly peer: ReplicaId;
@@ -67,7 +72,10 @@ export interface PeerConnectionParts {
   readonly failed: (problem: string) => void;
 }
 
-/** The keys that the other end has proved (EPO-23). `current`: the current one. `ahead`: also the next one. `none`: neither. */
+/**
+ * The keys that the other end has proved (EPO-23). `current`: the current one. `ahead`: also the next one.
+ * `none`: neither.
+ */
 type ProvenKeys = 'current' | 'ahead' | 'none';
 
 interface Live {
@@ -152,8 +160,8 @@ export class PeerConnection {
   }
 
   /**
-   * [EPO-22] [EPO-23] Enters an epoch with new numbers and perhaps new keys, without calling the owner. `isAnew` is true if either key has
-   * changed. A lane without a connection then dials at once.
+   * [EPO-22] [EPO-23] Enters an epoch with new numbers and perhaps new keys, without calling the owner. `isAnew` is
+   * true if either key has changed. A lane without a connection then dials at once.
    */
   enter(ends: ConnectionEnds, key: Bytes, isAnew: boolean): void {
     const isSameKey = equalBytes(this.#key, key);
@@ -221,7 +229,10 @@ export class PeerConnection {
     this.#live?.connection.probe();
   }
 
-  /** [SHARE-2] Stops reading while the replica cannot take this peer's frames. The kernel's buffers fill, and the rest waits at the sender. */
+  /**
+   * [SHARE-2] Stops reading while the replica cannot take this peer's frames.
+   * The kernel's buffers fill, and the rest waits at the sender.
+   */
   #pushBack(): void {
     const isOverloaded = !this.#closed && this.#parts.overloaded(this.#parts.lane);
     if (isOverloaded && !this.#paused) this.#context.tally.count('synod_transport_overloads_total');

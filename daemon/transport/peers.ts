@@ -104,7 +104,10 @@ export interface TransportConfig extends TransportEpoch {
   readonly events: PeerEvents;
   /** A client has proved its key. Absent: clients are refused. */
   readonly onClient?: (socket: ClientSocket) => ClientSocketEvents;
-  /** [SHARE-2] While this returns true, the peer's lane is not read. For the vote lane, its new connections are refused too. */
+  /**
+   * [SHARE-2] While this returns true, the peer's lane is not read.
+   * For the vote lane, its new connections are refused too.
+   */
   readonly overloaded: (peer: ReplicaId, lane: Lane) => boolean;
   readonly meter: Meter;
   readonly log: Log;
@@ -146,7 +149,10 @@ export class Transport implements PeerTransport {
   #sweeper: NodeJS.Timeout | undefined;
   #closed = false;
 
-  /** Listens and begins to dial. Rejects if the port is unavailable or an address is invalid; the operator must fix both. */
+  /**
+   * Listens and begins to dial. Rejects if the port is unavailable or an address is invalid;
+   * the operator must fix both.
+   */
   static async open(config: TransportConfig): Promise<Transport> {
     const transport = new Transport(config);
     await transport.#open();
@@ -206,8 +212,9 @@ export class Transport implements PeerTransport {
   }
 
   /**
-   * [EPO-22] [EPO-23] Enters the next epoch. Members with unchanged addresses keep their connections under their new numbers. New keys are
-   * proved on those connections. Former members are ignored from now on. [EPO-24] New members wait for `meet`.
+   * [EPO-22] [EPO-23] Enters the next epoch. Members with unchanged addresses keep their connections under their new
+   * numbers. New keys are proved on those connections. Former members are ignored from now on.
+   * [EPO-24] New members wait for `meet`.
    */
   enter(epoch: TransportEpoch): void {
     if (this.#closed) return;

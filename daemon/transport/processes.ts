@@ -42,7 +42,10 @@ export class Processes {
     if (this.#seen.size > PROCESSES_MAX) this.#seen.delete(this.#seen.keys().next().value!);
   }
 
-  /** [OPS-1] Returns the addresses of processes that ran at the same time. Late packets of a dead process answer no new challenge. */
+  /**
+   * [OPS-1] Returns the addresses of processes that ran at the same time.
+   * Late packets of a dead process answer no new challenge.
+   */
   concurrent(now: number): string[] {
     const recent = [...this.#seen.values()].filter(({ provenAt }) => now - provenAt < FORGET_MS);
     const found = recent.filter((a) => recent.some((b) => a !== b && a.provenAt > b.firstAt && b.provenAt > a.firstAt));

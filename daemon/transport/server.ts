@@ -228,7 +228,10 @@ export class SocketServer {
     return this.#parts.budget.ofAddress(addressGroup(socket.remoteAddress) ?? '', purpose);
   }
 
-  /** [BUD-2] Takes a step of a handshake when the account can pay for it. A member that has sent its key hint pays nothing. */
+  /**
+   * [BUD-2] Takes a step of a handshake when the account can pay for it.
+   * A member that has sent its key hint pays nothing.
+   */
   #paid(socket: Socket, account: Account, micros: number, step: () => void): void {
     if (this.#admission.hasReservedSlot(socket)) return step();
     const pay = () => {
@@ -349,7 +352,7 @@ function upgradeRequired(_request: IncomingMessage, response: ServerResponse): v
   response.end(body);
 }
 
-// ---- the key hint in the first bytes of a connection (client/net/key-hint.ts) ---------------------------------------------
+// ---- the key hint in the first bytes of a connection (client/net/key-hint.ts) ---------------------------------------
 
 /** Key, nonce and signature: 128 bytes in base64url. */
 const KEY_HINT_LETTERS = 171;
@@ -369,7 +372,10 @@ export class KeyHints {
     this.#isKnown = isKnown;
   }
 
-  /** [NET-3] Returns the key whose fresh key hint is in these bytes, and its member's name, or null. Checks one signature at most. */
+  /**
+   * [NET-3] Returns the key whose fresh key hint is in these bytes, and its member's name, or null.
+   * Checks one signature at most.
+   */
   callerIn(
     first: Buffer,
     { crypto, chainId, key, members }: Pick<Credentials, 'crypto' | 'chainId' | 'key' | 'members'>,

@@ -28,7 +28,10 @@ export class Mempool {
     this.#abci = abci;
   }
 
-  /** Checks a transaction, and has it ordered if the code is 0. `left` resolves when it has left the pool, with the reason if it was given up. */
+  /**
+   * Checks a transaction, and has it ordered if the code is 0.
+   * `left` resolves when it has left the pool, with the reason if it was given up.
+   */
   add(tx: Uint8Array, node: AppNode): Promise<{ check: ResponseCheckTx; left?: Promise<string | null> }> {
     return this.#exclusively(async () => {
       const hash = hashOf(tx);
@@ -42,7 +45,9 @@ export class Mempool {
     });
   }
 
-  /** Commit resets the state of CheckTx. So no check runs until the pending transactions are checked again, in order. */
+  /**
+   * Commit resets the state of CheckTx. So no check runs until the pending transactions are checked again, in order.
+   */
   commit(height: number, txs: readonly Uint8Array[], commit: () => Promise<void>): Promise<void> {
     return this.#exclusively(async () => {
       await commit();

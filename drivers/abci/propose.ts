@@ -11,8 +11,8 @@ const BLOCK_TRIES_MAX = 256;
 
 /**
  * [DRV-9] Returns the positions of the transactions that the program gets: all, if it accepts them.
- * Otherwise each submitter has a queue, which is halved a bounded number of times. So a liar loses only its own transactions.
- * The last call of `accepts` is for the returned list, because a program may already execute that one.
+ * Otherwise each submitter has a queue, which is halved a bounded number of times. So a liar loses only its own
+ * transactions. The last call of `accepts` is for the returned list, because a program may already execute that one.
  */
 export async function acceptedOf(
   { submitters }: Pick<OrderedBlock, 'submitters'>,

@@ -65,7 +65,8 @@ export default class EvmDriver implements Application {
     this.#settings = this.#settingsOf(chain.settings);
     const genesis = genesisOf(this.#settings, hex(chain.chainId), options.genesis);
     this.#geth = await startGeth(chain, options, genesis, () => this.#forwarder?.wake());
-    // After a crash geth still knows later blocks. It ignores a choice of one of them until it has been told a head once.
+    // After a crash geth still knows later blocks.
+    // It ignores a choice of one of them until it has been told a head once.
     await this.#choose((await this.#header('latest')).hash);
     if (chain.node !== undefined) await this.#serve(chain.node);
     const position = this.#sealed;
@@ -83,7 +84,10 @@ export default class EvmDriver implements Application {
     return { height: block.height, hash: bytesOf(this.#head.hash), durable: this.#durable };
   }
 
-  /** [DRV-8] `account`: the data is an address and any storage slots. The proof has the header and the nodes of `eth_getProof`. */
+  /**
+   * [DRV-8] `account`: the data is an address and any storage slots.
+   * The proof has the header and the nodes of `eth_getProof`.
+   */
   async query(path: string, data: Uint8Array) {
     const count = (data.length - 20) / 32;
     if (path !== 'account' || !Number.isInteger(count) || count > SLOTS_MAX) return { refused: 'query-unknown' };

@@ -20,7 +20,10 @@ function itemAt(bytes: Buffer, at: number): { start: number; end: number } {
 
 const LEGACY = 0;
 export const SET_CODE = 4;
-/** By type (EIP-2718): the number of fields, and the positions of some. The value comes two after the gas. Blobs are left out. */
+/**
+ * By type (EIP-2718): the number of fields, and the positions of some. The value comes two after the gas.
+ * Blobs are left out.
+ */
 const layouts = new Map([
   [LEGACY, { count: 9, nonce: 0, feeCap: 1, gas: 2 }],
   [1, { count: 11, nonce: 1, feeCap: 2, gas: 3 }],
@@ -83,7 +86,10 @@ export function readTransaction(raw: string): RawTransaction | null {
 /** More than the prefix of a block and its header. */
 const HEAD_BYTES = 1_024;
 
-/** [DRV-7] Throws unless the headers in a file of `geth export` lead to this hash. That costs far less than executing its blocks. */
+/**
+ * [DRV-7] Throws unless the headers in a file of `geth export` lead to this hash.
+ * That costs far less than executing its blocks.
+ */
 export async function checkHeaders(file: string, last: Uint8Array, progress?: () => void): Promise<void> {
   const handle = await open(file);
   const head = Buffer.alloc(HEAD_BYTES);

@@ -9,7 +9,10 @@ import type { AppNode } from '../../ledger/index.ts';
 import { bytesOf, type Geth, type Header, heightOf } from './geth.ts';
 import { type BuiltBlock, isHalfFull, SubmitterQueue } from './seal.ts';
 
-/** Busy members submit at the same moments, the last one shortly before a seal. Small blocks would cost the replicas more than geth. */
+/**
+ * Busy members submit at the same moments, the last one shortly before a seal.
+ * Small blocks would cost the replicas more than geth.
+ */
 const GATHER = { ms: 250, leadMs: 100 };
 
 interface Parts {
@@ -50,7 +53,8 @@ export class PoolForwarder {
 
   /**
    * [DRV-12] Returns the transactions that this geth would put into a block.
-   * A contract can burn gas in that trial alone, and pay nothing. So if real blocks have room, each sender's first one goes too.
+   * A contract can burn gas in that trial alone, and pay nothing.
+   * So if real blocks have room, each sender's first one goes too.
    */
   async #chosen(head: Header): Promise<readonly string[]> {
     const { geth, buildFromPool } = this.#parts;

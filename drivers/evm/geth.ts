@@ -26,7 +26,10 @@ export class GethError extends Error {}
 
 export type Geth = <Result>(method: string, ...params: unknown[]) => Promise<Result>;
 
-/** Numbers are in hex. `extraData` is the height of the block of synod that has sealed this one, and `mixHash` is its hash. */
+/**
+ * Numbers are in hex. `extraData` is the height of the block of synod that has sealed this one,
+ * and `mixHash` is its hash.
+ */
 export type Header = Readonly<
   Record<'hash' | 'number' | 'timestamp' | 'gasUsed' | 'gasLimit' | 'extraData' | 'mixHash', string>
 >;

@@ -6,7 +6,10 @@
 import { type RawTransaction, readTransaction, SET_CODE } from './encoding.ts';
 import type { Geth } from './geth.ts';
 
-/** EVM code that calls ecrecover for each 128 bytes of its input, and returns all results. So geth recovers the senders, at its speed. */
+/**
+ * EVM code that calls ecrecover for each 128 bytes of its input, and returns all results.
+ * So geth recovers the senders, at its speed.
+ */
 const RECOVER_ALL = [
   '0x5f5b', // at = 0; loop:
   '6080815f37', // copy 128 bytes from input[at] to memory[0]

@@ -98,7 +98,9 @@ export interface Sealing {
 
 const bytesIn = (raws: readonly string[]): number => raws.reduce((sum, { length }) => sum + length / 2, 0);
 
-/** [DRV-5] Returns the block with all transactions in synod's order if that is valid, and otherwise goes queue by queue. */
+/**
+ * [DRV-5] Returns the block with all transactions in synod's order if that is valid, and otherwise goes queue by queue.
+ */
 export async function chooseBlock(sealing: Sealing): Promise<BuiltBlock> {
   const all = [...sealing.backlog.all];
   const mayFit = all.length <= sealing.gasLimit / TRANSACTION_GAS_MIN && bytesIn(all) <= BLOCK_BYTES_MAX;

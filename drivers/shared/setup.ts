@@ -81,7 +81,10 @@ export function readGenesisFile(genesisSha256: string | undefined, file: string 
   );
 }
 
-/** [DRV-1] Returns a reader of `block.settings`. A mistake in a switch must not stop the chain, so the first settings apply instead. */
+/**
+ * [DRV-1] Returns a reader of `block.settings`.
+ * A mistake in a switch must not stop the chain, so the first settings apply instead.
+ */
 export function settingsReader<Settings>(first: string, read: (text: string) => Settings): (text: string) => Settings {
   let last = { text: first, settings: read(first) };
   return (text) => {

@@ -11,7 +11,10 @@ export interface Revision {
   readonly height: number;
 }
 
-/** The key of a revision is AUTHOR/DOCUMENT/NUMBER. Numbers have no gaps, so a proof that the next one is absent completes a history. */
+/**
+ * The key of a revision is AUTHOR/DOCUMENT/NUMBER.
+ * Numbers have no gaps, so a proof that the next one is absent completes a history.
+ */
 export default class AuditLog extends Ledger<Revision> {
   /** Keeps forgeries out of the log, for a second check of each signature. */
   admit(transaction: Uint8Array) {

@@ -26,7 +26,10 @@ export function encodeEpochsFile(chainId: Bytes, proofs: readonly Bytes[]): Byte
 
 export type EpochsFileProblem = { readonly refused: string; readonly problem: string; readonly beyond?: EpochDocument };
 
-/** [EPO-11] Returns the epochs that these bytes prove, or the problem. @param chain the known epochs, which this call extends */
+/**
+ * [EPO-11] Returns the epochs that these bytes prove, or the problem.
+ * @param chain the known epochs, which this call extends
+ */
 export function decodeEpochsFile(
   bytes: Bytes,
   genesis: Genesis,

@@ -172,7 +172,10 @@ export function readEvidenceFile(
   return { pieces, statements };
 }
 
-/** Returns the context of the statement's epoch. If that is unknown, returns the first epoch's, which refuses the statement. */
+/**
+ * Returns the context of the statement's epoch.
+ * If that is unknown, returns the first epoch's, which refuses the statement.
+ */
 function contextOf(record: EvidenceRecord, epochs: EpochChain, crypto: Crypto): VerifyContext {
   const epoch = epochOfRecord(record, crypto);
   const document = (epoch === null ? epochs.last : epochs.at(epoch)) ?? epochs.at(asEpoch(0))!; // always known

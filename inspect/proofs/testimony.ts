@@ -87,7 +87,10 @@ export interface BlockRun {
   readonly certificates: Certificate[];
 }
 
-/** The blocks that an audit keeps: a file's first ones, and those after each possible end of an epoch. The size does not grow with the file. */
+/**
+ * The blocks that an audit keeps: a file's first ones, and those after each possible end of an epoch.
+ * The size does not grow with the file.
+ */
 export class Runs {
   readonly all: BlockRun[] = [{ headers: [], certificates: [] }];
   /** The blocks with a control transaction. */

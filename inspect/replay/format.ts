@@ -75,7 +75,10 @@ export interface SegmentHead {
   readonly missed: number;
   /** The genesis document, byte for byte. */
   readonly genesis: Bytes;
-  /** The document of the epoch that the core is in (protocol/epoch/document.ts); null: the first, which is in the genesis document. */
+  /**
+   * The document of the epoch that the core is in (protocol/epoch/document.ts); null:
+   * the first, which is in the genesis document.
+   */
   readonly epoch: Bytes | null;
 }
 
@@ -147,7 +150,10 @@ function record(type: number, small: readonly Bytes[], large: readonly Bytes[] =
 
 // ---- reading --------------------------------------------------------------------------------------------------------
 
-/** How a segment ends. `end`: with its end record. `cut`: between records, as the process was killed or still runs. `torn`: inside a record. */
+/**
+ * How a segment ends. `end`: with its end record. `cut`:
+ * between records, as the process was killed or still runs. `torn`: inside a record.
+ */
 export type Stop =
   | { readonly kind: 'end' | 'cut' | 'torn' }
   | { readonly kind: 'damaged'; readonly at: number; readonly problem: string };
@@ -169,7 +175,10 @@ export interface SegmentRefusal {
   readonly problem: string;
 }
 
-/** [FLR-3] Parses untrusted bytes up to the end or the first bad record. Refuses them if the state is incomplete. Never throws. */
+/**
+ * [FLR-3] Parses untrusted bytes up to the end or the first bad record. Refuses them if the state is incomplete.
+ * Never throws.
+ */
 export function readSegment(bytes: Bytes): Segment | SegmentRefusal {
   const start = readStart(bytes);
   if ('refused' in start) return start;

@@ -72,7 +72,10 @@ export class SegmentReplay {
     this.#done = done;
   }
 
-  /** Restores a core from `snapshot`, which is the state after `done` steps of the segment. Returns the problem if that fails. */
+  /**
+   * Restores a core from `snapshot`, which is the state after `done` steps of the segment.
+   * Returns the problem if that fails.
+   */
   static begin(origin: Origin, snapshot: Uint8Array, done = 0): SegmentReplay | RecordingProblem {
     const { genesis, document, head, file } = origin;
     const { sha256 } = native;
@@ -121,7 +124,10 @@ export class SegmentReplay {
     return { name, what: 'ready', problem: 'the output of the core differs from the recording' };
   }
 
-  /** Returns a difference if the core's state does not have the hash in the end record. Null if it has, or if no hash was recorded. */
+  /**
+   * Returns a difference if the core's state does not have the hash in the end record.
+   * Null if it has, or if no hash was recorded.
+   */
   compareState(end: SegmentEnd | null): Difference | null {
     if (end === null || end.state === null || equalBytes(this.digest(), end.state)) return null;
     return { name: null, what: 'state', problem: `the state after step ${this.#done} is not what it was` };

@@ -9,7 +9,10 @@ import type { Member, ReplicaId } from '../../protocol/base/types.ts';
 import { decodeEvidence, type EvidenceContext, verifyEvidence } from '../../protocol/verify/evidence.ts';
 import type { SelfReport } from './self-report.ts';
 
-/** After an invalid piece, a member's evidence is not read for this long. The member is not blamed, because its build may be newer. */
+/**
+ * After an invalid piece, a member's evidence is not read for this long.
+ * The member is not blamed, because its build may be newer.
+ */
 export const EVIDENCE_PAUSE_MS = 10_000;
 
 export class Convictions {
@@ -22,7 +25,10 @@ export class Convictions {
     this.#context = context;
   }
 
-  /** [CON-10] [CON-11] Verifies the new evidence in these reports, and returns the members whose current keys are guilty. */
+  /**
+   * [CON-10] [CON-11] Verifies the new evidence in these reports,
+   * and returns the members whose current keys are guilty.
+   */
   among(members: readonly Member[], reports: ReadonlyMap<ReplicaId, SelfReport>, now: number): ReplicaId[] {
     for (const [id, { evidence = [] }] of reports) {
       if (now < (this.#pausedUntil.get(id) ?? now)) continue;
@@ -31,7 +37,10 @@ export class Convictions {
     return members.filter(({ publicKey }) => this.#keys.has(toHex(publicKey))).map(({ id }) => id);
   }
 
-  /** Records the culprit of a piece. Returns false if the piece proves nothing. A piece against a known culprit is not verified. */
+  /**
+   * Records the culprit of a piece. Returns false if the piece proves nothing.
+   * A piece against a known culprit is not verified.
+   */
   #accept(bytes: Bytes): boolean {
     const piece = decodeEvidence(bytes);
     if ('refused' in piece) return false;

@@ -64,7 +64,10 @@ export class HealthChecker {
     this.#hashes.set(this.head.height, this.head.hash);
   }
 
-  /** Returns the credible reports of this epoch, and the findings. `now` is monotonic; `ageMs` is the age of the oldest report; `down` refuse connections. */
+  /**
+   * Returns the credible reports of this epoch, and the findings. `now` is monotonic; `ageMs` is the age of the oldest
+   * report; `down` refuse connections.
+   */
   checkHealth(
     all: ReadonlyMap<ReplicaId, SelfReport>,
     now: number,
@@ -120,7 +123,10 @@ export class HealthChecker {
     });
   }
 
-  /** Verifies the report's certificate and raises the proven head. Records a lie if the certificate is invalid, and a fork if it contradicts another. */
+  /**
+   * Verifies the report's certificate and raises the proven head. Records a lie if the certificate is invalid, and a
+   * fork if it contradicts another.
+   */
   #learn(id: ReplicaId, report: SelfReport): void {
     if (report.certificate === null) return;
     const certificate = decodeCertificate(report.certificate);
@@ -143,7 +149,10 @@ export class HealthChecker {
     if (height > this.head.height) this.head = { height, hash };
   }
 
-  /** [CON-4] Records a lie if the report has the wrong members or quorum, or another block than the proven one. After a fork, honest replicas have different blocks too. */
+  /**
+   * [CON-4] Records a lie if the report has the wrong members or quorum, or another block than the proven one. After a
+   * fork, honest replicas have different blocks too.
+   */
   #check(id: ReplicaId, { self, peers, quorum, primary, height, hash }: Explanation): void {
     const { members } = this.document;
     const others = members.flatMap((member) => (member.id === id ? [] : member.id));
@@ -154,7 +163,10 @@ export class HealthChecker {
       this.#lies.set(id, `reported another block at height ${height} than the proven one`);
   }
 
-  /** [CON-5] Returns the claim that more than f others contradict, or null. A lower epoch, height or view is never disputed. */
+  /**
+   * [CON-5] Returns the claim that more than f others contradict, or null.
+   * A lower epoch, height or view is never disputed.
+   */
   #dispute(claim: Explanation, others: readonly Explanation[]): string | null {
     const { epoch, self, height, view, primary, phase } = claim;
     const many = (says: (other: Explanation) => boolean) => others.filter(says).length > quorumsOf(this.document).f;

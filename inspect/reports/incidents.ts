@@ -77,7 +77,10 @@ const rankOf = (service: ServiceCode | null): number => (service === null ? -1 :
 const gravityOf = ({ level, service }: KeptIncident): number =>
   level === 'stopped' ? 2 : Number(rankOf(service) > rankOf('served'));
 
-/** Returns the key under which troubles form one incident. Troubles that users notice are joined, whatever their causes. Other troubles are kept apart, so that a warning of days hides nothing. */
+/**
+ * Returns the key under which troubles form one incident. Troubles that users notice are joined, whatever their causes.
+ * Other troubles are kept apart, so that a warning of days hides nothing.
+ */
 const kindOf = (incident: KeptIncident): string => String(gravityOf(incident) || `${incident.code} ${incident.who}`);
 
 const lengthOf = ({ began, ended }: KeptIncident): number => ended - began;
@@ -115,7 +118,10 @@ export class Incidents {
     return { at: this.#at, incidents: this.#kept };
   }
 
-  /** Call this about once a second, with the wall clock and the monotonic one. Without a snapshot, only absences are noted. */
+  /**
+   * Call this about once a second, with the wall clock and the monotonic one.
+   * Without a snapshot, only absences are noted.
+   */
   note(
     snapshot: Pick<NetworkSnapshot, 'level' | 'headline' | 'causes' | 'service' | 'state'> | null,
     at: number,
@@ -171,7 +177,10 @@ export class Incidents {
     if (open.troubleMs >= TROUBLE_MS_MIN && open.troubleMs - ms < TROUBLE_MS_MIN) this.#begin(incident);
   }
 
-  /** Adds the incident to the list, and makes room for it. Only a new incident deletes old ones, so a clock that is wrong at a calm start deletes none. */
+  /**
+   * Adds the incident to the list, and makes room for it. Only a new incident deletes old ones, so a clock that is
+   * wrong at a calm start deletes none.
+   */
   #begin(incident: KeptIncident): void {
     const kept = this.#kept.filter(({ ended }) => this.#at - ended <= INCIDENT_AGE_MS_MAX);
     const [least] = kept.toSorted((a, b) => gravityOf(a) - gravityOf(b) || a.ended - b.ended);

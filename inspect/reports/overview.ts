@@ -176,7 +176,8 @@ export class Overview {
     const refusing = idsOf(members, answers, ({ problem }) => problem === 'read-refused').map(
       (id) => members[id]!.name,
     );
-    // Otherwise a healthy network would look like an outage. A faulty member must not be able to hide the health status.
+    // Otherwise a healthy network would look like an outage.
+    // A faulty member must not be able to hide the health status.
     if (refusing.length > quorumsOf(document).f) {
       const words = `reading is closed to this key at ${refusing.join(', ')}`;
       const causes = [toldOf({ code: 'read-refused', who: refusing, words })];

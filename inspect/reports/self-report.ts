@@ -14,7 +14,9 @@ import { reportSchema } from '../why/schema.ts';
 import { describeCause, formatterOf } from '../why/words.ts';
 
 export const COMMITS_MAX = 4;
-/** [CON-11] The bytes of all evidence in one report. Two votes take about 330, so f culprits of the largest network fit. */
+/**
+ * [CON-11] The bytes of all evidence in one report. Two votes take about 330, so f culprits of the largest network fit.
+ */
 export const REPORTED_EVIDENCE_BYTES_MAX = 16 << 10;
 /** One report serves all queries for this long, because making it walks the pool. */
 export const REPORT_MS = 100;

@@ -7,7 +7,10 @@
 
 import { type Judgement, symptomCodes, type ToldCause } from '../why/health.ts';
 
-/** A change must last this long, unless it is proven, an outage begins or ends, or nothing was known. A clean leadership transfer is over sooner. */
+/**
+ * A change must last this long, unless it is proven, an outage begins or ends, or nothing was known.
+ * A clean leadership transfer is over sooner.
+ */
 export const SETTLE_MS = 1_000;
 /** A cause that returns twice, each time within this time, stays until it has been absent as long. */
 const FLAP_MS = 15_000;

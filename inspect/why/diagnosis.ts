@@ -27,7 +27,9 @@ export interface AppCode {
   readonly hash: string;
 }
 
-/** The problem of a node's application. `height` is its position, or the first height at which it is known to differ. */
+/**
+ * The problem of a node's application. `height` is its position, or the first height at which it is known to differ.
+ */
 export interface AppTrouble {
   readonly stage: (typeof appStages)[number];
   readonly height: number;
@@ -42,7 +44,10 @@ export interface AppTrouble {
 /** [APP-9] How far a node's application has come, and how far a quorum has signed the same state. */
 export interface AppProgress {
   readonly executed: number;
-  /** The last height for which this node has verified equal statements of a quorum. Null if there was none since its start. */
+  /**
+   * The last height for which this node has verified equal statements of a quorum.
+   * Null if there was none since its start.
+   */
   readonly certified: number | null;
   /** How long the oldest executed block above that height has waited; 0 if there is none. */
   readonly waitingMs: number;
@@ -57,7 +62,10 @@ export interface AppProgress {
   readonly differsAt?: number | undefined;
   /** [APP-24] The log keeps the blocks from this height on for the application. `isWhole`: it has no snapshots. */
   readonly pinsLog?: { from: number; isWhole: boolean; isBeyondLimits: boolean } | undefined;
-  /** If the last verified statements differ: their signers by hash, and the first height with a difference. Others get only a claim. */
+  /**
+   * If the last verified statements differ: their signers by hash, and the first height with a difference.
+   * Others get only a claim.
+   */
   readonly split?: { height: number; groups: number[][] } | undefined;
 }
 
@@ -80,7 +88,9 @@ export interface Report {
 
 export type ReplicaState = 'idle' | 'ordering' | 'view-change' | 'catching-up' | 'quarantine' | 'cut-off' | 'draining';
 
-/** `who`: the members concerned, by ascending id. `since`: null if unknown. Codes are stable (docs/reference/causes.md). */
+/**
+ * `who`: the members concerned, by ascending id. `since`: null if unknown. Codes are stable (docs/reference/causes.md).
+ */
 export type Cause = ReplicaCause | NetworkCause;
 
 /** Causes that one replica can detect alone. */
@@ -93,11 +103,15 @@ export type ReplicaCause =
   /** [WHY-12] The uplinks of these members stay full. This limits the rate, and is no fault. */
   | About<'uplink-full'>
   | (About<'application'> & AppTrouble)
-  /** [APP-24] The log outgrows its limits, because the application needs all blocks, or those above its durable `height`. */
+  /**
+   * [APP-24] The log outgrows its limits, because the application needs all blocks,
+   * or those above its durable `height`.
+   */
   | (About<'log-pinned'> & { readonly stage: 'whole' | 'durable'; readonly height: number })
   /**
-   * [APP-11] The application hashes differ, first seen at `height`. `groups`: the members with equal hashes, the largest first. `who`: the
-   * members outside the largest group, or all if there is a tie. `without`: the members that run no application.
+   * [APP-11] The application hashes differ, first seen at `height`. `groups`: the members with equal hashes, the
+   * largest first. `who`: the members outside the largest group, or all if there is a tie. `without`:
+   * the members that run no application.
    */
   | (About<'app-split'> & {
       readonly height: number;
@@ -106,8 +120,9 @@ export type ReplicaCause =
       readonly need: number;
     })
   /**
-   * This replica (`who`) does not vote, because it may have forgotten votes (REC-1). Standing: `have` of `need` peers have answered, and
-   * `from` have not. Readmission: a block at `height` or above must be decided. View: the others must enter `view`.
+   * This replica (`who`) does not vote, because it may have forgotten votes (REC-1). Standing: `have` of `need` peers
+   * have answered, and `from` have not. Readmission: a block at `height` or above must be decided. View:
+   * the others must enter `view`.
    */
   | (About<'quarantine'> & {
       readonly stage: 'standing' | 'readmission' | 'view';
@@ -120,14 +135,15 @@ export type ReplicaCause =
   /** Too few members answer for a quorum. `who`: the silent ones. */
   | (About<'no-quorum'> & Counted)
   /**
-   * No view is active. `who` is empty at first. Asked: too few request the view. Opening: its primary (`who`) has not opened it.
-   * In crash-fault mode: Leader: `have` replicas hear no leader; `who` is this replica, if others hear one. Promise, vote: an election is
-   * running. Noted: the leader's working set is not noted yet. In the remaining stages `who` are reachable members that have not acted.
+   * No view is active. `who` is empty at first. Asked: too few request the view. Opening: its primary (`who`) has not
+   * opened it. In crash-fault mode: Leader: `have` replicas hear no leader; `who` is this replica, if others hear one.
+   * Promise, vote: an election is running. Noted: the leader's working set is not noted yet. In the remaining stages
+   * `who` are reachable members that have not acted.
    */
   | (About<'view-change'> & Counted & { readonly view: View; readonly stage: ElectionStage | 'asked' | 'opening' })
   /**
-   * Cheap Paxos: a new leader needs a promise from one member of the latest working set, `who` (CHP-2). `from`: its reachable members that
-   * have not promised; empty if all are down.
+   * Cheap Paxos: a new leader needs a promise from one member of the latest working set, `who` (CHP-2). `from`: its
+   * reachable members that have not promised; empty if all are down.
    */
   | (About<'working-set'> & { readonly from: readonly ReplicaId[] })
   /** This replica (`who`) is behind and makes progress. `from`: the peers that it has asked. */
@@ -140,9 +156,14 @@ export type ReplicaCause =
   | (About<'disk-slow'> & { readonly ms: number })
   /** These members say that their disks are nearly full. Up to `lowMax` of them are only a warning. */
   | (About<'disk-low'> & { readonly lowMax: number })
-  /** [WHY-6] The wall clock of this replica (`who`) is `offMs` ahead (negative: behind). The other clocks date the blocks meanwhile (BLK-9). */
+  /**
+   * [WHY-6] The wall clock of this replica (`who`) is `offMs` ahead (negative: behind).
+   * The other clocks date the blocks meanwhile (BLK-9).
+   */
   | (About<'clock-off'> & { readonly offMs: number })
-  /** The next block's time is `offMs` ahead of the clocks (negative: behind), so it gets no votes. `who`: the primary. */
+  /**
+   * The next block's time is `offMs` ahead of the clocks (negative: behind), so it gets no votes. `who`: the primary.
+   */
   | (About<'proposal-misdated'> & { readonly height: Height; readonly offMs: number })
   /** An accepted block is short of votes; who: those that answer and have not voted. */
   | (About<'votes-missing'> & Counted & { readonly height: Height; readonly phase: 'prepare' | 'promise' | 'commit' })
@@ -159,9 +180,14 @@ export type ReplicaCause =
     })
   /** The event loop or disk of this replica (`who`) stalled. `since`: the end of the stall. */
   | (About<'stalled'> & { readonly what: 'loop' | 'disk'; readonly ms: number })
-  /** [WHY-9] The primary (`who`) has proposed two blocks for one height. `from`: the peers that vote for the other block. */
+  /**
+   * [WHY-9] The primary (`who`) has proposed two blocks for one height. `from`:
+   * the peers that vote for the other block.
+   */
   | (About<'two-proposals'> & { readonly height: Height; readonly from: readonly ReplicaId[] })
-  /** [WHY-9] These have signed two statements that contradict each other. The proof is kept, and they are still members. */
+  /**
+   * [WHY-9] These have signed two statements that contradict each other. The proof is kept, and they are still members.
+   */
   | About<'proven-faulty'>
   /** [WHY-8] These members answer, but their votes do not arrive. */
   | About<'not-voting'>
@@ -273,8 +299,9 @@ export const notReadyCodes = [
 type NotReady = Extract<Cause, { readonly code: (typeof notReadyCodes)[number] }>;
 
 /**
- * [WHY-18] Returns the cause for which a load balancer should avoid this replica, if any. All replicas change the view together, and keep
- * the submissions meanwhile. All applications may fall behind together, and still answer queries: that counts only if `othersServe`.
+ * [WHY-18] Returns the cause for which a load balancer should avoid this replica, if any. All replicas change the view
+ * together, and keep the submissions meanwhile. All applications may fall behind together, and still answer queries:
+ * that counts only if `othersServe`.
  */
 export function notReadyOf(causes: readonly Cause[], { at, baseTimeoutMs }: Explanation, othersServe = false) {
   return causes.find((cause): cause is NotReady => {
@@ -307,7 +334,10 @@ export function diagnose(report: Report): Diagnosis {
   };
 }
 
-/** [WHY-2] True if the peer is connected and sent a message within two view timeouts. A dead connection may still look open. */
+/**
+ * [WHY-2] True if the peer is connected and sent a message within two view timeouts.
+ * A dead connection may still look open.
+ */
 export function answers({ at, baseTimeoutMs }: Explanation, { connected, heardAt }: PeerView): boolean {
   return connected && heardAt !== null && at - heardAt <= 2 * baseTimeoutMs;
 }
@@ -317,7 +347,9 @@ const patienceMs = ({ baseTimeoutMs }: Explanation): number => baseTimeoutMs / 2
 
 const betweenViews: readonly Wait['what'][] = ['view-change', 'new-view', 'leader', 'promise', 'vote'];
 
-/** Returns the wait of a replica without an active view. Its view is the requested one, whose primary does not lead yet. */
+/**
+ * Returns the wait of a replica without an active view. Its view is the requested one, whose primary does not lead yet.
+ */
 export const waitBetweenViews = ({ phase, waits }: Explanation): Wait | undefined =>
   phase === 'quarantine' ? undefined : waits.find(({ what }) => betweenViews.includes(what));
 
@@ -400,7 +432,10 @@ function causesOf(report: Report): ReplicaCause[] {
   return withLowDisks(explanation, causes);
 }
 
-/** Adds the reasons of failed connections. [WHY-22] A peer that answers only in small frames is a cause of its own, and explains waits. */
+/**
+ * Adds the reasons of failed connections.
+ * [WHY-22] A peer that answers only in small frames is a cause of its own, and explains waits.
+ */
 function withFailures(report: Report, causes: readonly ReplicaCause[]): ReplicaCause[] {
   const { explanation } = report;
   const claims = claimsOf(report);
@@ -426,7 +461,10 @@ export function withReasons<C extends Cause>(cause: C, claims: readonly Reason[]
 /** [WHY-11] True if so many disks are low that only control and grant transactions are ordered. */
 export const isDiskStop = (cause: Cause): boolean => cause.code === 'disk-low' && cause.who.length > cause.lowMax;
 
-/** Adds low disks as the last cause. If they stop the chain, they come first, since even a quarantine ends only with new blocks. */
+/**
+ * Adds low disks as the last cause.
+ * If they stop the chain, they come first, since even a quarantine ends only with new blocks.
+ */
 function withLowDisks({ disks: { low, lowMax } }: Explanation, causes: ReplicaCause[]): ReplicaCause[] {
   if (low.length === 0) return causes;
   const cause: ReplicaCause = { code: 'disk-low', who: low, since: null, lowMax };
@@ -502,7 +540,9 @@ function stalledOf(explanation: Explanation): ReplicaCause | null {
   return longest;
 }
 
-/** [WHY-6] Returns a cause if this replica's wall clock differs from those of its peers by more than the chain allows. */
+/**
+ * [WHY-6] Returns a cause if this replica's wall clock differs from those of its peers by more than the chain allows.
+ */
 function clockOffOf({ self, clock }: Explanation): ReplicaCause | null {
   const offMs = clock?.offMs ?? 0;
   return clock === null || Math.abs(offMs) <= clock.driftMsMax
@@ -536,7 +576,10 @@ function behindOf(explanation: Explanation, away: readonly ReplicaId[]): Replica
   return { code: 'catching-up', who: [self], from: catchUp?.asked ?? [], since, height, to, chunks };
 }
 
-/** `who`: the reachable members of `wait.missing`. Returns null if nothing is wrong yet, or if another cause explains the wait. */
+/**
+ * `who`: the reachable members of `wait.missing`.
+ * Returns null if nothing is wrong yet, or if another cause explains the wait.
+ */
 function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[], late: boolean): ReplicaCause | null {
   const { at, self, view, pool, peers, baseTimeoutMs } = explanation;
   const { what, height, since, have, need } = wait;
@@ -586,7 +629,10 @@ function causeOf(explanation: Explanation, wait: Wait, who: readonly ReplicaId[]
   }
 }
 
-/** Returns the fix for the first cause, which often removes the others. A quarantine needs answers, which absent members cannot give. */
+/**
+ * Returns the fix for the first cause, which often removes the others.
+ * A quarantine needs answers, which absent members cannot give.
+ */
 export function actionOf(causes: readonly Cause[]): Action | null {
   const [first, ...others] = causes;
   if (first === undefined) return null;
@@ -598,7 +644,10 @@ export function actionOf(causes: readonly Cause[]): Action | null {
   return actionFor(isWaiting && away !== undefined ? away : first);
 }
 
-/** [WHY-21] If a connection fails for a known reason, the action removes that reason. It never concerns a membership or a key. */
+/**
+ * [WHY-21] If a connection fails for a known reason, the action removes that reason.
+ * It never concerns a membership or a key.
+ */
 export function actionFor(cause: Cause): Action | null {
   const plain = plainActionFor(cause);
   const [first] = cause.reasons ?? [];

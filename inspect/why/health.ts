@@ -116,7 +116,10 @@ const ORDERING_MS = 1_500;
 const UNCERTIFIED_MS_MIN = 10_000;
 const SLOW_WRITE_MS = 100;
 
-/** [WHY-14] Returns what users get, and the causes in order of importance. The table at the top of this file gives the rules. */
+/**
+ * [WHY-14] Returns what users get, and the causes in order of importance.
+ * The table at the top of this file gives the rules.
+ */
 export function judge(input: HealthInput): Judgement {
   const { protocol, names, asked, doubt } = input;
   const { quorum, oneHonest } = quorumsAmong(protocol, names.length);
@@ -150,7 +153,9 @@ type ServiceStatus = Pick<Judgement, 'code' | 'words'> & { readonly isOutage?: b
 
 const outage = (code: ServiceCode, words: string): ServiceStatus => ({ code, words, isOutage: true });
 
-/** Weighs the reports. [WHY-15] A statement is a fact if it comes from the local node, or from at least f + 1 members. */
+/**
+ * Weighs the reports. [WHY-15] A statement is a fact if it comes from the local node, or from at least f + 1 members.
+ */
 class Reports {
   readonly #input: HealthInput;
   readonly #all: readonly Witness[];
@@ -252,7 +257,8 @@ class Reports {
   served(margin: Margin): ServiceStatus {
     const isOrdering = this.#network.state !== 'idle' || (this.#input.doubt && this.#quietMs < ORDERING_MS);
     const clocks = this.#all.map(({ report }) => report.explanation.clock);
-    const lead = { ...this.#lead()!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null }; // `outage` found a witness
+    // `outage` found a witness
+    const lead = { ...this.#lead()!, clock: median(clocks, (clock) => clock?.chainAheadMs ?? 0) ?? null };
     const words = describeHealthy(isOrdering ? 'ordering' : 'idle', lead, this.#formatter, margin);
     return { code: isOrdering ? 'served' : 'idle', words };
   }
@@ -271,7 +277,10 @@ class Reports {
     };
   }
 
-  /** [WHY-15] Returns the causes, the most important first. Liars can invent troubles of their own, so those follow the confirmed ones. */
+  /**
+   * [WHY-15] Returns the causes, the most important first.
+   * Liars can invent troubles of their own, so those follow the confirmed ones.
+   */
   ranked(all: readonly NamedCause[], service: ServiceCode): NamedCause[] {
     const causes = all.map((said) => this.#weighed(said));
     const roots = causes.filter((said) => rankOf(said, service) === RANK.root);
@@ -364,7 +373,10 @@ function leaderlessMs({ report: { explanation }, diagnosis }: Witness): number {
 const isOfDisk = (cause: Cause): boolean =>
   cause.code === 'disk-slow' || (cause.code === 'stalled' && cause.what === 'disk');
 
-/** Returns the time of a diagnosed slow write, or 0. A replica's own vote may also be late for other reasons, which the meter shows. */
+/**
+ * Returns the time of a diagnosed slow write, or 0.
+ * A replica's own vote may also be late for other reasons, which the meter shows.
+ */
 function diagnosedMs({ report: { service }, diagnosis }: Witness): number {
   const cause = diagnosis.causes.find(isOfDisk);
   const ms = cause && 'ms' in cause ? cause.ms : 0;
@@ -377,7 +389,7 @@ function describeDelay({ waitingMs, commitMs, usualMs, refusedMs }: ServiceFigur
   return `wait ${age(ms)}${usualMs === null ? '' : ` instead of ${age(usualMs)}`}`;
 }
 
-// ---- the causes ------------------------------------------------------------------------------------------------------
+// ---- the causes -----------------------------------------------------------------------------------------------------
 
 /** Causes that often follow from another one. */
 export const symptomCodes: readonly string[] = [
@@ -425,7 +437,10 @@ function rankOf({ cause, isClaim }: NamedCause, service: ServiceCode): number {
   return symptomCodes.includes(cause.code) ? RANK.symptom : RANK.root;
 }
 
-/** [WHY-15] Returns the cause with its sentence and action. One member's claim never leads to an action against another member. */
+/**
+ * [WHY-15] Returns the cause with its sentence and action.
+ * One member's claim never leads to an action against another member.
+ */
 function toldOf(said: NamedCause, all: readonly NamedCause[], formatter: Formatter): ToldCause {
   const { cause, by, isClaim = false } = said;
   const facts = all.flatMap((each) => (each.isClaim ? [] : [each.cause]));

@@ -60,7 +60,9 @@ export const marginForm = <Name>({ voting, mayFail, members }: Margin, nameOf: (
 const isSilent = ({ at, baseTimeoutMs }: Explanation, { votes }: PeerView): boolean =>
   votes !== null && votes.silentSince !== null && at - votes.silentSince > baseTimeoutMs;
 
-/** [WHY-8] Returns the peers that answer but do not vote. If they leave no quorum, this replica is the one out of step. */
+/**
+ * [WHY-8] Returns the peers that answer but do not vote. If they leave no quorum, this replica is the one out of step.
+ */
 export function voteless(explanation: Explanation, answering: readonly PeerView[]): readonly PeerView[] {
   const { phase, peers, quorum } = explanation;
   const silent = answering.filter((peer) => isSilent(explanation, peer));

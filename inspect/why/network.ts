@@ -96,7 +96,8 @@ export function diagnoseNetwork({
   const own = ownCauses(respondents, network, witnesses).filter(
     ({ cause }) => !states.some((each) => isToldBy(cause, each.cause)),
   );
-  // [REC-1] [CHP-2] These come first: more than f quarantines, or a missing working set, stop a network even if a quorum answers.
+  // [REC-1] [CHP-2] These come first:
+  // more than f quarantines, or a missing working set, stop a network even if a quorum answers.
   const first = own.filter(({ cause, isClaim }) => firstCodes.includes(cause.code) && !isClaim);
   const disks = own.filter(({ cause }) => cause.code === 'disk-low');
   const isFull = disks.some(({ cause }) => isDiskStop(cause)); // WHY-11
@@ -126,7 +127,9 @@ export function diagnoseNetwork({
   };
 }
 
-/** [WHY-8] True if the replica votes, according to itself and most others. False if any replica has evidence against it. */
+/**
+ * [WHY-8] True if the replica votes, according to itself and most others. False if any replica has evidence against it.
+ */
 function isVoting(id: ReplicaId, respondents: readonly Respondent[], { out }: Connectivity): boolean {
   if (out.has(id) || respondents.some(({ explanation }) => explanation.proven.includes(id))) return false;
   const saysSo = ({ diagnosis }: Respondent) => diagnosis.margin.voting.includes(id);
@@ -160,7 +163,10 @@ function lessAway(cause: Cause, set: readonly ReplicaId[]): Cause[] {
   return who.length === 0 && cause.who.length > 0 ? [] : [{ ...cause, who }];
 }
 
-/** [WHY-9] Removes the guilty members from a cause about connections. The others have closed those connections on purpose. */
+/**
+ * [WHY-9] Removes the guilty members from a cause about connections.
+ * The others have closed those connections on purpose.
+ */
 function lessGuilty(cause: Cause, guilty: readonly ReplicaId[]): Cause[] {
   if (!cause.who.some((id) => guilty.includes(id))) return [cause];
   if (cause.code === 'link-down') {
@@ -206,7 +212,7 @@ function moved(explanation: Explanation, by: number): Explanation {
   };
 }
 
-// ---- who runs, and who hears whom -------------------------------------------------------------------------------------
+// ---- who runs, and who hears whom -----------------------------------------------------------------------------------
 
 interface Connectivity {
   readonly causes: readonly Cause[];
@@ -329,7 +335,7 @@ function brokenPairs(respondents: readonly Respondent[], hidden: readonly Replic
   });
 }
 
-// ---- what they say of themselves and of each other --------------------------------------------------------------------
+// ---- what they say of themselves and of each other ------------------------------------------------------------------
 
 /** The analysis of connections reports these better than a single replica can. */
 const connectionCodes: readonly CauseCode[] = ['no-quorum', 'member-away', 'link-down'];
@@ -364,7 +370,8 @@ function ownCauses(respondents: readonly Respondent[], connections: Connectivity
       const isOwn =
         selfCodes.includes(cause.code) || ['application', 'log-pinned', 'proven-faulty'].includes(cause.code);
       if (!isOwn && (stopped || out.has(respondent.replica))) continue;
-      const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set'; // these count members that are down or cut off, too
+      // These count members that are down or cut off, too.
+      const isWhole = isOwn || cause.code === 'disk-low' || cause.code === 'working-set';
       // [WHY-8] Named only if most of the others say so: one alone may have missed its votes.
       const isHeard = (id: ReplicaId) => cause.code === 'not-voting' && isVoting(id, respondents, connections);
       const who = isWhole
@@ -393,7 +400,10 @@ const isRunning = (cause: Cause): boolean => isStage(cause, 'promise', 'vote');
 /** True if the cause means that a replica has no leader, in crash-fault mode. */
 const isElection = (cause: Cause): boolean => isRunning(cause) || isStage(cause, 'leader');
 
-/** [WHY-4] True if this cause only follows from another: a reported broken connection, a missing working set, or a running election. */
+/**
+ * [WHY-4] True if this cause only follows from another:
+ * a reported broken connection, a missing working set, or a running election.
+ */
 function isFollowing(
   cause: Cause,
   { replica }: Respondent,
@@ -406,11 +416,16 @@ function isFollowing(
   return isWaiting && respondents.some(({ diagnosis }) => diagnosis.causes.some(isRunning));
 }
 
-/** [WHY-4] True if a replica reports that it cannot vote or propose. That explains a view change which no member delays. */
+/**
+ * [WHY-4] True if a replica reports that it cannot vote or propose. That explains a view change which no member delays.
+ */
 const somebodyLacks = (respondents: readonly Respondent[]): boolean =>
   respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => lackingCodes.includes(code)));
 
-/** [WHY-4] Counts the backups that say why their own votes are late. If a quorum needs one of them, any primary would be late. */
+/**
+ * [WHY-4] Counts the backups that say why their own votes are late.
+ * If a quorum needs one of them, any primary would be late.
+ */
 const hinderedBackups = (primary: readonly ReplicaId[], respondents: readonly Respondent[]): number =>
   respondents.filter(
     ({ replica, diagnosis }) =>
@@ -481,7 +496,7 @@ function isExplained(cause: Cause, blamed: ReplicaId, respondents: readonly Resp
   }
 }
 
-// ---- the whole --------------------------------------------------------------------------------------------------------
+// ---- the whole ------------------------------------------------------------------------------------------------------
 
 function stateOf(main: readonly Respondent[], { spare }: Connectivity): 'idle' | 'ordering' | 'view-change' {
   const states = main.map(({ diagnosis }) => diagnosis.state);
@@ -490,7 +505,10 @@ function stateOf(main: readonly Respondent[], { spare }: Connectivity): 'idle' |
   return states.includes('ordering') ? 'ordering' : 'idle';
 }
 
-/** Returns the Formatter for a network. Ages count from the common moment, and use the latest contact that any replica had. */
+/**
+ * Returns the Formatter for a network.
+ * Ages count from the common moment, and use the latest contact that any replica had.
+ */
 export function networkFormatter(asked: readonly Asked[], names: readonly string[]): Formatter {
   const respondents = respondentsOf(asked);
   const at = respondents[0]?.explanation.at;

@@ -7,7 +7,10 @@
 import type { ReplicaId } from '../../protocol/base/types.ts';
 import type { Report } from './diagnosis.ts';
 
-/** [WHY-20] Each reason, with the errors and close codes that show it. `peer: ` marks the other end's text. A diagnosis keeps this order. */
+/**
+ * [WHY-20] Each reason, with the errors and close codes that show it. `peer: ` marks the other end's text.
+ * A diagnosis keeps this order.
+ */
 const signs = {
   'unknown-recovery': /^recovery-unknown$/,
   'wire-format': /^handshake-version$/,
@@ -26,7 +29,10 @@ const signs = {
 export type ReasonCode = keyof typeof signs;
 export const reasonCodes = Object.keys(signs) as ReasonCode[]; // the keys of the literal above
 
-/** Returns the reason for the error message or close code of a connection, a member's or a client's. Null if it shows none. */
+/**
+ * Returns the reason for the error message or close code of a connection, a member's or a client's.
+ * Null if it shows none.
+ */
 export const reasonOf = (problem: string): ReasonCode | null =>
   reasonCodes.find((code) => signs[code].test(problem)) ?? null;
 
@@ -49,7 +55,10 @@ export const claimsOf = ({ explanation: { self, peers }, failures = [] }: Report
     return code === undefined ? [] : { code, who: [replica], by: [self], isConfirmed: false, builds: failure?.builds };
   });
 
-/** [WHY-21] Unites equal claims, the confirmed ones first. Omits a claim about a member for which another reason is confirmed. */
+/**
+ * [WHY-21] Unites equal claims, the confirmed ones first.
+ * Omits a claim about a member for which another reason is confirmed.
+ */
 export function reasonsOf(claims: readonly Reason[], liarsMax: number): Reason[] {
   const keyOf = ({ code, builds }: Reason) => `${code} ${builds?.[0]}`;
   const judged = united(claims, (claim) => `${keyOf(claim)} ${claim.who}`).map((reason) => ({

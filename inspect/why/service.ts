@@ -15,7 +15,10 @@ export interface ServiceFigures {
   /** Valid submissions that were refused in the present spell, and the time from the first to the last. */
   readonly refused: number;
   readonly refusedMs: number;
-  /** The median time from submission to decision: of the last seconds, and of this node's past. Null without enough samples. */
+  /**
+   * The median time from submission to decision: of the last seconds, and of this node's past.
+   * Null without enough samples.
+   */
   readonly commitMs: number | null;
   readonly usualMs: number | null;
   /** The longest synced write that was seen in the last seconds. */
@@ -74,7 +77,10 @@ export class ServiceMeter {
     this.#spell.arrears = Math.min(ARREARS_MAX, this.#spell.arrears + 1);
   }
 
-  /** Takes a few samples a second. Slow ones enter the past ten times more rarely, so that a trouble does not soon look usual. */
+  /**
+   * Takes a few samples a second.
+   * Slow ones enter the past ten times more rarely, so that a trouble does not soon look usual.
+   */
   committed(ms: number, now: number): void {
     // The burst after an outage is one sample.
     this.#commits = [...this.#commits.filter(({ at }) => now - at > BURST_MS), { at: now, ms }].slice(-COMMITS_MAX);

@@ -14,7 +14,10 @@ type SplitCause = Extract<Cause, { code: 'app-split' }>;
 const STEPS = [1, 4, 16, 64, 256, 1_024];
 export const HASHES_MAX = 2 * STEPS.length;
 
-/** Returns the heights whose hashes a member reports. They are round numbers, so members at different heights have some in common. */
+/**
+ * Returns the heights whose hashes a member reports.
+ * They are round numbers, so members at different heights have some in common.
+ */
 export const sampledHeights = (executed: number): number[] => [
   ...new Set(STEPS.flatMap((step) => [0, step].map((back) => executed - (executed % step) - back))),
 ];
@@ -112,7 +115,9 @@ function ownSplits(reports: readonly Reported[], need: number, oneHonest: number
   return splits.filter((split) => told.includes(split)).map(({ cause }) => cause);
 }
 
-/** Returns groups that at least one honest member has verified. This finds a member whose report hides what it signs. */
+/**
+ * Returns groups that at least one honest member has verified. This finds a member whose report hides what it signs.
+ */
 function confirmedSplit(reports: readonly Reported[], need: number, oneHonest: number): SplitCause[] {
   const claims = reports.flatMap(({ report }) => splitOf(report)).sort((a, b) => a.height - b.height);
   const texts = claims.map(({ groups }) => JSON.stringify(groups));

@@ -43,7 +43,10 @@ export interface BundleFacts {
   readonly stage: BundleStage;
   /** The transaction's index in the bundle, if the query was a transaction's digest. */
   readonly transaction: number | null;
-  /** The height of the bundle's block. `index` is the position there of the requested transaction, or of the bundle's first. */
+  /**
+   * The height of the bundle's block.
+   * `index` is the position there of the requested transaction, or of the bundle's first.
+   */
   readonly height: Height | null;
   readonly index: number | null;
   /** What the application has made of a decided transaction, if it says so. */

@@ -54,7 +54,10 @@ export interface GuardOptions {
   readonly path: string;
   readonly secret: SecretKey;
   readonly chainId: Hash;
-  /** An epoch later than the file's keeps only the marks of checkpoints. An earlier one is refused. Null means the file's epoch. */
+  /**
+   * An epoch later than the file's keeps only the marks of checkpoints. An earlier one is refused.
+   * Null means the file's epoch.
+   */
   readonly epoch: Epoch | null;
   /** Creates the file if it is missing. Only for a key that has never signed. An existing file is opened unchanged. */
   readonly create: boolean;
@@ -71,13 +74,16 @@ export interface Guard {
   readonly state: GuardState;
   /** The position that the log must have reached at the next start. As durable as the marks. */
   readonly floor: LogPosition;
-  /** For the loop, which records pledges first and then waits for `settle`. @throws GuardError guard-poisoned, guard-closed */
+  /**
+   * For the loop, which records pledges first and then waits for `settle`.
+   * @throws GuardError guard-poisoned, guard-closed
+   */
   readonly rules: Pick<VoteGuard, 'rememberAllowed' | 'leadIfAllowed' | 'readmit' | 'endQuarantine'>;
   /** Resolves when every change until now is durable. @throws GuardError guard-poisoned */
   settle(): Promise<void>;
   /**
-   * All or nothing: checks every pledge, then makes the marks durable with one write and one data sync. Calls may overlap; the waiting
-   * calls share the next write.
+   * All or nothing: checks every pledge, then makes the marks durable with one write and one data sync. Calls may
+   * overlap; the waiting calls share the next write.
    * @throws GuardRefusal (nothing has changed), GuardError guard-poisoned or guard-closed
    */
   remember(batch: PledgeBatch): Promise<void>;
@@ -86,13 +92,15 @@ export interface Guard {
    * @throws GuardRefusal guard-not-promised unless exactly this pledge was remembered since the start, and is durable
    */
   sign(pledge: ReplicaPledge, payload: Bytes): Bytes;
-  /** Records durably that this replica leads `view`. It may propose in that view until it restarts. @throws GuardRefusal */
+  /**
+   * Records durably that this replica leads `view`. It may propose in that view until it restarts. @throws GuardRefusal
+   */
   lead(view: View): Promise<void>;
   /** Signs at once (64 bytes). No mark is needed, because the view is burned at the next start. @throws GuardRefusal */
   signProposal(position: ProposalPosition): Bytes;
   /**
-   * Signs at once (64 bytes) that a block is decided, in crash-fault mode (CFT-PR-1). Signs only one block per height since the process
-   * started.
+   * Signs at once (64 bytes) that a block is decided, in crash-fault mode (CFT-PR-1). Signs only one block per height
+   * since the process started.
    * @throws GuardRefusal guard-conflict
    */
   signDecided(position: Omit<ProposalPosition, 'view'>): Bytes;
@@ -101,19 +109,20 @@ export interface Guard {
   /** Signs a non-binding message (64 bytes). @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
   signStatement(kind: string, payload: Bytes): Bytes;
   /**
-   * Records durably that nothing is signed at or below `view` or `height`. For a replica that has lost its memory. Repair passes the
-   * highest view and height that any peer has seen from this key. @throws GuardError
+   * Records durably that nothing is signed at or below `view` or `height`. For a replica that has lost its memory.
+   * Repair passes the highest view and height that any peer has seen from this key. @throws GuardError
    */
   abstain(options: { readonly view: View; readonly height: Height }): Promise<void>;
   /**
-   * [REC-4] Like `abstain`. The same write also forbids a view-change for the next view, ends the quarantine and sets the lock.
+   * [REC-4] Like `abstain`. The same write also forbids a view-change for the next view,
+   * ends the quarantine and sets the lock.
    * @throws GuardError; GuardRefusal guard-lock-too-large
    */
   readmit(options: { readonly view: View; readonly height: Height; readonly lock: Bytes }): Promise<void>;
   /**
-   * [GRD-10] Moves to a later epoch. Drops the lock, the led view, and all marks except those of checkpoints. The change becomes durable
-   * with the epoch's first mark. Until then nothing binding is signed, and opening the file for that epoch gives the same state. Only
-   * statements may be in progress during the call.
+   * [GRD-10] Moves to a later epoch. Drops the lock, the led view, and all marks except those of checkpoints. The
+   * change becomes durable with the epoch's first mark. Until then nothing binding is signed, and opening the file for
+   * that epoch gives the same state. Only statements may be in progress during the call.
    * @throws GuardError guard-epoch-passed if the guard is already in that epoch or a later one
    */
   beginEpoch(epoch: Epoch): void;
@@ -275,7 +284,10 @@ class FileGuard implements Guard {
     return this.#waiting;
   }
 
-  /** [GRD-14] A failed write may or may not have reached the disk. The guard then does not know its durable state, and signs nothing. */
+  /**
+   * [GRD-14] A failed write may or may not have reached the disk.
+   * The guard then does not know its durable state, and signs nothing.
+   */
   #write(): Promise<void> {
     this.#writing = this.#file.write(encodeSignState(this.#rules.beginWrite())).then(
       () => {

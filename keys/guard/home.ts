@@ -32,7 +32,10 @@ export async function assertAtHome(path: string): Promise<void> {
   if (isKnown ? born !== here.born : inode !== here.inode) throw new GuardError('guard-copied', { path });
 }
 
-/** [REC-8] Accepts this file as the original; the operator guarantees that no newer one exists. Needs the file's lock, or a stopped replica. */
+/**
+ * [REC-8] Accepts this file as the original; the operator guarantees that no newer one exists.
+ * Needs the file's lock, or a stopped replica.
+ */
 export async function settleHere(path: string): Promise<void> {
   await rm(homeFileOf(path), { force: true });
   await note(homeFileOf(path), await positionOf(path));
@@ -46,7 +49,8 @@ interface FileIdentity {
 
 async function positionOf(path: string): Promise<FileIdentity> {
   const first = await stat(path, { bigint: true });
-  // A new file or copy has equal times too, and may reuse the original's inode. A later change reveals a true birth time.
+  // A new file or copy has equal times too, and may reuse the original's inode.
+  // A later change reveals a true birth time.
   if (first.birthtimeNs === first.ctimeNs) {
     await sleep(clockTickMs);
     await chmod(path, Number(first.mode) & 0o7777).catch(() => undefined); // then the inode decides

@@ -56,7 +56,10 @@ export type PledgePosition =
     }
   /** Raft: this key's vote in a term. The digest encodes the candidate's number. */
   | { readonly kind: 'vote'; readonly epoch: Epoch; readonly view: View; readonly digest: Bytes }
-  /** Paxos: a ballot, whose number names its one owner; Raft: an append in a term, which has one leader. The digest is PROMISED. */
+  /**
+   * Paxos: a ballot, whose number names its one owner; Raft: an append in a term, which has one leader.
+   * The digest is PROMISED.
+   */
   | {
       readonly kind: BallotKind;
       readonly epoch: Epoch;
@@ -97,7 +100,10 @@ export interface Marks {
   readonly view: View;
   /** The highest view this key has led; null: none. Only rises. */
   readonly led: View | null;
-  /** Nothing is signed at or below this view (null: no such view) or at or below this height (0: no such height). Only rise. */
+  /**
+   * Nothing is signed at or below this view (null: no such view) or at or below this height (0: no such height).
+   * Only rise.
+   */
   readonly abstainedView: View | null;
   readonly abstainedHeight: Height;
   /** Votes of `view` at or below this height are no longer remembered. Rises within a view. */
@@ -108,8 +114,8 @@ export interface Marks {
   readonly viewChange: ViewMark | null;
   readonly newView: ViewMark | null;
   /**
-   * The payload of the view-change for `view`. If the log loses it, the replica retransmits it instead of asking for yet another view
-   * (GRD-18). Null after the first vote, lead or new-view in `view`.
+   * The payload of the view-change for `view`. If the log loses it, the replica retransmits it instead of asking for
+   * yet another view (GRD-18). Null after the first vote, lead or new-view in `view`.
    */
   readonly request: Bytes | null;
   /** By rising height, at most `checkpointsMax`. */
@@ -140,7 +146,10 @@ export function emptyMarks(epoch: Epoch, view: View): Marks {
   };
 }
 
-/** A copy of the marks for trying a batch. If one pledge is refused, the copy is dropped and nothing has changed (GRD-1). */
+/**
+ * A copy of the marks for trying a batch.
+ * If one pledge is refused, the copy is dropped and nothing has changed (GRD-1).
+ */
 export class MarksDraft {
   #marks: Marks;
   readonly #incarnation: Incarnation;
@@ -173,7 +182,8 @@ export class MarksDraft {
       case 'view-change':
         this.#viewMark('viewChange', position, position.payload);
         break;
-      // [GRD-19] A Raft vote uses the view-change mark: one per term, in rising order. The log records the candidate (RAFT-E-2).
+      // [GRD-19] A Raft vote uses the view-change mark: one per term, in rising order.
+      // The log records the candidate (RAFT-E-2).
       case 'vote':
         this.#viewMark('viewChange', position, null);
         break;
@@ -238,8 +248,9 @@ export class MarksDraft {
   }
 
   /**
-   * [GRD-5] Drops the marks of heights that the log holds as decided, and refuses further votes there. So a write contains only the window.
-   * Ballots and terms have no such marks: then nothing changes, and no write is needed (GRD-19).
+   * [GRD-5] Drops the marks of heights that the log holds as decided, and refuses further votes there. So a write
+   * contains only the window. Ballots and terms have no such marks:
+   * then nothing changes, and no write is needed (GRD-19).
    */
   forget(decided: Height): void {
     if (decided <= this.#marks.heightFloor || this.#marks.votes.size === 0) return;
@@ -265,7 +276,10 @@ export class MarksDraft {
     }
   }
 
-  /** [GRD-8] Allows one digest per height, in rising order. A lower height is signed again only if its mark is still held. */
+  /**
+   * [GRD-8] Allows one digest per height, in rising order.
+   * A lower height is signed again only if its mark is still held.
+   */
   #checkpoint(height: Height, digest: Bytes): void {
     const { checkpoints, abstainedHeight } = this.#marks;
     const held = checkpoints.find((mark) => mark.height === height);
@@ -300,8 +314,8 @@ export class MarksDraft {
   }
 
   /**
-   * [GRD-19] Refuses ballots below the highest marked one. Only the log holds the accepted values, so only the first acceptance of a ballot
-   * needs a write here.
+   * [GRD-19] Refuses ballots below the highest marked one. Only the log holds the accepted values, so only the first
+   * acceptance of a ballot needs a write here.
    */
   #ballot(kind: BallotKind, view: View): void {
     const { abstainedView } = this.#marks;
@@ -320,7 +334,10 @@ export class MarksDraft {
   }
 }
 
-/** [GRD-7] The proposals signed without a mark, in the view that this process leads. A restart loses them and burns the view. */
+/**
+ * [GRD-7] The proposals signed without a mark, in the view that this process leads.
+ * A restart loses them and burns the view.
+ */
 export class Proposals {
   #view: View | null = null;
   #lowest = Number.POSITIVE_INFINITY;
@@ -341,8 +358,8 @@ export class Proposals {
   }
 
   /**
-   * Checks that a prepare in the led view matches the proposal. Heights below the first proposal are free: the primary prepares the view's
-   * base like every replica (PBFT-NV-3), often after proposing on top. @throws GuardRefusal
+   * Checks that a prepare in the led view matches the proposal. Heights below the first proposal are free: the primary
+   * prepares the view's base like every replica (PBFT-NV-3), often after proposing on top. @throws GuardRefusal
    */
   assertAgrees(view: View, height: Height, hash: Bytes): void {
     if (view !== this.#view) return;
@@ -394,7 +411,9 @@ export class SignedDecisions {
   }
 }
 
-/** Returns a name for the position, without the digest. If a position allows several pledges, `of` distinguishes them. */
+/**
+ * Returns a name for the position, without the digest. If a position allows several pledges, `of` distinguishes them.
+ */
 export function positionName(position: PledgePosition, of: Bytes | undefined): string {
   switch (position.kind) {
     case 'prepare':
@@ -430,7 +449,10 @@ export function assertVotable(marks: Marks, { burned }: Incarnation, view: View)
   if (view < marks.view) throw new GuardRefusal('guard-view-passed', { view, marked: marks.view });
 }
 
-/** [GRD-2] Allows one hash per view, height and phase. At or below the floor, allows only votes that are still marked. @throws GuardRefusal */
+/**
+ * [GRD-2] Allows one hash per view, height and phase.
+ * At or below the floor, allows only votes that are still marked. @throws GuardRefusal
+ */
 export function assertVoteFree(
   marks: Marks,
   phase: VotePhase,

@@ -48,7 +48,10 @@ import {
 import { type PledgeLayouts, readPledge } from './pledges.ts';
 import { beginEpoch, fits, lockBytesMax, type SignState } from './sign-state.ts';
 
-/** A pledge with its encoded message. Prepares, commits and checkpoints ignore the payload; other pledges are signed over it. */
+/**
+ * A pledge with its encoded message. Prepares, commits and checkpoints ignore the payload;
+ * other pledges are signed over it.
+ */
 export interface PledgePayload {
   readonly pledge: ReplicaPledge;
   readonly payload: Bytes;
@@ -85,7 +88,10 @@ export interface GuardState {
   readonly floor: LogPosition;
   readonly viewChange: ViewMark | null;
   readonly newView: ViewMark | null;
-  /** The payload of the view-change for `view` (GRD-18). Null if there is none, or if the key has signed anything else in that view. */
+  /**
+   * The payload of the view-change for `view` (GRD-18).
+   * Null if there is none, or if the key has signed anything else in that view.
+   */
   readonly request: Bytes | null;
   /** Votes of `view`, by rising height. */
   readonly marks: readonly Omit<VotePosition, 'epoch'>[];
@@ -117,7 +123,10 @@ export class VoteGuard {
   /** [GRD-7] The highest view led before the start, or abstained from. Only rises. */
   #burned: number;
   #proposals = new Proposals();
-  /** The pledges remembered since the start, by position. Older ones must be remembered again, which checks them against the marks. */
+  /**
+   * The pledges remembered since the start, by position.
+   * Older ones must be remembered again, which checks them against the marks.
+   */
   readonly #promised = new Map<string, Promised>();
   readonly #decided = new SignedDecisions();
   /** Counts changes of `#state`: how many there were, and how many are durable. */
@@ -208,8 +217,8 @@ export class VoteGuard {
       promised.push([positionName(read.position, read.of), { digest: new Uint8Array(position.digest), signingBytes }]);
     }
     if (!fits({ marks: draft.marks, lock: lock ?? this.#state.lock })) throw new GuardRefusal('guard-lock-too-large');
-    // The batch is accepted. Existing marks need no write. The floor still needs an occasional write, since it protects the log records on
-    // which earlier pledges depend.
+    // The batch is accepted. Existing marks need no write. The floor still needs an occasional write, since it protects
+    // the log records on which earlier pledges depend.
     const isLockNew = lock !== null && (this.#state.lock === null || !equalBytes(lock, this.#state.lock));
     // [GRD-19] With a floor of 0, a lost log would look like a new one.
     const isFloorFar = floor.sequence - this.#floor.sequence >= (this.#floor.sequence === 0 ? 1 : floorLagMax);
@@ -225,8 +234,8 @@ export class VoteGuard {
   }
 
   /**
-   * Remembers and returns the pledges that the rules allow. A refused pledge changes nothing, but may burn its view (GRD-17). The lock is
-   * kept in any case. @throws GuardRefusal guard-lock-too-large
+   * Remembers and returns the pledges that the rules allow. A refused pledge changes nothing, but may burn its view
+   * (GRD-17). The lock is kept in any case. @throws GuardRefusal guard-lock-too-large
    */
   rememberAllowed<P extends PledgePayload>(
     batch: PledgeBatch<P>,
@@ -252,8 +261,9 @@ export class VoteGuard {
   }
 
   /**
-   * [GRD-17] Refuses all further votes in the view after a conflict. A core that contradicts a mark has forgotten what it accepted in this
-   * view. A vote also covers the blocks below it, so even a vote at a free height could contradict the forgotten ones.
+   * [GRD-17] Refuses all further votes in the view after a conflict. A core that contradicts a mark has forgotten what
+   * it accepted in this view. A vote also covers the blocks below it,
+   * so even a vote at a free height could contradict the forgotten ones.
    */
   #burnOnConflict(view: View, error: unknown): void {
     if (error instanceof GuardRefusal && error.code === 'guard-conflict') this.#burned = Math.max(this.#burned, view);
@@ -276,7 +286,9 @@ export class VoteGuard {
     return promised.signingBytes;
   }
 
-  /** [GRD-6] Allows proposals in `view`, from when this change is durable until the next restart. @throws GuardRefusal */
+  /**
+   * [GRD-6] Allows proposals in `view`, from when this change is durable until the next restart. @throws GuardRefusal
+   */
   lead(view: View): void {
     this.#assertRemembers();
     const draft = this.#draft();
@@ -289,7 +301,9 @@ export class VoteGuard {
     }
   }
 
-  /** True if this replica leads `view` once that is durable. False if the view has passed, or was led before the start. */
+  /**
+   * True if this replica leads `view` once that is durable. False if the view has passed, or was led before the start.
+   */
   leadIfAllowed(view: View, refused: (why: GuardRefusal) => void): boolean {
     try {
       this.lead(view);
@@ -301,7 +315,10 @@ export class VoteGuard {
     }
   }
 
-  /** Returns the bytes to sign. A proposal needs no mark, because its view is burned at the next start. @throws GuardRefusal */
+  /**
+   * Returns the bytes to sign. A proposal needs no mark, because its view is burned at the next start.
+   * @throws GuardRefusal
+   */
   proposalBytes({ epoch, view, height, hash }: ProposalPosition): Bytes {
     const { marks } = this.#state;
     assertEpoch(marks, epoch);
@@ -313,7 +330,8 @@ export class VoteGuard {
       assertVoteFree(marks, 'prepare', view, height, hash);
       this.#proposals.assertAgrees(view, height, hash);
     } catch (error) {
-      // A proposal is its primary's prepare (PBFT-PP-5). The next proposal on top would also cover the conflicting block.
+      // A proposal is its primary's prepare (PBFT-PP-5).
+      // The next proposal on top would also cover the conflicting block.
       this.#burnOnConflict(view, error);
       throw error;
     }
@@ -330,7 +348,9 @@ export class VoteGuard {
     return decidedSigningBytes(this.#layouts.chainId, { epoch, height, hash });
   }
 
-  /** Returns the bytes to sign for a non-binding message. @throws GuardRefusal guard-binding-kind, guard-unknown-kind */
+  /**
+   * Returns the bytes to sign for a non-binding message. @throws GuardRefusal guard-binding-kind, guard-unknown-kind
+   */
   statementBytes(kind: string, payload: Bytes): Bytes {
     return statementBytes(this.#layouts.frameSigningBytes, kind, payload);
   }
@@ -404,7 +424,10 @@ export class VoteGuard {
     this.#promised.set(key, promised);
   }
 
-  /** [GRD-13] Returns the new floor. Earlier signatures depend on the log up to the floor, so a shorter log must be repaired first. */
+  /**
+   * [GRD-13] Returns the new floor.
+   * Earlier signatures depend on the log up to the floor, so a shorter log must be repaired first.
+   */
   #risenFloor(log: LogPosition): LogPosition {
     const { floor } = this.#state;
     if (log.sequence === floor.sequence && equalBytes(log.hash, floor.hash)) return floor;
@@ -414,7 +437,9 @@ export class VoteGuard {
     return copyOf(log);
   }
 
-  /** [REC-1] Refuses pledges, leads and so proposals during a quarantine. Statements are non-binding and stay allowed. */
+  /**
+   * [REC-1] Refuses pledges, leads and so proposals during a quarantine. Statements are non-binding and stay allowed.
+   */
   #assertRemembers(): void {
     if (this.#state.quarantined) throw new GuardRefusal('guard-quarantined');
   }

@@ -114,7 +114,10 @@ export interface SignStateSummary {
   readonly digest: Bytes;
 }
 
-/** Returns undefined if there is no file. @throws GuardError guard-damaged, guard-wrong-owner, guard-locked, guard-lock-unavailable */
+/**
+ * Returns undefined if there is no file.
+ * @throws GuardError guard-damaged, guard-wrong-owner, guard-locked, guard-lock-unavailable
+ */
 export async function inspectSignState(path: string, owner: SignStateOwner): Promise<SignStateSummary | undefined> {
   const opened = await openSignState(path, owner);
   if (opened === undefined) return undefined;
@@ -136,9 +139,9 @@ export async function inspectSignState(path: string, owner: SignStateOwner): Pro
 }
 
 /**
- * [REC-12] Ends a mistaken quarantine: writes the replaced state back into the quarantined file, in one write and under its lock. A key in
- * quarantine signs nothing binding, so the earlier state is still the newest. The log has changed meanwhile, so the votes that depended on
- * it are given up, as after a lost log (REC-6).
+ * [REC-12] Ends a mistaken quarantine: writes the replaced state back into the quarantined file, in one write and under
+ * its lock. A key in quarantine signs nothing binding, so the earlier state is still the newest. The log has changed
+ * meanwhile, so the votes that depended on it are given up, as after a lost log (REC-6).
  * @param aside files that may hold the earlier state; the digest identifies the right one
  * @returns false, without a change, if the file is not in quarantine or no other file holds the replaced state
  * @throws GuardError as `inspectSignState`; guard-missing; guard-copied if one of the two files is a copy
@@ -163,7 +166,10 @@ export async function undoQuarantine({ path, owner }: SignStateLocation, aside: 
   }
 }
 
-/** Returns the file's state, or null if it is unreadable or has another digest. @throws GuardError guard-copied, guard-locked (still in use) */
+/**
+ * Returns the file's state, or null if it is unreadable or has another digest.
+ * @throws GuardError guard-copied, guard-locked (still in use)
+ */
 async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Promise<SignState | null> {
   let opened: Awaited<ReturnType<typeof openSignState>>;
   try {
@@ -187,9 +193,10 @@ async function memoryIn(path: string, owner: SignStateOwner, digest: Bytes): Pro
 }
 
 /**
- * [REC-6] Lets a replica that has lost its log, but not its marks, start with an empty log. The votes of the marked view depended on the
- * old log, so the key signs no more votes at or below that view. `moveAside` runs first, under the locks of all files. In the other order,
- * a crash could leave a damaged log without the floor that reveals the damage. Missing files have no floor and are skipped.
+ * [REC-6] Lets a replica that has lost its log, but not its marks, start with an empty log. The votes of the marked
+ * view depended on the old log, so the key signs no more votes at or below that view. `moveAside` runs first, under the
+ * locks of all files. In the other order, a crash could leave a damaged log without the floor that reveals the damage.
+ * Missing files have no floor and are skipped.
  * @throws GuardError as `inspectSignState`; guard-missing if none of the files exists
  */
 export async function giveUpLog(files: readonly SignStateLocation[], moveAside: () => Promise<void>): Promise<void> {
@@ -209,8 +216,8 @@ export async function giveUpLog(files: readonly SignStateLocation[], moveAside: 
 
 /**
  * [REC-20] Ends this epoch for the key, durably: no later process signs a vote in it. May be called again.
- * @returns the highest prepared certificate that the file holds, or null if it holds none. 'forgotten' if the file is missing or in
- * quarantine: then nothing changes, and the key cannot vote anyway
+ * @returns the highest prepared certificate that the file holds, or null if it holds none. 'forgotten' if the file is
+ * missing or in quarantine: then nothing changes, and the key cannot vote anyway
  * @throws GuardError as `inspectSignState`; guard-copied; guard-epoch-passed if the marks belong to a later epoch
  */
 export async function freezeEpoch(

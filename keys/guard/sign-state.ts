@@ -45,7 +45,10 @@ export interface SignState {
   readonly floor: LogPosition;
   /** Opaque to this folder; at most `lockBytesMax`. Null: never set. */
   readonly lock: Bytes | null;
-  /** True if the key's signatures from before this file are unknown. The key signs nothing binding until it is readmitted (REC-1). */
+  /**
+   * True if the key's signatures from before this file are unknown.
+   * The key signs nothing binding until it is readmitted (REC-1).
+   */
   readonly quarantined: boolean;
   /** [REC-12] SHA-256 of the content that a quarantine has replaced, 32 bytes. Null if that was missing or damaged. */
   readonly replaced: Bytes | null;
@@ -61,13 +64,18 @@ export const isBound = ({ chainId }: SignStateOwner): boolean => chainId.some((b
 
 const noFloor: LogPosition = { sequence: 0, hash: new Uint8Array(32) };
 
-/** [REC-1] Returns the first state for a key that has never signed or, if `quarantined`, whose signatures are unknown. */
+/**
+ * [REC-1] Returns the first state for a key that has never signed or, if `quarantined`, whose signatures are unknown.
+ */
 export function firstState({ publicKey, chainId }: SignStateOwner, epoch: Epoch, quarantined: boolean): SignState {
   const marks = emptyMarks(epoch, asView(0));
   return { publicKey, chainId, marks, floor: noFloor, lock: null, quarantined, replaced: null };
 }
 
-/** [REC-6] Returns a state that accepts an empty log. Gives up voting at or below the marked view, which depended on the old log. */
+/**
+ * [REC-6] Returns a state that accepts an empty log.
+ * Gives up voting at or below the marked view, which depended on the old log.
+ */
 export function withoutLog(state: SignState): SignState {
   const { view, abstainedView, request } = state.marks;
   // If the key has only requested the view, no vote in it depended on the log. The request stays valid.
@@ -79,7 +87,10 @@ export function withoutLog(state: SignState): SignState {
 /** The abstained view of a frozen epoch. No core reaches this view. */
 const FROZEN = asView(Number.MAX_SAFE_INTEGER);
 
-/** [REC-20] Returns a state that signs nothing binding in this epoch. The marks stay, and a later epoch begins without the freeze. */
+/**
+ * [REC-20] Returns a state that signs nothing binding in this epoch.
+ * The marks stay, and a later epoch begins without the freeze.
+ */
 export function frozen(state: SignState, epoch: Epoch): SignState {
   const { marks, ...rest } = epoch > state.marks.epoch ? beginEpoch(state, epoch) : state;
   return { ...rest, marks: { ...marks, abstainedView: FROZEN } };
@@ -112,7 +123,10 @@ const votesBytesMax = heightsMax * (voteBytes.empty + 2 * voteBytes.hash);
 /** The maximum length of the content. */
 export const contentBytesMax = FIXED_BYTES + checkpointsMax * CHECKPOINT_BYTES + votesBytesMax + lockBytesMax;
 
-/** True if the request fits. It uses the space of the absent votes and of a shorter lock: for 128 replicas it has two large certificates. */
+/**
+ * True if the request fits. It uses the space of the absent votes and of a shorter lock:
+ * for 128 replicas it has two large certificates.
+ */
 export function fits({ marks: { request }, lock }: Pick<SignState, 'marks' | 'lock'>): boolean {
   return request === null || 4 + request.length + (lock?.length ?? 0) <= votesBytesMax + lockBytesMax;
 }
@@ -232,7 +246,10 @@ function readHeightMarks(input: LayoutReader): HeightMarks {
   return { prepare, commit: (flags & hasCommit) === 0 ? null : input.bytes(32) };
 }
 
-/** Writes directly to memory, since this part is the longest and every vote waits for it. Measured: 5 us less than LayoutWriter. */
+/**
+ * Writes directly to memory, since this part is the longest and every vote waits for it. Measured:
+ * 5 us less than LayoutWriter.
+ */
 function encodeVotes(votes: ReadonlyMap<Height, HeightMarks>): Bytes {
   const length = votes.size * (voteBytes.empty + 2 * voteBytes.hash);
   // Buffer's pool saves an allocation, but browsers have none.

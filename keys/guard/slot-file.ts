@@ -25,8 +25,8 @@ const closeAsync = promisify(close);
 const fsyncAsync = promisify(fsync);
 
 /**
- * On Linux, O_DSYNC writes and syncs in one system call and one trip to the thread pool. Measured on ext4: a fifth less time than two
- * calls. Elsewhere (macOS) the flag guarantees less than Node's fdatasync, so two calls are used.
+ * On Linux, O_DSYNC writes and syncs in one system call and one trip to the thread pool. Measured on ext4: a fifth less
+ * time than two calls. Elsewhere (macOS) the flag guarantees less than Node's fdatasync, so two calls are used.
  */
 const isSyncedByFlag = process.platform === 'linux';
 const openFlags = constants.O_RDWR | lockFlags | (isSyncedByFlag ? constants.O_DSYNC : 0);
@@ -40,14 +40,16 @@ export class SlotFile {
     this.#generation = generation;
   }
 
-  /** Returns undefined if there is no such file. @throws GuardError guard-locked, guard-lock-unavailable, guard-damaged */
+  /**
+   * Returns undefined if there is no such file. @throws GuardError guard-locked, guard-lock-unavailable, guard-damaged
+   */
   static async open(path: string): Promise<{ readonly file: SlotFile; readonly content: Bytes } | undefined> {
     const fd = await openForWriting(path);
     if (fd === undefined) return undefined;
     try {
       await lockDescriptor(fd, path);
-      // Read only under the lock, since another process may have been writing until now. Sync first: a killed process may have left a
-      // generation only in memory, and the next write overwrites the one before it.
+      // Read only under the lock, since another process may have been writing until now. Sync first: a killed process
+      // may have left a generation only in memory, and the next write overwrites the one before it.
       await fsyncAsync(fd);
       const newest = decodeFile(await readAll(fd, path));
       if (newest === undefined) throw new GuardError('guard-damaged', { path });

@@ -34,7 +34,9 @@ const PREFIX_BYTES = 8 + 4 + 32;
 
 const sectorsPerSlot = Math.ceil((PREFIX_BYTES + contentBytesMax) / SECTOR_DATA_BYTES);
 export const SLOT_BYTES = sectorsPerSlot * SECTOR_BYTES;
-/** The size of the file, from its creation on: writes never move its end, so that a data sync has no metadata to sync. */
+/**
+ * The size of the file, from its creation on: writes never move its end, so that a data sync has no metadata to sync.
+ */
 export const FILE_BYTES = 2 * SLOT_BYTES;
 
 export interface Generation {
@@ -80,8 +82,8 @@ export function decodeFile(file: Bytes): Generation | undefined {
   }
   const [whole, other] = first.is === 'whole' ? [first, second] : [second, first];
   if (whole.is !== 'whole') return undefined;
-  // The other slot must hold an interrupted write of the next generation. Before the second write it may also be empty, since the first
-  // sync of the file covered both slots.
+  // The other slot must hold an interrupted write of the next generation. Before the second write it may also be empty,
+  // since the first sync of the file covered both slots.
   if (other.is === 'torn') return other.highest === whole.generation.number + 1 ? whole.generation : undefined;
   return other.is === 'empty' && whole.generation.number === 1 ? whole.generation : undefined;
 }
@@ -111,7 +113,8 @@ function readSlot(file: Buffer, slot: 0 | 1): Slot {
   if (generations.some((generation) => generation !== highest)) return { is: 'torn', highest };
   const content = joinContent(file, start, sectors);
   const prefix = file.subarray(start + SECTOR_HEADER_BYTES, start + SECTOR_HEADER_BYTES + PREFIX_BYTES);
-  // Valid sectors of one generation with a wrong digest come from two interrupted attempts, with a restart between them.
+  // Valid sectors of one generation with a wrong digest come from two interrupted attempts,
+  // with a restart between them.
   if (!equalBytes(prefix, prefixOf(highest, content))) return { is: 'torn', highest };
   return { is: 'whole', generation: { number: highest, content } };
 }

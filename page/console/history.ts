@@ -57,7 +57,10 @@ export function advance(before: History | null, { first, snapshot, entries }: Up
   };
 }
 
-/** A commit belongs to the slot of its submission. After an outage many are decided at once, and together they draw the cliff. */
+/**
+ * A commit belongs to the slot of its submission.
+ * After an outage many are decided at once, and together they draw the cliff.
+ */
 const slotOf = (entry: FeedEntry) => Math.floor((entry.at - (entry.type === 'commit' ? entry.ms : 0)) / SLOT_MS);
 
 function mark<Mark extends FeedEntry>(marks: Mark[], entry: Mark, rank: (mark: Mark) => number): void {

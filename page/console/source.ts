@@ -23,7 +23,10 @@ interface Feed {
   readonly refusal?: string;
 }
 
-/** [AUTH-8] Kept only in memory. Nodes behind one proxy share the browser's storage, and nodes on one host share cookies. */
+/**
+ * [AUTH-8] Kept only in memory.
+ * Nodes behind one proxy share the browser's storage, and nodes on one host share cookies.
+ */
 let token = '';
 export const currentToken = (): string => token;
 export function giveToken(given: string): void {

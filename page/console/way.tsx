@@ -35,7 +35,10 @@ interface Answer {
   readonly height: number | null;
   readonly block: Block | null;
   readonly result?: 'applied' | { readonly refused: string };
-  /** From `synod console`: the members that sign this stage, if one of them must be honest, and the answers that go further. */
+  /**
+   * From `synod console`: the members that sign this stage, if one of them must be honest,
+   * and the answers that go further.
+   */
   readonly confirmedBy?: string[];
   readonly claims?: Answer[];
 }

@@ -90,7 +90,10 @@ export class ExploredChain {
     this.epochs = this.ledger.epochs;
   }
 
-  /** Fetches and verifies the epoch proofs. The server can withhold epochs, but it cannot invent them, nor take back one that this page knows. */
+  /**
+   * Fetches and verifies the epoch proofs.
+   * The server can withhold epochs, but it cannot invent them, nor take back one that this page knows.
+   */
   async learnEpochs(): Promise<void> {
     const known = decodeEpochsFile(await bytesAt('v1/epochs'), this.genesis, this.epochs);
     if (!(known instanceof EpochChain)) throw new NotProved(known.refused);
@@ -135,7 +138,8 @@ export class ExploredChain {
     if (!equalBytes(bodyHash, header.bodyHash) || !equalBytes(transactionRoot, header.transactionRoot))
       throw new NotProved('block-body');
     const transactions = bundles.flatMap((bundle) => bundle.transactions.map((bytes) => ({ bytes, bundle })));
-    return { ...decided, form, bundles, transactions, document: this.epochs.at(header.epoch)! }; // its members have signed
+    // Its members have signed.
+    return { ...decided, form, bundles, transactions, document: this.epochs.at(header.epoch)! };
   }
 
   /** Returns a file for `synod verify`. It reaches up to the block that has the certificate. */

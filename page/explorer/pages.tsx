@@ -363,7 +363,10 @@ async function evidence(chain: ExploredChain, id: string): Promise<ExplorerPage>
 
 export const pages = new Map(Object.entries({ blocks, block, transaction, key, epoch, evidence }));
 
-/** Returns the address of the page that a search means. A hash may also be a key, so the node's claim decides between those. */
+/**
+ * Returns the address of the page that a search means.
+ * A hash may also be a key, so the node's claim decides between those.
+ */
 export async function searched(text: string): Promise<string> {
   const [, page, name] = /^(block|transaction|key|epoch|evidence) (.*)$/s.exec(text) ?? [];
   if (page !== undefined) return explorerAddress(page, name!);

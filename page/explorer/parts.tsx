@@ -11,7 +11,10 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Trust } from '../../protocol/base/modes.ts';
 import { explorerAddress } from '../format.ts';
 
-/** Returns the text with escapes for control characters and changes of direction, which could make it look like another text. */
+/**
+ * Returns the text with escapes for control characters and changes of direction,
+ * which could make it look like another text.
+ */
 export const visible = (text: string): string =>
   text.replace(/(?![\n\t])[\p{Cc}\p{Cf}]/gu, (char) => `\\u{${char.codePointAt(0)!.toString(16)}}`);
 export const dateOf = (time: number): string => new Date(time).toLocaleString('en-GB', { timeZoneName: 'short' });
@@ -54,7 +57,10 @@ export function Facts({ of }: { of: Readonly<Record<string, ComponentChildren>> 
   );
 }
 
-/** Returns the value as JSON, indented unless it is deeply nested. Each level indents every line below it, so hostile JSON could swell a thousandfold. */
+/**
+ * Returns the value as JSON, indented unless it is deeply nested. Each level indents every line below it, so hostile
+ * JSON could swell a thousandfold.
+ */
 function indented(value: unknown): string {
   const text = JSON.stringify(value);
   return text.length * text.split(/[[{]/).length > 1 << 22 ? text : JSON.stringify(value, null, 2);

@@ -49,7 +49,10 @@ export interface FileProblem {
   readonly steps: number;
 }
 
-/** Called before each step with the share of the work that is done. It may let the page draw, and returns false to cancel. */
+/**
+ * Called before each step with the share of the work that is done.
+ * It may let the page draw, and returns false to cancel.
+ */
 export type LoadProgress = (share: number) => boolean | Promise<boolean>;
 
 const remedies: Record<ReplayProblemCode, string> = {
@@ -69,7 +72,10 @@ export function problemOf(file: string, error: unknown, steps = 0): FileProblem 
   return { file, code, words: message.slice(0, 300), remedy: remedies[code], steps };
 }
 
-/** Returns the tracks by member and number, or null if cancelled. A bad file becomes a problem, and does not affect the others. */
+/**
+ * Returns the tracks by member and number, or null if cancelled.
+ * A bad file becomes a problem, and does not affect the others.
+ */
 export async function load(
   files: readonly FlightFile[],
   pace: LoadProgress,

@@ -94,7 +94,9 @@ export function overviewOf(tracks: readonly Track[]): IncidentOverview {
   };
 }
 
-/** Follows the most advanced replica. A new block ends a view change, because the others have evidently not joined it. */
+/**
+ * Follows the most advanced replica. A new block ends a view change, because the others have evidently not joined it.
+ */
 function mergeViews(spans: readonly (ViewSpan & { epoch: number })[], blocks: readonly BlockMark[]): ViewSpan[] {
   const merged: ViewSpan[] = [];
   let active: (typeof spans)[number] | undefined;

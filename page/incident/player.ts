@@ -95,7 +95,10 @@ export class Player {
     return candidates.at(direction === 1 ? 0 : -1) ?? null;
   }
 
-  /** Returns the state after this step, or null if cancelled. Calls must not overlap. @throws Unplayable if a file has changed */
+  /**
+   * Returns the state after this step, or null if cancelled. Calls must not overlap.
+   * @throws Unplayable if a file has changed
+   */
   async moment(position: TrackPosition, pace: LoadProgress): Promise<Moment | null> {
     const own = this.#tracks[position.track]!;
     const at = timeOf(own, position.step);
@@ -119,8 +122,8 @@ export class Player {
   }
 
   /**
-   * Returns the explanations as they would be if all replicas noticed a stopped peer at once. In truth they notice it one after another,
-   * and their clocks differ, so the first of them would seem to be cut off.
+   * Returns the explanations as they would be if all replicas noticed a stopped peer at once. In truth they notice it
+   * one after another, and their clocks differ, so the first of them would seem to be cut off.
    */
   #withHindsight(seen: readonly { explanation: Explanation; track: number }[], at: number): Explanation[] {
     const soon = at + NOTICE_TIMEOUTS * seen[0]!.explanation.baseTimeoutMs; // the replica that takes the step is there

@@ -24,7 +24,9 @@ const PAGES = CHAPTERS.flatMap((chapter) =>
   [...chapter.steps, chapter.question].map((_, i) => addressOf(chapter, i + 1)),
 );
 
-/** Words between double stars are the terms of the chapter's paper. A word joiner keeps a replica's name on one line. */
+/**
+ * Words between double stars are the terms of the chapter's paper. A word joiner keeps a replica's name on one line.
+ */
 const MarkedText = ({ text }: { text: string }) => (
   <>
     {text

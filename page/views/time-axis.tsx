@@ -47,7 +47,8 @@ export function TimeAxis({ timeline, names, from, to, now = to, cursor, label, o
   const shown = ({ at }: { at: number }) => at >= from && at <= Math.min(to, now);
   const blocks = timeline.blocks.filter(shown);
 
-  // Marks on the same pixels are drawn once, and each colour is one path. The cost depends on the width, not on the load.
+  // Marks on the same pixels are drawn once, and each colour is one path.
+  // The cost depends on the width, not on the load.
   const bars = new Map<string, Set<string>>();
   for (const { at, transactions, proposer } of blocks) {
     const bar = `M${Math.round(x(at))} 92v-${Math.min(38, Math.round(8 + 3 * Math.log2(1 + transactions)))}`;

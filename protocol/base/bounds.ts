@@ -10,12 +10,15 @@ import { asHeight, type Height } from './types.ts';
 export const WINDOW_MAX = 64;
 
 /**
- * Blocks that a backup accepts above its decided one: the most that a primary proposes. So one commit certificate decides no more blocks than the
- * headers of a proof can link (LINKS_MAX).
+ * Blocks that a backup accepts above its decided one: the most that a primary proposes. So one commit certificate
+ * decides no more blocks than the headers of a proof can link (LINKS_MAX).
  */
 export const ACCEPTED_MAX = WINDOW_MAX;
 
-/** Heights that the vote guard remembers: twice as many as can be open, because it learns of a decision only once that is durable. */
+/**
+ * Heights that the vote guard remembers:
+ * twice as many as can be open, because it learns of a decision only once that is durable.
+ */
 export const GUARDED_HEIGHTS_MAX = 2 * ACCEPTED_MAX;
 
 /** Votes and proposals are handled up to this many windows above the decided head, since a replica may lag by a few. */
@@ -23,11 +26,16 @@ const HORIZON_WINDOWS = 4;
 /** Heights that a replica knows votes or values for, at most. */
 export const HORIZON_MAX = HORIZON_WINDOWS * WINDOW_MAX;
 
-/** [REC-3] Returns the highest height that a replica handles when `height` is decided. No honest replica votes above it. */
+/**
+ * [REC-3] Returns the highest height that a replica handles when `height` is decided. No honest replica votes above it.
+ */
 export const horizonAbove = (height: Height, { window }: { readonly window: number }): Height =>
   asHeight(height + HORIZON_WINDOWS * window);
 
-/** [PBFT-PP-7] Checkpoint intervals above the last stable checkpoint in which a primary proposes; a backup may know of it a little later. */
+/**
+ * [PBFT-PP-7] Checkpoint intervals above the last stable checkpoint in which a primary proposes;
+ * a backup may know of it a little later.
+ */
 export const PROPOSED_INTERVALS = 4;
 export const ACCEPTED_INTERVALS = PROPOSED_INTERVALS + 1;
 

@@ -12,8 +12,8 @@ import { asView, type Epoch, type Hash, type Height, type ReplicaId, type View }
 
 export type VotePhase = 'prepare' | 'commit';
 /**
- * The phase of a certificate. 'decided' is not a vote, but one trusted replica's statement that a majority decided the block (CFT-PR-1).
- * It has its own phase byte, so it cannot be confused with a vote.
+ * The phase of a certificate. 'decided' is not a vote, but one trusted replica's statement that a majority decided the
+ * block (CFT-PR-1). It has its own phase byte, so it cannot be confused with a vote.
  */
 export type ProofPhase = VotePhase | 'decided';
 
@@ -53,7 +53,10 @@ export function voteSigningBytes(chainId: Hash, vote: VotePosition): Bytes {
     .done();
 }
 
-/** [CFT-PR-1] Returns the bytes that a replica signs to state that a block is decided. The view is 0, because the ballot does not matter. */
+/**
+ * [CFT-PR-1] Returns the bytes that a replica signs to state that a block is decided.
+ * The view is 0, because the ballot does not matter.
+ */
 export function decidedSigningBytes(chainId: Hash, position: Pick<VotePosition, 'epoch' | 'height' | 'hash'>): Bytes {
   return voteSigningBytes(chainId, { ...position, phase: 'decided', view: asView(0) });
 }

@@ -34,7 +34,10 @@ export function pooledBytes(size: number): Uint8Array {
   return new Uint8Array(pool, poolUsed - size, size);
 }
 
-/** Writes a layout of a known size, and throws on overflow or underflow. Writes single bytes, because creating a DataView costs more. */
+/**
+ * Writes a layout of a known size, and throws on overflow or underflow.
+ * Writes single bytes, because creating a DataView costs more.
+ */
 export class LayoutWriter {
   readonly #out: Uint8Array;
   #at = 0;
@@ -96,8 +99,8 @@ export class LayoutWriter {
 }
 
 /**
- * Reads a layout whose length the caller has checked; a number beyond its end throws. A 64-bit field beyond 2^53 - 1 yields NaN, which every range
- * check refuses.
+ * Reads a layout whose length the caller has checked; a number beyond its end throws. A 64-bit field beyond 2^53 - 1
+ * yields NaN, which every range check refuses.
  */
 export class LayoutReader {
   readonly #bytes: Bytes;

@@ -15,7 +15,9 @@ export type Protocol = (typeof protocols)[number];
 
 export const isProtocol = (name: string): name is Protocol => protocols.some((protocol) => protocol === name);
 
-/** The protocol that determines a chain's proofs. The default is PBFT, so weaker proofs must be requested explicitly. */
+/**
+ * The protocol that determines a chain's proofs. The default is PBFT, so weaker proofs must be requested explicitly.
+ */
 export interface OfProtocol {
   readonly protocol?: Protocol | undefined;
 }
@@ -52,8 +54,8 @@ export function mainMembers(of: OfProtocol & { readonly members: readonly Member
 }
 
 /**
- * [CHP-7] Returns how many signatures make a checkpoint stable. In Cheap Paxos one is enough, as for a block: auxiliaries have no state to
- * sign, and only one main may be working.
+ * [CHP-7] Returns how many signatures make a checkpoint stable. In Cheap Paxos one is enough, as for a block:
+ * auxiliaries have no state to sign, and only one main may be working.
  */
 export const checkpointQuorum = ({ protocol }: OfProtocol, quorum: number): number =>
   protocol === 'cheap-paxos' ? 1 : quorum;
@@ -62,8 +64,8 @@ export const checkpointQuorum = ({ protocol }: OfProtocol, quorum: number): numb
 export const membersMin = (protocol: Protocol): number => (isByzantine(protocol) ? 4 : 3);
 
 /**
- * [CFT-PR-1] Returns what proves a block: a quorum's commits in Byzantine mode, one member's signature in crash-fault mode.
- * Neither proof is accepted in the other mode.
+ * [CFT-PR-1] Returns what proves a block: a quorum's commits in Byzantine mode, one member's signature in crash-fault
+ * mode. Neither proof is accepted in the other mode.
  */
 export function proofOf({ protocol }: OfProtocol): { readonly phase: ProofPhase; readonly trust: Trust } {
   return isByzantine(protocol) ? { phase: 'commit', trust: 'byzantine' } : { phase: 'decided', trust: 'crash-fault' };

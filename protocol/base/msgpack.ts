@@ -50,7 +50,10 @@ const options = {
 const unpackr = new Unpackr({ ...options });
 const packr = new Packr({ ...options });
 
-/** [WIRE-3] The value in these bytes, or the code of the first rule they break. Bins are views into `bytes`. Never throws. */
+/**
+ * [WIRE-3] The value in these bytes, or the code of the first rule they break. Bins are views into `bytes`.
+ * Never throws.
+ */
 export function decodeMsgpack(
   bytes: Bytes,
   limits: ScanLimits,
@@ -178,7 +181,10 @@ function leastOf(tag: number): number {
   }
 }
 
-/** RFC 3629: no overlong form, no surrogate, nothing above U+10FFFF. Nor a byte-order mark in front: decoders disagree on it. */
+/**
+ * RFC 3629: no overlong form, no surrogate, nothing above U+10FFFF. Nor a byte-order mark in front:
+ * decoders disagree on it.
+ */
 function isUtf8(bytes: Bytes, start: number, end: number): boolean {
   if (end - start >= 3 && bytes[start] === 0xef && bytes[start + 1] === 0xbb && bytes[start + 2] === 0xbf) return false;
   let at = start;
@@ -215,7 +221,9 @@ function isSecondByte(first: number, second: number): boolean {
 
 type Packable = null | boolean | number | bigint | string | Bytes | readonly Packable[];
 
-/** Turns numbers from 2^32 up into bigints, or msgpackr would write floats. Returns the same object if there are none. */
+/**
+ * Turns numbers from 2^32 up into bigints, or msgpackr would write floats. Returns the same object if there are none.
+ */
 function widen(value: WireValue): Packable {
   if (typeof value === 'number') {
     if (!Number.isSafeInteger(value) || value < 0) throw new RangeError(`msgpack: ${value} is not in the subset`);
@@ -233,7 +241,9 @@ function widen(value: WireValue): Packable {
   return changed ?? value;
 }
 
-/** msgpackr writes every bigint below 2^63 as an int 64; ours are not negative, so the uint 64 differs in the tag alone. */
+/**
+ * msgpackr writes every bigint below 2^63 as an int 64; ours are not negative, so the uint 64 differs in the tag alone.
+ */
 function int64ToUint64(bytes: Uint8Array): void {
   let at = 0;
   while (at < bytes.length) {

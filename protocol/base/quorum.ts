@@ -19,8 +19,8 @@ export interface Quorums {
 }
 
 /**
- * [CFT-Q-1] Sizes for crash faults, n from 3 to 128: f = floor((n-1)/2), and a majority is a quorum (Lamport, Paxos Made Simple, section
- * 2.2). Nobody lies, so any one replica is honest.
+ * [CFT-Q-1] Sizes for crash faults, n from 3 to 128: f = floor((n-1)/2), and a majority is a quorum (Lamport, Paxos
+ * Made Simple, section 2.2). Nobody lies, so any one replica is honest.
  */
 export function crashQuorums(n: number): Quorums {
   assert(Number.isInteger(n) && n >= 3 && n <= 128, `a crash-fault cluster has 3 to 128 replicas, not ${n}`);
@@ -32,8 +32,9 @@ export function crashQuorums(n: number): Quorums {
 }
 
 /**
- * [FST-Q-1] Acceptors that choose in a fast round (Lamport, Fast Paxos, section 3.3): three quarters. Any two fast quorums and any majority share a
- * replica, so of two values in one slot a majority tells which of them may have been chosen.
+ * [FST-Q-1] Acceptors that choose in a fast round (Lamport, Fast Paxos, section 3.3): three quarters. Any two fast
+ * quorums and any majority share a replica,
+ * so of two values in one slot a majority tells which of them may have been chosen.
  */
 export function fastQuorum(n: number): number {
   const { quorum } = crashQuorums(n);

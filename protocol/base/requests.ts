@@ -12,7 +12,9 @@ import type { Millis, ReplicaId } from './types.ts';
 
 /** Open requests to one peer. A peer drops those beyond 32 (loop/limits.ts). */
 const PEER_REQUESTS_MAX = 24;
-/** An answer shares its uplink with ordering, so it may take this many times as long as on the thinnest uplink alone. */
+/**
+ * An answer shares its uplink with ordering, so it may take this many times as long as on the thinnest uplink alone.
+ */
 const SHARED_FACTOR = 3;
 
 interface Source {
@@ -68,7 +70,10 @@ export class Requests {
     window.delivered(key, now);
   }
 
-  /** [LINK-21] Returns the peers whose oldest answer had `timeoutMs`, and the time for its bytes, or for `bytesMin`. All their requests become overdue. */
+  /**
+   * [LINK-21] Returns the peers whose oldest answer had `timeoutMs`, and the time for its bytes, or for `bytesMin`. All
+   * their requests become overdue.
+   */
   expire(now: Millis, timeoutMs: number, bytesMin = 0): ReplicaId[] {
     const overdue: ReplicaId[] = [];
     for (const [peer, { window, movedAt }] of this.#sources) {

@@ -71,7 +71,10 @@ export function verifyOnce(
   return true;
 }
 
-/** Returns 30 bits of the signature as the cache key. A collision only costs another verification. Measured: a tenth of a string key's cost. */
+/**
+ * Returns 30 bits of the signature as the cache key. A collision only costs another verification. Measured:
+ * a tenth of a string key's cost.
+ */
 function bucketOf(signature: Bytes): number {
   return signature[0]! | (signature[1]! << 8) | (signature[2]! << 16) | ((signature[3]! & 0x3f) << 24);
 }

@@ -58,7 +58,10 @@ export class SendWindow {
   slackMs = 0;
   /** The last round trips less the base and the slack, in ms. */
   delays: readonly number[] = [];
-  /** All acknowledged bytes, and the last delivery rates in bytes per ms, as BBR samples them (Cardwell et al., ACM Queue 2016). */
+  /**
+   * All acknowledged bytes, and the last delivery rates in bytes per ms, as BBR samples them (Cardwell et al.,
+   * ACM Queue 2016).
+   */
   total: Delivered = { bytes: 0, at: 0 };
   rates: readonly number[] = [];
 
@@ -72,7 +75,10 @@ export class SendWindow {
     return this.delays.length < SAMPLES ? 0 : Math.min(...this.delays);
   }
 
-  /** True if the smallest window does not remove the delay. It is then not this replica's queue: the path has become longer. */
+  /**
+   * True if the smallest window does not remove the delay. It is then not this replica's queue:
+   * the path has become longer.
+   */
   get isPathLonger(): boolean {
     return this.bytesMax === BYTES_MIN && this.queueMs > QUEUE_MS / 2;
   }
@@ -82,7 +88,10 @@ export class SendWindow {
     return this.bytesMax / ((this.baseMs ?? 0) + QUEUE_MS);
   }
 
-  /** The rate that the uplink has shown. A message that is larger than the window looks like a queue, so the window alone would show too little. */
+  /**
+   * The rate that the uplink has shown.
+   * A message that is larger than the window looks like a queue, so the window alone would show too little.
+   */
   get shownBytesPerMs(): number {
     return Math.max(this.bytesPerMs, ...this.rates);
   }
@@ -96,7 +105,8 @@ export class SendWindow {
 
   /**
    * [LINK-1] Notes the acknowledgement of a message, and adapts the window. Ignores a key that is not in flight.
-   * @param queuedMs the part of the round trip that was a queue, if the caller knows better than the shortest round trip does
+   * @param queuedMs the part of the round trip that was a queue,
+   *   if the caller knows better than the shortest round trip does
    */
   delivered(key: number, now: Millis, queuedMs?: number): void {
     const flight = this.forget(key);

@@ -33,8 +33,8 @@ export type ReplicaId = Branded<number, 'ReplicaId'>;
 /** Milliseconds of a monotonic clock, for timers. The core receives them as an input and never reads a clock. */
 export type Millis = Branded<number, 'Millis'>;
 /**
- * Milliseconds since 1970-01-01 UTC by wall clocks, which may be wrong and are set: the time of a block (engine/wall-clock.ts). The compiler keeps it away from
- * timers, and keeps `Millis` out of blocks.
+ * Milliseconds since 1970-01-01 UTC by wall clocks, which may be wrong and are set: the time of a block
+ * (engine/wall-clock.ts). The compiler keeps it away from timers, and keeps `Millis` out of blocks.
  */
 export type WallTime = Branded<number, 'WallTime'>;
 /** A SHA-256 digest: 32 bytes. */
@@ -68,8 +68,8 @@ export interface Member {
   /** Ed25519 public key, 32 bytes, admitted by crypto's key rule. */
   readonly publicKey: Bytes;
   /**
-   * The operator's public key, 32 bytes, admitted by the same rule. Its secret key stays offline and signs only epoch changes.
-   * If absent, the member has no vote on those changes.
+   * The operator's public key, 32 bytes, admitted by the same rule. Its secret key stays offline and signs only epoch
+   * changes. If absent, the member has no vote on those changes.
    */
   readonly operatorKey?: Bytes;
   /** The WebSocket URL that other members dial. If absent, they take it from their own configuration. */

@@ -40,7 +40,9 @@ export const UNNAMED = { version: 1, settings: '{}' } as const;
 export const isSameApp = (one: NamedApp | undefined, other: NamedApp): boolean =>
   one?.from === other.from && appValues(one).join() === appValues(other).join();
 
-/** [APP-29] Returns the application of a block, given the documents from epoch 0 on. Undefined if none names one for it. */
+/**
+ * [APP-29] Returns the application of a block, given the documents from epoch 0 on. Undefined if none names one for it.
+ */
 export function appAt(documents: readonly { readonly app?: NamedApp }[], height: number): NamedApp | undefined {
   let app = documents.at(-1)?.app;
   while (app !== undefined && app.from > height) {

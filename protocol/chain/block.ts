@@ -40,8 +40,8 @@ export interface BlockHeader {
   /** RFC 6962 root over the transactions of this block, in order; over nothing for the genesis block. */
   readonly transactionRoot: Hash;
   /**
-   * RFC 6962 root over one leaf per block, this one included: the log tree. Its size is the height. One leaf per block, and
-   * not per transaction, so that a block costs O(log height) hashes here, whatever it carries.
+   * RFC 6962 root over one leaf per block, this one included: the log tree. Its size is the height. One leaf per block,
+   * and not per transaction, so that a block costs O(log height) hashes here, whatever it carries.
    */
   readonly logRoot: Hash;
   /** Transactions in the whole log, this block's included. */
@@ -154,8 +154,8 @@ export function parentInLogLeaf(leaf: Bytes): Bytes {
 }
 
 /**
- * The data of a block's leaf in the log tree. It names what a reader of the log wants to prove (height, time, transactions) and
- * cannot name the block's own hash, since the header carries the root that includes this leaf.
+ * The data of a block's leaf in the log tree. It names what a reader of the log wants to prove (height, time,
+ * transactions) and cannot name the block's own hash, since the header carries the root that includes this leaf.
  */
 export function logLeafData(header: Omit<BlockHeader, 'logRoot'>): Bytes {
   return new LayoutWriter(LOG_LEAF_BYTES)
@@ -173,6 +173,9 @@ export function logLeafData(header: Omit<BlockHeader, 'logRoot'>): Bytes {
 export interface EpochInclusion {
   /** The data of the next block's leaf in the log tree: LOG_LEAF_BYTES bytes (logLeafData). */
   readonly nextLeaf: Bytes;
-  /** RFC 6962 inclusion proof of that leaf under the log root of the epoch's last header, from the leaf up; at most 53 hashes. */
+  /**
+   * RFC 6962 inclusion proof of that leaf under the log root of the epoch's last header, from the leaf up;
+   * at most 53 hashes.
+   */
   readonly path: readonly Hash[];
 }

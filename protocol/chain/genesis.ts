@@ -19,7 +19,10 @@ import { asHash, asMillis, asReplicaId, type Hash, type Member, type Millis, typ
 import { RULES_MIN, thisBuild } from '../base/versions.ts';
 import { appField, CODE_PATTERN, type NamedApp, SETTINGS_PATTERN } from './app.ts';
 
-/** Limits and timing of an epoch. All replicas must agree on them, so they are in the genesis document, not in a config file. */
+/**
+ * Limits and timing of an epoch.
+ * All replicas must agree on them, so they are in the genesis document, not in a config file.
+ */
 export interface Parameters {
   /** Payload bytes of one block, at most. */
   readonly blockBytesMax: number;
@@ -141,7 +144,10 @@ const documentSchema = z.strictObject({
   policy: z.strictObject({ signatures: integer(1, 128) }).optional(),
 });
 
-/** [VER-7] Matches a document with earlier rules or with none. Its other fields may have a form that this build does not know. */
+/**
+ * [VER-7] Matches a document with earlier rules or with none.
+ * Its other fields may have a form that this build does not know.
+ */
 const olderSchema = z.object({ synod: z.literal(1), rules: z.int().lt(RULES_MIN).optional() });
 
 /** The content of the JSON file before defaults are applied, as `synod init` writes it. */
@@ -256,7 +262,8 @@ function readIssuers(crypto: Crypto, hexKeys: readonly string[]): Bytes[] | Gene
 }
 
 /** In the order of docs/reference/wire.md, which is that of an epoch document. */
-export const parameterNames = Object.keys(parametersSchema.shape) as readonly (keyof Parameters)[]; // the schema has exactly these keys
+// The schema has exactly these keys.
+export const parameterNames = Object.keys(parametersSchema.shape) as readonly (keyof Parameters)[];
 
 export const parameterDefaults: Parameters = parametersSchema.parse({});
 

@@ -52,7 +52,9 @@ export function encodeGrant(chainId: Hash, change: GrantChange, sign: (bytes: By
   return concat(body, sign(concat(body, chainId)));
 }
 
-/** [GRANT-2] Returns the change if the bundle holds one well-formed grant transaction and nothing else. Otherwise null. */
+/**
+ * [GRANT-2] Returns the change if the bundle holds one well-formed grant transaction and nothing else. Otherwise null.
+ */
 export function grantIn({ transactions }: Pick<Bundle, 'transactions'>): GrantChange | null {
   const [only] = transactions;
   if (transactions.length !== 1 || only?.length !== BODY_BYTES + 64 || !isGrant(only)) return null;
@@ -70,7 +72,10 @@ export function grantIn({ transactions }: Pick<Bundle, 'transactions'>): GrantCh
   return change.epoch >= 0 && change.serial > 0 && change.share <= SHARE_MAX && change.end <= NO_END ? change : null;
 }
 
-/** [GRANT-2] True if the bundle has no grant transaction, or a single signed one. The verdict is the same in every epoch. */
+/**
+ * [GRANT-2] True if the bundle has no grant transaction, or a single signed one.
+ * The verdict is the same in every epoch.
+ */
 export function isGrantValid(bundle: Pick<Bundle, 'transactions'>, crypto: Crypto, chainId: Hash): boolean {
   const transaction = bundle.transactions.find(isGrant);
   if (transaction === undefined) return true;

@@ -8,7 +8,10 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Hash, Height, View } from '../base/types.ts';
 
-/** The bytes of a block as the log keeps them: 256 bytes of header, and the body's MessagePack bytes (docs/reference/wire.md). */
+/**
+ * The bytes of a block as the log keeps them:
+ * 256 bytes of header, and the body's MessagePack bytes (docs/reference/wire.md).
+ */
 export interface BlockBytes {
   readonly header: Bytes;
   readonly body: Bytes;
@@ -34,7 +37,9 @@ export type LogRecord =
     }
   /** Deletes the accepted, undecided entries and their blocks at or below this height. */
   | { readonly type: 'forget-accepted'; readonly height: Height }
-  /** A chunk of the replicated state as of a checkpoint height; only chunks that changed since the last one are written. */
+  /**
+   * A chunk of the replicated state as of a checkpoint height; only chunks that changed since the last one are written.
+   */
   | { readonly type: 'state-chunk'; readonly height: Height; readonly chunk: number; readonly bytes: Bytes }
   /** A checkpoint whose chunks are all written, not yet stable (certificate null) or stable. */
   | {
@@ -51,10 +56,15 @@ export type LogRecord =
       readonly content: Bytes;
       readonly certificate: Bytes;
     }
-  /** [LOG-15] The frontier of the log tree over the blocks up to this height, which are decided (crypto/sparse-tree.ts). */
+  /**
+   * [LOG-15] The frontier of the log tree over the blocks up to this height, which are decided (crypto/sparse-tree.ts).
+   */
   | { readonly type: 'log-tree'; readonly height: Height; readonly hashes: readonly Hash[] };
 
-/** The position of a durable write in the store's own hash chain; the sign-state file keeps it as the floor the log must reach. */
+/**
+ * The position of a durable write in the store's own hash chain;
+ * the sign-state file keeps it as the floor the log must reach.
+ */
 export interface LogPosition {
   /** Number of the batch, from 1. 0: nothing was ever written. */
   readonly sequence: number;
@@ -79,7 +89,9 @@ export interface StoredCheckpoint {
 export interface RecoveredLog {
   readonly position: LogPosition;
   readonly hardState: Bytes | null;
-  /** The newest checkpoint at or below the decided head whose chunks are complete, stable or not; null before the first. */
+  /**
+   * The newest checkpoint at or below the decided head whose chunks are complete, stable or not; null before the first.
+   */
   readonly checkpoint:
     | (StoredCheckpoint & {
         /** Header bytes of the block at its height. */ readonly header: Bytes;

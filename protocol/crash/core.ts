@@ -92,7 +92,9 @@ export abstract class CrashCore extends Shell implements Core {
   protected abstract flush(): void;
   /** Forgets the slots up to this height, which are decided. */
   protected abstract forget(height: Height): void;
-  /** Retransmits messages that may have been lost. [LINK-11] One peer gets whole values. `all` get only what names them. */
+  /**
+   * Retransmits messages that may have been lost. [LINK-11] One peer gets whole values. `all` get only what names them.
+   */
   protected abstract retransmit(to: ReplicaId | 'all'): void;
   /** True if there is unfinished work that a retransmission may help. */
   protected abstract get stuck(): boolean;
@@ -103,7 +105,10 @@ export abstract class CrashCore extends Shell implements Core {
   protected abstract waits(): Wait[];
   protected abstract get elections(): number;
   protected abstract acceptedBy(height: Height): { readonly hash: Hash; readonly by: readonly ReplicaId[] }[];
-  /** [FLR-1] The protocol's state outside `s`, as plain values. Each class dumps and loads its own fields and those of its superclass. */
+  /**
+   * [FLR-1] The protocol's state outside `s`, as plain values.
+   * Each class dumps and loads its own fields and those of its superclass.
+   */
   abstract dump(): object;
   abstract load(fields: never): void;
 
@@ -115,7 +120,10 @@ export abstract class CrashCore extends Shell implements Core {
   /** Called before a fetched checkpoint replaces everything below it. */
   protected installing(_header: BlockHeader): void {}
 
-  /** Recovers the chain state, and returns this epoch's hard state and accepted values. Each subclass calls this in its constructor. */
+  /**
+   * Recovers the chain state, and returns this epoch's hard state and accepted values.
+   * Each subclass calls this in its constructor.
+   */
   protected recoverDecided({ log, inherited, connected = [], quarantine }: CoreRecovery): {
     readonly hardState: Uint8Array | null;
     readonly accepted: readonly { readonly height: Height; readonly ballot: View; readonly value: Block }[];
@@ -162,7 +170,9 @@ export abstract class CrashCore extends Shell implements Core {
     () => this.s.reads.isIdle(this.s.parameters) || this.s.reads.tick(this.s, this.reading),
   ];
 
-  /** [CFT-T-1] [STALL-1] Records this replica's own stall, so that no peer is blamed (docs/explain/adversary.md, A32). */
+  /**
+   * [CFT-T-1] [STALL-1] Records this replica's own stall, so that no peer is blamed (docs/explain/adversary.md, A32).
+   */
   protected blameSelf(ms: number): void {
     const { s } = this;
     for (const peer of s.peers.values()) if (peer.heardAt !== null) peer.heardAt = this.later(peer.heardAt, ms);

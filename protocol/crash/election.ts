@@ -119,11 +119,11 @@ export class Election {
   }
 
   /**
-   * [CFT-E-1] Returns when this replica may start an election: after T without a leader, plus T/4 for the others to notice, plus T/2 per
-   * rank. The first election skips the T and the T/4. `rank` is the position after the last leader, from 0, so two elections seldom
-   * overlap.
-   * Replicas that know different leaders may share a rank. So after a failure, the rank comes from the id and `round` (the term or its
-   * equivalent).
+   * [CFT-E-1] Returns when this replica may start an election: after T without a leader, plus T/4 for the others to
+   * notice, plus T/2 per rank. The first election skips the T and the T/4. `rank` is the position after the last
+   * leader, from 0, so two elections seldom overlap.
+   * Replicas that know different leaders may share a rank. So after a failure, the rank comes from the id and `round`
+   * (the term or its equivalent).
    */
   dueAt(
     { parameters, self, members }: CrashState,
@@ -172,7 +172,10 @@ export class Election {
   }
 }
 
-/** [LINK-13] Returns how long a ballot or a term may wait for answers: T after the known round trip, and 2 T after a failure. */
+/**
+ * [LINK-13] Returns how long a ballot or a term may wait for answers:
+ * T after the known round trip, and 2 T after a failure.
+ */
 export const patienceMs = ({ parameters, feed }: CrashState, failed: number): number =>
   (failed > 0 ? 2 : 1) * parameters.viewTimeoutMs + Math.floor(feed.window.baseMs ?? 0);
 

@@ -45,7 +45,8 @@ export function explainOf(s: CrashState, { ballot, primary, active, elections, w
     baseTimeoutMs: s.parameters.viewTimeoutMs,
     quorum: s.quorums.quorum,
     window: s.parameters.window,
-    catchUp: catchUp === null ? null : { ...catchUp, since: Math.max(catchUp.since, s.decidedAt) as Millis }, // the later one
+    // The later one.
+    catchUp: catchUp === null ? null : { ...catchUp, since: Math.max(catchUp.since, s.decidedAt) as Millis },
     clock: explainClock(s, s.chainState.head.header.time),
     pace: null,
     stalls: s.stalls,
@@ -114,7 +115,8 @@ export const nextOf = ({ chainState }: CrashState): Height => plus.height(chainS
 /** Returns since when work has been pending without a decision. */
 export const openSince = (s: CrashState): Millis => latest(s.decidedAt, s.idleAt);
 
-export const latest = (...times: readonly Millis[]): Millis => Math.max(...times) as Millis; // the latest of branded numbers
+// The latest of branded numbers.
+export const latest = (...times: readonly Millis[]): Millis => Math.max(...times) as Millis;
 
 /** Returns the stage of a height and, if it is undecided, its known acceptances. */
 export function explainHeight(

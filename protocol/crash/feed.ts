@@ -59,7 +59,10 @@ export function newFeed(document: EpochDocument, self: ReplicaId, now: Millis): 
 export const payloadBytes = (bundles: readonly SignedBundle[]): number =>
   bundles.reduce((sum, { payload }) => sum + payload.length, 0);
 
-/** [LINK-10] Returns the payload bytes at which a block is full. The window holds three blocks, and more if the round trip is long. */
+/**
+ * [LINK-10] Returns the payload bytes at which a block is full.
+ * The window holds three blocks, and more if the round trip is long.
+ */
 export function blockBytes({ feed: { window, followers }, parameters, chainState }: CrashState): number {
   const undecidedMax = hasLeader(chainState.document) ? parameters.window : 1;
   const blocks = Math.min(undecidedMax, WINDOW_BLOCKS + (window.baseMs ?? 0) / QUEUE_MS);
@@ -97,14 +100,20 @@ export function forgetSent({ feed, chainState }: CrashState, upTo: number): void
   for (const slot of feed.sent.keys()) if (slot <= chainState.height) feed.sent.delete(slot);
 }
 
-/** [LINK-13] Returns how long the values in flight may need to be chosen if nothing fails, in ms, rounded down to whole heartbeats. */
+/**
+ * [LINK-13] Returns how long the values in flight may need to be chosen if nothing fails, in ms,
+ * rounded down to whole heartbeats.
+ */
 export function flightMs({ feed: { window, busy }, parameters }: CrashState): number {
   const measured = busy.bytes === 0 ? Number.POSITIVE_INFINITY : (window.bytes * busy.ms) / busy.bytes / RATE_SHARE;
   const ms = (window.baseMs ?? 0) + Math.min(transferMs(window.bytes), measured);
   return parameters.heartbeatMs * Math.floor(ms / parameters.heartbeatMs);
 }
 
-/** [LINK-11] Returns the peers that get a new value. A follower that lacks a block from 2 T to 4 T ago is left to its catch-up. */
+/**
+ * [LINK-11] Returns the peers that get a new value.
+ * A follower that lacks a block from 2 T to 4 T ago is left to its catch-up.
+ */
 export function recipients(s: CrashState): 'all' | ReplicaId[] {
   const { feed, now, peers } = s;
   const sinceMs = now - feed.marks.at;

@@ -29,7 +29,9 @@ export interface LeadershipTransfer {
   readonly since: Millis;
 }
 
-/** [CFT-H-1] Begins a transfer to the healthy replica that would start an election first. Does nothing if there is none. */
+/**
+ * [CFT-H-1] Begins a transfer to the healthy replica that would start an election first. Does nothing if there is none.
+ */
 export function beginTransfer(s: CrashState, lead: Lead | null): void {
   if (lead === null || s.transfer !== null) return;
   const n = s.members.length;

@@ -46,7 +46,10 @@ export function bundlesFor(s: CrashState, slot: Height): readonly SignedBundle[]
 export const pickBundles = (s: CrashState): SignedBundle[] =>
   s.pool.pick(s.chain, s.chainState, { ...s.parameters, blockBytesMax: blockBytes(s) });
 
-/** Extends `s.chain` with the blocks that the proposed values would become. [EPO-9] Stops at a block that ends the epoch. */
+/**
+ * Extends `s.chain` with the blocks that the proposed values would become.
+ * [EPO-9] Stops at a block that ends the epoch.
+ */
 export function extendChain(s: CrashState, valueAt: (slot: Height) => Block | undefined): void {
   while (!s.chainState.endsEpoch(s.chain)) {
     const value = valueAt(asHeight(s.chainState.height + s.chain.length + 1));

@@ -114,7 +114,8 @@ export class Reads {
   #onReply(s: CrashState, { ballot, round, height }: ReadReply, from: ReplicaId): void {
     const asked = this.#asked;
     if (asked === null || asked.round !== round || asked.ballot !== ballot) return;
-    // A query in this replica's own ballot went to all peers. No single reply settles it, even if its sender leads by now (GEN-3).
+    // A query in this replica's own ballot went to all peers.
+    // No single reply settles it, even if its sender leads by now (GEN-3).
     if (ballot % s.members.length === s.self) asked.backers.add(from);
     else this.#settle(round, height);
     if (height > asked.top) asked.top = height;
@@ -137,7 +138,9 @@ export class Reads {
     this.#answer(s);
   }
 
-  /** Restarts all reads after a change of leader. The old leader's read point may be a proposal that is never decided. */
+  /**
+   * Restarts all reads after a change of leader. The old leader's read point may be a proposal that is never decided.
+   */
   #begin(ballot: View | null): void {
     this.#ballot = ballot;
     this.#asked = null;

@@ -31,8 +31,8 @@ export interface CrashState extends SharedState {
 
   // ---- undecided
   /**
-   * The leader's prediction of the blocks above the head, one per proposed slot, without gaps. The pool picks bundles on top of these.
-   * Dropped if a different value is chosen.
+   * The leader's prediction of the blocks above the head, one per proposed slot, without gaps. The pool picks bundles
+   * on top of these. Dropped if a different value is chosen.
    */
   chain: Extension[];
   /** The values that the blocks of `chain` are made of. */

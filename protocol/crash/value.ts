@@ -23,7 +23,9 @@ export interface ValueContext {
 
 const NOTHING = asHash(new Uint8Array(32));
 
-/** [CFT-V-1] Votes name a value by its hash. A value without bundles is a no-op (Lamport, Paxos Made Simple, section 3). */
+/**
+ * [CFT-V-1] Votes name a value by its hash. A value without bundles is a no-op (Lamport, Paxos Made Simple, section 3).
+ */
 export function makeValue(
   { sha256, epoch, chainState }: ValueContext,
   {
@@ -51,9 +53,10 @@ export function makeValue(
 }
 
 /**
- * [CFT-V-2] Returns the block for a chosen value on top of `chain`, without the bundles that break block or session rules. All replicas
- * drop the same bundles, because they hold the same lower values.
- * [CFT-V-3] The block may be empty, since every slot is a height. [CFT-V-4] If nothing is dropped, the value's body hashes are reused.
+ * [CFT-V-2] Returns the block for a chosen value on top of `chain`, without the bundles that break block or session
+ * rules. All replicas drop the same bundles, because they hold the same lower values.
+ * [CFT-V-3] The block may be empty, since every slot is a height.
+ * [CFT-V-4] If nothing is dropped, the value's body hashes are reused.
  */
 export function chained(chainState: ChainState, chain: readonly Extension[], { header, bundles }: Block): Extension {
   const { time, proposer } = header;

@@ -20,7 +20,10 @@ export function epochOf(sha256: Sha256, genesis: Genesis, log: RecoveredLog | nu
   return (chunk === undefined ? null : documentIn(sha256, chunk)) ?? genesisEpoch(sha256, genesis);
 }
 
-/** [EPO-15] True if a bundle admitted under other limits meets these. If not, it is dropped, because no block may hold it. */
+/**
+ * [EPO-15] True if a bundle admitted under other limits meets these.
+ * If not, it is dropped, because no block may hold it.
+ */
 export function fits({ payload, transactions }: SignedBundle, limits: Parameters): boolean {
   return (
     payload.length <= limits.bundleBytesMax &&
@@ -36,7 +39,10 @@ export interface EpochTransition {
   readonly crypto: Crypto;
 }
 
-/** [CFT-W-2] True if a bundle may stay in the pool. On a switch to Byzantine mode, checks the signatures that crash-fault mode skipped. */
+/**
+ * [CFT-W-2] True if a bundle may stay in the pool.
+ * On a switch to Byzantine mode, checks the signatures that crash-fault mode skipped.
+ */
 export function goesOn(bundle: SignedBundle, { from, to, crypto }: EpochTransition): boolean {
   if (!fits(bundle, to.parameters)) return false;
   return (

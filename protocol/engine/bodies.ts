@@ -135,7 +135,10 @@ export class Bodies {
 
 const references = new WeakMap<SignedBundle, Hex>();
 
-/** [BODY-1] Returns the hash of the bundle's digest and signature. A client can sign one payload twice, and a block names one signature. */
+/**
+ * [BODY-1] Returns the hash of the bundle's digest and signature.
+ * A client can sign one payload twice, and a block names one signature.
+ */
 export function referenceOf(sha256: Sha256, bundle: SignedBundle): Hex {
   const known = references.get(bundle);
   if (known !== undefined) return known;
@@ -177,7 +180,10 @@ export const connectedPeers = (s: SharedState): ReplicaId[] =>
 export const livePeers = (s: SharedState): ReplicaId[] =>
   connectedPeers(s).filter((id) => s.now - (s.peers.get(id)!.heardAt ?? 0) <= s.parameters.viewTimeoutMs); // as above
 
-/** [BODY-2] True if the peer has lately said that it holds the body. A peer drops a body after a while, and does not say so. */
+/**
+ * [BODY-2] True if the peer has lately said that it holds the body.
+ * A peer drops a body after a while, and does not say so.
+ */
 export const holds = ({ now, parameters }: SharedState, { held }: BodyExchange, reference: Hex): boolean =>
   now - (held.get(reference) ?? Number.NEGATIVE_INFINITY) <= (KEPT_TIMEOUTS / 2) * parameters.viewTimeoutMs;
 
@@ -202,12 +208,14 @@ export function forgetShortestTrips({ bodies }: SharedState): void {
 }
 
 /**
- * [LINK-3] Returns the round trips to the nearest quorum and to the farthest live peer that `counts`, in ms. Faulty peers can make the first
- * no longer than an honest peer's. They could make the second as long as they like, so it has the assumed limit.
+ * [LINK-3] Returns the round trips to the nearest quorum and to the farthest live peer that `counts`, in ms. Faulty
+ * peers can make the first no longer than an honest peer's.
+ * They could make the second as long as they like, so it has the assumed limit.
  */
 export function roundTrips(s: SharedState, counts = (_: ReplicaId) => true): { quorumMs: number; farthestMs: number } {
   const peers = livePeers(s).filter((peer) => exchangeWith(s, peer).delays.length > 0);
-  // Any member can make queues, by asking for blocks. So a queue counts only as far as the send windows of two members make one.
+  // Any member can make queues, by asking for blocks.
+  // So a queue counts only as far as the send windows of two members make one.
   const msTo = (peer: ReplicaId) =>
     Math.min(exchangeWith(s, peer).baseMs + 2 * QUEUE_MS, ...exchangeWith(s, peer).delays);
   const others = peers.filter(counts).map(msTo);
@@ -227,8 +235,8 @@ export function bareTripMs(s: SharedState): number {
 }
 
 /**
- * [PACE-1] Returns the round trip by which the primary is judged, in ms. The primary's own does not count. A backup beyond the nearest quorum
- * counts only as far as votes take that long, which they do if near members withhold theirs.
+ * [PACE-1] Returns the round trip by which the primary is judged, in ms. The primary's own does not count. A backup
+ * beyond the nearest quorum counts only as far as votes take that long, which they do if near members withhold theirs.
  */
 export function neededTripMs(s: SharedState): number {
   const { quorumMs, farthestMs } = roundTrips(s, (peer) => peer !== s.forwarder.to);
@@ -265,7 +273,10 @@ function count(s: SharedState, { bundle, offeredBy }: KeptBody, sign: 1 | -1): v
   share.cost += sign * costOf(bundle);
 }
 
-/** Puts a stored body into a member's lane. A body that was only forwarded moves to the end when it is offered, as it does at its sender. */
+/**
+ * Puts a stored body into a member's lane.
+ * A body that was only forwarded moves to the end when it is offered, as it does at its sender.
+ */
 export function enterLane(s: SharedState, member: ReplicaId, bundle: SignedBundle, isOffered: boolean): void {
   const reference = referenceOf(s.sha256, bundle);
   const lane = s.bodies.lanes.get(member) ?? new Map<Hex, boolean>();
@@ -280,7 +291,10 @@ export function leaveLanes({ bodies }: SharedState, reference: Hex): void {
   for (const [member, lane] of bodies.lanes) if (lane.delete(reference) && lane.size === 0) bodies.lanes.delete(member);
 }
 
-/** Frees the shares of decided bodies. The bodies stay until a sweep, because a member that lacks one may still ask for it. */
+/**
+ * Frees the shares of decided bodies.
+ * The bodies stay until a sweep, because a member that lacks one may still ask for it.
+ */
 export function releaseDecided(s: SharedState, bundles: readonly SignedBundle[]): void {
   if (s.bodies.kept.size === 0) return;
   for (const bundle of bundles) {
@@ -318,7 +332,8 @@ function forgetLostOffers(s: SharedState): void {
     exchange.unacknowledged = exchange.unacknowledged.filter(
       ({ sentAt }) => now - sentAt <= KEPT_TIMEOUTS * viewTimeoutMs,
     );
-  // [LINK-1] A long queue must not look like a loss, or the window would feed it. Under PBFT the answer to a probe clears a lost offer.
+  // [LINK-1] A long queue must not look like a loss, or the window would feed it.
+  // Under PBFT the answer to a probe clears a lost offer.
   const lostMs = (isByzantine(s.chainState.document.protocol) ? KEPT_TIMEOUTS : CRASH_LOST_TIMEOUTS) * viewTimeoutMs;
   for (const number of bodies.awaited.keys()) {
     const { sentAt = now, load = 0 } = s.uplink.flights.get(number) ?? {};
@@ -330,7 +345,10 @@ function forgetLostOffers(s: SharedState): void {
 
 // ---- receiving ------------------------------------------------------------------------------------------------------
 
-/** True unless the bundle is ruled out. Its sender may be a few blocks ahead, so a bundle that is only too early here is possible. */
+/**
+ * True unless the bundle is ruled out.
+ * Its sender may be a few blocks ahead, so a bundle that is only too early here is possible.
+ */
 export function isPossible(s: SharedState, bundle: SignedBundle): boolean {
   const problem = s.pool.chainStateProblem(bundle, s);
   return problem === null || problem === 'valid-until-too-far' || problem === 'sequence-gap';
@@ -345,7 +363,10 @@ export function takeFrom(s: SharedState, peer: ReplicaId, bundle: SignedBundle, 
   s.mayPropose = true;
 }
 
-/** [BODY-3] Stores the bodies, and tells the sender and the primary what is here. Everybody is told of an overdue body, at most once in 2 T. */
+/**
+ * [BODY-3] Stores the bodies, and tells the sender and the primary what is here.
+ * Everybody is told of an overdue body, at most once in 2 T.
+ */
 export function onOffer(s: SharedState, offer: Offer, sender: ReplicaId, primary: ReplicaId | null): void {
   const exchange = exchangeWith(s, sender);
   exchange.seen = offer.number;
@@ -423,7 +444,10 @@ function trim(references: Set<Hex> | Map<Hex, Millis>): void {
   }
 }
 
-/** [LINK-1] Notes that the peer has every offer up to `seen`. An offer leaves the window when all but f of its receivers have it. */
+/**
+ * [LINK-1] Notes that the peer has every offer up to `seen`.
+ * An offer leaves the window when all but f of its receivers have it.
+ */
 function acknowledge(s: SharedState, exchange: BodyExchange, seen: number): void {
   const { awaited } = s.bodies;
   const arrived = exchange.unacknowledged.filter(({ number }) => number <= seen);
@@ -451,7 +475,10 @@ function measure(s: SharedState, exchange: BodyExchange, ms: number): void {
   if (2 * uplink.bytes < uplink.bytesMax && queueMs(s) > QUEUE_MS + uplink.slackMs) s.forwarder.blockedAt = s.now;
 }
 
-/** [LINK-1] Returns the queue on the uplink, in ms. Each peer shows one, and f peers can make the (f+1)th shortest neither short nor long. */
+/**
+ * [LINK-1] Returns the queue on the uplink, in ms.
+ * Each peer shows one, and f peers can make the (f+1)th shortest neither short nor long.
+ */
 function queueMs(s: SharedState): number {
   const measured = [...s.bodies.exchanges.values()].filter(({ delays }) => delays.length > 0);
   const queueOf = ({ delays, baseMs, unacknowledged }: BodyExchange) => {
@@ -505,8 +532,8 @@ function isClogged(s: SharedState, { unacknowledged }: BodyExchange): boolean {
 }
 
 /**
- * [BODY-5] Sends one offer to the peers `to`, and returns its number. The peers in `withBodies` get the bodies, unless they have stopped
- * acknowledging. The others get the references.
+ * [BODY-5] Sends one offer to the peers `to`, and returns its number. The peers in `withBodies` get the bodies, unless
+ * they have stopped acknowledging. The others get the references.
  */
 export function offer(
   s: SharedState,
@@ -530,7 +557,10 @@ export function offer(
   return number;
 }
 
-/** Returns this replica's uplink in bytes per ms: what the send window has shown, and at least what the bounds of progress assume. */
+/**
+ * Returns this replica's uplink in bytes per ms:
+ * what the send window has shown, and at least what the bounds of progress assume.
+ */
 export const uplinkRate = ({ uplink }: SharedState): number => Math.max(THINNEST_BYTES_PER_MS, uplink.shownBytesPerMs);
 
 /** [BODY-4] Returns the price of an answer, in ms. The answers to f peers get a third of the uplink together. */
@@ -543,13 +573,17 @@ const isStalled = (s: SharedState): boolean =>
 const awaitsAnswer = ({ unacknowledged, answered }: BodyExchange): boolean =>
   unacknowledged.some(({ number }) => number === answered);
 
-/** [BODY-4] True while the chain may be waiting for an answer that this replica has sent lately. New bundles would only delay it. */
+/**
+ * [BODY-4] True while the chain may be waiting for an answer that this replica has sent lately.
+ * New bundles would only delay it.
+ */
 export const isRepairing = (s: SharedState): boolean =>
   isStalled(s) && [...s.bodies.exchanges.values()].some((each) => each.answerAt > s.now && awaitsAnswer(each));
 
 /**
- * [LINK-1] True while new bundles wait for a lagging connection. A full uplink gives all connections equal shares, so one that has had to
- * carry more would never catch up. A peer can pretend to lag, so the uplink idles for a sixth of the time at most.
+ * [LINK-1] True while new bundles wait for a lagging connection. A full uplink gives all connections equal shares, so
+ * one that has had to carry more would never catch up.
+ * A peer can pretend to lag, so the uplink idles for a sixth of the time at most.
  */
 export function pausesForLag(s: SharedState): boolean {
   const { bodies, now } = s;
@@ -568,7 +602,10 @@ export function pausesForLag(s: SharedState): boolean {
   return true;
 }
 
-/** [BODY-4] Sends the bodies that peers have asked for, as soon as each peer has acknowledged the last ones, and paid for them. */
+/**
+ * [BODY-4] Sends the bodies that peers have asked for, as soon as each peer has acknowledged the last ones,
+ * and paid for them.
+ */
 export function answerRequests(s: SharedState): void {
   // The chain may be waiting for the peer, so the peer then has credit for a block.
   const creditMs = isStalled(s) ? priceOf(s, s.parameters.blockBytesMax) : 0;

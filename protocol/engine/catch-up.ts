@@ -136,7 +136,10 @@ const RANGES_MAX = 16;
 const BLOCK_BYTES_GUESS = 8 << 10;
 /** A chunk's proof and frame. */
 const CHUNK_OVERHEAD_BYTES = 512;
-/** [PBFT-CU-6] After a transfer, a replica that fetches this many times as fast as the chain grows needs no further checkpoint. */
+/**
+ * [PBFT-CU-6] After a transfer,
+ * a replica that fetches this many times as fast as the chain grows needs no further checkpoint.
+ */
 const GAIN_FACTOR = 9 / 8;
 /** [PBFT-CU-6] At this shortfall the replica asks for a checkpoint instead of blocks. */
 const SHORTFALL_MAX = 8;
@@ -194,7 +197,10 @@ export class CatchUp {
     return this.#announced || this.#transfer !== null;
   }
 
-  /** [PBFT-NV-4] Requests a block by its hash. `holders` are the replicas that voted for it. [LINK-21] A proposal may be `inTransit`. */
+  /**
+   * [PBFT-NV-4] Requests a block by its hash. `holders` are the replicas that voted for it.
+   * [LINK-21] A proposal may be `inTransit`.
+   */
   want(host: CatchUpHost, height: Height, hash: Hash, holders: readonly ReplicaId[], inTransit = false): void {
     const key = toHex(hash) as Hex; // toHex of 32 bytes is what Hex means
     const known = this.#wants.get(key);
@@ -233,7 +239,10 @@ export class CatchUp {
     if (block.header.height > host.chainState.height) host.known.set(key, { block, stored: false });
   }
 
-  /** [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step. `awaitsBodies`: the next block lacks only bodies. */
+  /**
+   * [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step. `awaitsBodies`:
+   * the next block lacks only bodies.
+   */
   tick(host: CatchUpHost, awaitsBodies = false): void {
     this.#askForWants(host);
     for (const peer of this.#blockRequests.expire(host.now, host.parameters.viewTimeoutMs, this.#largestBytes))
@@ -264,7 +273,10 @@ export class CatchUp {
     return false;
   }
 
-  /** The highest height that a certificate proves or a peer claims. A liar's claim costs one unanswered request at a time. */
+  /**
+   * The highest height that a certificate proves or a peer claims.
+   * A liar's claim costs one unanswered request at a time.
+   */
   #goal(host: CatchUpHost): Height {
     let goal = host.headCertificate?.height ?? asHeight(0);
     for (const [replica, { status, connected }] of host.peers)
@@ -295,7 +307,9 @@ export class CatchUp {
     this.#learnStable(host);
   }
 
-  /** Fetches the certificate of a checkpoint that this replica passed during catch-up, because the window depends on it. */
+  /**
+   * Fetches the certificate of a checkpoint that this replica passed during catch-up, because the window depends on it.
+   */
   #learnStable(host: CatchUpHost): void {
     if (this.#awaitsCheckpoint(host)) return;
     for (const [replica, { status, connected }] of host.peers) {
@@ -365,7 +379,9 @@ export class CatchUp {
     this.#shortfall = isGaining ? 0 : this.#shortfall + 1;
   }
 
-  /** [PBFT-CU-8] Requests the lowest missing ranges, as far as the peers' windows allow. Returns true if it has asked. */
+  /**
+   * [PBFT-CU-8] Requests the lowest missing ranges, as far as the peers' windows allow. Returns true if it has asked.
+   */
   #askForBlocks(host: CatchUpHost, goal: Height): boolean {
     const blockBytes = this.#blockBytes ?? Math.max(BLOCK_BYTES_GUESS, host.chainState.head.header.payloadBytes);
     const next = host.chainState.height + 1;
@@ -544,7 +560,8 @@ export class CatchUp {
     if (!verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root })) {
       host.out.refuse(signed.sender, 'state-chunk', 'state-chunk-proof');
       this.#skipPeer(host, signed.sender);
-      // Move this peer's other requests to other peers, so that a liar costs one chunk. A peer that is only late may still deliver.
+      // Move this peer's other requests to other peers, so that a liar costs one chunk.
+      // A peer that is only late may still deliver.
       this.#chunkRequests.cancel(signed.sender);
     } else {
       transfer.chunks.set(chunk, Uint8Array.from(bytes));
@@ -554,7 +571,8 @@ export class CatchUp {
     }
     if (transfer.chunks.size < STATE_CHUNKS) return this.#askForChunks(host, transfer);
     this.#transfer = null;
-    if (transfer.certificate.height <= host.chainState.height || !this.#mayTakeCheckpoint(host)) return; // blocks came first
+    // Blocks came first.
+    if (transfer.certificate.height <= host.chainState.height || !this.#mayTakeCheckpoint(host)) return;
     this.#shortfall = 0;
     this.#actions.install(transfer);
     this.#installed = { height: transfer.certificate.height, believed: this.believed(host) };
@@ -680,7 +698,10 @@ function rotated(peers: readonly ReplicaId[], rotation: number): ReplicaId[] {
 const serves = ({ peers }: CatchUpHost, peer: ReplicaId, height: number): boolean =>
   (peers.get(peer)?.status?.lowest ?? 0) <= height;
 
-/** [LINK-21] Returns how long the copies of a block like the last one take on the thinnest uplink, in ms. At most half a view timeout. */
+/**
+ * [LINK-21] Returns how long the copies of a block like the last one take on the thinnest uplink, in ms.
+ * At most half a view timeout.
+ */
 const transitMs = ({ peers, chainState, parameters }: CatchUpHost): number =>
   Math.floor(Math.min(parameters.viewTimeoutMs / 2, transferMs(peers.size * chainState.head.header.payloadBytes)));
 

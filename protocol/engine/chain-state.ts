@@ -125,7 +125,10 @@ export class ChainState {
   /** The height of the last checkpoint that this object has taken. It spares work, and changes no result. */
   #forgottenAt = 0;
   #chunkLeaves: Bytes[];
-  /** [BLK-6] [CFT-V-3] True in crash-fault mode, which decides a slot before it is known which of its bundles are still valid. */
+  /**
+   * [BLK-6] [CFT-V-3] True in crash-fault mode,
+   * which decides a slot before it is known which of its bundles are still valid.
+   */
   readonly #mayBeEmpty: boolean;
   readonly document: EpochDocument;
   readonly genesisBlock: Block;
@@ -211,7 +214,10 @@ export class ChainState {
     return this.#sessions.isFull && !isSelfAuthorised(bundle) && !this.#isLastChance(bundle, height);
   }
 
-  /** [SES-10] True if the bundle expires with the block at `height`. No later block can repeat it, so it needs no session. */
+  /**
+   * [SES-10] True if the bundle expires with the block at `height`.
+   * No later block can repeat it, so it needs no session.
+   */
   #isLastChance({ validUntil }: SignedBundle, height: Height): boolean {
     return validUntil === height;
   }
@@ -242,7 +248,10 @@ export class ChainState {
     return bucket;
   }
 
-  /** Returns the size of each bucket after these undecided blocks. The result is the same whether or not `checkpoint` has been taken here. */
+  /**
+   * Returns the size of each bucket after these undecided blocks.
+   * The result is the same whether or not `checkpoint` has been taken here.
+   */
   #sizes(blocks: readonly Pick<Extension, 'sessions'>[], checkpoint: Height): number[] {
     const sizes = this.#sessions.sizesAt(checkpoint <= this.#forgottenAt ? asHeight(0) : checkpoint);
     for (const [key, entry] of new Map(blocks.flatMap(({ sessions }) => [...sessions]))) {
@@ -253,7 +262,10 @@ export class ChainState {
     return sizes;
   }
 
-  /** [BLK-2..6, SES-1, SES-2] Returns the block's extension of `chain`, or a refusal. The codec has checked the body against the header. */
+  /**
+   * [BLK-2..6, SES-1, SES-2] Returns the block's extension of `chain`, or a refusal.
+   * The codec has checked the body against the header.
+   */
   extend(chain: readonly Extension[], block: Block): Extension | { readonly refused: BlockProblem } {
     const refuse = (refused: BlockProblem) => ({ refused });
     const parent = chain.at(-1)?.block ?? this.#head;
@@ -296,8 +308,8 @@ export class ChainState {
   }
 
   /**
-   * [EPO-3] [EPO-8] Returns why a bundle's control transaction is invalid at `height`. Null if there is none, or if it is valid alone in a
-   * block. verifyBundle has checked its signatures.
+   * [EPO-3] [EPO-8] Returns why a bundle's control transaction is invalid at `height`. Null if there is none, or if it
+   * is valid alone in a block. verifyBundle has checked its signatures.
    */
   controlProblem(bundle: Pick<SignedBundle, 'transactions'>, height: Height): ControlProblem | null {
     const successor = this.#successorIn([bundle], height);
@@ -371,9 +383,10 @@ export class ChainState {
   }
 
   /**
-   * [REQ-2] Returns a function that tries bundles for a block on top of `chain`, one after another. The function returns the rule that a
-   * bundle would break, or takes the bundle and returns null. The caller keeps the block within its limits of size.
-   * If `isOneBlock` is false, the bundles may fill several blocks, and so open any number of sessions.
+   * [REQ-2] Returns a function that tries bundles for a block on top of `chain`, one after another. The function
+   * returns the rule that a bundle would break, or takes the bundle and returns null. The caller keeps the block within
+   * its limits of size. If `isOneBlock` is false, the bundles may fill several blocks,
+   * and so open any number of sessions.
    */
   draft(chain: readonly Extension[], { isOneBlock = true } = {}): (bundle: SignedBundle) => BlockProblem | null {
     const height = asHeight(this.height + chain.length + 1);
@@ -386,9 +399,9 @@ export class ChainState {
   }
 
   /**
-   * [REQ-2] Builds a proposal on top of `chain` from the valid candidates, in order. So no client can make a primary propose an invalid
-   * block. Returns null if no candidate is valid, except in crash-fault mode (CFT-V-3). [EPO-8] If some candidates would end the epoch, the
-   * block holds only the first of them.
+   * [REQ-2] Builds a proposal on top of `chain` from the valid candidates, in order. So no client can make a primary
+   * propose an invalid block. Returns null if no candidate is valid, except in crash-fault mode (CFT-V-3). [EPO-8] If
+   * some candidates would end the epoch, the block holds only the first of them.
    */
   build(
     chain: readonly Extension[],
@@ -461,12 +474,13 @@ export class ChainState {
     this.#frontier = extension.frontier;
     this.#grants = extension.grants ?? this.#grants;
     this.#head = { header: block.header, hash: block.hash };
-    if (extension.next !== null) this.#ended = { next: extension.next, control: controlIn(block.bundles)! }; // only a control transaction sets `next`
+    // Only a control transaction sets `next`.
+    if (extension.next !== null) this.#ended = { next: extension.next, control: controlIn(block.bundles)! };
   }
 
   /**
-   * [EPO-10] Returns the next epoch's chain state, which takes over all state. Do not use this chain state afterwards. Called once, when the block
-   * that ends the epoch is decided.
+   * [EPO-10] Returns the next epoch's chain state, which takes over all state. Do not use this chain state afterwards.
+   * Called once, when the block that ends the epoch is decided.
    * @param recovered [REC-24] the next epoch, if a recovery has ended this one at the head
    */
   succeed(recovered: EpochDocument | null = null): ChainState {
@@ -487,7 +501,10 @@ export class ChainState {
     return this.#successor;
   }
 
-  /** [SES-4] At a checkpoint height, forgets expired sessions and hashes the state. Also returns the chunks changed since the last call. */
+  /**
+   * [SES-4] At a checkpoint height, forgets expired sessions and hashes the state.
+   * Also returns the chunks changed since the last call.
+   */
   checkpoint(): { stateDigest: Hash; logRoot: Hash; changed: readonly { chunk: number; bytes: Bytes }[] } {
     this.#sessions.forget(this.height);
     this.#forgottenAt = this.height;
@@ -500,7 +517,10 @@ export class ChainState {
     return { stateDigest: this.stateDigest, logRoot: this.logRoot, changed };
   }
 
-  /** Restores a checkpoint from chunks that were verified against its digest or written by this replica. Absent chunks are empty. */
+  /**
+   * Restores a checkpoint from chunks that were verified against its digest or written by this replica.
+   * Absent chunks are empty.
+   */
   restore(header: BlockHeader, hash: Hash, chunks: ReadonlyMap<number, Bytes>): void {
     const { frontier, grants } = decodeLogChunk(this.#sha256, chunks.get(0), this.document, header.height);
     this.#grants = grants;
@@ -596,7 +616,10 @@ function decodeLogChunk(sha256: Sha256, chunk: Bytes | undefined, epoch: EpochDo
   return { frontier, grants: decodeGrants(epoch, grants) };
 }
 
-/** [EPO-10] Returns the epoch document in a log chunk, or null for epoch 0. The chunk must be certified or written by this replica. */
+/**
+ * [EPO-10] Returns the epoch document in a log chunk, or null for epoch 0.
+ * The chunk must be certified or written by this replica.
+ */
 export function documentIn(sha256: Sha256, logChunk: Bytes): EpochDocument | null {
   const bytes = partsOf(logChunk).document;
   if (bytes.length === 0) return null;

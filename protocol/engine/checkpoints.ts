@@ -58,13 +58,18 @@ const keyOf = (content: CheckpointContent): string =>
     toHex(content.stateDigest),
   ].join(':');
 
-/** Returns the records of an unsigned checkpoint at the head. [EPO-10] At the start of an epoch, the new members sign it in their epoch. */
+/**
+ * Returns the records of an unsigned checkpoint at the head.
+ * [EPO-10] At the start of an epoch, the new members sign it in their epoch.
+ */
 export function checkpointOf(chainState: ChainState): LogRecord[] {
   const { changed } = chainState.checkpoint();
   return recordsOf(checkpointContentOf(chainState), changed);
 }
 
-/** [LOG-15] Returns the record that the log needs to prove that a block belongs to an ended epoch (verify/inclusion.ts). */
+/**
+ * [LOG-15] Returns the record that the log needs to prove that a block belongs to an ended epoch (verify/inclusion.ts).
+ */
 export function logTreeOf({ height, logFrontier }: ChainState): LogRecord {
   return { type: 'log-tree', height, hashes: logFrontier };
 }
@@ -109,12 +114,18 @@ export class Checkpoints {
     return this.#stable?.height ?? asHeight(0);
   }
 
-  /** The height at which the window starts (PBFT-PP-7). Blocks up to the start of the epoch are decided even without a stable checkpoint. */
+  /**
+   * The height at which the window starts (PBFT-PP-7).
+   * Blocks up to the start of the epoch are decided even without a stable checkpoint.
+   */
   get anchorHeight(): Height {
     return asHeight(Math.max(this.#start, this.stableHeight));
   }
 
-  /** [PBFT-CP-1] Takes a checkpoint at the block just decided: hashes the state, writes the changes, and votes once they are durable. */
+  /**
+   * [PBFT-CP-1] Takes a checkpoint at the block just decided:
+   * hashes the state, writes the changes, and votes once they are durable.
+   */
   take(host: CheckpointHost, block: Block): void {
     const { changed } = host.chainState.checkpoint();
     const { height } = block.header;
@@ -132,7 +143,10 @@ export class Checkpoints {
     this.#resumed = content.height;
   }
 
-  /** Casts the scheduled vote. Called at the first heartbeat, or after the first block, so that the vote does not delay that block. */
+  /**
+   * Casts the scheduled vote. Called at the first heartbeat, or after the first block,
+   * so that the vote does not delay that block.
+   */
   sayResumed(host: CheckpointHost): void {
     const content = this.#resumed === null ? undefined : this.#own.get(this.#resumed);
     this.#resumed = null;
@@ -162,7 +176,10 @@ export class Checkpoints {
     this.#settle(host, message.height);
   }
 
-  /** [PBFT-CP-2] Makes a checkpoint stable once a quorum's votes match ours. If a quorum signs a different state, this replica is broken. */
+  /**
+   * [PBFT-CP-2] Makes a checkpoint stable once a quorum's votes match ours.
+   * If a quorum signs a different state, this replica is broken.
+   */
   #settle(host: CheckpointHost, height: Height): void {
     const own = this.#own.get(height);
     const tally = this.#votes.get(height);

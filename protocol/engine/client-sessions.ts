@@ -58,7 +58,9 @@ const FIRST_VALID_BLOCKS = (SESSION_BUCKETS * BUCKET_SESSIONS_MAX) / 4 / BLOCK_O
 /** Each group of this many bundles extends a session's maximum validity by FIRST_VALID_BLOCKS. */
 const EARNING_BUNDLES = 64;
 
-/** [SES-2] Returns how far above its block the valid-until height of a bundle may lie. Long validity is earned by use. */
+/**
+ * [SES-2] Returns how far above its block the valid-until height of a bundle may lie. Long validity is earned by use.
+ */
 export const validBlocksMax = (
   sequence: number,
   { validUntilHorizon }: Pick<Parameters, 'validUntilHorizon'>,
@@ -81,7 +83,10 @@ const NAME_BYTES = 32 + 8;
 const EXPIRY_SPAN = 64;
 const NO_BYTES = new Uint8Array(0);
 
-/** The sessions after the last decided block. A checkpoint encodes only those that have changed, and copies the bytes of their neighbours. */
+/**
+ * The sessions after the last decided block.
+ * A checkpoint encodes only those that have changed, and copies the bytes of their neighbours.
+ */
 export class SessionTable {
   readonly #all = new Map<SessionKey, BucketedSession>();
   readonly #buckets: Map<SessionKey, ClientSession>[] = Array.from({ length: SESSION_BUCKETS }, () => new Map());
@@ -144,7 +149,10 @@ export class SessionTable {
     return this.#buckets[bucket]!.size;
   }
 
-  /** [SES-3] Forgets sessions that expired below `height`. Called only at checkpoint heights, so that all replicas agree. */
+  /**
+   * [SES-3] Forgets sessions that expired below `height`.
+   * Called only at checkpoint heights, so that all replicas agree.
+   */
   forget(height: Height): void {
     const due = [...this.#expiring].filter(([span]) => span < height);
     for (const [span] of due) this.#expiring.delete(span);
@@ -235,7 +243,10 @@ function rowOf(s: ClientSession): Bytes {
   return layout.u64(s.lastSequence).u64(s.expires).u64(s.height).u32(s.firstTransaction).u32(s.transactionCount).done();
 }
 
-/** Returns the byte range of this name's row in a chunk. If there is no such row, returns the empty range at its insertion point. */
+/**
+ * Returns the byte range of this name's row in a chunk.
+ * If there is no such row, returns the empty range at its insertion point.
+ */
 function findRow(chunk: Bytes, name: Bytes): { readonly start: number; readonly end: number } {
   let low = 0;
   let high = chunk.length / SESSION_BYTES;

@@ -26,10 +26,14 @@ type ProvenReady = Omit<Ready, 'deliver'> & { readonly deliver: readonly Proven[
 
 /** Returns the Ready with proven blocks. PBFT needs no signer: its core delivers the commit certificates. */
 export function withProofs(ready: Ready, blockSigner: BlockSigner | undefined): ProvenReady {
-  return (blockSigner === undefined ? ready : attested(ready, blockSigner)) as ProvenReady; // both ways give every block its proof
+  // Both ways give every block its proof.
+  return (blockSigner === undefined ? ready : attested(ready, blockSigner)) as ProvenReady;
 }
 
-/** Returns the Ready with a proof for every decided block: in the deliveries, in the log records, and in the epoch proof. */
+/**
+ * Returns the Ready with a proof for every decided block:
+ * in the deliveries, in the log records, and in the epoch proof.
+ */
 export function attested(ready: Ready, { self, epoch, sign }: BlockSigner): Ready {
   if (ready.deliver.length === 0) return ready;
   const proofs = new Map<Height, Certificate>();

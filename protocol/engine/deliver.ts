@@ -66,7 +66,10 @@ interface EndingHost {
   readonly out: { readonly records: LogRecord[]; ended: EpochEnd | null };
 }
 
-/** [EPO-12] Ends the epoch, and this core's work, at the block just delivered. The next epoch's state is written with the decision. */
+/**
+ * [EPO-12] Ends the epoch, and this core's work, at the block just delivered.
+ * The next epoch's state is written with the decision.
+ */
 export function endEpoch(
   s: EndingHost,
   { headerBytes }: Block,

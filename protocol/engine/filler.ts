@@ -17,17 +17,26 @@ import type { Explanation } from '../explanation.ts';
 
 const tag = domainTag('synod-v1:filler');
 
-/** [REC-13] True if a transaction means nothing. A ledger that follows the chain may ignore it. Anybody may submit one, and it does no harm. */
+/**
+ * [REC-13] True if a transaction means nothing. A ledger that follows the chain may ignore it.
+ * Anybody may submit one, and it does no harm.
+ */
 export const isFiller = (transaction: Bytes): boolean => equalBytes(transaction, tag);
 
 export const fillerTransaction = (): Bytes => tag.slice();
 
-/** For how many blocks a filler is valid. A filler for a full table expires with the next block, so that it needs no entry in it (SES-10). */
+/**
+ * For how many blocks a filler is valid.
+ * A filler for a full table expires with the next block, so that it needs no entry in it (SES-10).
+ */
 const VALID_BLOCKS = { quarantine: 16, 'full-table': 1 } as const;
 
 export type FillerCause = keyof typeof VALID_BLOCKS;
 
-/** [REC-13] Returns the filler for this height, always the same bundle. Each filler has its own session, so a lost one blocks no other. */
+/**
+ * [REC-13] Returns the filler for this height, always the same bundle.
+ * Each filler has its own session, so a lost one blocks no other.
+ */
 export const fillerAt = (height: Height, client: Bytes, cause: FillerCause = 'quarantine'): Bundle => ({
   client,
   session: height + 1,
@@ -36,7 +45,10 @@ export const fillerAt = (height: Height, client: Bytes, cause: FillerCause = 'qu
   transactions: [fillerTransaction()],
 });
 
-/** [GRANT-6] True if this is a member's filler for a height up to `head`. Each member has one for each height and cause, with no free content. */
+/**
+ * [GRANT-6] True if this is a member's filler for a height up to `head`.
+ * Each member has one for each height and cause, with no free content.
+ */
 export const isMemberFiller = (bundle: Bundle, document: EpochDocument, head: Height): boolean =>
   bundle.transactions.length === 1 &&
   bundle.transactions.every(isFiller) &&
@@ -60,8 +72,8 @@ export class QuietChain {
   #isOurs = false;
 
   /**
-   * [REC-13] True if a filler should be submitted now: the replica waits for blocks, and the chain is quiet. Call once per heartbeat. The
-   * next filler waits until this one is decided, so there are no more fillers than needed.
+   * [REC-13] True if a filler should be submitted now: the replica waits for blocks, and the chain is quiet. Call once
+   * per heartbeat. The next filler waits until this one is decided, so there are no more fillers than needed.
    */
   isDue({ height, waits }: Pick<Explanation, 'height' | 'waits'>): boolean {
     const rise = height - this.#height;

@@ -82,7 +82,10 @@ import { isSelfAuthorised } from './grants.ts';
 import { costOf } from './pool-limits.ts';
 import type { SharedState } from './state.ts';
 
-/** An offer costs about this much for each peer, in headers and acknowledgements. So a small batch waits briefly for more. */
+/**
+ * An offer costs about this much for each peer, in headers and acknowledgements.
+ * So a small batch waits briefly for more.
+ */
 const OFFER_BYTES = 1 << 10;
 const WORTHWHILE_BYTES = 8 * OFFER_BYTES;
 /** After a forward was late, or the window was full, all bundles are offered for this many T. */
@@ -121,7 +124,10 @@ interface SentBundle {
   readonly sentAt: Millis;
   /** True if the lane held an earlier bundle when this one left. */
   readonly isQueued: boolean;
-  /** When the bundle's clock starts: when it left, or when a quorum has acknowledged its offer, or when it was last stuck. */
+  /**
+   * When the bundle's clock starts:
+   * when it left, or when a quorum has acknowledged its offer, or when it was last stuck.
+   */
   at: number;
   /** The height at which the bundle is proposed in this view. Null if it is not. */
   height: Height | null;
@@ -178,7 +184,10 @@ const isPbft = (s: SharedState): boolean => isByzantine(s.chainState.document.pr
 /** Returns how often a body must be sent: to every other member under PBFT, and otherwise only to the leader. */
 const copiesOf = (s: SharedState): number => (isPbft(s) ? s.members.length - 1 : 1);
 
-/** [REQ-1] Sends new bundles, answers requests for bodies, and repeats late bundles. `primary` is null if no bundles can leave now. */
+/**
+ * [REQ-1] Sends new bundles, answers requests for bodies, and repeats late bundles.
+ * `primary` is null if no bundles can leave now.
+ */
 export function forwardBundles(s: SharedState, primary: ReplicaId | null, allowedMs: number, mayAdopt = false): void {
   const { forwarder } = s;
   sweepBodies(s);
@@ -201,7 +210,10 @@ export function forwardBundles(s: SharedState, primary: ReplicaId | null, allowe
 const audienceOf = (s: SharedState): ReplicaId[] =>
   connectedPeers(s).filter((peer) => isPbft(s) || peer === s.forwarder.to);
 
-/** [PBFT-NV-6] Begins again with another proposer. The offered bodies are with all members, so their references are enough. */
+/**
+ * [PBFT-NV-6] Begins again with another proposer.
+ * The offered bodies are with all members, so their references are enough.
+ */
 function sendAgain(s: SharedState, primary: ReplicaId | null): void {
   const { forwarder } = s;
   const isShared = primary !== null && isPbft(s);
@@ -227,8 +239,8 @@ function inParts(sent: readonly SentBundle[]): SignedBundle[][] {
 }
 
 /**
- * [PBFT-HB-2] Tells a peer that has just connected which bodies it should have. [LINK-3] Under PBFT the offer leaves even if it is empty. Its
- * answer shows the bare round trip, which a link that is full from the start would never show.
+ * [PBFT-HB-2] Tells a peer that has just connected which bodies it should have. [LINK-3] Under PBFT the offer leaves
+ * even if it is empty. Its answer shows the bare round trip, which a link that is full from the start would never show.
  */
 export function offerLaneTo(s: SharedState, peer: ReplicaId): void {
   const parts = inParts([...s.forwarder.lane.values()].filter(({ isOffered }) => isOffered));
@@ -278,7 +290,10 @@ function take(forwarder: Forwarder, bundle: SignedBundle): void {
   if (rest.length > 0) forwarder.clients.set(client, rest);
 }
 
-/** [REQ-5] True if the lane may grow. The lanes of all members together hold about four windows, and each is owed within LANE_TIMEOUTS. */
+/**
+ * [REQ-5] True if the lane may grow.
+ * The lanes of all members together hold about four windows, and each is owed within LANE_TIMEOUTS.
+ */
 function isLaneShort(s: SharedState, allowedMs: number): boolean {
   const { viewTimeoutMs, window } = s.parameters;
   const owedBlocks = (LANE_TIMEOUTS * viewTimeoutMs) / blockMsOf(s, allowedMs);
@@ -324,7 +339,8 @@ function sendWaiting(s: SharedState, primary: ReplicaId, allowedMs: number): voi
     const flight = s.bodies.number + 1; // the number that the message will get
     for (let next = peek(forwarder); next !== undefined && hasRoom() && batch.fits(next); next = peek(forwarder)) {
       take(forwarder, next);
-      // [LINK-40] Early bundles may never be ordered, so they must leave room for the others. The pool reports them again.
+      // [LINK-40] Early bundles may never be ordered, so they must leave room for the others.
+      // The pool reports them again.
       const mustWait = pool.isEarly(next.digest) && !isWithinShare(s, forwarder.used, STORE_PART.early);
       if (pool.has(next.digest) && !mustWait && batch.add(next)) noteSent(s, next, flight, !isForward);
     }
@@ -437,8 +453,9 @@ function blockShareOf({ parameters }: SharedState, { payload, transactions, sequ
 }
 
 /**
- * [REQ-5] Returns the time in which a lane is owed one block. An honest primary gives each member a block in n, and decides a window in less
- * than half of the allowance. The lane is owed a quarter of that rate, and never more than half a block in each allowance.
+ * [REQ-5] Returns the time in which a lane is owed one block. An honest primary gives each member a block in n, and
+ * decides a window in less than half of the allowance. The lane is owed a quarter of that rate, and never more than
+ * half a block in each allowance.
  */
 const blockMsOf = ({ members, parameters }: SharedState, allowedMs: number): number =>
   allowedMs * Math.max(2, (2 * members.length) / parameters.window);
@@ -525,8 +542,8 @@ const isOld = ({ now, parameters }: SharedState, at: number): boolean =>
   now - at > LANE_TIMEOUTS * parameters.viewTimeoutMs;
 
 /**
- * [REQ-2] Moves `knownUntil` to the latest noted time at which the others had decided no more than this replica has now.
- * A replica that is behind cannot know which of its bundles are decided, so it judges its lane as of that time.
+ * [REQ-2] Moves `knownUntil` to the latest noted time at which the others had decided no more than this replica has
+ * now. A replica that is behind cannot know which of its bundles are decided, so it judges its lane as of that time.
  */
 function updateKnownUntil(s: SharedState): void {
   const { forwarder, chainState } = s;
@@ -535,7 +552,9 @@ function updateKnownUntil(s: SharedState): void {
     if (height <= chainState.height) Object.assign(forwarder, { knownUntil: at, others });
 }
 
-/** Finds the bundles of the lane that are lacked or stuck, removes those that have left the pool, and counts the rest. */
+/**
+ * Finds the bundles of the lane that are lacked or stuck, removes those that have left the pool, and counts the rest.
+ */
 function reviewLane(s: SharedState, allowedMs: number, isBehind: boolean): void {
   const { forwarder, chainState, pool } = s;
   const tryNext = chainState.draft([], { isOneBlock: false });
@@ -578,8 +597,8 @@ function resendLate(s: SharedState, allowedMs: number): void {
 }
 
 /**
- * [BODY-2] Offers references of the lane again: once as soon as a bundle is stuck or overdue, and otherwise at intervals.
- * A reference also repairs a lost offer, and keeps the body in the peers' stores.
+ * [BODY-2] Offers references of the lane again: once as soon as a bundle is stuck or overdue, and otherwise at
+ * intervals. A reference also repairs a lost offer, and keeps the body in the peers' stores.
  */
 function repeatReferences(s: SharedState, isOverdue: boolean, proposedMs: number): void {
   const { lane, knownUntil: now } = s.forwarder;
@@ -609,7 +628,8 @@ function adoptFrom(s: SharedState, peer: ReplicaId, allowedMs: number): void {
   // More adoptions do not help while the earlier ones are undecided.
   const bytesMax = ((QUEUE_MS + neededTripMs(s)) * uplinkRate(s)) / s.quorums.f;
   const { cost } = s.pool.usedBy(peer);
-  // [REQ-5] A full lane or uplink takes one bundle of each peer. That is enough to depose a primary that leaves the peer out.
+  // [REQ-5] A full lane or uplink takes one bundle of each peer.
+  // That is enough to depose a primary that leaves the peer out.
   const isShort = isLaneShort(s, allowedMs) && !isBlocked(s);
   if (cost > (isShort ? 2 * bytesMax : 0)) return;
   const batch = new BundleBatch(s.parameters, bytesMax, isShort ? REPEATED_MAX : 1);
@@ -630,7 +650,9 @@ function adoptFrom(s: SharedState, peer: ReplicaId, allowedMs: number): void {
   if (batch.bundles.length > 0) sendAdopted(s, exchange, batch.bundles, lacking);
 }
 
-/** [REQ-6] Offers bundles that were just adopted from one peer, and makes that peer's next adoption wait for the uplink. */
+/**
+ * [REQ-6] Offers bundles that were just adopted from one peer, and makes that peer's next adoption wait for the uplink.
+ */
 function sendAdopted(
   s: SharedState,
   exchange: BodyExchange,
@@ -642,7 +664,8 @@ function sendAdopted(
   const sources = 1 + [...s.bodies.exchanges.values()].filter(({ adoptAt }) => adoptAt > s.now).length;
   const divisor = isBlocked(s) ? ADOPTION_DIVISOR.blocked : ADOPTION_DIVISOR.usual;
   exchange.adoptAt = s.now + (divisor * sources * (bytes + OFFER_BYTES * s.peers.size)) / uplinkRate(s);
-  // The members that get references acknowledge while the bodies still travel. So the clock starts when the bodies must have left.
+  // The members that get references acknowledge while the bodies still travel.
+  // So the clock starts when the bodies must have left.
   const at = s.now + s.uplink.bytes / uplinkRate(s) + transferMs(bytes);
   sendOffer(s, bundles, withBodies);
   for (const bundle of bundles) {
@@ -651,7 +674,10 @@ function sendAdopted(
   }
 }
 
-/** Returns when `forwardBundles` next has something to do without an input. Infinity if the next heartbeat is early enough. */
+/**
+ * Returns when `forwardBundles` next has something to do without an input.
+ * Infinity if the next heartbeat is early enough.
+ */
 export function nextForwardingAt({ forwarder, bodies, now }: SharedState): number {
   let at = forwarder.lane.size > 0 && forwarder.checkAt > now ? forwarder.checkAt : Number.POSITIVE_INFINITY;
   for (const { asked, answerAt, overdue, adoptAt } of bodies.exchanges.values()) {

@@ -43,7 +43,9 @@ export const grantsAtStart = ({ issuers = [], ownChanges }: EpochDocument, befor
 
 const listOf = (lists: Grants, key: Bytes) => lists.find(({ issuer }) => equalBytes(issuer, key));
 
-/** Returns the client's grant with the largest share, among those that have not ended at `time`. Null if there is none. */
+/**
+ * Returns the client's grant with the largest share, among those that have not ended at `time`. Null if there is none.
+ */
 export function grantAt(lists: Grants, client: Bytes, time: number): Grant | null {
   if (lists.length === 0) return null;
   const name = toHex(client);
@@ -61,11 +63,17 @@ export function endsBetween(lists: Grants, from: number, to: number): boolean {
   return false;
 }
 
-/** True if the bundle is one grant or control transaction. Such a transaction carries its own authority, and runs at most once. */
+/**
+ * True if the bundle is one grant or control transaction.
+ * Such a transaction carries its own authority, and runs at most once.
+ */
 export const isSelfAuthorised = ({ transactions }: Pick<Bundle, 'transactions'>): boolean =>
   transactions.length === 1 && transactions.every((only) => isGrant(only) || isControl(only));
 
-/** [GRANT-3] [GRANT-5] Returns why the bundle may not be in the block after `parent`, or null. verifyBundle has checked the signatures. */
+/**
+ * [GRANT-3] [GRANT-5] Returns why the bundle may not be in the block after `parent`, or null.
+ * verifyBundle has checked the signatures.
+ */
 export function accessProblem(
   lists: Grants,
   document: EpochDocument,

@@ -31,7 +31,10 @@ import { ChainState, documentIn } from './chain-state.ts';
 import { checkpointOf, logTreeOf } from './checkpoints.ts';
 import type { Grants } from './grants.ts';
 
-/** A stable checkpoint and its state. Each chunk was verified against the digest that a quorum signed (verify/verify-message.ts). */
+/**
+ * A stable checkpoint and its state.
+ * Each chunk was verified against the digest that a quorum signed (verify/verify-message.ts).
+ */
 export interface FetchedState {
   readonly certificate: CheckpointCertificate;
   readonly headerBytes: Bytes;
@@ -92,8 +95,8 @@ export class Observer {
   }
 
   /**
-   * [EPO-17] Applies the next certified block (verify/verify-chain.ts), and returns the records for one synced write. If the block ends its
-   * epoch, the records include the next epoch's state, and `document` moves to that epoch.
+   * [EPO-17] Applies the next certified block (verify/verify-chain.ts), and returns the records for one synced write.
+   * If the block ends its epoch, the records include the next epoch's state, and `document` moves to that epoch.
    * @param recovered [REC-24] the next epoch, if a recovery has ended this one at this block
    */
   take(block: Block, certificate: Certificate | null, recovered: EpochDocument | null = null): LogRecord[] {
@@ -128,7 +131,9 @@ export class Observer {
     return [...checkpointOf(this.#chainState), ...this.recover(epochs)];
   }
 
-  /** [EPO-20] Installs a certified checkpoint above the head, from any epoch. Returns the records for one synced write. */
+  /**
+   * [EPO-20] Installs a certified checkpoint above the head, from any epoch. Returns the records for one synced write.
+   */
   install({ certificate, headerBytes, chunks }: FetchedState): LogRecord[] {
     const { height } = certificate;
     assert(height > this.height, 'a checkpoint is installed only above the head');

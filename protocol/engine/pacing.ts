@@ -18,7 +18,10 @@ import type { SharedState } from './state.ts';
 
 /** The least gap for each member, in ms. A block's messages then take less than half of the thinnest uplink. */
 const GAP_MS_PER_MEMBER = 2.5;
-/** An event loop is often this late although its processor has time. Beyond that, each ms of delay makes the gap this many ms. */
+/**
+ * An event loop is often this late although its processor has time.
+ * Beyond that, each ms of delay makes the gap this many ms.
+ */
 const LAG = { usualMs: 10, factor: 8 } as const;
 
 /** The usual voting time is a moving average, which each block moves by its difference divided by this. */
@@ -27,7 +30,9 @@ const VOTING_SMOOTHING = 4;
 export interface Pace {
   /** With fewer undecided blocks than this, a small block waits only for a busy processor. */
   readonly eagerDepth: number;
-  /** The time from a proposal to its decision if nothing queues, in ms. 0 turns pacing off, as a full uplink requires. */
+  /**
+   * The time from a proposal to its decision if nothing queues, in ms. 0 turns pacing off, as a full uplink requires.
+   */
   readonly bareRoundMs: number;
 }
 
@@ -63,8 +68,8 @@ export function noteVotingTime({ bodies }: SharedState, ms: number): void {
 }
 
 /**
- * [PACE-5] Returns by how many blocks a peer's status may trail this replica, although the peer keeps up. A far peer's status is a round trip
- * and a heartbeat old, and near members may have paced many blocks in that time.
+ * [PACE-5] Returns by how many blocks a peer's status may trail this replica, although the peer keeps up. A far peer's
+ * status is a round trip and a heartbeat old, and near members may have paced many blocks in that time.
  */
 export function trailingBlocksMax({ bodies, members, parameters, now, decidedAt }: SharedState): number {
   const gapMsMin = GAP_MS_PER_MEMBER * members.length;

@@ -20,6 +20,9 @@ export const POOL_LIMITS = {
 /** The memory overhead of a transaction: a view of its bytes, and its leaf hash (350 bytes of heap, measured). */
 const TRANSACTION_COST = 384;
 
-/** Returns a bundle's memory use in bytes. A thousand one-byte transactions take 3 KiB on the wire, but a hundred times that in memory. */
+/**
+ * Returns a bundle's memory use in bytes.
+ * A thousand one-byte transactions take 3 KiB on the wire, but a hundred times that in memory.
+ */
 export const costOf = ({ payload, transactions }: SignedBundle): number =>
   payload.length + TRANSACTION_COST * transactions.length;

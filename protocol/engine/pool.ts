@@ -42,7 +42,10 @@ export interface PoolEntry {
   readonly arrivedAt: Millis;
   /** The peer that sent the bundle. Null for a client of this replica. */
   readonly source: ReplicaId | null;
-  /** [LINK-40] True from admission behind a gap in its session until a sweep finds the gap closed. The primary may have refused it. */
+  /**
+   * [LINK-40] True from admission behind a gap in its session until a sweep finds the gap closed.
+   * The primary may have refused it.
+   */
   isEarly: boolean;
 }
 
@@ -82,7 +85,10 @@ interface PoolHost {
 }
 
 export class Pool {
-  /** [DISK-2] While true, all but control and grant transactions are refused. Waiting ones are paused, and no primary is blamed for them. */
+  /**
+   * [DISK-2] While true, all but control and grant transactions are refused.
+   * Waiting ones are paused, and no primary is blamed for them.
+   */
   controlOnly = false;
   readonly #entries = new Map<Hex, PoolEntry>();
   /** In round-robin order: a client that was served moves to the end. */
@@ -135,7 +141,10 @@ export class Pool {
     for (const { bundle } of this.#entries.values()) yield bundle;
   }
 
-  /** Returns a bundle's arrival time and the number of bundles ahead of it. Undefined if it is not pooled. Takes linear time. */
+  /**
+   * Returns a bundle's arrival time and the number of bundles ahead of it. Undefined if it is not pooled.
+   * Takes linear time.
+   */
   position(digest: Hash): { readonly since: Millis; readonly ahead: number } | undefined {
     const entry = this.#entries.get(hex(digest));
     if (entry === undefined) return undefined;
@@ -167,7 +176,10 @@ export class Pool {
     return this.#entries.get(hex(digest))?.bundle;
   }
 
-  /** Returns why the chain state rules the bundle out, or null. The answer depends on no signature and on no other pooled bundle. */
+  /**
+   * Returns why the chain state rules the bundle out, or null.
+   * The answer depends on no signature and on no other pooled bundle.
+   */
   chainStateProblem(
     bundle: SignedBundle,
     { chainState, chain, parameters }: Omit<PoolHost, 'now'>,
@@ -183,8 +195,8 @@ export class Pool {
   }
 
   /**
-   * [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been checked.
-   * [REQ-6] The caller bounds the adopted bundles, so those find room even in a full pool.
+   * [REQ-3] Admits the bundle ('pooled'), or returns the reason for refusing it. Its form and signature have been
+   * checked. [REQ-6] The caller bounds the adopted bundles, so those find room even in a full pool.
    */
   admit(bundle: SignedBundle, host: PoolHost, source: ReplicaId | null = null, isAdopted = false): AdmissionCode {
     const { now, chainState, chain, parameters } = host;
@@ -212,7 +224,8 @@ export class Pool {
     if (exceeds(this, 1)) return 'pool-full';
     // [REQ-4] A client that floods the pool must leave room for the others.
     const share = parameters.clientPoolPercent / 100;
-    // [LINK-40] Early bundles may never be ordered. They must leave room for all others, and for the bundle that closes their gap.
+    // [LINK-40] Early bundles may never be ordered.
+    // They must leave room for all others, and for the bundle that closes their gap.
     if (isEarly && (exceeds(this, earlyShare) || exceeds(client, share * earlyShare))) return 'sequence-gap';
     // Always allow one bundle. Otherwise a bundle larger than the share would be refused forever.
     if (exceeds(client, share) && client.bundles > 0) return 'client-quota';
@@ -225,7 +238,10 @@ export class Pool {
     return 'pooled';
   }
 
-  /** [REQ-4] In crash-fault mode, returns bundles for the next block on top of `chain`: clients in rotation, each session in order, within the block's limits. */
+  /**
+   * [REQ-4] In crash-fault mode, returns bundles for the next block on top of `chain`: clients in rotation, each
+   * session in order, within the block's limits.
+   */
   pick(chain: readonly Extension[], chainState: ChainState, parameters: Parameters): SignedBundle[] {
     const height = plus.height(chainState.height, chain.length + 1);
     const picked: SignedBundle[] = [];
@@ -236,7 +252,10 @@ export class Pool {
     let openings = 0;
     /** The first client whose new session found no room. */
     let postponed: PoolClient | undefined;
-    /** [GRANT-7] The last picked serial of each issuer. Copies of a grant would take the room of others, and the block would have room. */
+    /**
+     * [GRANT-7] The last picked serial of each issuer.
+     * Copies of a grant would take the room of others, and the block would have room.
+     */
     const serials = new Map<string, number>();
     const mayStand = ({ bundle, client }: PoolEntry): boolean => {
       if (bundle.validUntil < height || this.isPaused(bundle)) return false;
@@ -338,7 +357,10 @@ export class Pool {
     return dropped;
   }
 
-  /** Drops bundles that have expired or whose sequence number is used. Takes linear time, so it runs periodically and not for each block. */
+  /**
+   * Drops bundles that have expired or whose sequence number is used.
+   * Takes linear time, so it runs periodically and not for each block.
+   */
   sweep(
     chainState: ChainState,
     chain: readonly Extension[] = [],
@@ -367,7 +389,10 @@ export class Pool {
     return dropped;
   }
 
-  /** [LINK-40] Ends the wait of early bundles: forwards them anew if their gap is closed, or drops them if their session stands still. */
+  /**
+   * [LINK-40] Ends the wait of early bundles:
+   * forwards them anew if their gap is closed, or drops them if their session stands still.
+   */
   sweepEarly({
     now,
     chainState,
@@ -399,7 +424,10 @@ export class Pool {
     return fresh.map(({ bundle }) => bundle);
   }
 
-  /** Lists entries by arrival, clients and sessions in the order of their rotation, and fresh entries by index. `load` recomputes the totals. */
+  /**
+   * Lists entries by arrival, clients and sessions in the order of their rotation, and fresh entries by index.
+   * `load` recomputes the totals.
+   */
   dump() {
     const entries = [...this.#entries.values()];
     const positions = new Map(entries.map((entry, at) => [entry, at]));

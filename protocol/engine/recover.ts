@@ -33,7 +33,10 @@ export interface RestartHost extends CheckpointHost {
   lowest: Height;
 }
 
-/** [EPO-12] An epoch's initial state, as the previous core left it in memory. Equals the log after the write that ended the previous epoch. */
+/**
+ * [EPO-12] An epoch's initial state, as the previous core left it in memory.
+ * Equals the log after the write that ended the previous epoch.
+ */
 export interface Inheritance {
   /** The chain state of the new epoch. */
   readonly chainState: ChainState;
@@ -41,14 +44,20 @@ export interface Inheritance {
   readonly lowest: Height;
 }
 
-/** [EPO-12] Gives the same state as reading the log, without any read. The simulator compares the two at the end of each epoch. */
+/**
+ * [EPO-12] Gives the same state as reading the log, without any read.
+ * The simulator compares the two at the end of each epoch.
+ */
 export function inherit(s: RestartHost, { chainState, lowest }: Inheritance): void {
   assert(s.chainState === chainState, 'the chain state of this epoch');
   s.checkpoints.resume(checkpointContentOf(chainState));
   s.lowest = lowest;
 }
 
-/** Restores the last checkpoint, then validates and replays the decided blocks above it. Calls `certified` for each certificate. */
+/**
+ * Restores the last checkpoint, then validates and replays the decided blocks above it.
+ * Calls `certified` for each certificate.
+ */
 export function recoverChainState(
   s: RestartHost,
   log: RecoveredLog,
@@ -81,15 +90,18 @@ export function recoverChainState(
 }
 
 /**
- * [EPO-12] Returns the hard state if it belongs to this epoch, otherwise null. Every protocol's format starts with a version, which
- * identifies the protocol, and then the epoch.
+ * [EPO-12] Returns the hard state if it belongs to this epoch, otherwise null. Every protocol's format starts with a
+ * version, which identifies the protocol, and then the epoch.
  */
 export function hardStateIn({ hardState }: Pick<RecoveredLog, 'hardState'>, epoch: Epoch): Bytes | null {
   if (hardState === null) return null;
   return new LayoutReader(hardState.subarray(1)).u64() === epoch ? hardState : null;
 }
 
-/** [EPO-12] True if the block was accepted in an ended epoch. Such a block was never decided, and may follow other limits. */
+/**
+ * [EPO-12] True if the block was accepted in an ended epoch.
+ * Such a block was never decided, and may follow other limits.
+ */
 export function isOfOtherEpoch(s: Pick<RestartHost, 'epoch'>, { header }: BlockBytes): boolean {
   return decodeHeader(header)?.epoch !== s.epoch;
 }
@@ -98,7 +110,10 @@ export function decoded(bytes: BlockBytes, context: WireContext): Block {
   return known(decodeStoredBlock(bytes, context));
 }
 
-/** Asserts that a value that this replica wrote, and the log checked, has decoded. A failure means a bug or a newer format. */
+/**
+ * Asserts that a value that this replica wrote, and the log checked, has decoded.
+ * A failure means a bug or a newer format.
+ */
 export function known<T extends object>(value: T): Exclude<T, { readonly refused: string }> {
   assert(!isRefusal(value), () => `a stored value decodes: ${JSON.stringify(value)}`);
   return value as Exclude<T, { readonly refused: string }>; // not a refusal, as just asserted

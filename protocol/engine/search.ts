@@ -13,7 +13,10 @@ import { costOf } from './pool-limits.ts';
 /** The most `costOf` that one search hashes: 2,700 small transactions, which take a few milliseconds. */
 export const SEARCHED_COST_MAX = 1 << 20;
 
-/** [WHY-1] Returns the first bundle that holds the transaction, and the transaction's index. Undefined if not found within the limit. */
+/**
+ * [WHY-1] Returns the first bundle that holds the transaction, and the transaction's index.
+ * Undefined if not found within the limit.
+ */
 export function findTransaction(
   sha256: Sha256,
   bundles: Iterable<SignedBundle>,

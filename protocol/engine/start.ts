@@ -29,9 +29,15 @@ export interface CoreRecovery {
   readonly log: RecoveredLog | null;
   /** Set if this process also ran the end of the previous epoch. */
   readonly inherited?: Inheritance | null;
-  /** The peers whose connections stay open across the epoch change. They need no message before the next heartbeat (EPO-22). */
+  /**
+   * The peers whose connections stay open across the epoch change.
+   * They need no message before the next heartbeat (EPO-22).
+   */
   readonly connected?: readonly ReplicaId[];
-  /** From the vote guard's file: the highest marked view, the last view that this replica led, and the highest prepared certificate. */
+  /**
+   * From the vote guard's file:
+   * the highest marked view, the last view that this replica led, and the highest prepared certificate.
+   */
   readonly guard: {
     readonly view: View;
     readonly led: View | null;
@@ -42,7 +48,10 @@ export interface CoreRecovery {
     readonly abstained?: View | null;
     readonly height?: Height;
   };
-  /** Set if the guard's memory is lost. The core then ignores the guard's file, and uses only the decided part of the log. */
+  /**
+   * Set if the guard's memory is lost.
+   * The core then ignores the guard's file, and uses only the decided part of the log.
+   */
   readonly quarantine?: QuarantineStart | null;
 }
 

@@ -16,7 +16,10 @@ import type { Status, Vote } from '../wire/replica-messages.ts';
 
 /** The number of samples that are remembered. */
 const SAMPLES_MAX = 16;
-/** The least time between two samples, as a share of the view timeout. This keeps the extra signature checks few at full load. */
+/**
+ * The least time between two samples, as a share of the view timeout.
+ * This keeps the extra signature checks few at full load.
+ */
 const SPACING = 1 / 8;
 /** A vote may come later than the decision by this share of the view timeout. */
 const LATE = 1 / 2;
@@ -35,7 +38,9 @@ interface HeightTurnout {
   readonly commit: Map<ReplicaId, Hex>;
 }
 
-/** From a connected member's statuses: whether it can vote, since when, and this replica's height at the last status. */
+/**
+ * From a connected member's statuses: whether it can vote, since when, and this replica's height at the last status.
+ */
 interface Member {
   readonly able: boolean;
   readonly since: Millis;
@@ -55,7 +60,10 @@ export class Turnout {
   samples: HeightTurnout[] = [];
   readonly members = new Map<ReplicaId, Member>();
 
-  /** [WHY-8] True if the count needs this vote: its height is sampled, and no such vote has been received from the sender. */
+  /**
+   * [WHY-8] True if the count needs this vote:
+   * its height is sampled, and no such vote has been received from the sender.
+   */
   wants(kind: Vote['kind'], height: Height, sender: ReplicaId): boolean {
     const sample = this.#at(height);
     return sample !== undefined && !sample[kind].has(sender);
@@ -84,7 +92,10 @@ export class Turnout {
     this.members.set(sender, { able, since: before?.able === able ? before.since : now, height });
   }
 
-  /** Marks a sample as decided. Discards the sample if no quorum of commits was received, because then this replica missed the votes. */
+  /**
+   * Marks a sample as decided. Discards the sample if no quorum of commits was received,
+   * because then this replica missed the votes.
+   */
   decided(height: Height, now: Millis, { quorum, primary }: { quorum: number; primary: ReplicaId }): void {
     const last = this.samples.at(-1);
     if (last === undefined || last.decidedAt !== null || last.height > height) return;

@@ -20,7 +20,10 @@ interface Slot {
   readonly commit: Map<ReplicaId, Cast>;
 }
 
-/** Prepares and commits of one view, by height. Bounded by the caller: heights within its window, one vote per replica and phase. */
+/**
+ * Prepares and commits of one view, by height. Bounded by the caller:
+ * heights within its window, one vote per replica and phase.
+ */
 export class VoteBox {
   readonly #epoch: Epoch;
   readonly #quorums: Quorums;
@@ -31,7 +34,10 @@ export class VoteBox {
     this.#quorums = quorums;
   }
 
-  /** [PBFT-P-3] Counts a replica's first vote for (phase, height). A second vote never counts, and is 'conflicting' if its hash differs. */
+  /**
+   * [PBFT-P-3] Counts a replica's first vote for (phase, height).
+   * A second vote never counts, and is 'conflicting' if its hash differs.
+   */
   add(
     phase: VotePhase,
     height: Height,
@@ -73,7 +79,10 @@ export class VoteBox {
     return [...new Set(others)].sort((a, b) => a - b);
   }
 
-  /** Counts the votes for this hash, plus the matching votes of `others`. [LOOP-2] If a replica has a counted vote, only that vote counts. */
+  /**
+   * Counts the votes for this hash, plus the matching votes of `others`.
+   * [LOOP-2] If a replica has a counted vote, only that vote counts.
+   */
   count(phase: VotePhase, height: Height, hash: Hash, others: ReadonlySet<ReplicaId>): number {
     const counted = this.#slots.get(height)?.[phase];
     let count = 0;
@@ -91,7 +100,10 @@ export class VoteBox {
     return [...found.values()];
   }
 
-  /** Returns the hash that a quorum voted for at this height, if any. With at most f faulty replicas, there is at most one. */
+  /**
+   * Returns the hash that a quorum voted for at this height, if any.
+   * With at most f faulty replicas, there is at most one.
+   */
   quorumHash(phase: VotePhase, height: Height): Hash | undefined {
     const slot = this.#slots.get(height);
     if (slot === undefined || slot[phase].size < this.#quorums.quorum) return undefined;
@@ -104,7 +116,9 @@ export class VoteBox {
     return undefined;
   }
 
-  /** [PBFT-P-2] [PBFT-C-2] Returns exactly a quorum of signatures, sorted by replica. Undefined if there is no quorum. */
+  /**
+   * [PBFT-P-2] [PBFT-C-2] Returns exactly a quorum of signatures, sorted by replica. Undefined if there is no quorum.
+   */
   certificate(phase: VotePhase, view: View, height: Height, hash: Hash): Certificate | undefined {
     if ((this.#slots.get(height)?.[phase].size ?? 0) < this.#quorums.quorum) return undefined;
     const voters = this.voters(phase, height, hash);
@@ -124,7 +138,10 @@ export class VoteBox {
     for (const at of this.#slots.keys()) if (at <= height) this.#slots.delete(at);
   }
 
-  /** [FLR-1] Returns the fields as plain values (recording/snapshot.ts), and `load` restores them. All state classes follow this pattern. */
+  /**
+   * [FLR-1] Returns the fields as plain values (recording/snapshot.ts), and `load` restores them.
+   * All state classes follow this pattern.
+   */
   dump() {
     return { slots: this.#slots };
   }

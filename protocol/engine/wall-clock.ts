@@ -42,8 +42,9 @@ export interface Clocks {
 export const ownWall = ({ now, wallAheadMs }: Clocks): WallTime => asWallTime(now + wallAheadMs);
 
 /**
- * [BLK-9] Returns the time for blocks: this replica's wall clock, or the quorum's clock if they differ by over a quarter of the drift. So
- * two honest replicas differ by at most half of the drift. The other half covers a proposal's network delay.
+ * [BLK-9] Returns the time for blocks: this replica's wall clock, or the quorum's clock if they differ by over a
+ * quarter of the drift. So two honest replicas differ by at most half of the drift.
+ * The other half covers a proposal's network delay.
  */
 export function blockClock(clocks: Clocks): WallTime {
   const { now, wallAheadMs, parameters } = clocks;
@@ -56,8 +57,8 @@ export function blockClock(clocks: Clocks): WallTime {
 const quorumClock = (clocks: Clocks): number | null => knownClocks(clocks)?.at(-clocks.quorums.quorum) ?? null;
 
 /**
- * Returns how far this replica's wall clock is ahead of the others, in ms, or a negative number if behind. Returns 0 between the two
- * medians, because either half may be right. Null if fewer than a quorum of clocks are known.
+ * Returns how far this replica's wall clock is ahead of the others, in ms, or a negative number if behind. Returns 0
+ * between the two medians, because either half may be right. Null if fewer than a quorum of clocks are known.
  */
 export function clockOffset(clocks: Clocks): number | null {
   const middle = medians(clocks);
@@ -67,15 +68,20 @@ export function clockOffset(clocks: Clocks): number | null {
   return wallAheadMs < low ? wallAheadMs - low : Math.max(0, wallAheadMs - high);
 }
 
-/** Returns the lower and upper median of the known clock offsets, which are equal for an odd count. Null without a quorum of clocks. */
+/**
+ * Returns the lower and upper median of the known clock offsets, which are equal for an odd count.
+ * Null without a quorum of clocks.
+ */
 function medians(clocks: Clocks): readonly [number, number] | null {
   const known = knownClocks(clocks);
-  return known === null ? null : [known[(known.length - 1) >> 1]!, known[known.length >> 1]!]; // the list has at least this replica's clock
+  // The list has at least this replica's clock.
+  return known === null ? null : [known[(known.length - 1) >> 1]!, known[known.length >> 1]!];
 }
 
 /**
- * [BLK-4] Returns the earliest and latest time that a voter trusts. A time cannot be taken back, so the voter trusts a time
- * ahead of its own clock only from a quorum. A quorum's clock that is behind is trusted too, so that blocks go on at the old time.
+ * [BLK-4] Returns the earliest and latest time that a voter trusts. A time cannot be taken back, so the voter trusts a
+ * time ahead of its own clock only from a quorum.
+ * A quorum's clock that is behind is trusted too, so that blocks go on at the old time.
  */
 function believed(clocks: Clocks): readonly [WallTime, WallTime] {
   const own = blockClock(clocks);
@@ -96,8 +102,9 @@ function knownClocks({ wallAheadMs, peers, quorums }: Clocks): readonly number[]
 }
 
 /**
- * [BLK-4] Returns 0 if a block's time is acceptable. Otherwise returns its distance from the clocks in ms, negative if too old. A chain
- * that is ahead keeps its own time until the clocks catch up. Otherwise a block's time must keep up with the clocks.
+ * [BLK-4] Returns 0 if a block's time is acceptable. Otherwise returns its distance from the clocks in ms, negative if
+ * too old. A chain that is ahead keeps its own time until the clocks catch up.
+ * Otherwise a block's time must keep up with the clocks.
  */
 export function timeProblem(
   clocks: Clocks,

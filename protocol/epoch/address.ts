@@ -12,7 +12,10 @@ export interface GivenAddress {
   readonly said: string | undefined;
 }
 
-/** [EPO-25] Returns the newer address. The current epoch's `address` wins if it has changed since the other one was given. */
+/**
+ * [EPO-25] Returns the newer address.
+ * The current epoch's `address` wins if it has changed since the other one was given.
+ */
 export function addressOf(address: string | undefined, given: GivenAddress | undefined): string | undefined {
   return given === undefined || (address !== undefined && address !== given.said) ? address : given.url;
 }

@@ -17,8 +17,8 @@ import { judgeAuthority, judgeControl } from './successor.ts';
 
 /**
  * `valid`: the bundle has no control transaction, or one that may end this epoch at some height, with valid signatures.
- * `unfit`: this epoch's chain state refuses the transaction at every height, or at the given one, so not every signature was checked. The
- * transaction may be valid in another epoch.
+ * `unfit`: this epoch's chain state refuses the transaction at every height, or at the given one, so not every
+ * signature was checked. The transaction may be valid in another epoch.
  * `invalid`: no honest replica forwards the bundle, in any epoch.
  */
 export type ControlVerdict = 'valid' | 'unfit' | 'invalid';
@@ -52,8 +52,8 @@ const MEMORY_ENTRIES = 512;
 const memories = new WeakMap<EpochDocument, SeenSignatures>();
 
 /**
- * [EPO-4] Returns a Crypto that caches the valid signatures of this epoch's control transactions. Until such a transaction is decided,
- * anybody can replay it many times, in new bundles or with a new flaw at its end.
+ * [EPO-4] Returns a Crypto that caches the valid signatures of this epoch's control transactions. Until such a
+ * transaction is decided, anybody can replay it many times, in new bundles or with a new flaw at its end.
  */
 function withMemory(crypto: Crypto, epoch: EpochDocument): Crypto {
   const seen = memories.get(epoch) ?? new SeenSignatures(MEMORY_ENTRIES);

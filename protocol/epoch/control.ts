@@ -61,8 +61,8 @@ export type Change =
   /** Any name decodes. successor.ts refuses a protocol that this program does not have. */
   | { readonly change: 'set-protocol'; readonly protocol: string }
   /**
-   * [REC-21] As the first change, makes the control transaction a *recovery*, which is in no block. The epoch ends at the block of
-   * `header`. The encoded `certificate` shows that replicas decided or prepared that block.
+   * [REC-21] As the first change, makes the control transaction a *recovery*, which is in no block. The epoch ends at
+   * the block of `header`. The encoded `certificate` shows that replicas decided or prepared that block.
    */
   | { readonly change: 'recover'; readonly header: Bytes; readonly certificate: Bytes };
 
@@ -344,7 +344,10 @@ export function controlFlaw(crypto: Crypto, chainId: Hash, control: Control): Co
   return operatorFlaw(crypto, chainId, control) ?? newKeyFlaw(crypto, chainId, control);
 }
 
-/** Returns the first invalid operator signature. Check first with successor.ts that the signers are operators of the epoch. */
+/**
+ * Returns the first invalid operator signature.
+ * Check first with successor.ts that the signers are operators of the epoch.
+ */
 export function operatorFlaw(crypto: Crypto, chainId: Hash, { digest, signatures }: Control): ControlFlaw | null {
   const message = controlSigningBytes(chainId, digest);
   for (const [index, { operatorKey, signature }] of signatures.entries())

@@ -54,7 +54,10 @@ export interface OwnChanges {
   readonly changedIn: readonly Epoch[];
 }
 
-/** [PBFT-PP-1] Returns the member that leads a view of this epoch, or owns a ballot. The members take turns in their order. */
+/**
+ * [PBFT-PP-1] Returns the member that leads a view of this epoch, or owns a ballot.
+ * The members take turns in their order.
+ */
 export const primaryIn = (
   { firstPrimary, members }: Pick<EpochDocument, 'firstPrimary' | 'members'>,
   view: number,

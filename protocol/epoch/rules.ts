@@ -20,7 +20,10 @@ export interface RulesStatement {
 
 const tag = domainTag('synod-v1:rules');
 
-/** [VER-6] Returns the payload of a statement. Like a key hint, it is signed as a `hello` frame, and never decodes as one. */
+/**
+ * [VER-6] Returns the payload of a statement.
+ * Like a key hint, it is signed as a `hello` frame, and never decodes as one.
+ */
 export const rulesPayload = (epoch: Epoch, known: number): Bytes =>
   new LayoutWriter(32).bytes(tag, 16).u64(epoch).u64(known).done();
 

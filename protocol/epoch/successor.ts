@@ -80,7 +80,10 @@ export interface ControlRefusal {
   readonly problem: string;
 }
 
-/** How many checkpoint intervals a new member or key may lag. Checkpoint votes are kept for that many (engine/checkpoints.ts). */
+/**
+ * How many checkpoint intervals a new member or key may lag.
+ * Checkpoint votes are kept for that many (engine/checkpoints.ts).
+ */
 export const JOIN_INTERVALS_MAX = 16;
 
 /** The next epoch, without its starting block. */
@@ -143,7 +146,10 @@ export function judgeRecovery(sha256: Sha256, epoch: EpochDocument, control: Con
   return successorOf(epoch, control, null);
 }
 
-/** The cheap part of `judgeControl`. Returns null if the transaction is for this epoch and names operators who may end it. */
+/**
+ * The cheap part of `judgeControl`.
+ * Returns null if the transaction is for this epoch and names operators who may end it.
+ */
 export function judgeAuthority(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
   return epochMismatch(epoch, control, height) ?? unauthorised(epoch, control, height);
 }
@@ -210,8 +216,8 @@ const hasChangedSince = ({ ownChanges }: EpochDocument, { id }: Member, since: E
   (ownChanges?.changedIn[id] ?? 0) > since;
 
 /**
- * [EPO-33] Returns the own changes up to the next epoch, or null if that epoch is agreed. Only the content of a change counts, because
- * anybody can remove signatures from a transaction.
+ * [EPO-33] Returns the own changes up to the next epoch, or null if that epoch is agreed. Only the content of a change
+ * counts, because anybody can remove signatures from a transaction.
  */
 function ownChangesAfter(epoch: EpochDocument, { changes }: ControlBody): OwnChanges | null {
   const owner = ownerOf(changes);
@@ -223,7 +229,10 @@ function ownChangesAfter(epoch: EpochDocument, { changes }: ControlBody): OwnCha
   return { agreed: { epoch: agreed, hash }, changedIn };
 }
 
-/** [EPO-3] Requires as many operators as the policy demands. A member's own operator is enough to change its replica key or address. */
+/**
+ * [EPO-3] Requires as many operators as the policy demands.
+ * A member's own operator is enough to change its replica key or address.
+ */
 function unauthorised(epoch: EpochDocument, control: Control, height: Height | null): ControlRefusal | null {
   const { body } = control;
   // [REC-21] A recovery names the epoch's last block, so no block may hold it.

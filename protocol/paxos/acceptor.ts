@@ -55,7 +55,10 @@ interface Held {
   readonly value: Block;
 }
 
-/** [GEN-3] The state of one ballot. A higher promise replaces the whole object, so no acceptance is reported under the wrong ballot. */
+/**
+ * [GEN-3] The state of one ballot.
+ * A higher promise replaces the whole object, so no acceptance is reported under the wrong ballot.
+ */
 interface Promised {
   /** Lower ballots are refused; 0 if nothing was promised. Only rises, even across restarts. */
   readonly ballot: View;
@@ -108,8 +111,8 @@ export class Acceptor {
   }
 
   /**
-   * Restores the state from the log and from the highest ballot of any mark. The guard's file and the log are written in parallel, so
-   * either may lack a promise. If the log lacks one, it is written now.
+   * Restores the state from the log and from the highest ballot of any mark. The guard's file and the log are written
+   * in parallel, so either may lack a promise. If the log lacks one, it is written now.
    */
   restore(
     host: AcceptorHost,
@@ -129,8 +132,8 @@ export class Acceptor {
   }
 
   /**
-   * [PXS-A-1] Phase 1b: promises to accept nothing lower, and reports the highest-numbered accepted proposal of each open slot.
-   * [PXS-A-3] The promise is sent once it is durable. Returns false if a higher ballot was promised.
+   * [PXS-A-1] Phase 1b: promises to accept nothing lower, and reports the highest-numbered accepted proposal of each
+   * open slot. [PXS-A-3] The promise is sent once it is durable. Returns false if a higher ballot was promised.
    */
   prepare(host: AcceptorHost, ballot: View, proposer: ReplicaId): boolean {
     if (ballot < this.promised) return false;
@@ -154,7 +157,10 @@ export class Acceptor {
     return true;
   }
 
-  /** [PXS-A-2] Phase 2b: accepts unless a higher number was promised. [PXS-A-3] The acceptance is sent once value and number are durable. */
+  /**
+   * [PXS-A-2] Phase 2b: accepts unless a higher number was promised.
+   * [PXS-A-3] The acceptance is sent once value and number are durable.
+   */
   accept(
     host: AcceptorHost,
     ballot: View,
@@ -187,7 +193,10 @@ export class Acceptor {
     return 'accepted';
   }
 
-  /** [PXS-A-4] Pledges an acceptance from before the restart again, since it may never have been sent. Later ones are in `#said`. */
+  /**
+   * [PXS-A-4] Pledges an acceptance from before the restart again, since it may never have been sent.
+   * Later ones are in `#said`.
+   */
   #again({ header, hash }: Block, fast: boolean): 'again' {
     if (this.#untold.delete(header.height)) this.#promised.fresh.push({ slot: header.height, hash, fast });
     return 'again';
@@ -212,7 +221,9 @@ export class Acceptor {
     host.out.records.push({ type: 'hard-state', bytes });
   }
 
-  /** [CHP-3] Records a working set, and confirms it once it is durable. Returns false if a higher ballot was promised. */
+  /**
+   * [CHP-3] Records a working set, and confirms it once it is durable. Returns false if a higher ballot was promised.
+   */
   configure(host: AcceptorHost, { ballot, floor, members }: WorkingSet, leader: ReplicaId): boolean {
     if (ballot < this.promised) return false;
     this.#raise(host, ballot);

@@ -97,7 +97,7 @@ export class BasicPaxos extends CrashCore {
     this.#restsUntil = now;
   }
 
-  // ---- nobody leads ---------------------------------------------------------------------------------------------------
+  // ---- nobody leads -------------------------------------------------------------------------------------------------
 
   /** Always 0, because there is no leader. Clients try member 0 first, but may use any member. */
   protected get ballot(): View {
@@ -113,8 +113,9 @@ export class BasicPaxos extends CrashCore {
   }
 
   /**
-   * [PXS-B-4] A quorum read: Charapko, Ailijiang and Demirbas, Linearizable Quorum Reads in Paxos (HotStorage 2019). Each replica sends its
-   * own queries, under a fixed number. In any majority, one member has accepted or decided the highest chosen slot.
+   * [PXS-B-4] A quorum read: Charapko, Ailijiang and Demirbas, Linearizable Quorum Reads in Paxos (HotStorage 2019).
+   * Each replica sends its own queries, under a fixed number.
+   * In any majority, one member has accepted or decided the highest chosen slot.
    */
   protected get reading(): ReadContext {
     const { s } = this;
@@ -133,7 +134,7 @@ export class BasicPaxos extends CrashCore {
     return this.#begun;
   }
 
-  // ---- the proposer ---------------------------------------------------------------------------------------------------
+  // ---- the proposer -------------------------------------------------------------------------------------------------
 
   get #slot(): Height {
     return plus.height(this.s.chainState.height, 1);
@@ -177,7 +178,10 @@ export class BasicPaxos extends CrashCore {
     if (this.#acceptor.accept(s, this.#proposer.ballot, value) === 'passed') this.#rest();
   }
 
-  /** [PXS-B-3] Backs off for up to four heartbeats, doubled with each failure. A hash of the id and the ballot gives the jitter. */
+  /**
+   * [PXS-B-3] Backs off for up to four heartbeats, doubled with each failure.
+   * A hash of the id and the ballot gives the jitter.
+   */
   #rest(): void {
     const { s } = this;
     const { ballot } = this.#proposer;

@@ -70,7 +70,9 @@ export class CheapPaxos extends MultiPaxos {
   #askedAt: Millis;
   /** Since when proposals have been pending. */
   #openSince: Millis;
-  /** The latest working set in the promises, if none of its members has promised (CHP-2). Cleared when a leader appears. */
+  /**
+   * The latest working set in the promises, if none of its members has promised (CHP-2). Cleared when a leader appears.
+   */
   #lacks: { readonly members: readonly ReplicaId[]; readonly since: Millis } | null = null;
   #dropped = new Map<ReplicaId, { readonly until: Millis; readonly times: number }>();
 
@@ -82,7 +84,7 @@ export class CheapPaxos extends MultiPaxos {
     this.#openSince = now;
   }
 
-  // ---- an auxiliary ---------------------------------------------------------------------------------------------------
+  // ---- an auxiliary -------------------------------------------------------------------------------------------------
 
   /** [CHP-1] True for a main that is not excluded at the moment. An auxiliary has no log, so it never leads. */
   protected override mayLead(replica: ReplicaId): boolean {
@@ -93,7 +95,10 @@ export class CheapPaxos extends MultiPaxos {
     return !this.#isAuxiliary;
   }
 
-  /** [CHP-6] An auxiliary's head does not advance, so it takes a bounded number of slots above its head and the working set's floor. */
+  /**
+   * [CHP-6] An auxiliary's head does not advance,
+   * so it takes a bounded number of slots above its head and the working set's floor.
+   */
   protected override takes(slot: Height): boolean {
     if (!this.#isAuxiliary) return super.takes(slot);
     const { working } = this.acceptor;
@@ -109,9 +114,12 @@ export class CheapPaxos extends MultiPaxos {
     if (!this.#isAuxiliary) super.learn(slot, ballot, hash, from);
   }
 
-  // ---- who counts -----------------------------------------------------------------------------------------------------
+  // ---- who counts ---------------------------------------------------------------------------------------------------
 
-  /** [CHP-2] Requires a majority that includes a member of the latest reported working set. That member holds all that the set chose. */
+  /**
+   * [CHP-2] Requires a majority that includes a member of the latest reported working set.
+   * That member holds all that the set chose.
+   */
   protected override isPromised(promises: Promises): boolean {
     if (!super.isPromised(promises)) return false;
     let latest: WorkingSet | null = null;
@@ -141,7 +149,7 @@ export class CheapPaxos extends MultiPaxos {
     return working.members.every((member) => voters.includes(member));
   }
 
-  // ---- the working set ------------------------------------------------------------------------------------------------
+  // ---- the working set ----------------------------------------------------------------------------------------------
 
   /** The working set requested in the current ballot, or null. */
   get #asked(): Asked | null {
@@ -157,7 +165,9 @@ export class CheapPaxos extends MultiPaxos {
     super.campaign(reason);
   }
 
-  /** [CHP-3] Once all open slots are decided, requests a working set of the healthy mains. Its members are asked first. */
+  /**
+   * [CHP-3] Once all open slots are decided, requests a working set of the healthy mains. Its members are asked first.
+   */
   #ask(): void {
     const { s } = this;
     if (!this.isFree || this.proposer.proposals.size > 0) return;
@@ -247,7 +257,7 @@ export class CheapPaxos extends MultiPaxos {
       this.campaign('a main is back');
   }
 
-  // ---- as in Multi-Paxos, but for these -------------------------------------------------------------------------------
+  // ---- as in Multi-Paxos, but for these -----------------------------------------------------------------------------
 
   protected override wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
     switch (message.kind) {
@@ -345,7 +355,10 @@ export class CheapPaxos extends MultiPaxos {
     };
   }
 
-  /** [CHP-1] While a working set is in force, auxiliaries receive only FOR_ALL. A proposal is judged by the set of its own ballot (GEN-3). */
+  /**
+   * [CHP-1] While a working set is in force, auxiliaries receive only FOR_ALL.
+   * A proposal is judged by the set of its own ballot (GEN-3).
+   */
   #audience(message: ReplicaMessage, to: Audience): Audience {
     const last = this.#lastAsked;
     const isInForce = (ballot: View) => last?.ballot === ballot && last.inForce;

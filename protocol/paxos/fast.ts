@@ -84,7 +84,7 @@ export class FastPaxos extends MultiPaxos {
     return new Acceptor(roundOf);
   }
 
-  // ---- who counts -----------------------------------------------------------------------------------------------------
+  // ---- who counts ---------------------------------------------------------------------------------------------------
 
   /** [FST-Q-1] A majority in a classic round, in a fast one a fast quorum. */
   protected override chooses(voters: readonly ReplicaId[], _slot: Height, { ballot }: Cast): boolean {
@@ -92,9 +92,9 @@ export class FastPaxos extends MultiPaxos {
   }
 
   /**
-   * [FST-P-1] (section 3.3.1, observation 4) Returns the value to propose, given the reports of `asked` acceptors. A classic round has only
-   * one value. After a fast round, picks the value that a fast quorum may have accepted. If there is none, nothing was chosen and any value
-   * is safe.
+   * [FST-P-1] (section 3.3.1, observation 4) Returns the value to propose, given the reports of `asked` acceptors. A
+   * classic round has only one value. After a fast round, picks the value that a fast quorum may have accepted. If
+   * there is none, nothing was chosen and any value is safe.
    */
   protected override pick(reports: readonly PromisedValue[], asked: number): Bound {
     const last = highest(reports, asked);
@@ -118,7 +118,7 @@ export class FastPaxos extends MultiPaxos {
     super.learn(slot, roundOf(ballot, false), hash, from);
   }
 
-  // ---- an open ballot -------------------------------------------------------------------------------------------------
+  // ---- an open ballot -----------------------------------------------------------------------------------------------
 
   /** The first slot whose values go directly to the acceptors. Null if bundles go to the leader. */
   get #openFrom(): Height | null {
@@ -127,7 +127,10 @@ export class FastPaxos extends MultiPaxos {
     return this.#open.ballot === this.proposer.ballot ? this.#open.from : null;
   }
 
-  /** [FST-R-1] The leader may not know of a value chosen in a fast round. But one member of any majority has accepted it, and reports its slot. */
+  /**
+   * [FST-R-1] The leader may not know of a value chosen in a fast round.
+   * But one member of any majority has accepted it, and reports its slot.
+   */
   protected override get reading(): ReadContext | null {
     const reading = super.reading;
     if (reading === null) return null;
@@ -199,7 +202,7 @@ export class FastPaxos extends MultiPaxos {
     for (const { slot, hash } of positions) super.learn(slot, roundOf(ballot, true), hash, from);
   }
 
-  // ---- its leader -----------------------------------------------------------------------------------------------------
+  // ---- its leader ---------------------------------------------------------------------------------------------------
 
   protected override advance(): void {
     super.advance();
@@ -207,8 +210,8 @@ export class FastPaxos extends MultiPaxos {
   }
 
   /**
-   * [FST-C-1] Coordinated recovery. No round lies between a ballot's fast and classic rounds, so fast acceptances serve as promises for the
-   * classic round. A classic quorum of them tells the leader what to propose.
+   * [FST-C-1] Coordinated recovery. No round lies between a ballot's fast and classic rounds, so fast acceptances serve
+   * as promises for the classic round. A classic quorum of them tells the leader what to propose.
    */
   #settle(): void {
     const { s } = this;
@@ -305,7 +308,7 @@ export class FastPaxos extends MultiPaxos {
     return [...waits.filter(({ what }) => what !== 'pre-prepare'), ...fast];
   }
 
-  // ---- as in Multi-Paxos, but for these -------------------------------------------------------------------------------
+  // ---- as in Multi-Paxos, but for these -----------------------------------------------------------------------------
 
   protected override wantsOwn(message: ReplicaMessage, sender: ReplicaId): boolean {
     switch (message.kind) {

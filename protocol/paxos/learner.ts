@@ -29,7 +29,10 @@ export class Learner {
   #slots = new Map<Height, Tally<Cast>>();
   #chosen = new Map<Height, Chosen>();
 
-  /** [PXS-L-1] A value is chosen when a quorum accepts it under one number. Only each acceptor's highest-numbered acceptance counts. */
+  /**
+   * [PXS-L-1] A value is chosen when a quorum accepts it under one number.
+   * Only each acceptor's highest-numbered acceptance counts.
+   */
   onAccepted(slot: Height, cast: Cast, replica: ReplicaId, isQuorum: IsQuorum): void {
     let tally = this.#slots.get(slot);
     if (tally === undefined) {

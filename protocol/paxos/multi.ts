@@ -128,7 +128,10 @@ export class MultiPaxos extends CrashCore {
     return !this.leads && this.election.hears(this.s) ? this.ownerOf(this.election.leader) : null;
   }
 
-  /** [PXS-R-1] The read point covers all reported and proposed slots, because a follower may learn of a choice before the leader does. */
+  /**
+   * [PXS-R-1] The read point covers all reported and proposed slots,
+   * because a follower may learn of a choice before the leader does.
+   */
   protected get reading(): ReadContext | null {
     const { s, acceptor, election, leads } = this;
     return {
@@ -177,8 +180,8 @@ export class MultiPaxos extends CrashCore {
   }
 
   /**
-   * [PXS-M-2] Starts an election if this replica and a majority have no leader. So a partly isolated or returning replica disrupts no
-   * leader.
+   * [PXS-M-2] Starts an election if this replica and a majority have no leader. So a partly isolated or returning
+   * replica disrupts no leader.
    * The delay depends on the position after the last leader, so two elections seldom overlap.
    */
   #runForLeader(): void {
@@ -194,7 +197,10 @@ export class MultiPaxos extends CrashCore {
     return this.election.dueAt(this.s, { rank, round: Math.floor(promised / n), first });
   }
 
-  /** [PXS-P-1] Starts this replica's next ballot above all that it has seen. [PXS-P-3] The prepare is sent once its own promise is durable. */
+  /**
+   * [PXS-P-1] Starts this replica's next ballot above all that it has seen.
+   * [PXS-P-3] The prepare is sent once its own promise is durable.
+   */
   protected campaign(reason: string): void {
     if (this.#lease.binds(this.s.self, this.s.now)) return; // PXS-R-2: a lease also forbids a promise to itself
     const ballot = ownBallotAbove(Math.max(this.#seen, this.acceptor.promised), this.s.self, this.members);
@@ -400,7 +406,9 @@ export class MultiPaxos extends CrashCore {
     return this.makeValue(slot, []);
   }
 
-  /** True if this leader has proposed all required values, and has caught up with the decided height in the promises. */
+  /**
+   * True if this leader has proposed all required values, and has caught up with the decided height in the promises.
+   */
   protected get isFree(): boolean {
     const { bounds } = this.proposer;
     return bounds !== null && bounds.top === bounds.decided && this.s.chainState.height >= bounds.decided;

@@ -84,7 +84,9 @@ export class Proposer {
     this.#attempt.bounds = bounds;
   }
 
-  /** [PXS-P-1] Phase 1a. The ballot must belong to this replica, and be above all that it has used, promised or seen. */
+  /**
+   * [PXS-P-1] Phase 1a. The ballot must belong to this replica, and be above all that it has used, promised or seen.
+   */
   begin(ballot: View): void {
     this.#attempt = attempt(ballot, 'preparing');
   }
@@ -126,13 +128,18 @@ export class Proposer {
 }
 
 export type Promises = ReadonlyMap<ReplicaId, PaxosPromise>;
-/** Picks the required value from one or more reports of a slot. `asked` is the number of acceptors that have promised. */
+/**
+ * Picks the required value from one or more reports of a slot. `asked` is the number of acceptors that have promised.
+ */
 export type Pick = (reports: readonly PromisedValue[], asked: number) => Bound;
 export interface PromisedValue extends AcceptedValue {
   readonly by: ReplicaId;
 }
 
-/** [PXS-P-2] P2c: each slot is bound to the highest-numbered proposal that a majority reports. A slot without any is free. */
+/**
+ * [PXS-P-2] P2c: each slot is bound to the highest-numbered proposal that a majority reports.
+ * A slot without any is free.
+ */
 export function boundsOf(promises: Promises, pick: Pick = highest): SlotBindings {
   const reports = new Map<Height, PromisedValue[]>();
   let decided = 0;

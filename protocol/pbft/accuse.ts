@@ -58,7 +58,10 @@ export function accuse(s: PbftState, first: Verified<PbftMessage>, second: Verif
   show(s, [...s.peers.keys()], proof); // ACC-6
 }
 
-/** [ACC-6] True if there is no proof against this member yet. A proof of the current view is also needed, to end that view. */
+/**
+ * [ACC-6] True if there is no proof against this member yet.
+ * A proof of the current view is also needed, to end that view.
+ */
 function lacksProof(s: PbftState, member: ReplicaId, view: View): boolean {
   const proof = s.proofs.get(member);
   return proof === undefined || (view === s.view.number && view !== proof.view);
@@ -78,7 +81,10 @@ function proposalAt(s: PbftState, view: View, height: Height): ShownVotes | unde
   return { kind: 'shown-votes', epoch: s.epoch, signer, phase: 'prepare', view, height, votes: [cast] };
 }
 
-/** [ACC-5] Keeps the primary's prepares up to this height, before the votes are forgotten. A deceived peer may be heard late. */
+/**
+ * [ACC-5] Keeps the primary's prepares up to this height, before the votes are forgotten.
+ * A deceived peer may be heard late.
+ */
 export function keepProposals(s: PbftState, upTo: number): void {
   const heights = s.view.votes.heights().filter((height) => height <= upTo);
   const kept = heights.slice(0, PROPOSED_BEFORE_MAX).flatMap((height) => proposalAt(s, s.view.number, height) ?? []);
@@ -100,8 +106,9 @@ export function proposalAgainst(
 }
 
 /**
- * [ACC-5] Compares a vote with the primary's prepare. Another block from the primary is evidence. Any other voter is shown that prepare:
- * an honest voter holds the other signature and completes the proof, and a lying voter achieves nothing.
+ * [ACC-5] Compares a vote with the primary's prepare. Another block from the primary is evidence. Any other voter is
+ * shown that prepare: an honest voter holds the other signature and completes the proof,
+ * and a lying voter achieves nothing.
  */
 export function compareWithProposal(s: PbftState, vote: VotePosition, voter: ReplicaId, signature: Bytes): void {
   const proposal = proposalAgainst(s, vote, voter);
@@ -111,7 +118,9 @@ export function compareWithProposal(s: PbftState, vote: VotePosition, voter: Rep
   show(s, [voter], proposal);
 }
 
-/** [ACC-6] Returns two conflicting votes, if the shown ones and this replica's own knowledge make a proof that it lacks. */
+/**
+ * [ACC-6] Returns two conflicting votes, if the shown ones and this replica's own knowledge make a proof that it lacks.
+ */
 export function proofIn(s: PbftState, { signer, phase, view, height, votes }: ShownVotes): ShownVotes['votes'] | null {
   const known = phase === 'prepare' && signer === primaryOf(s, view) ? proposalAt(s, view, height)?.votes : undefined;
   const [one, other] = [...votes, ...(known ?? [])];
@@ -127,7 +136,9 @@ export function onShownVotes(s: PbftState, shown: ShownVotes): void {
   if (one && other) accuse(s, other, one);
 }
 
-/** Returns a replica's counted vote in this view, as it was signed. The payload can be rebuilt from the vote's position. */
+/**
+ * Returns a replica's counted vote in this view, as it was signed. The payload can be rebuilt from the vote's position.
+ */
 export function countedVote(
   s: PbftState,
   phase: VotePhase,
@@ -171,7 +182,10 @@ export function compareVotes(s: PbftState, certificate: Certificate | null): voi
   }
 }
 
-/** [ACC-1] Compares a view-change with its sender's earlier view-change and commits. Also compares the certificates in it. */
+/**
+ * [ACC-1] Compares a view-change with its sender's earlier view-change and commits.
+ * Also compares the certificates in it.
+ */
 export function compareViewChange(s: PbftState, signed: Verified<ViewChange>): void {
   const { message, sender, payload } = signed;
   const before = s.viewChanges.get(sender);
@@ -209,7 +223,9 @@ export function isOtherNewView(s: PbftState, { view, viewChanges }: NewView, sen
   );
 }
 
-/** True if the sender has sent a different view-change for the same view. Signed data has only one encoding (WIRE-2). */
+/**
+ * True if the sender has sent a different view-change for the same view. Signed data has only one encoding (WIRE-2).
+ */
 export function isOtherViewChange(s: PbftState, message: ViewChange, sender: ReplicaId): boolean {
   const known = s.viewChanges.get(sender);
   return known?.message.view === message.view && !equalBytes(known.payload, encodePayload(message));

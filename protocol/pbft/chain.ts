@@ -34,7 +34,10 @@ import { noteRound } from './rounds.ts';
 import { hexOf, isWaiting, type PbftState } from './state.ts';
 import { noteProgress } from './suspicion.ts';
 
-/** [PBFT-P-1] Appends the block and pledges its prepare. [PBFT-CU-4] A height that is known to be decided gets no prepare. */
+/**
+ * [PBFT-P-1] Appends the block and pledges its prepare.
+ * [PBFT-CU-4] A height that is known to be decided gets no prepare.
+ */
 export function accept(s: PbftState, extension: Extension, { broadcast }: { broadcast: boolean }): void {
   append(s, extension);
   const { height } = extension.block.header;
@@ -47,7 +50,10 @@ export function accept(s: PbftState, extension: Extension, { broadcast }: { broa
   );
 }
 
-/** Appends the block to the chain, and writes the block and its acceptance in this view to the log. Its bundles leave the lanes. */
+/**
+ * Appends the block to the chain, and writes the block and its acceptance in this view to the log.
+ * Its bundles leave the lanes.
+ */
 export function append(s: PbftState, extension: Extension): void {
   const { block } = extension;
   const { height } = block.header;
@@ -70,7 +76,10 @@ function store(s: PbftState, block: Block): void {
   s.out.records.push({ type: 'block', height: block.header.height, hash: block.hash, bytes });
 }
 
-/** [PBFT-C-3] Keeps the highest commit certificate. Hashes below the head are not kept, but a fork there also shows at later heights. */
+/**
+ * [PBFT-C-3] Keeps the highest commit certificate.
+ * Hashes below the head are not kept, but a fork there also shows at later heights.
+ */
 export function noteCommitCertificate(s: PbftState, certificate: Certificate): void {
   compareVotes(s, certificate);
   noticeOwnVote(s, certificate);
@@ -85,8 +94,8 @@ export function noteCommitCertificate(s: PbftState, certificate: Certificate): v
 }
 
 /**
- * [PBFT-C-2] [PBFT-C-3] The only function that decides a block: updates the chain state, the log and the pool, and delivers the block.
- * [PBFT-CU-4] Forgets all undecided state of the height, so this replica never votes there again.
+ * [PBFT-C-2] [PBFT-C-3] The only function that decides a block: updates the chain state, the log and the pool, and
+ * delivers the block. [PBFT-CU-4] Forgets all undecided state of the height, so this replica never votes there again.
  */
 export function decide(s: PbftState, extension: Extension, certificate: Certificate | null): void {
   const { block } = extension;
@@ -109,7 +118,10 @@ export function decide(s: PbftState, extension: Extension, certificate: Certific
   if (height % s.parameters.checkpointInterval === 0) s.checkpoints.take(s, block);
 }
 
-/** [REC-14] True if the block that ends the epoch was decided after the loss of memory. The key has then signed nothing in a later epoch. */
+/**
+ * [REC-14] True if the block that ends the epoch was decided after the loss of memory.
+ * The key has then signed nothing in a later epoch.
+ */
 const endsQuarantine = ({ quarantine, quorums }: PbftState, end: Height): boolean =>
   quarantine !== null &&
   quarantine.answered.size >= quorums.quorum &&
@@ -137,7 +149,8 @@ export function decideFetched(s: PbftState, block: Block, certificate: Certifica
     return decide(s, accepted, certificate);
   }
   // Drop the accepted blocks: the others decided a different one.
-  if (accepted !== undefined && s.quarantine === null) s.view.contradicted = true; // PBFT-PP-9: in quarantine it has voted for neither
+  // PBFT-PP-9: in quarantine it has voted for neither
+  if (accepted !== undefined && s.quarantine === null) s.view.contradicted = true;
   giveUpChain(s);
   const extension = s.chainState.extend([], block);
   assert(!('refused' in extension), () => `a block with a commit certificate is valid: ${JSON.stringify(extension)}`);

@@ -98,7 +98,10 @@ function waitsOf(s: PbftState): Wait[] {
   return s.view.mode === 'changing' ? waitsForView(s) : waitsInView(s);
 }
 
-/** [REC-3] [REC-4] In quarantine a replica waits for answers, then for a block above all its possible votes, then for a view. */
+/**
+ * [REC-3] [REC-4] In quarantine a replica waits for answers, then for a block above all its possible votes,
+ * then for a view.
+ */
 function waitInQuarantine(s: PbftState, quarantine: Quarantine): Wait {
   const { answered, since, terms } = quarantine;
   const bound = boundOf(s, quarantine);

@@ -30,7 +30,10 @@ const GAIN_SHARE_MIN = 0.1;
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 const ascending = (values: readonly number[]): number[] => [...values].sort((a, b) => a - b);
 
-/** [PLACE-2] Returns, for each member, the ms from a bundle's arrival there to its decision there. Only the network counts. */
+/**
+ * [PLACE-2] Returns, for each member, the ms from a bundle's arrival there to its decision there.
+ * Only the network counts.
+ */
 export function receiptTimes({ trips, quorum }: Geography, primary: number): number[] {
   const proposedAt = trips[primary]!.map((trip) => trip / 2); // a member's id, as are all indexes in this file
   /** Each member votes at its own time. Returns when each member has the proposal and a quorum of those votes. */

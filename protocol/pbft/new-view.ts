@@ -35,7 +35,10 @@ import { hexOf, type PbftState, primaryOf } from './state.ts';
 import { type ActiveView, activeView, type ViewBase } from './view.ts';
 import { replaceView } from './view-change.ts';
 
-/** [PBFT-NV-2] Returns the latest certificate by view, then height. In a tie, a commit certificate wins. Null means the genesis block. */
+/**
+ * [PBFT-NV-2] Returns the latest certificate by view, then height. In a tie, a commit certificate wins.
+ * Null means the genesis block.
+ */
 export function baseOf(newView: NewView): ViewBase | null {
   let base: ViewBase | null = null;
   for (const { message } of newView.viewChanges) {
@@ -85,7 +88,10 @@ export function enterView(s: PbftState, signed: Verified<NewView>): void {
   s.heartbeatAt = s.now;
 }
 
-/** [PBFT-NV-3] [PBFT-NV-4] Builds the chain from the decided head up to the base, fetching what is missing, and votes for a prepared base. */
+/**
+ * [PBFT-NV-3] [PBFT-NV-4] Builds the chain from the decided head up to the base, fetching what is missing,
+ * and votes for a prepared base.
+ */
 export function reachBase(s: PbftState): void {
   if (s.view.base === null) return;
   const { kind, certificate } = s.view.base;
@@ -116,12 +122,16 @@ export function pledgeAccepted(s: PbftState): void {
   }
 }
 
-/** Returns the blocks from the decided head to the certified one. Undefined while one is being fetched, or if the base is dropped. */
+/**
+ * Returns the blocks from the decided head to the certified one.
+ * Undefined while one is being fetched, or if the base is dropped.
+ */
 function pathTo(s: PbftState, view: ActiveView, certificate: Certificate): Block[] | undefined {
   const path = walkBack(s, certificate);
   if (path !== 'apart') return path;
-  // A faulty primary can send one replica valid view-changes that show less than those it sends to others. A later view may then decide
-  // against this base. But a base cannot contradict a decision of its own view or an earlier one (ADR 1).
+  // A faulty primary can send one replica valid view-changes that show less than those it sends to others. A later view
+  // may then decide against this base.
+  // But a base cannot contradict a decision of its own view or an earlier one (ADR 1).
   const head = s.headCertificate;
   const wasDecidedBefore = head !== null && head.height >= s.chainState.height && head.view <= certificate.view;
   assert(!wasDecidedBefore, 'a prepared block extends what was decided before it: more than f replicas are faulty');
@@ -129,7 +139,10 @@ function pathTo(s: PbftState, view: ActiveView, certificate: Certificate): Block
   return undefined;
 }
 
-/** Walks from the certified block down to the decided head. Returns undefined if a block is missing, 'apart' if the path misses the head. */
+/**
+ * Walks from the certified block down to the decided head.
+ * Returns undefined if a block is missing, 'apart' if the path misses the head.
+ */
 function walkBack(s: PbftState, certificate: Certificate, inTransit = false): Block[] | 'apart' | undefined {
   const holders = certificate.signatures.map((by) => by.replica);
   const path: Block[] = [];

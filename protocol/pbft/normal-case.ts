@@ -145,8 +145,8 @@ export function acceptProposals(s: PbftState): void {
 }
 
 /**
- * [PBFT-B-3] True if the primary must know that its block is invalid. A wrong parent is an offence only if the primary also proposed the
- * block below. Otherwise that block may come from a later view, which has decided against this one.
+ * [PBFT-B-3] True if the primary must know that its block is invalid. A wrong parent is an offence only if the primary
+ * also proposed the block below. Otherwise that block may come from a later view, which has decided against this one.
  */
 function isOffence(s: PbftState, problem: BlockProblem): boolean {
   if (problem !== 'block-wrong-parent') return true;
@@ -156,8 +156,8 @@ function isOffence(s: PbftState, problem: BlockProblem): boolean {
 }
 
 /**
- * [BLK-4] Returns how far the next block's time is off, or 0 if the time is acceptable or a quorum has prepared the block.
- * A misdated block may become acceptable later. Nobody is accused, because more than f clocks may be wrong.
+ * [BLK-4] Returns how far the next block's time is off, or 0 if the time is acceptable or a quorum has prepared the
+ * block. A misdated block may become acceptable later. Nobody is accused, because more than f clocks may be wrong.
  */
 export function timeProblemOf(s: PbftState, { header, hash }: Block): number {
   const judged = s.view.votes.quorumHash('prepare', header.height);
@@ -167,7 +167,10 @@ export function timeProblemOf(s: PbftState, { header, hash }: Block): number {
   return timeProblem(s, header.time, { parent: parentOf(s).header.time, heldUpMs });
 }
 
-/** Returns or fetches a block that a quorum prepared, but that the primary withheld from this replica (docs/explain/adversary.md, A6). */
+/**
+ * Returns or fetches a block that a quorum prepared, but that the primary withheld from this replica
+ * (docs/explain/adversary.md, A6).
+ */
 function certifiedButUnproposed(s: PbftState, height: Height): Block | undefined {
   const hash = s.view.votes.quorumHash('prepare', height);
   if (hash === undefined) return undefined;
@@ -178,8 +181,9 @@ function certifiedButUnproposed(s: PbftState, height: Height): Block | undefined
 }
 
 /**
- * [LIVE-1] At each heartbeat: if nothing was accepted for T/2, fetches the blocks that an honest replica has voted for, all at once. A faulty primary can keep
- * a long chain from one replica. The next view may begin above that chain, and needs this replica's vote.
+ * [LIVE-1] At each heartbeat: if nothing was accepted for T/2, fetches the blocks that an honest replica has voted for,
+ * all at once. A faulty primary can keep a long chain from one replica.
+ * The next view may begin above that chain, and needs this replica's vote.
  */
 export function fetchWithheld(s: PbftState): void {
   if (s.view.mode !== 'active' || s.view.base !== null) return;
@@ -196,7 +200,10 @@ export function fetchWithheld(s: PbftState): void {
   }
 }
 
-/** [PBFT-P-2] [PBFT-C-1] Pledges a commit for each prepared block. The certificate becomes durable with the commit's mark. */
+/**
+ * [PBFT-P-2] [PBFT-C-1] Pledges a commit for each prepared block.
+ * The certificate becomes durable with the commit's mark.
+ */
 export function prepareAccepted(s: PbftState): void {
   for (const { block } of s.chain) {
     const { height } = block.header;
@@ -210,7 +217,8 @@ export function prepareAccepted(s: PbftState): void {
     s.carrying.delivered(height, s.now);
     const isHighest = s.prepared === null || isLater(certificate, s.prepared);
     if (isHighest) s.prepared = certificate;
-    if (s.quarantine !== null) continue; // REC-1: the others' certificate (REC-4); no commit follows, and the guard keeps no lock
+    // REC-1: the others' certificate (REC-4); no commit follows, and the guard keeps no lock
+    if (s.quarantine !== null) continue;
     s.view.commitPledged.add(height);
     if (isHighest) s.out.lock = certificate;
     s.out.pledge({ kind: 'commit', epoch: s.epoch, view: s.view.number, height, hash: block.hash });
@@ -232,7 +240,10 @@ export function noticeCommitQuorums(s: PbftState): void {
   }
 }
 
-/** [PBFT-C-2] Decides everything that the highest commit certificate covers, if its blocks are here; else catch-up will fetch them. */
+/**
+ * [PBFT-C-2] Decides everything that the highest commit certificate covers, if its blocks are here;
+ * else catch-up will fetch them.
+ */
 export function decideCovered(s: PbftState): void {
   const certificate = s.headCertificate;
   if (certificate === null || certificate.height <= s.chainState.height) return;
@@ -246,7 +257,10 @@ export function decideCovered(s: PbftState): void {
   }
 }
 
-/** [WHY-8] Samples one height at a time, for which every vote is wanted. The height is above all known ones, so no vote was dropped yet. */
+/**
+ * [WHY-8] Samples one height at a time, for which every vote is wanted.
+ * The height is above all known ones, so no vote was dropped yet.
+ */
 export function countTurnout(s: PbftState): void {
   const { turnout, chainState, now, quorums, parameters } = s;
   turnout.decided(chainState.height, now, { quorum: quorums.quorum, primary: primaryOf(s, s.view.number) });

@@ -53,13 +53,17 @@ export function rebuildOutlines(s: PbftState): Verified<PrePrepare>[] {
       return [];
     }
     const whole = { kind: 'pre-prepare', epoch, view, block } as const;
-    // The outline's signature covers the header, the header covers the bodies, and each body was verified when it arrived.
+    // The outline's signature covers the header, the header covers the bodies,
+    // and each body was verified when it arrived.
     rebuilt.push(asVerified<PrePrepare>({ sender, message: whole, payload: encodePayload(whole), signature }));
   }
   return rebuilt;
 }
 
-/** [BODY-7] Asks for the bodies, which have this many bytes. The wait allows for 2 f copies, because faulty members may ask too. */
+/**
+ * [BODY-7] Asks for the bodies, which have this many bytes.
+ * The wait allows for 2 f copies, because faulty members may ask too.
+ */
 function askFor(s: PbftState, pending: PendingOutline, lacked: readonly Hex[], bytes: number): void {
   const { message, sender: primary } = pending.signed;
   const { height } = message.header;
@@ -78,7 +82,9 @@ function askFor(s: PbftState, pending: PendingOutline, lacked: readonly Hex[], b
   pending.askAt = s.now + Math.ceil(s.parameters.viewTimeoutMs / 4 + roundTrips(s).farthestMs + copiesMs);
 }
 
-/** [BODY-7] True while the bodies of this block are expected, so that fetching the whole block would send them twice. */
+/**
+ * [BODY-7] True while the bodies of this block are expected, so that fetching the whole block would send them twice.
+ */
 export function awaitsBodies(s: PbftState, height: Height, hash?: Block['hash']): boolean {
   const pending = s.view.outlines.get(height);
   // The others soon drop the bodies of a decided block.

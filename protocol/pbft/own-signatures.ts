@@ -12,7 +12,9 @@ import type { PbftState } from './state.ts';
 
 /** Upper bounds on what this key has signed, as far as this replica knows. They only rise. */
 export interface OwnSignatures {
-  /** Up to this view, votes may be forgotten and nothing more is signed (GRD-7, GRD-12). -1 if there is no such view. */
+  /**
+   * Up to this view, votes may be forgotten and nothing more is signed (GRD-7, GRD-12). -1 if there is no such view.
+   */
   givenUp: number;
   /** The highest view of any mark at the start. The current view bounds all later pledges. */
   view: number;

@@ -374,7 +374,10 @@ export class Pbft extends Shell implements Core {
     return explainBundle(this.s, digest);
   }
 
-  /** [FLR-1] Restores a core from untrusted bytes, or returns why they are invalid. For inspection only, never for a replica that votes. */
+  /**
+   * [FLR-1] Restores a core from untrusted bytes, or returns why they are invalid.
+   * For inspection only, never for a replica that votes.
+   */
   static restore(options: CoreOptions, snapshot: Bytes): Pbft | SnapshotRefusal {
     const nothing: CoreRecovery = { log: null, guard: { view: asView(0), led: null, lock: null } };
     return new Pbft(options, nothing, asMillis(0)).restored(snapshot);
@@ -465,7 +468,8 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
 /** [PBFT-CU-3] Restarts the chain state, the log and the window from the checkpoint. */
 function installState(s: PbftState, state: CheckpointState): void {
   const { certificate } = state;
-  // [PBFT-PP-9] Unless the checkpoint is the last accepted block, this replica cannot tell whether it is on the accepted chain.
+  // [PBFT-PP-9] Unless the checkpoint is the last accepted block,
+  // this replica cannot tell whether it is on the accepted chain.
   const last = s.chain.at(-1)?.block;
   if (last !== undefined && s.quarantine === null && !equalBytes(last.hash, certificate.hash))
     s.view.contradicted = true;

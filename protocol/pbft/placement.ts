@@ -41,7 +41,9 @@ const BAR = { firstMs: 30_000, longestMs: 3_600_000 } as const;
 const DECLINES_MS = 600_000;
 /** Round trips that differ by less than this count as equal. */
 const NOISE_MS = 4;
-/** The share of the load that a report takes over from the previous one, and the load that even an idle member is given. */
+/**
+ * The share of the load that a report takes over from the previous one, and the load that even an idle member is given.
+ */
 const LOAD = { memory: 7 / 8, least: 4 } as const;
 
 export class Placement {
@@ -50,7 +52,10 @@ export class Placement {
   /** The last challenge, when it left, and the peers that have answered it. */
   probe: { readonly challenge: Bytes; readonly at: Millis; readonly answered: Set<ReplicaId> } | null = null;
   reportAt = 0;
-  /** By peer: the shortest round trip on the current connection. A queue, which any member can cause, must not look like distance. */
+  /**
+   * By peer: the shortest round trip on the current connection.
+   * A queue, which any member can cause, must not look like distance.
+   */
   shortestMs = new Map<ReplicaId, number>();
   /** The latest report of each member, this one included, with its time. */
   reports = new Map<ReplicaId, Omit<Distances, 'kind' | 'epoch' | 'challenge'> & { readonly at: Millis }>();
@@ -168,11 +173,17 @@ function review(s: PbftState): void {
   placement.heightBefore = s.chainState.height;
 }
 
-/** True if this replica expects the primary to give up its view. Replicas find a move at different times, so half the time is enough. */
+/**
+ * True if this replica expects the primary to give up its view.
+ * Replicas find a move at different times, so half the time is enough.
+ */
 export const isMoving = ({ placement: { move }, view, now }: PbftState): boolean =>
   move !== null && view.number < move.to && now - move.since >= STEADY_MS / 2;
 
-/** [PLACE-1] [PLACE-4] Call it at each heartbeat. Returns the better primary if this replica must now give up its view, or else null. */
+/**
+ * [PLACE-1] [PLACE-4] Call it at each heartbeat.
+ * Returns the better primary if this replica must now give up its view, or else null.
+ */
 export function tendPlacement(s: PbftState): ReplicaId | null {
   const { placement, view, now } = s;
   const isReviewed = placement.secret !== null && now >= placement.reportAt;
@@ -209,7 +220,10 @@ export function barPrimary(s: PbftState, isBlamed: boolean): void {
   bars.set(primary, { until: now + ms, ms });
 }
 
-/** [PLACE-5] Takes over the bars from the core of the previous epoch. Members keep their names across epochs, and may get other ids. */
+/**
+ * [PLACE-5] Takes over the bars from the core of the previous epoch.
+ * Members keep their names across epochs, and may get other ids.
+ */
 export function inheritPlacement({ placement, members }: PbftState, before: PbftState): void {
   const { secret, probe, declinesUntil, bars } = before.placement;
   Object.assign(placement, { secret, probe, declinesUntil, reportAt: (probe?.at ?? 0) + REPORT.soonestMs });

@@ -78,7 +78,8 @@ export function propose(s: PbftState): void {
     const { batch, carried, risk, first } = choice;
     s.mayPropose = first !== null && (isWorthwhile(s, choice) || isSmallBlockDue(s, paceOf(s, choice)));
     if (!s.mayPropose || first === null) return;
-    const extension = s.chainState.build(s.chain, { bundles: batch.bundles, time: blockClock(s), proposer: s.self })!; // all are valid
+    // All are valid.
+    const extension = s.chainState.build(s.chain, { bundles: batch.bundles, time: blockClock(s), proposer: s.self })!;
     // The lane that was served first goes to the end.
     const lane = lanes.get(first)!; // it was served
     lanes.delete(first);
@@ -94,7 +95,10 @@ export function propose(s: PbftState): void {
   }
 }
 
-/** [PACE-3] True if the block is worth its votes however many are undecided. A block of references can wait until it is half full. */
+/**
+ * [PACE-3] True if the block is worth its votes however many are undecided.
+ * A block of references can wait until it is half full.
+ */
 function isWorthwhile(s: PbftState, { batch: { bundles }, carried, hasRival }: Choice): boolean {
   const { parameters, bodies } = s;
   const waiting = [...bodies.lanes.values()].reduce((sum, { size }) => sum + size, 0);
@@ -125,10 +129,15 @@ function choose(s: PbftState): Choice {
   // The bytes of bodies that the uplink can now take to every backup.
   const room = (Math.max(carrying.bytesMax, uplink.bytesMax) - carrying.bytes - uplink.bytes) / (s.members.length - 1);
   let carriedBytes = 0;
-  /** Bundles that came before their predecessors, by session and sequence number. A client may spread its session over the members. */
+  /**
+   * Bundles that came before their predecessors, by session and sequence number.
+   * A client may spread its session over the members.
+   */
   const early = new Map<string, Parameters<typeof take>>();
 
-  /** True if the proposal can carry this body. An outline takes a few small ones, and a whole block any forwarded ones. */
+  /**
+   * True if the proposal can carry this body. An outline takes a few small ones, and a whole block any forwarded ones.
+   */
   const mayCarry = ({ payload }: SignedBundle, isOffered: boolean): boolean => {
     const bytes = carriedBytes + payload.length;
     if (bytes > room) return false;
@@ -157,7 +166,8 @@ function choose(s: PbftState): Choice {
     if (!batch.fits(bundle) || (!isCarried && isWhole)) return false;
     // Third, is the bundle valid here? `tryNext` takes a valid bundle into the draft, so this check comes last.
     const problem = s.pool.isPaused(bundle) ? 'disk-low' : tryNext(bundle);
-    if (problem === 'block-control') leaveLanes(s, reference); // its check is expensive, and an honest sender offers it again
+    // Its check is expensive, and an honest sender offers it again.
+    if (problem === 'block-control') leaveLanes(s, reference);
     if (problem === 'block-bundle-out-of-sequence')
       early.set(`${sessionKey(bundle)}:${bundle.sequence}`, [sender, reference, isOffered]);
     if (problem !== null) return true;
@@ -191,7 +201,10 @@ function sayProposal(
   s.out.say(to, { ...message, outline: { references, bundles: carried } });
 }
 
-/** [PBFT-HB-2] Retransmits a proposal by reference, to the peers that have not voted for it. They ask for the bodies that they lack. */
+/**
+ * [PBFT-HB-2] Retransmits a proposal by reference, to the peers that have not voted for it.
+ * They ask for the bodies that they lack.
+ */
 export function retransmitProposal(s: PbftState, block: Block, to: ReplicaId | 'all'): void {
   const voters = s.view.votes.voters('prepare', block.header.height, block.hash);
   const peers = to === 'all' ? [...s.peers.keys()].filter((peer) => !voters.includes(peer)) : [to];

@@ -40,7 +40,10 @@ import { isPrimary, type PbftState, peerOf } from './state.ts';
 export interface Quarantine {
   readonly nonce: Bytes;
   readonly answered: Set<ReplicaId>;
-  /** The highest height that an answer proves to be prepared, decided or stable, and at least the one that the epoch starts from. */
+  /**
+   * The highest height that an answer proves to be prepared, decided or stable,
+   * and at least the one that the epoch starts from.
+   */
   proven: Height;
   /** In this view and above, the key is not known to have signed anything, except a view-change for this view. */
   viewFrom: number;
@@ -48,7 +51,10 @@ export interface Quarantine {
   signedHeight: Height;
   readonly since: Millis;
   askAt: Millis;
-  /** The limits for future votes, set once a block above the bound is decided. Voting resumes when the others enter a higher view. */
+  /**
+   * The limits for future votes, set once a block above the bound is decided.
+   * Voting resumes when the others enter a higher view.
+   */
   terms: Readmission | null;
   /** True once the guard has been asked to record the terms. */
   asked: boolean;
@@ -77,7 +83,10 @@ export function beginQuarantine(s: PbftState, { nonce, abstained }: QuarantineSt
   s.out.muted = true;
 }
 
-/** Returns the view and the highest accepted height in a surviving log. Call this before following the chain overwrites them. */
+/**
+ * Returns the view and the highest accepted height in a surviving log.
+ * Call this before following the chain overwrites them.
+ */
 export function tracesIn({ hardState, accepted }: RecoveredLog, epoch: Epoch): Readmission {
   const hard = hardState === null ? undefined : decodeHardState(hardState);
   // Views restart in each epoch.
@@ -91,7 +100,10 @@ export function boundOf(s: PbftState, { answered, proven, signedHeight }: Quaran
   return asHeight(Math.max(horizonAbove(proven, s.parameters), signedHeight));
 }
 
-/** [REC-2] Repeats the request to peers that have not answered. [REC-4] Asks for readmission once the view is high enough. */
+/**
+ * [REC-2] Repeats the request to peers that have not answered.
+ * [REC-4] Asks for readmission once the view is high enough.
+ */
 export function onQuarantineTime(s: PbftState, quarantine: Quarantine): void {
   if (s.now >= quarantine.askAt && quarantine.terms === null) {
     quarantine.askAt = plus.millis(s.now, 2 * s.parameters.heartbeatMs);
@@ -114,7 +126,8 @@ function termsOf(s: PbftState, quarantine: Quarantine): Readmission | null {
   const { headCertificate: certificate, prepared } = s;
   if (bound === null || certificate === null) return null;
   if (certificate.height <= bound || s.chainState.height < certificate.height) return null;
-  // The certificate must be later than every commit of this key, so that view-changes with it deny none of them (ACC-3).
+  // The certificate must be later than every commit of this key,
+  // so that view-changes with it deny none of them (ACC-3).
   if (prepared === null || prepared.height <= bound) return null;
   return { view: asView(Math.max(certificate.view, quarantine.viewFrom - 1)), height: bound };
 }
@@ -142,7 +155,10 @@ export function onStanding(s: PbftState, signed: Verified<StandingMessage>): voi
   if (bound !== null) s.out.events.push({ type: 'quarantine-bounded', height: bound });
 }
 
-/** [REC-2] Answers a peer in quarantine. A replica that is in quarantine itself has forgotten the answer, and stays silent. */
+/**
+ * [REC-2] Answers a peer in quarantine.
+ * A replica that is in quarantine itself has forgotten the answer, and stays silent.
+ */
 export function onFetchStanding(s: PbftState, { message, sender }: Verified<FetchStanding>): void {
   const peer = peerOf(s, sender);
   if (s.quarantine !== null) return;
@@ -161,7 +177,10 @@ export function onFetchStanding(s: PbftState, { message, sender }: Verified<Fetc
   });
 }
 
-/** [REC-5] Ends the quarantine once the guard has recorded the terms. The replica then votes normally in its current view. */
+/**
+ * [REC-5] Ends the quarantine once the guard has recorded the terms.
+ * The replica then votes normally in its current view.
+ */
 export function onReadmitted(s: PbftState, { view, height }: Readmission): void {
   s.quarantine = null;
   s.ownSignatures.givenUp = Math.max(s.ownSignatures.givenUp, view);

@@ -73,7 +73,10 @@ function rememberOwnSignatures(s: PbftState, log: RecoveredLog | null, guard: Co
   const heights = [log?.checkpoint, log?.decided.at(-1), accepted, guard.lock].map((at) => at?.height ?? 0);
   s.ownSignatures.height = Math.max(s.chainState.height, ...heights, guard.height ?? 0);
 }
-/** Recovers the highest view in the log or the guard. A pledge that the log lacks was never signed, because signing waits for both writes. */
+/**
+ * Recovers the highest view in the log or the guard.
+ * A pledge that the log lacks was never signed, because signing waits for both writes.
+ */
 function recoverView(
   s: PbftState,
   hard: PbftHardState | null,
@@ -109,15 +112,16 @@ function recoverView(
     // This replica entered or led the view, so a quorum had asked for it.
     startViewChange(s, next.view(guard.view), 'restarted in the middle of a view change');
   } else if (isPrimary(s) && guard.led !== null && guard.led >= s.view.number) {
-    // [PBFT-PP-6] The last proposals may not be on disk. This replica cannot lead the view again, even if it never opened it.
+    // [PBFT-PP-6] The last proposals may not be on disk.
+    // This replica cannot lead the view again, even if it never opened it.
     startViewChange(s, next.view(s.view.number), 'this replica led the view and has restarted');
   }
 }
 
 /**
- * [PBFT-PP-8] Recovers the blocks accepted in the current view, and pledges their votes again. They must form a chain from the decided
- * head, through the view's base if that is undecided. None may be left out: a vote also covers ancestors, and a forgotten block would let
- * this replica accept another chain in the same view (ADR 1).
+ * [PBFT-PP-8] Recovers the blocks accepted in the current view, and pledges their votes again. They must form a chain
+ * from the decided head, through the view's base if that is undecided. None may be left out: a vote also covers
+ * ancestors, and a forgotten block would let this replica accept another chain in the same view (ADR 1).
  */
 function recoverChain(s: PbftState, log: RecoveredLog | null, context: WireContext): void {
   if (s.view.newView !== null) {

@@ -42,14 +42,20 @@ const BOOST_TIMEOUTS = 2;
  */
 export const eagerDepth = ({ view }: PbftState): number => (view.nearRounds >= NEAR.rounds ? 1 : 2);
 
-/** The bundles of a block that some live member may lack: the member that sent them, their bytes, and the bytes of the largest. */
+/**
+ * The bundles of a block that some live member may lack:
+ * the member that sent them, their bytes, and the bytes of the largest.
+ */
 export interface Risk {
   readonly sender: ReplicaId;
   readonly bytes: number;
   readonly largest: number;
 }
 
-/** [BODY-9] Returns the rate for all copies of this sender's bundles at risk, in bytes per ms: what it has earned, up to this replica's uplink. */
+/**
+ * [BODY-9] Returns the rate for all copies of this sender's bundles at risk, in bytes per ms:
+ * what it has earned, up to this replica's uplink.
+ */
 const riskRate = (s: PbftState, sender: ReplicaId): number =>
   Math.min(
     THINNEST_BYTES_PER_MS * exchangeWith(s, sender).boost.factor,
@@ -63,8 +69,9 @@ const riskMs = (s: PbftState, { sender, bytes }: Risk): number =>
   (bytes * (s.members.length - 1)) / riskRate(s, sender);
 
 /**
- * [BODY-9] Returns a function that tells whether a block with this risk so far may take one more such bundle, of `size` bytes.
- * The sender may have withheld them, and the others must then send them. So the rate of each sender is limited, and so is one stall.
+ * [BODY-9] Returns a function that tells whether a block with this risk so far may take one more such bundle, of `size`
+ * bytes. The sender may have withheld them, and the others must then send them.
+ * So the rate of each sender is limited, and so is one stall.
  */
 export function riskLimit(s: PbftState): (risk: Risk, size: number) => boolean {
   const risks = [...s.view.risks.values()];
@@ -125,7 +132,8 @@ export function noteRound(s: PbftState, height: Height): void {
 
 /**
  * [BODY-8] Pauses the sender of a body that a backup has lacked, if the block was slow. The pause is 6 f times the lost
- * time, which counts up to the time of one fetch. So f senders together delay the chain for a sixth of the time at most.
+ * time, which counts up to the time of one fetch.
+ * So f senders together delay the chain for a sixth of the time at most.
  */
 function chargeForDelay(s: PbftState, risk: Risk, acceptedAt: number): void {
   const { view, now } = s;

@@ -35,7 +35,9 @@ export interface PbftPeer extends SharedPeer {
 
 export interface PbftState extends SharedState {
   // ---- decided
-  /** The highest commit certificate seen; may run ahead of the chain state while blocks are missing. Never goes back. */
+  /**
+   * The highest commit certificate seen; may run ahead of the chain state while blocks are missing. Never goes back.
+   */
   headCertificate: Certificate | null;
 
   // ---- the view
@@ -43,14 +45,20 @@ export interface PbftState extends SharedState {
   view: ViewState;
 
   // ---- undecided
-  /** Accepted in this view, by rising height from the decided head + 1, each extending the one before. The pool reads it here, in every protocol. */
+  /**
+   * Accepted in this view, by rising height from the decided head + 1, each extending the one before.
+   * The pool reads it here, in every protocol.
+   */
   chain: Extension[];
   /** [ACC-5] The primaries' prepares at the latest positions that were decided or left, oldest first. */
   proposedBefore: readonly ShownVotes[];
   /** The highest prepared certificate ever held, by view, then height. The guard's file holds it. Never goes back. */
   prepared: Certificate | null;
 
-  /** Set while this key's earlier votes are unknown. The replica then pledges nothing and starts no view change. Afterwards always null. */
+  /**
+   * Set while this key's earlier votes are unknown.
+   * The replica then pledges nothing and starts no view change. Afterwards always null.
+   */
   quarantine: Quarantine | null;
   readonly ownSignatures: OwnSignatures;
 
@@ -120,7 +128,10 @@ export function tip(s: PbftState): { readonly height: Height; readonly hash: Has
 export const acceptedAt = (s: PbftState, height: Height): Extension | undefined =>
   s.chain[height - s.chainState.height - 1];
 
-/** True if a block of this view waits for its commit certificate. A certified block whose bodies are missing here does not count. */
+/**
+ * True if a block of this view waits for its commit certificate.
+ * A certified block whose bodies are missing here does not count.
+ */
 export function isWaiting({ chain, view, chainState, headCertificate }: PbftState): boolean {
   const heights = [
     chainState.height + chain.length,

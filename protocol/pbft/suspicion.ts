@@ -31,7 +31,10 @@ import { busyMs, owedSince } from '../engine/forward.ts';
 import { barPrimary, isMoving } from './placement.ts';
 import { isPrimary, isWaiting, type PbftState, primaryOf, seesQuorum } from './state.ts';
 
-/** The least and the largest allowance, in T, and the round trips that it covers: the way of a bundle, a block before it, and a fetch. */
+/**
+ * The least and the largest allowance, in T, and the round trips that it covers:
+ * the way of a bundle, a block before it, and a fetch.
+ */
 const ALLOWED = { timeoutsMin: 0.6, timeoutsMax: 4, roundTrips: 3.5 } as const;
 /** The allowance and a full account are this many T together. */
 const PATIENCE_TIMEOUTS = 15;
@@ -41,7 +44,10 @@ const DOUBLINGS_MAX = 4;
 const STANDS_TIMEOUTS = 2;
 /** A late bundle and a deposition are remembered for this many T. */
 const MEMORY_TIMEOUTS = 120;
-/** A member that needs the next view to vote again waits this many T, and such view changes are at least this many T apart. */
+/**
+ * A member that needs the next view to vote again waits this many T,
+ * and such view changes are at least this many T apart.
+ */
 const READMISSION = { waitTimeouts: 8, gapTimeouts: 64 } as const;
 
 export class Suspicion {
@@ -57,7 +63,10 @@ export class Suspicion {
   deposed = new Map<ReplicaId, Millis>();
   /** [PBFT-VC-8] True while views change for another reason than a fault, so that deposed members are skipped. */
   isPassing = false;
-  /** [PBFT-VC-6] Since when a member has waited for a later view, and the earliest time of the next view change for such a member. */
+  /**
+   * [PBFT-VC-6] Since when a member has waited for a later view,
+   * and the earliest time of the next view change for such a member.
+   */
   waitingSince: Millis | null = null;
   readmitAt = 0;
 
@@ -66,14 +75,23 @@ export class Suspicion {
   }
 }
 
-/** [PACE-2] Returns the full account, in ms. It grows with the timeout, so that a network whose rounds take longer than 15 T still decides. */
+/**
+ * [PACE-2] Returns the full account, in ms.
+ * It grows with the timeout, so that a network whose rounds take longer than 15 T still decides.
+ */
 export const lateMsMax = (s: PbftState): number => PATIENCE_TIMEOUTS * timeoutOf(s) - s.suspicion.allowedMs;
 
-/** [PBFT-VC-4] Returns how long a silent primary has, in ms. Up to f failed views in a row may be the faulty members', so those double nothing. */
+/**
+ * [PBFT-VC-4] Returns how long a silent primary has, in ms.
+ * Up to f failed views in a row may be the faulty members', so those double nothing.
+ */
 export const timeoutOf = ({ suspicion, quorums, parameters }: PbftState): number =>
   parameters.viewTimeoutMs * 2 ** Math.max(0, Math.min(DOUBLINGS_MAX, suspicion.failed - quorums.f));
 
-/** [PACE-1] True if more than f primaries were deposed lately. One of them was honest, so the allowance is too short for this network. */
+/**
+ * [PACE-1] True if more than f primaries were deposed lately.
+ * One of them was honest, so the allowance is too short for this network.
+ */
 function hasDeposedHonest({ suspicion, quorums, parameters, now }: PbftState): boolean {
   const recent = [...suspicion.deposed.values()].filter((at) => now - at < MEMORY_TIMEOUTS * parameters.viewTimeoutMs);
   return recent.length > quorums.f;
@@ -88,14 +106,18 @@ function allowanceOf(s: PbftState): number {
   return hasDeposedHonest(s) ? msMax : Math.min(msMax, Math.ceil(ms));
 }
 
-/** [PACE-2] Accounts for the time since the last step. Runs before the inputs, while the state is still that of the elapsed time. */
+/**
+ * [PACE-2] Accounts for the time since the last step.
+ * Runs before the inputs, while the state is still that of the elapsed time.
+ */
 export function keepAccount(s: PbftState): void {
   const { suspicion, forwarder, now } = s;
   const { viewTimeoutMs } = s.parameters;
   const passed = now - suspicion.keptTo;
   const lateTimeouts = (now - (forwarder.lateAt ?? Number.NEGATIVE_INFINITY)) / viewTimeoutMs;
   const overMs = Math.max(0, Math.min(passed, now - (suspicion.since ?? now) - suspicion.allowedMs));
-  // A late bundle keeps the primary late until the next decision. Otherwise it could be a little late with every bundle.
+  // A late bundle keeps the primary late until the next decision.
+  // Otherwise it could be a little late with every bundle.
   const late = lateTimeouts < STANDS_TIMEOUTS ? passed : overMs;
   // After a late bundle, an empty lane earns nothing. Otherwise pauses between bundles would clear the account.
   const earned = lateTimeouts < MEMORY_TIMEOUTS && forwarder.lane.size === 0 ? 0 : (passed - late) / 2;
@@ -114,7 +136,10 @@ export function forgive(s: PbftState, ms: number): void {
   if (view.quorumAskedAt !== null) view.quorumAskedAt = later(view.quorumAskedAt);
 }
 
-/** [PACE-1] Returns since when this replica waits for the primary. Null if nothing waits, or if this replica cannot tell. */
+/**
+ * [PACE-1] Returns since when this replica waits for the primary.
+ * Null if nothing waits, or if this replica cannot tell.
+ */
 function waitingSince(s: PbftState): number | null {
   // [PBFT-CU-9] A replica that is far behind cannot know which of its bundles are decided.
   const isBehind = s.catchUp.believed(s) > s.chainState.height + (s.catchUp.active ? 0 : s.parameters.window);
@@ -198,7 +223,10 @@ export function judgePrimary(s: PbftState): void {
   else if (view.suspected !== null && now - view.suspected.at > timeoutOf(s)) view.suspected = null;
 }
 
-/** [PBFT-VC-4] [PBFT-VC-6] [PBFT-VC-8] Notes that this replica leaves its view, and whether the primary is to blame as far as it knows. */
+/**
+ * [PBFT-VC-4] [PBFT-VC-6] [PBFT-VC-8] Notes that this replica leaves its view,
+ * and whether the primary is to blame as far as it knows.
+ */
 export function noteViewEnds(s: PbftState): void {
   const { suspicion, now } = s;
   const primary = primaryOf(s, s.view.number);
@@ -210,7 +238,8 @@ export function noteViewEnds(s: PbftState): void {
     suspicion.deposed.set(primary, now);
     if (hasDeposedHonest(s)) forgetShortestTrips(s);
   } else if (suspecting(s) >= s.quorums.oneHonest && !isMoving(s)) {
-    // A faulty member may have told only a few others that it waits. So any view change without a fault counts as one for it.
+    // A faulty member may have told only a few others that it waits.
+    // So any view change without a fault counts as one for it.
     suspicion.readmitAt = now + READMISSION.gapTimeouts * s.parameters.viewTimeoutMs;
     suspicion.isPassing = true;
   }
@@ -232,7 +261,10 @@ function restTimers(s: PbftState): void {
   s.cutOff = { since, until: (s.now + 2 * timeoutOf(s)) as Millis }; // BLK-10; a time
 }
 
-/** [PBFT-VC-8] Takes over what the core of the previous epoch knew of the primaries. Members keep their names across epochs. */
+/**
+ * [PBFT-VC-8] Takes over what the core of the previous epoch knew of the primaries.
+ * Members keep their names across epochs.
+ */
 export function inheritSuspicion(s: PbftState, before: PbftState): void {
   const idOf = (id: ReplicaId) => s.members.find(({ name }) => name === before.members[id]?.name)?.id;
   const { lateMs, failed, readmitAt, deposed } = before.suspicion;
@@ -242,7 +274,8 @@ export function inheritSuspicion(s: PbftState, before: PbftState): void {
     const id = idOf(member);
     if (id !== undefined) s.suspicion.deposed.set(id, at);
   }
-  // The first primary has proposed the last block. If this replica has left that primary's view since, the primary gets no second term.
+  // The first primary has proposed the last block.
+  // If this replica has left that primary's view since, the primary gets no second term.
   const { proposer } = s.chainState.head.header;
   const hasLeft =
     before.view.number >= (before.headCertificate?.view ?? 0) && proposer !== primaryOf(before, before.view.number);

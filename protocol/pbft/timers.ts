@@ -65,7 +65,10 @@ function heartbeat(s: PbftState): void {
   if (better !== null) transferLeadership(s, better, 'another member is nearer to the users');
 }
 
-/** [PBFT-VC-4] True if the primary was heard lately. The primary enters even a view that fails, so it needs a quorum in its view. */
+/**
+ * [PBFT-VC-4] True if the primary was heard lately.
+ * The primary enters even a view that fails, so it needs a quorum in its view.
+ */
 function isViewWorking(s: PbftState): boolean {
   if (!isPrimary(s)) return s.now - s.primaryHeardAt <= 2 * s.parameters.heartbeatMs;
   const entered = [...s.peers.values()].filter(({ status }) => status?.active && status.view === s.view.number);
@@ -142,5 +145,6 @@ export function retransmitTo(s: PbftState, to: ReplicaId | 'all'): void {
 /** Returns the next time at which a rule may have something to do. */
 export function wakeAt(s: PbftState): Millis {
   const deadlines = [s.primaryHeardAt + timeoutOf(s) + 1, ...[...s.view.outlines.values()].map(({ askAt }) => askAt)];
-  return Math.min(s.heartbeatAt, nextForwardingAt(s), ...deadlines.filter((at) => at > s.now)) as Millis; // the least of some times
+  // The least of some times.
+  return Math.min(s.heartbeatAt, nextForwardingAt(s), ...deadlines.filter((at) => at > s.now)) as Millis;
 }

@@ -36,7 +36,9 @@ import { isPrimary, type PbftState, peerOf, primaryOf } from './state.ts';
 import { judgePrimary, noteViewEnds, suspecting } from './suspicion.ts';
 import { changingView, type ViewState } from './view.ts';
 
-/** [PBFT-VC-1] [PBFT-VC-2] Stops voting below `view` and asks for it; the request leaves when that promise is durable. */
+/**
+ * [PBFT-VC-1] [PBFT-VC-2] Stops voting below `view` and asks for it; the request leaves when that promise is durable.
+ */
 export function startViewChange(s: PbftState, view: View, reason: string): void {
   assert(view > s.view.number, 'views never go back');
   if (s.quarantine !== null) return; // REC-1: a replica in quarantine only follows
@@ -62,7 +64,10 @@ export function replaceView(s: PbftState, view: ViewState): void {
   s.turnout.beginView(s.now, s.parameters.viewTimeoutMs);
 }
 
-/** [PBFT-VC-7] Leaves the view if a quorum suspects its primary. [PBFT-VC-4] A view that no quorum has asked for is never left this way. */
+/**
+ * [PBFT-VC-7] Leaves the view if a quorum suspects its primary.
+ * [PBFT-VC-4] A view that no quorum has asked for is never left this way.
+ */
 export function leaveSuspected(s: PbftState): void {
   judgePrimary(s);
   const { suspected, mode, quorumAskedAt, number } = s.view;
@@ -82,8 +87,9 @@ export function leaveGuiltyPrimary(s: PbftState): void {
 }
 
 /**
- * [PBFT-PP-9] Leaves the view if the others decided a different chain. A vote covers the blocks below it, so a replica votes for one chain
- * per view. Votes for two chains in one view therefore prove guilt (EVD-3), however many replicas are faulty.
+ * [PBFT-PP-9] Leaves the view if the others decided a different chain. A vote covers the blocks below it, so a replica
+ * votes for one chain per view.
+ * Votes for two chains in one view therefore prove guilt (EVD-3), however many replicas are faulty.
  */
 export function leaveContradicted(s: PbftState): void {
   if (s.view.contradicted && s.view.mode === 'active')
@@ -111,7 +117,10 @@ export function onViewChange(s: PbftState, signed: Verified<ViewChange>): void {
   s.viewChanges.set(sender, String(message.view), signed);
 }
 
-/** [PBFT-VC-3] [PBFT-VC-4] [PBFT-NV-1] Acts on the received view-changes: joins them, times the new primary, or opens the view. */
+/**
+ * [PBFT-VC-3] [PBFT-VC-4] [PBFT-NV-1] Acts on the received view-changes:
+ * joins them, times the new primary, or opens the view.
+ */
 export function followViewChanges(s: PbftState): void {
   if (s.quarantine !== null) return; // REC-1
   for (;;) {

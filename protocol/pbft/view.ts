@@ -39,7 +39,10 @@ interface AnyView {
   resentAt: Millis;
   /** The guard remembers that this replica leads the view, and the replica has not restarted since. */
   leading: boolean;
-  /** True if this active view accepted a block other than the decided one. The replica leaves the view before it votes again (PBFT-PP-9). */
+  /**
+   * True if this active view accepted a block other than the decided one.
+   * The replica leaves the view before it votes again (PBFT-PP-9).
+   */
   contradicted: boolean;
   /** Proposals of this view that are not yet accepted, by height: they came early, or wait for their time. */
   readonly proposals: Map<Height, Verified<PrePrepare>>;
@@ -49,7 +52,10 @@ interface AnyView {
   readonly outlines: Map<Height, PendingOutline>;
   /** The undecided heights whose blocks came as outlines. */
   readonly outlined: Set<number>;
-  /** [BODY-8] At the primary, by height: the member whose bodies some backup may lack, their bytes, and whether a backup has asked for one. */
+  /**
+   * [BODY-8] At the primary, by height:
+   * the member whose bodies some backup may lack, their bytes, and whether a backup has asked for one.
+   */
   readonly risks: Map<Height, Risk & { isAsked: boolean }>;
   /** [BODY-9] At the primary: until then, no large bundle at risk is proposed, because the chain has just stalled. */
   largeAt: number;

@@ -13,7 +13,10 @@ import type { Outline, PrePrepare, ReplicaMessage, Status, Vote } from '../wire/
 import { proposalAgainst } from './accuse.ts';
 import { horizonOf, type PbftState, primaryOf, tip } from './state.ts';
 
-/** [LOOP-2] True if the vote is still needed for a quorum, or contradicts a counted vote (ACC-1) or the proposal (ACC-5). */
+/**
+ * [LOOP-2] True if the vote is still needed for a quorum,
+ * or contradicts a counted vote (ACC-1) or the proposal (ACC-5).
+ */
 export function wantsVote(
   s: PbftState,
   { kind, view, height, hash }: Vote,
@@ -73,7 +76,10 @@ export function tellsNews(
   return epoch !== s.epoch || view !== s.view.number || isChanged || isAhead;
 }
 
-/** True if the proposal is new and within the horizon, or is for a view not yet entered. Proposals are expensive to verify. */
+/**
+ * True if the proposal is new and within the horizon, or is for a view not yet entered.
+ * Proposals are expensive to verify.
+ */
 export function wantsProposal(s: PbftState, proposal: PrePrepare | Outline): boolean {
   const { view } = proposal;
   const block = proposal.kind === 'outline' ? proposal : proposal.block;
@@ -84,7 +90,10 @@ export function wantsProposal(s: PbftState, proposal: PrePrepare | Outline): boo
   return height <= horizonOf(s) && (known === undefined || !equalBytes(known.message.block.hash, block.hash));
 }
 
-/** [SHARE-1] True if ordering needs this wanted message. A peer can send only a few such messages for each block, view or request. */
+/**
+ * [SHARE-1] True if ordering needs this wanted message.
+ * A peer can send only a few such messages for each block, view or request.
+ */
 export function isNeeded(s: PbftState, message: ReplicaMessage, sender: ReplicaId): boolean {
   const isCurrent = 'view' in message && message.view === s.view.number && s.view.mode === 'active';
   switch (message.kind) {

@@ -38,8 +38,9 @@ export interface LogEnd {
 }
 
 /**
- * [RAFT-E-3] Section 5.4.1, without the terms of decided entries. True if the candidate has decided up to the end of the voter's log.
- * Otherwise both need undecided entries, and the candidate's last entry needs a later term, or the same term and no lower index.
+ * [RAFT-E-3] Section 5.4.1, without the terms of decided entries. True if the candidate has decided up to the end of
+ * the voter's log. Otherwise both need undecided entries, and the candidate's last entry needs a later term,
+ * or the same term and no lower index.
  */
 export function isUpToDate(candidate: LogEnd, voter: LogEnd): boolean {
   if (candidate.decided >= voter.last) return true;
@@ -54,7 +55,9 @@ export class EntryLog {
   /** The term of the entry at `#decided`, if it was decided from this log. */
   #decidedTerm: View | null = null;
 
-  /** [RAFT-L-4] Restores the log after a restart. Entries above `last` or after a gap were truncated, and are skipped. */
+  /**
+   * [RAFT-L-4] Restores the log after a restart. Entries above `last` or after a gap were truncated, and are skipped.
+   */
   restore(decided: Height, last: Height, entries: readonly { height: Height; ballot: View; value: Block }[]): void {
     this.#decided = decided;
     for (const { height, ballot, value } of entries)
@@ -89,7 +92,10 @@ export class EntryLog {
     return prev <= this.#decided || (term !== 0 && this.termAt(prev) === term);
   }
 
-  /** [RAFT-L-3] Section 5.4.2, figure 8: true if the leader of `term` may commit this entry, and all before it, by counting replicas. */
+  /**
+   * [RAFT-L-3] Section 5.4.2, figure 8:
+   * true if the leader of `term` may commit this entry, and all before it, by counting replicas.
+   */
   mayCount(height: Height, term: View): boolean {
     return height > this.#decided && this.termAt(height) === term;
   }

@@ -287,7 +287,10 @@ export class Raft extends CrashCore {
     else this.#term.ack = signed;
   }
 
-  /** [RAFT-E-2] Grants one vote per term, to an up-to-date log. [RAFT-E-4] While the leader is alive, other candidates get none. */
+  /**
+   * [RAFT-E-2] Grants one vote per term, to an up-to-date log.
+   * [RAFT-E-4] While the leader is alive, other candidates get none.
+   */
   #onRequestVote({ message, sender }: Verified<RequestVote>): void {
     const { s } = this;
     const { term } = message;
@@ -319,7 +322,8 @@ export class Raft extends CrashCore {
     if (entry !== null && (entry.value.header.height !== prev + 1 || entry.term > term || !isValue(entry.value)))
       return s.out.refuse(sender, message.kind, 'not-an-entry');
     if (prev > this.#log.last || !this.#log.matches(prev, prevTerm)) return this.#backUp(prev, sender);
-    // Beyond the horizon, rely on catch-up. [RAFT-L-3] But take a no-op: older entries may reach that far, and cannot commit without it.
+    // Beyond the horizon, rely on catch-up. [RAFT-L-3] But take a no-op:
+    // older entries may reach that far, and cannot commit without it.
     if (prev + 1 > this.horizon && entry !== null && entry.value.bundles.length > 0) return;
     if (entry !== null && this.#log.put(entry, s.out.records)) {
       this.hold(entry.value);
@@ -411,12 +415,16 @@ export class Raft extends CrashCore {
     if (!this.#r.deciding) this.#r.dirty = true;
   }
 
-  /** [RAFT-L-5] If the local entry does not yield the fetched block, that entry and all later ones are uncommitted, and are dropped. */
+  /**
+   * [RAFT-L-5] If the local entry does not yield the fetched block, that entry and all later ones are uncommitted,
+   * and are dropped.
+   */
   protected override fetched(block: Block): void {
     const { height } = block.header;
     const entry = this.#log.at(height);
     if (entry === undefined || equalBytes(chained(this.s.chainState, [], entry.value).block.hash, block.hash)) return;
-    // A leader has every entry committed before its term (Raft, section 5.4). So if the leader of this term made the entry, or kept it, a later one has been elected.
+    // A leader has every entry committed before its term (Raft, section 5.4). So if the leader of this term made the
+    // entry, or kept it, a later one has been elected.
     const isOver = this.leads || this.#term.matched >= height;
     this.#follow();
     if (isOver) this.#enterTerm(next.view(this.#term.number)); // RAFT-L-6
@@ -424,8 +432,8 @@ export class Raft extends CrashCore {
   }
 
   /**
-   * [RAFT-L-5] Keeps the entries above a fetched checkpoint, because they may have been committed with this replica's help.
-   * If they might not extend the checkpoint, this replica does not lead with them.
+   * [RAFT-L-5] Keeps the entries above a fetched checkpoint, because they may have been committed with this replica's
+   * help. If they might not extend the checkpoint, this replica does not lead with them.
    */
   protected override installing(header: BlockHeader): void {
     const entry = this.#log.at(header.height);
@@ -452,7 +460,10 @@ export class Raft extends CrashCore {
     }
   }
 
-  /** [RAFT-E-2] [RAFT-L-4] The term, the vote and the end of the log become durable in the same write as the pledges that depend on them. */
+  /**
+   * [RAFT-E-2] [RAFT-L-4] The term,
+   * the vote and the end of the log become durable in the same write as the pledges that depend on them.
+   */
   protected flush(): void {
     const { s } = this;
     const { number: term, toAck: match } = this.#term;
@@ -561,8 +572,9 @@ export class Raft extends CrashCore {
 // ---- read-index: section 8, and Ongaro (2014), section 6.4. crash/reads.ts sends the queries ------------------------
 
 /**
- * [RAFT-R-1] A read waits for the first entry of the leader's term, which is above all earlier commits. The leader knows its own commits.
- * A server replies only if it has voted in no later term, so a majority of replies rules out a later leader.
+ * [RAFT-R-1] A read waits for the first entry of the leader's term, which is above all earlier commits. The leader
+ * knows its own commits. A server replies only if it has voted in no later term,
+ * so a majority of replies rules out a later leader.
  */
 function readingOf(s: CrashState, { term, committed }: RaftState, election: Election): ReadContext {
   const n = s.members.length;

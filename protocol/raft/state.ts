@@ -8,7 +8,10 @@ import { asHeight, asView, type Height, type ReplicaId, type View } from '../bas
 import type { Appended, Verified } from '../wire/replica-messages.ts';
 import type { RaftHardState } from './hard-state.ts';
 
-/** [GEN-3] The state of one term. A new term replaces the whole object, so nothing from one term is sent or counted in the next. */
+/**
+ * [GEN-3] The state of one term.
+ * A new term replaces the whole object, so nothing from one term is sent or counted in the next.
+ */
 export interface Term {
   /** Durable before any pledge of this term is sent. Never decreases. */
   readonly number: View;

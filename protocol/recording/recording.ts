@@ -45,12 +45,15 @@ export interface RecordingRefusal {
   readonly problem: string;
 }
 
-/** Frequent inputs are stored as their wire bytes. Small, rare ones (`other`) use the snapshot encoding, which also covers new input types. */
+/**
+ * Frequent inputs are stored as their wire bytes.
+ * Small, rare ones (`other`) use the snapshot encoding, which also covers new input types.
+ */
 const TAG = { other: 0, message: 1, own: 2, bundle: 3 } as const;
 
 /**
- * A payload of at least this size is not copied: it follows the step, which stores only its length. Measured at full load, copying payloads
- * was nearly the whole cost of the recorder.
+ * A payload of at least this size is not copied: it follows the step, which stores only its length. Measured at full
+ * load, copying payloads was nearly the whole cost of the recorder.
  */
 const LARGE_BYTES = 4096;
 /** The most values in a decoded step. A loop's queues hold tens of thousands of inputs, with six values each. */
@@ -59,8 +62,8 @@ const VALUES_MAX = 1 << 20;
 const OTHER_BYTES_MAX = 8 << 20;
 
 /**
- * [FLR-2] Returns buffers to write in order: the step with a 4-byte length prefix, then its large payloads, which are not copied. Messages
- * and bundles are stored as the exact bytes that were signed.
+ * [FLR-2] Returns buffers to write in order: the step with a 4-byte length prefix, then its large payloads, which are
+ * not copied. Messages and bundles are stored as the exact bytes that were signed.
  */
 export function encodeStep({ now, inputs }: RecordedStep): readonly Bytes[] {
   const large: Bytes[] = [];
@@ -221,8 +224,8 @@ const isPledge = (message: ReplicaMessage): message is ReplicaPledge => message.
 // ---- the digest of a Ready ------------------------------------------------------------------------------------------
 
 /**
- * [FLR-2] Returns a 32-bit digest of a step's outputs. The digest shows whether a replay behaves the same, and does not resist forgery. To
- * keep it cheap, a block is represented by its hash, and a signed message by its payload.
+ * [FLR-2] Returns a 32-bit digest of a step's outputs. The digest shows whether a replay behaves the same, and does not
+ * resist forgery. To keep it cheap, a block is represented by its hash, and a signed message by its payload.
  */
 export function digestOf(ready: AnyReady): number {
   return hashOf(ready) >>> 0;

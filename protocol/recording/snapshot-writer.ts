@@ -35,7 +35,10 @@ export const SORT = {
   frontier: 10,
 } as const;
 
-/** @throws InvariantViolation if a part of the value cannot be encoded. That is a bug, and the first snapshot reveals it. */
+/**
+ * @throws InvariantViolation if a part of the value cannot be encoded.
+ *   That is a bug, and the first snapshot reveals it.
+ */
 export function encodeSnapshot(value: unknown): Bytes {
   return new SnapshotWriter().write(value);
 }
@@ -51,8 +54,8 @@ interface Shape {
 }
 
 /**
- * Writes MessagePack directly. With a full pool, building arrays for each bundle was most of the work. Measured on Node 20.20: 16,000
- * bundles take 35 ms instead of 300. Referenced items come after their references.
+ * Writes MessagePack directly. With a full pool, building arrays for each bundle was most of the work. Measured on Node
+ * 20.20: 16,000 bundles take 35 ms instead of 300. Referenced items come after their references.
  */
 class SnapshotWriter {
   readonly #out = new GrowingWriter();

@@ -1,12 +1,13 @@
-// Converts a core's state to bytes and back. Each flight recorder segment begins with a snapshot (docs/explain/adr/0007-flight-recorder.md).
+// Converts a core's state to bytes and back. Each flight recorder segment begins with a snapshot
+// (docs/explain/adr/0007-flight-recorder.md).
 //
-// The encoder walks plain values: null, booleans, numbers, strings, bytes, arrays, maps, sets and objects without a class. So new fields
-// are included automatically. A function or class instance is a bug and throws. Classes with private fields convert them to and from plain
-// values (`dump`, `load`). [FLR-1] The same state gives the same bytes. Keys are sorted, the order of maps and sets is part of the state,
-// and object identity is not.
+// The encoder walks plain values: null, booleans, numbers, strings, bytes, arrays, maps, sets and objects without a
+// class. So new fields are included automatically. A function or class instance is a bug and throws. Classes with
+// private fields convert them to and from plain values (`dump`, `load`). [FLR-1] The same state gives the same bytes.
+// Keys are sorted, the order of maps and sets is part of the state, and object identity is not.
 //
-// Blocks, bundles and signed messages are written as their wire bytes, each bundle once. This only saves space: an object with different
-// fields is walked like any other.
+// Blocks, bundles and signed messages are written as their wire bytes, each bundle once. This only saves space: an
+// object with different fields is walked like any other.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { Frontier } from '../../crypto/merkle.ts';
@@ -33,12 +34,15 @@ export { encodeSnapshot } from './snapshot-writer.ts';
 /** The deepest nesting of arrays. A core's state needs about half of it. */
 const DEPTH_MAX = 64;
 /**
- * Limits the memory that decoding a file can take. A value averages at least six bytes (the smallest bundles in a full pool). Short
- * snapshots may average less.
+ * Limits the memory that decoding a file can take. A value averages at least six bytes (the smallest bundles in a full
+ * pool). Short snapshots may average less.
  */
 const VALUE_BYTES_MIN = 4;
 const VALUES_FREE = 65_536;
-/** Limits for all blocks together. Blocks may share bundles, so a small file can expand greatly. A core has a few hundred blocks. */
+/**
+ * Limits for all blocks together. Blocks may share bundles, so a small file can expand greatly.
+ * A core has a few hundred blocks.
+ */
 const BODY_BYTES_MAX = 256 << 20;
 const TRANSACTIONS_MAX = 1 << 22;
 

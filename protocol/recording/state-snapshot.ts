@@ -40,7 +40,10 @@ export interface Beside {
 /** These fields follow from the epoch document and the replica's id. */
 const CONSTANT = ['members', 'parameters', 'epoch', 'self', 'quorums', 'sha256'];
 
-/** [FLR-1] Returns null if the snapshot would exceed `bytesMax`. Skips the encoding if the pool and the sessions already exceed it. */
+/**
+ * [FLR-1] Returns null if the snapshot would exceed `bytesMax`.
+ * Skips the encoding if the pool and the sessions already exceed it.
+ */
 export function snapshotOf(s: SnapshotHost, { own, wakeAt }: Beside, bytesMax: number): Bytes | null {
   if (s.pool.bytes + s.chainState.sessionCount * SESSION_BYTES > bytesMax) return null;
   const bytes = encodeSnapshot({ ...stateFields(s), ...(own === undefined ? {} : { own: fieldsOf(own) }), wakeAt });
@@ -72,7 +75,10 @@ function loadFields(holder: object, fields: object): void {
   }
 }
 
-/** Returns a Part for an instance of our classes, or a plain object that holds one, such as PBFT's view. Undefined for a plain value. */
+/**
+ * Returns a Part for an instance of our classes, or a plain object that holds one, such as PBFT's view.
+ * Undefined for a plain value.
+ */
 function partIn(value: unknown): SnapshotPart | undefined {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
   if (value instanceof Map || value instanceof Set || value instanceof Uint8Array) return undefined;
@@ -90,7 +96,10 @@ function partIn(value: unknown): SnapshotPart | undefined {
   };
 }
 
-/** Replaces all state in `s`, and returns the core's next wake-up time. The new state is only as trustworthy as the bytes. */
+/**
+ * Replaces all state in `s`, and returns the core's next wake-up time.
+ * The new state is only as trustworthy as the bytes.
+ */
 export function loadSnapshot(s: SnapshotHost, bytes: Bytes, own?: SnapshotPart): Millis | SnapshotRefusal {
   const decoded = decodeSnapshot(bytes, s);
   if ('refused' in decoded) return decoded;

@@ -1,18 +1,19 @@
-// Finds guilty members and proves their guilt. The audit collects all signed statements: votes from certificates, view-changes, new-views
-// and evidence. Two conflicting statements of one key (conflict.ts) are a proof. So is one vote for a block that extends the end of its
-// epoch. Nothing else counts, so no member is accused for what others signed.
+// Finds guilty members and proves their guilt. The audit collects all signed statements: votes from certificates,
+// view-changes, new-views and evidence. Two conflicting statements of one key (conflict.ts) are a proof. So is one vote
+// for a block that extends the end of its epoch. Nothing else counts, so no member is accused for what others signed.
 //
-// Two certified blocks at one height need more than f culprits. If both were decided in one view, every signer of both certificates voted
-// for two chains (PBFT-PP-9). Two quorums share more than f members (base/quorum.ts). If the views differ, every signer of the earlier
-// commit had to show its prepared certificate in each later view-change. The first new-view that leads to another chain holds a quorum of
-// view-changes. More than f of their senders signed the commit and hide it, or show a certificate of the same view for another chain. So
-// this case needs those new-views (ADR 1; Sheng et al., BFT Protocol Forensics, CCS 2021).
+// Two certified blocks at one height need more than f culprits. If both were decided in one view, every signer of both
+// certificates voted for two chains (PBFT-PP-9). Two quorums share more than f members (base/quorum.ts). If the views
+// differ, every signer of the earlier commit had to show its prepared certificate in each later view-change. The first
+// new-view that leads to another chain holds a quorum of view-changes. More than f of their senders signed the commit
+// and hide it, or show a certificate of the same view for another chain. So this case needs those new-views (ADR 1;
+// Sheng et al., BFT Protocol Forensics, CCS 2021).
 //
-// Old keys can continue an epoch after its end. Each key in such a certificate voted for a descendant of the epoch's last block. The
-// headers between the two blocks prove this, regardless of the views (EVD-6).
+// Old keys can continue an epoch after its end. Each key in such a certificate voted for a descendant of the epoch's
+// last block. The headers between the two blocks prove this, regardless of the views (EVD-6).
 //
-// A replica's id is valid for one epoch, so statements are grouped by key. Every offence and every fork belongs to one epoch. Only an
-// epoch's first block extends another epoch, so the same members certify both branches of a fork.
+// A replica's id is valid for one epoch, so statements are grouped by key. Every offence and every fork belongs to one
+// epoch. Only an epoch's first block extends another epoch, so the same members certify both branches of a fork.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
@@ -62,7 +63,9 @@ export interface Branch {
   readonly sources: readonly string[];
   /** The hash of the branch's block at the height of the fork. */
   readonly hash: Hash;
-  /** Verified commit certificates from that height on, in ascending order. Never empty: the first one proves the block. */
+  /**
+   * Verified commit certificates from that height on, in ascending order. Never empty: the first one proves the block.
+   */
   readonly certificates: readonly Certificate[];
   /** Consecutive headers from that height on, in ascending order. Empty if unavailable. */
   readonly headers: readonly Bytes[];
@@ -97,8 +100,8 @@ export interface Culprit {
 }
 
 /**
- * Data that would identify more culprits of a fork. `new-views`: those that opened the views from..to, of which `given` are already
- * available. `blocks`: the blocks from..to on the branches that are known only by a certificate.
+ * Data that would identify more culprits of a fork. `new-views`: those that opened the views from..to, of which `given`
+ * are already available. `blocks`: the blocks from..to on the branches that are known only by a certificate.
  */
 export type Need =
   | {
@@ -275,7 +278,9 @@ export class Audit {
       }
   }
 
-  /** Finds votes of one key in one view for two branches, at any heights. The headers prove that the branches diverge. */
+  /**
+   * Finds votes of one key in one view for two branches, at any heights. The headers prove that the branches diverge.
+   */
   #matchSplits({ branches }: Fork): void {
     const { sha256 } = this.#context.crypto;
     const positions = new Map<string, { readonly branch: number; readonly index: number }>();
@@ -292,7 +297,8 @@ export class Audit {
           if (positionName(a.vote.message) === positionName(b.vote.message)) continue; // proved already
           const [low, high] = a.index <= b.index ? [a, b] : [b, a];
           if (high.index - low.index > LINKS_MAX) continue;
-          const links = branches[high.branch]!.headers.slice(low.index + 1, high.index + 1); // the index came from `branches`
+          // The index came from `branches`.
+          const links = branches[high.branch]!.headers.slice(low.index + 1, high.index + 1);
           this.#prove(splitName(low.vote.message), low.vote, high.vote, links);
         }
     }

@@ -52,7 +52,10 @@ const offences = {
   'new-view': 'two-new-views',
 } as const satisfies Record<PbftPledge['kind'], Offence>;
 
-/** Returns the name of a pledge's position. Two pledges of one key with the same name and different payloads prove guilt. */
+/**
+ * Returns the name of a pledge's position.
+ * Two pledges of one key with the same name and different payloads prove guilt.
+ */
 export function positionName(pledge: PbftPledge): string {
   const { kind, epoch, view, height } = positionOf(pledge);
   return `${kind} ${epoch} ${view ?? '-'} ${height ?? '-'}`;
@@ -66,8 +69,8 @@ function positionOf(pledge: PbftPledge): Omit<Conflict, 'offence'> & { readonly 
 }
 
 /**
- * [EVD-3] Returns the offence that two pledges of one key prove, in either order, or null. A proposal counts as a prepare, because it has
- * the same signature (PBFT-PP-5).
+ * [EVD-3] Returns the offence that two pledges of one key prove, in either order, or null. A proposal counts as a
+ * prepare, because it has the same signature (PBFT-PP-5).
  */
 export function conflictOf(a: Said, b: Said): Conflict | null {
   const one = a.message;
@@ -101,8 +104,9 @@ export function votesOfOneView(a: Said, b: Said): readonly [Vote, Vote] | null {
 }
 
 /**
- * [EVD-3] [PBFT-PP-9] Detects votes of one view for two chains, in any phases. `links` are the blocks above the lower vote's height,
- * ascending to the higher vote's block. These blocks show that the higher block does not extend the lower one.
+ * [EVD-3] [PBFT-PP-9] Detects votes of one view for two chains, in any phases. `links` are the blocks above the lower
+ * vote's height, ascending to the higher vote's block.
+ * These blocks show that the higher block does not extend the lower one.
  */
 export function splitOf(a: Said, b: Said, links: readonly ChainedBlock[]): Conflict | null {
   const votes = votesOfOneView(a, b);
@@ -115,7 +119,10 @@ export function splitOf(a: Said, b: Said, links: readonly ChainedBlock[]): Confl
   return { offence: 'two-chains', epoch, view, height };
 }
 
-/** Returns the hash of the block below `links`, or of `top` if there are none. Null unless they form a chain that ends at `top`. */
+/**
+ * Returns the hash of the block below `links`, or of `top` if there are none.
+ * Null unless they form a chain that ends at `top`.
+ */
 function parentUnder(links: readonly ChainedBlock[], top: Pick<Vote, 'height' | 'hash'>): Hash | null {
   let below = top.hash;
   for (const [index, link] of [...links].reverse().entries()) {
@@ -126,8 +133,8 @@ function parentUnder(links: readonly ChainedBlock[], top: Pick<Vote, 'height' | 
 }
 
 /**
- * [EVD-6] [EPO-9] Detects a vote for a block that extends the end of its epoch. `links` ascend from the epoch's last block to the vote's
- * block. The caller has checked that the first block ends the vote's epoch.
+ * [EVD-6] [EPO-9] Detects a vote for a block that extends the end of its epoch. `links` ascend from the epoch's last
+ * block to the vote's block. The caller has checked that the first block ends the vote's epoch.
  */
 export function afterEndOf({ message }: Said, links: readonly ChainedBlock[]): Conflict | null {
   if (message.kind !== 'prepare' && message.kind !== 'commit') return null;
@@ -137,9 +144,10 @@ export function afterEndOf({ message }: Said, links: readonly ChainedBlock[]): C
 }
 
 /**
- * [ACC-3] True if a view-change for a later view shows no prepared certificate, an earlier one, or another block at the commit's position. An
- * honest replica that commits keeps the prepared certificate (PBFT-C-1), and never votes below a view that it has requested. Each of its
- * view-changes shows the highest prepared certificate that it ever held (PBFT-VC-2).
+ * [ACC-3] True if a view-change for a later view shows no prepared certificate, an earlier one, or another block at the
+ * commit's position. An honest replica that commits keeps the prepared certificate (PBFT-C-1), and never votes below a
+ * view that it has requested.
+ * Each of its view-changes shows the highest prepared certificate that it ever held (PBFT-VC-2).
  */
 export function denies(
   { epoch, view, prepared }: Pick<ViewChange, 'epoch' | 'view' | 'prepared'>,

@@ -55,8 +55,9 @@ import {
 } from './verify-certificate.ts';
 
 /**
- * [WIRE-34] An epoch's last block: its header, its own commit certificate, and its only transaction. In crash-fault mode the certificate
- * has one signature (CFT-PR-1). [REC-22] After a recovery, the certificate may be a prepared one, and the transaction is in no block.
+ * [WIRE-34] An epoch's last block: its header, its own commit certificate, and its only transaction. In crash-fault
+ * mode the certificate has one signature (CFT-PR-1). [REC-22] After a recovery, the certificate may be a prepared one,
+ * and the transaction is in no block.
  */
 export interface EpochProof {
   readonly headerBytes: Bytes;
@@ -86,7 +87,10 @@ export function decodeEpochProof(bytes: Bytes): EpochProof | WireRefusal {
   }));
 }
 
-/** Returns the epoch that a proof claims to end. [REC-31] A recovery names its epoch, because its base may belong to an earlier one. */
+/**
+ * Returns the epoch that a proof claims to end.
+ * [REC-31] A recovery names its epoch, because its base may belong to an earlier one.
+ */
 export function epochEndedBy(sha256: Sha256, { headerBytes, control }: EpochProof): Epoch | undefined {
   return recoveryOf(sha256, control)?.control.body.epoch ?? decodeHeader(headerBytes)?.epoch;
 }
@@ -98,7 +102,10 @@ export function controlIn(bundles: readonly Pick<SignedBundle, 'transactions'>[]
   return isControl(transaction) ? transaction : null;
 }
 
-/** [EPO-16] Returns the signers of a running epoch, with no known end. To verify data that others have stored, use an EpochChain, which knows the ends. */
+/**
+ * [EPO-16] Returns the signers of a running epoch, with no known end. To verify data that others have stored, use an
+ * EpochChain, which knows the ends.
+ */
 export function signersOf(document: EpochDocument, crypto: Crypto, seen?: Seen | undefined): SignerSet {
   const { chainId, epoch, members, protocol, hash, start } = document;
   const { quorum } = quorumsOf(document);
@@ -160,15 +167,18 @@ export class EpochChain {
   }
 
   /**
-   * [CFT-PR-1] Returns the trust that a proof from this known epoch requires. If any epoch up to this one ran in crash-fault mode, the
-   * member list depends on the honesty of that epoch's members.
+   * [CFT-PR-1] Returns the trust that a proof from this known epoch requires. If any epoch up to this one ran in
+   * crash-fault mode, the member list depends on the honesty of that epoch's members.
    */
   trustUpTo(epoch: Epoch): Trust {
     const known = this.#documents.slice(0, epoch + 1);
     return known.every(({ protocol }) => isByzantine(protocol)) ? 'byzantine' : 'crash-fault';
   }
 
-  /** [REC-23] Returns the hashes of the recoveries that lead to this epoch. Proofs from the epoch also depend on their operators' honesty. */
+  /**
+   * [REC-23] Returns the hashes of the recoveries that lead to this epoch.
+   * Proofs from the epoch also depend on their operators' honesty.
+   */
   recoveriesUpTo(epoch: Epoch): readonly Hash[] {
     return this.#spans.slice(0, epoch).flatMap(({ end }) => end?.recovery ?? []);
   }
@@ -201,7 +211,10 @@ export class EpochChain {
     return { ...signersOf(document, this.#crypto, this.#seen), span };
   }
 
-  /** [EPO-30] True if the known ends show that this block is not in the chain. False proves nothing: a block below an end needs an inclusion proof. */
+  /**
+   * [EPO-30] True if the known ends show that this block is not in the chain. False proves nothing:
+   * a block below an end needs an inclusion proof.
+   */
   rulesOut({ epoch, height, hash }: Pick<BlockHeader, 'epoch' | 'height'> & { readonly hash: Hash }): boolean {
     const end = this.endOf(epoch);
     if (end === undefined || height < end.height) return false;
@@ -255,8 +268,8 @@ export class EpochChain {
   }
 
   /**
-   * Appends an epoch that this process saw decided, so the core has already checked it. Returns false if an earlier epoch is missing, or if
-   * a different epoch has this number.
+   * Appends an epoch that this process saw decided, so the core has already checked it. Returns false if an earlier
+   * epoch is missing, or if a different epoch has this number.
    */
   append(next: EpochDocument, proof: EpochProof): boolean {
     const known = this.#documents[next.epoch];
@@ -321,7 +334,10 @@ function epochRecovered(
   return nextEpoch(crypto.sha256, epoch, successor, base);
 }
 
-/** [EPO-8] Returns the next epoch if this block ends `epoch` with this control transaction. The caller checks the certificate and marks. */
+/**
+ * [EPO-8] Returns the next epoch if this block ends `epoch` with this control transaction.
+ * The caller checks the certificate and marks.
+ */
 export function epochAfter(
   crypto: Crypto,
   epoch: EpochDocument,

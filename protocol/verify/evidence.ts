@@ -50,11 +50,14 @@ export interface EvidencePiece {
   readonly key: Bytes;
   /** The statements are sorted by kind number, then by payload, so that a pair has only one encoding. */
   readonly first: Statement;
-  /** The second statement. If `first` is a vote after the end of its epoch, the control transaction that ended the epoch. */
+  /**
+   * The second statement. If `first` is a vote after the end of its epoch,
+   * the control transaction that ended the epoch.
+   */
   readonly second: Statement | Bytes;
   /**
-   * Headers in ascending order. For votes on two chains: from above the lower vote's height up to the higher vote's block. For a vote after
-   * the end of its epoch: from the epoch's last block up to the vote's block. Otherwise empty.
+   * Headers in ascending order. For votes on two chains: from above the lower vote's height up to the higher vote's
+   * block. For a vote after the end of its epoch: from the epoch's last block up to the vote's block. Otherwise empty.
    */
   readonly links: readonly Bytes[];
 }
@@ -78,7 +81,10 @@ export interface EvidenceContext {
 
 const PIECE_FIELDS = 6;
 const STATEMENT_FIELDS = 3;
-/** The first certificate above the end of an epoch is at most LINKS_MAX + 1 blocks above it (WIRE-23). The end itself is one more. */
+/**
+ * The first certificate above the end of an epoch is at most LINKS_MAX + 1 blocks above it (WIRE-23).
+ * The end itself is one more.
+ */
 export const EVIDENCE_HEADERS_MAX = LINKS_MAX + 2;
 /** Two new-views of the largest cluster are the largest piece there is. */
 export const EVIDENCE_BYTES_MAX =
@@ -167,7 +173,9 @@ export function evidenceAfterEnd(
   return { chainId, epoch, key: member.publicKey, first: statementOf(vote), second: control, links: headers };
 }
 
-/** [PBFT-PP-5] Returns the message as a pledge, or null if it is not binding. A proposal becomes its primary's prepare. */
+/**
+ * [PBFT-PP-5] Returns the message as a pledge, or null if it is not binding. A proposal becomes its primary's prepare.
+ */
 export function asPledge(signed: SignedMessage<ReplicaMessage>): SignedMessage<PbftPledge> | null {
   const { sender, message, payload, signature } = signed;
   if (message.kind === 'pre-prepare') {

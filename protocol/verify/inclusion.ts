@@ -22,7 +22,9 @@ export interface EndBlock {
   readonly recovery?: Hash | undefined;
 }
 
-/** [EPO-28] True if the block is proven to be the epoch's last block or its ancestor. Never throws on untrusted input. */
+/**
+ * [EPO-28] True if the block is proven to be the epoch's last block or its ancestor. Never throws on untrusted input.
+ */
 export function isIncluded(
   sha256: Sha256,
   { height, hash }: { readonly height: Height; readonly hash: Hash },

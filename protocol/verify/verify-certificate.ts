@@ -53,7 +53,10 @@ export interface SignerSet {
   readonly quorum: number;
   /** Determines which proofs are valid (CFT-PR-1). Default: pbft. */
   readonly protocol?: Protocol | undefined;
-  /** The hash of the epoch document, as in every header (EPO-1). If absent (epoch 0), it is computed from the members' keys. */
+  /**
+   * The hash of the epoch document, as in every header (EPO-1).
+   * If absent (epoch 0), it is computed from the members' keys.
+   */
   readonly memberSetHash?: Hash | undefined;
   /** The block that the epoch starts from. If absent, the caller must check the parent of the epoch's first block. */
   readonly start?: EpochStart | undefined;
@@ -129,8 +132,8 @@ export function verifyCertificate(
 }
 
 /**
- * [CFT-PR-1] True if a certificate of this phase can show that its block is decided. [REC-22] A prepared certificate is enough for the
- * block at which a recovery ended the epoch.
+ * [CFT-PR-1] True if a certificate of this phase can show that its block is decided. [REC-22] A prepared certificate is
+ * enough for the block at which a recovery ended the epoch.
  */
 export function canDecide(
   { phase, height }: Certificate,
@@ -166,8 +169,8 @@ export function verifyEpochInclusion(
 }
 
 /**
- * [WIRE-17] Returns null if there is exactly a quorum of valid signatures, from known replicas in strictly ascending order. If the epoch
- * has ended, this alone proves no block, so the caller must also use verifyEpochInclusion.
+ * [WIRE-17] Returns null if there is exactly a quorum of valid signatures, from known replicas in strictly ascending
+ * order. If the epoch has ended, this alone proves no block, so the caller must also use verifyEpochInclusion.
  */
 export function verifyVotes(certificate: Certificate, signers: SignerSet): VerifyRefusal | null {
   const { epoch, view, height, hash } = certificate;
@@ -222,7 +225,10 @@ export function headerMarks({
   return { chainId, epoch, start, memberSetHash: given.memberSetHash ?? memberSetHash(crypto.sha256, epoch, members) };
 }
 
-/** [WIRE-27] Returns null if the header has the expected chain, epoch and member set. [EPO-29] An epoch's first block must extend its start. */
+/**
+ * [WIRE-27] Returns null if the header has the expected chain, epoch and member set.
+ * [EPO-29] An epoch's first block must extend its start.
+ */
 export function verifyMarks(
   header: BlockHeader,
   marks: HeaderMarks,

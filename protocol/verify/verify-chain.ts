@@ -78,14 +78,19 @@ export interface ChainOptions extends SignerSet {
   readonly trusted: TrustedHead | null;
   /** Blocks that may wait for a proof: 64 (LINKS_MAX) for a follower (WIRE-23). */
   readonly pendingMax: number;
-  /** The known epochs. The verifier adds those that the blocks prove. If absent, it follows only the epoch of these signers. */
+  /**
+   * The known epochs. The verifier adds those that the blocks prove.
+   * If absent, it follows only the epoch of these signers.
+   */
   readonly epochs?: EpochChain | undefined;
   /**
-   * [WIRE-41] If true, a certificate alone yields blocks of an ended epoch, and `lacksInclusion` shows whether their inclusion proof is still missing. Only
-   * for callers that report nothing before they have seen the last block.
+   * [WIRE-41] If true, a certificate alone yields blocks of an ended epoch, and `lacksInclusion` shows whether their
+   * inclusion proof is still missing. Only for callers that report nothing before they have seen the last block.
    */
   readonly inclusionLater?: boolean | undefined;
-  /** If true, blocks that extend the end of their epoch are accepted too. Only for audits, which look for their signers. */
+  /**
+   * If true, blocks that extend the end of their epoch are accepted too. Only for audits, which look for their signers.
+   */
   readonly goesPastEnd?: boolean | undefined;
 }
 
@@ -219,7 +224,10 @@ export class ChainVerifier {
     return isContinued ? 'proven' : refuseVerify('history-fork', 'chain', 'header.parent');
   }
 
-  /** [EPO-11] If the block ends its epoch, records the epoch proof and returns the next epoch. Null if the epoch continues. */
+  /**
+   * [EPO-11] If the block ends its epoch, records the epoch proof and returns the next epoch.
+   * Null if the epoch continues.
+   */
   #endEpoch({ header, headerBytes, hash, bundles, certificate }: ProvenBlock): EpochDocument | VerifyRefusal | null {
     const { epochs, goesPastEnd } = this.#options;
     if (goesPastEnd === true) return null;
@@ -239,7 +247,10 @@ export class ChainVerifier {
     return null;
   }
 
-  /** Enters an epoch that was learned from another source. Needed if the blocks have no bodies, or if no block is trusted yet. */
+  /**
+   * Enters an epoch that was learned from another source.
+   * Needed if the blocks have no bodies, or if no block is trusted yet.
+   */
   #enterEpochOf({ epoch }: BlockHeader): void {
     if (epoch === this.#signers.epoch || this.#pending.length > 0) return;
     const document = this.#options.epochs?.at(epoch);

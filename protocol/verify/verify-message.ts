@@ -262,7 +262,10 @@ function verifyInside(message: ReplicaMessage, context: VerifyContext): VerifyRe
   }
 }
 
-/** [WIRE-20] [CFT-W-2] Checks the clients' signatures. Crash-fault mode skips this, because the admitting member has checked them. */
+/**
+ * [WIRE-20] [CFT-W-2] Checks the clients' signatures.
+ * Crash-fault mode skips this, because the admitting member has checked them.
+ */
 function verifyBundles(
   bundles: readonly SignedBundle[],
   kind: 'forward' | 'offer' | 'outline' | 'pre-prepare' | 'block-data',
@@ -282,8 +285,8 @@ function verifyOf(phase: ProofPhase, certificate: Certificate | null, context: V
 }
 
 /**
- * [WIRE-21] Checks that the blocks are consecutive, and that each is covered by its own or a later commit certificate. The bundles need no
- * check, because a quorum has voted for them.
+ * [WIRE-21] Checks that the blocks are consecutive, and that each is covered by its own or a later commit certificate.
+ * The bundles need no check, because a quorum has voted for them.
  */
 function verifyBlocks({ blocks, tail, kind }: Blocks, context: VerifyContext): VerifyRefusal | null {
   const marks = headerMarks(context);

@@ -72,8 +72,8 @@ export interface ReceiptContext {
   readonly crypto: Crypto;
   readonly seen?: Seen | undefined;
   /**
-   * The known epochs and their ends. A receipt may come from any of them. If absent, only the first epoch is known, without an end. Omit
-   * this only if the caller cannot know more.
+   * The known epochs and their ends. A receipt may come from any of them. If absent, only the first epoch is known,
+   * without an end. Omit this only if the caller cannot know more.
    */
   readonly epochs?: EpochChain | undefined;
 }
@@ -213,7 +213,10 @@ export function genesisSigners({ genesis, crypto, seen }: ReceiptContext): Signe
 /** A transaction's receipt in its JSON file format. The value proves nothing until it is verified. */
 export type TransactionReceipt = JsonOf<typeof receiptSchema>;
 
-/** Returns the epoch that must be known for this certificate: its own, or [REC-22] the one that a recovery started from its block. */
+/**
+ * Returns the epoch that must be known for this certificate:
+ * its own, or [REC-22] the one that a recovery started from its block.
+ */
 export const epochNeeded = ({ epoch, phase }: { readonly epoch: number; readonly phase?: string | undefined }): Epoch =>
   asEpoch(phase === 'prepare' ? epoch + 1 : epoch);
 
@@ -458,8 +461,8 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
 }
 
 /**
- * [WIRE-40] Returns null if the receipt's epoch proofs lead up to the epoch that it needs, in order. A receipt may lack the first ones or
- * all, for verifiers that know those epochs.
+ * [WIRE-40] Returns null if the receipt's epoch proofs lead up to the epoch that it needs, in order. A receipt may lack
+ * the first ones or all, for verifiers that know those epochs.
  */
 function learnEpochs(
   { epochs: links, certificate }: TransactionReceipt,
@@ -503,7 +506,9 @@ export interface RangeLeaf {
   readonly index: number;
 }
 
-/** Returns the leaf's siblings, from the leaf up. May throw if verifyRange has not accepted the range, which is a bug. */
+/**
+ * Returns the leaf's siblings, from the leaf up. May throw if verifyRange has not accepted the range, which is a bug.
+ */
 export function inclusionFromRange({ sha256, leaves, start, size, proof, index }: RangeLeaf): Bytes[] {
   if (index < start || index >= start + leaves.length || start + leaves.length > size)
     throw new RangeError('inclusionFromRange: index');

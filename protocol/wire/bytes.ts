@@ -15,7 +15,10 @@ export function isSameMemory(a: Bytes, b: Bytes): boolean {
   return a.buffer === b.buffer && a.byteOffset === b.byteOffset && a.length === b.length;
 }
 
-/** [WIRE-5] Returns a copy. A value that outlives its frame needs one, or a 32-byte hash would keep a megabyte in memory. */
+/**
+ * [WIRE-5] Returns a copy. A value that outlives its frame needs one,
+ * or a 32-byte hash would keep a megabyte in memory.
+ */
 export function own(bytes: Bytes): Bytes {
   return new Uint8Array(bytes);
 }

@@ -19,8 +19,8 @@ export interface Submit {
 }
 
 /**
- * Requests a stream of blocks, endless or up to `to`. For back-pressure, the replica sends at most `credit` blocks until more are granted.
- * A connection has one stream, so a new follow replaces the old one.
+ * Requests a stream of blocks, endless or up to `to`. For back-pressure, the replica sends at most `credit` blocks
+ * until more are granted. A connection has one stream, so a new follow replaces the old one.
  */
 export interface Follow {
   readonly kind: 'follow';
@@ -110,11 +110,17 @@ export interface WireReceipt {
   readonly transactionCount: number;
   /** RFC 6962 range proof for these transactions under the block's transaction root (crypto/merkle.ts). */
   readonly proof: readonly Bytes[];
-  /** Proof that the block lies below the end of its epoch. Null or absent if the replica knows no end, or if the block is the end itself. */
+  /**
+   * Proof that the block lies below the end of its epoch.
+   * Null or absent if the replica knows no end, or if the block is the end itself.
+   */
   readonly inclusion?: EpochInclusion | null | undefined;
 }
 
-/** The query, and the blocks that the replica searched. An answer without a receipt means that none of them holds the bundle. */
+/**
+ * The query, and the blocks that the replica searched.
+ * An answer without a receipt means that none of them holds the bundle.
+ */
 export interface QueryAnswer {
   readonly question: number;
   readonly digest: Hash;
@@ -125,7 +131,10 @@ export interface QueryAnswer {
 
 export interface Receipts {
   readonly kind: 'receipts';
-  /** The answered query, with at most one receipt. Null if the message pushes one or more receipts for submitted bundles. */
+  /**
+   * The answered query, with at most one receipt.
+   * Null if the message pushes one or more receipts for submitted bundles.
+   */
   readonly answer: QueryAnswer | null;
   readonly receipts: readonly WireReceipt[];
 }
@@ -146,7 +155,10 @@ export interface FollowBlocks {
   readonly blocks: readonly StreamedBlock[];
 }
 
-/** Ends the stream, with the reason and the lowest height that the replica still has. For `pruned`: the lowest above the missing block. */
+/**
+ * Ends the stream, with the reason and the lowest height that the replica still has. For `pruned`:
+ * the lowest above the missing block.
+ */
 export interface FollowEnd {
   readonly kind: 'follow-end';
   readonly code: 'reached' | 'pruned' | 'draining';
@@ -167,7 +179,10 @@ export interface Head {
   readonly certificate: Certificate | null;
 }
 
-/** Encoded proofs of consecutive epochs (protocol/verify/epoch-chain.ts). The previous epoch is enough to verify each one. */
+/**
+ * Encoded proofs of consecutive epochs (protocol/verify/epoch-chain.ts).
+ * The previous epoch is enough to verify each one.
+ */
 export interface Epochs {
   readonly kind: 'epochs';
   /** The requested epoch, whose proof comes first. */
@@ -182,7 +197,10 @@ export interface CheckpointHere {
   readonly proof: Omit<CheckpointProof, 'kind'> | null;
 }
 
-/** A state chunk, with its inclusion proof under the checkpoint's digest. `found` is null if the chunk is no longer stored. */
+/**
+ * A state chunk, with its inclusion proof under the checkpoint's digest.
+ * `found` is null if the chunk is no longer stored.
+ */
 export interface StateHere {
   readonly kind: 'state-here';
   readonly height: Height;
@@ -190,7 +208,10 @@ export interface StateHere {
   readonly found: Pick<StateChunk, 'bytes' | 'proof'> | null;
 }
 
-/** Asks for the statement at a height, for a snapshot at that height or above, or for a part of the snapshot at that height. */
+/**
+ * Asks for the statement at a height, for a snapshot at that height or above,
+ * or for a part of the snapshot at that height.
+ */
 export interface QueryApp {
   readonly kind: 'query-app';
   readonly what: 'statement' | 'snapshot' | 'part';
@@ -198,14 +219,20 @@ export interface QueryApp {
   readonly part: number;
 }
 
-/** [APP-45] Subscribes to the statements of `count` heights. The node sends each as an `app-statement`, when it has executed that block. */
+/**
+ * [APP-45] Subscribes to the statements of `count` heights.
+ * The node sends each as an `app-statement`, when it has executed that block.
+ */
 export interface FollowApp {
   readonly kind: 'follow-app';
   readonly from: Height;
   readonly count: number;
 }
 
-/** The most statements that a node owes to one connection. A subscriber reads only 128 frames after each request (CON-18). */
+/**
+ * The most statements that a node owes to one connection.
+ * A subscriber reads only 128 frames after each request (CON-18).
+ */
 export const STATEMENTS_DUE_MAX = 96;
 
 /** Asks the application, for this height or a later one. `app-here` has the answer with the statements of a quorum. */
@@ -272,8 +299,8 @@ export type GatewayMessage =
   | AppStatement;
 
 /**
- * [WIRE-18] True if the message needs no signature: it carries its own proof, or is a hint whose loss or forgery costs only time. Signing a
- * frame of blocks would take longer than all other work to send it.
+ * [WIRE-18] True if the message needs no signature: it carries its own proof, or is a hint whose loss or forgery costs
+ * only time. Signing a frame of blocks would take longer than all other work to send it.
  */
 export function provesItself(message: GatewayMessage): boolean {
   if (message.kind === 'receipts') return message.receipts.length > 0;

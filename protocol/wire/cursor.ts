@@ -39,7 +39,10 @@ export class Cursor {
     }
   }
 
-  /** Reads a canonical array header and returns its count, which never exceeds the remaining bytes. Returns -1 on failure. */
+  /**
+   * Reads a canonical array header and returns its count, which never exceeds the remaining bytes.
+   * Returns -1 on failure.
+   */
   array(): number {
     const tag = this.#bytes[this.#at];
     let count = -1;
@@ -115,7 +118,10 @@ export function arrayBytes(count: number): number {
   return 5;
 }
 
-/** Writes into memory of a size that the caller has computed with the three functions above; a wrong size is a bug and throws. */
+/**
+ * Writes into memory of a size that the caller has computed with the three functions above;
+ * a wrong size is a bug and throws.
+ */
 export class Writer {
   protected out: Uint8Array;
   protected at = 0;

@@ -27,7 +27,10 @@ export function bodyBytes(bundles: readonly BundleBytes[]): number {
   return size;
 }
 
-/** Returns the bytes that one bundle adds to a body or a `forward`, without the list header. Used to keep frames within their limit. */
+/**
+ * Returns the bytes that one bundle adds to a body or a `forward`, without the list header.
+ * Used to keep frames within their limit.
+ */
 export function bundleItemBytes(payloadBytes: number): number {
   return 1 + binBytes(payloadBytes) + binBytes(64);
 }
@@ -42,8 +45,8 @@ export function encodeBody(bundles: readonly BundleBytes[]): Bytes {
 }
 
 /**
- * Returns the body of decoded bundles. If they are views into an encoded body, as in a stream's frame, returns those verified bytes without
- * a copy. Otherwise encodes the bundles.
+ * Returns the body of decoded bundles. If they are views into an encoded body, as in a stream's frame, returns those
+ * verified bytes without a copy. Otherwise encodes the bundles.
  */
 export function bodyOf(bundles: readonly BundleBytes[]): Bytes {
   return bodyAround(bundles) ?? encodeBody(bundles);
@@ -73,7 +76,10 @@ export function writeBlock(writer: Writer, block: Block): Writer {
   return writeBody(writer.array(2).bin(block.headerBytes), block.bundles);
 }
 
-/** Decodes the block of a `decided` or `accepted` log entry. Checks it like a peer's block, because the disk is not trusted either. */
+/**
+ * Decodes the block of a `decided` or `accepted` log entry.
+ * Checks it like a peer's block, because the disk is not trusted either.
+ */
 export function decodeStoredBlock({ header, body }: BlockBytes, context: WireContext): Block | WireRefusal {
   const items = splitBody(plain(body), context.parameters.blockBundlesMax);
   return isRefusal(items) ? items : blockOf(header, items, context, 'block');
@@ -122,9 +128,10 @@ export function readBundleItem(item: Fields): BundleBytes {
 }
 
 /**
- * [WIRE-10] Returns the block if the header commits to exactly this body: counts, sizes, body hash and transaction root. Other code checks
- * the chain, the views and the signatures. The root of a crash-fault value is trusted (CFT-V-4). The bundles are views into the input, and
- * the header is a copy. An item that is already a decoded bundle is taken as it is.
+ * [WIRE-10] Returns the block if the header commits to exactly this body: counts, sizes, body hash and transaction
+ * root. Other code checks the chain, the views and the signatures. The root of a crash-fault value is trusted
+ * (CFT-V-4). The bundles are views into the input, and the header is a copy.
+ * An item that is already a decoded bundle is taken as it is.
  */
 export function blockOf(
   headerPart: Bytes,
@@ -162,7 +169,10 @@ export function blockOf(
   return { header, headerBytes, hash: blockHash(sha256, headerBytes), bundles };
 }
 
-/** [CFT-V-4] Only trusted members send these kinds, in frames under their own key. The proposer computed the root from the same body. */
+/**
+ * [CFT-V-4] Only trusted members send these kinds, in frames under their own key.
+ * The proposer computed the root from the same body.
+ */
 const valueKinds: ReadonlySet<Kind | StoredKind> = new Set(['accept', 'fast-accept', 'append-entries'] as const);
 
 /** Returns the Merkle root of the transactions. Uses a frontier, so that the tree is not kept in memory. */

@@ -22,8 +22,8 @@ export interface WireContext {
   /** The limits of the epoch that the bytes claim to belong to. */
   readonly parameters: Parameters;
   /**
-   * Looks up an already decoded bundle, such as a pooled one, to reuse its transactions and leaf hashes. The digest is computed from the
-   * received bytes, so the payload is the same. The signature may differ.
+   * Looks up an already decoded bundle, such as a pooled one, to reuse its transactions and leaf hashes. The digest is
+   * computed from the received bytes, so the payload is the same. The signature may differ.
    */
   readonly knownBundle?: ((digest: Hash) => SignedBundle | undefined) | undefined;
 }
@@ -54,7 +54,9 @@ export function encodeBundlePayload({ client, session, sequence, validUntil, tra
   return writer.done();
 }
 
-/** [WIRE-9] Returns a bundle that owns its memory, for pools and single bundles. Does not check the client's signature. */
+/**
+ * [WIRE-9] Returns a bundle that owns its memory, for pools and single bundles. Does not check the client's signature.
+ */
 export function decodeBundle({ payload, signature }: BundleBytes, context: WireContext): SignedBundle | WireRefusal {
   if (signature.length !== 64) return refuse('payload-malformed', 'bundle', 'signature');
   if (payload.length > context.parameters.bundleBytesMax) return refuse('bundle-too-large', 'bundle');
@@ -82,8 +84,8 @@ export function bundleOf(bytes: BundleBytes, digest: Hash, context: WireContext)
     payload,
     digest,
     signature: bytes.signature,
-    // Computed lazily, so that a refused bundle costs no leaf hashes. Stored in one buffer: bundles live long, and one object per hash
-    // would be most of the garbage collector's work.
+    // Computed lazily, so that a refused bundle costs no leaf hashes. Stored in one buffer: bundles live long, and one
+    // object per hash would be most of the garbage collector's work.
     get leaves() {
       leaves ??= leafHashes(sha256, transactions);
       return hashesIn(leaves);

@@ -35,7 +35,10 @@ export const PAYLOAD_BYTES_MAX = FRAME_BYTES_MAX - FRAME_OVERHEAD_BYTES;
 
 const frameTag = domainTag('synod-v1:frame');
 
-/** Returns the bytes that a frame's sender signs. Pre-prepare, votes, checkpoint and submit have their own layouts instead. */
+/**
+ * Returns the bytes that a frame's sender signs.
+ * Pre-prepare, votes, checkpoint and submit have their own layouts instead.
+ */
 export function frameSigningBytes(chainId: Hash, kind: Kind, payload: Bytes): Bytes {
   return new LayoutWriter(16 + 32 + 1 + payload.length, pooledBytes)
     .bytes(frameTag, 16)

@@ -178,7 +178,9 @@ export interface HandshakeOptions {
    * The current members, who may connect as replicas. Null for a client, which names its node in `expected`.
    */
   readonly members: readonly Member[] | null;
-  /** True if a key belonged to a member in an earlier epoch. Such a key is refused with its own code. Default: false. */
+  /**
+   * True if a key belonged to a member in an earlier epoch. Such a key is refused with its own code. Default: false.
+   */
   readonly isRetired?: (key: Bytes) => boolean;
   /** Default: `thisBuild`. */
   readonly build?: Build | undefined;
@@ -216,7 +218,9 @@ export interface RemoteEnd {
 export type HandshakeStep =
   /** Sign and send these messages in order. If `peer` is set, the connection is then established. */
   | { readonly send: readonly HandshakeMessage[]; readonly peer: RemoteEnd | null }
-  /** Close the connection. If only the versions differ, `proved` has the peer, and the messages to send before closing. */
+  /**
+   * Close the connection. If only the versions differ, `proved` has the peer, and the messages to send before closing.
+   */
   | {
       readonly refused: HandshakeCode;
       readonly proved?: { readonly send: readonly HandshakeMessage[]; readonly peer: RemoteEnd };

@@ -101,7 +101,8 @@ export const nonce = bytes(32);
 export const header = bytes(HEADER_BYTES);
 export const links = list(header, { max: limit.LINKS_MAX });
 const hashes = (max: number) => list(bytes(32), { max });
-const reference: Field<Hex> = { read: (f, name) => hexOf(f.hash(name)), write: (hex) => fromHex(hex)! }; // a Hex is valid
+// A Hex is valid.
+const reference: Field<Hex> = { read: (f, name) => hexOf(f.hash(name)), write: (hex) => fromHex(hex)! };
 export const references = (max = limit.REFERENCES_MAX) => list(reference, { max });
 const ballot = { epoch: epoch(), ballot: view(1) };
 const term = { epoch: epoch(), term: view(1) };
@@ -265,7 +266,8 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
       max: limit.ADMISSIONS_MAX,
     }),
   },
-  // An empty message must show which query it answers. So an answer names its query, and a pushed message is never empty.
+  // An empty message must show which query it answers.
+  // So an answer names its query, and a pushed message is never empty.
   receipts: {
     answer: nullable(new Tuple<QueryAnswer>({ ...question, lowest: height(), height: height() })),
     receipts: {

@@ -9,7 +9,10 @@ import { HEADER_BYTES } from '../chain/block.ts';
 import { certificateBytesMax } from './certificate.ts';
 import { MEMBERS_MAX } from './fields.ts';
 
-/** [REQ-1] Bundles in one message. They have no more transactions than a block may have, and their payloads stay below half a frame. */
+/**
+ * [REQ-1] Bundles in one message.
+ * They have no more transactions than a block may have, and their payloads stay below half a frame.
+ */
 export const FORWARD_BUNDLES_MAX = 256;
 
 /** References in one list: those of the largest block. */
@@ -49,7 +52,10 @@ export const EPOCH_PROOFS_BYTES_MAX = 256 << 10;
 /** Hashes of a range proof: two for each level. */
 export const RANGE_PROOF_HASHES_MAX = 106;
 
-/** [BODY-6] The bodies that may travel in an outline, and their payload bytes. An outline shares a connection with the votes. */
+/**
+ * [BODY-6] The bodies that may travel in an outline, and their payload bytes.
+ * An outline shares a connection with the votes.
+ */
 export const OUTLINE_BODIES_MAX = 32;
 export const OUTLINE_BODY_BYTES_MAX = 4096;
 

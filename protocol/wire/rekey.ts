@@ -82,7 +82,10 @@ export class ConnectionKeys {
     return this.#peer;
   }
 
-  /** Returns the rekey to sign with the new key, and to send before any other use of that key. Null if the key is unchanged. */
+  /**
+   * Returns the rekey to sign with the new key, and to send before any other use of that key.
+   * Null if the key is unchanged.
+   */
   renew({ key, epoch }: SessionEnd): Rekey | null {
     if (equalBytes(key, this.#own.key)) return null;
     const oldKey = this.#own.key;
@@ -94,7 +97,10 @@ export class ConnectionKeys {
     };
   }
 
-  /** [EPO-23] [WIRE-38] Accepts the other end's new key, which applies to all its later frames. A refusal changes nothing. */
+  /**
+   * [EPO-23] [WIRE-38] Accepts the other end's new key, which applies to all its later frames.
+   * A refusal changes nothing.
+   */
   receive({ kind, payload, sender, signature }: Frame): { readonly refused: RekeyCode } | null {
     const { crypto, chainId } = this.#options;
     if (kind !== 'rekey') return { refused: 'rekey-kind' };

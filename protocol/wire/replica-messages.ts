@@ -82,8 +82,8 @@ export interface CertifiedBlock {
 }
 
 /**
- * Consecutive decided blocks in ascending order. Empty if the sender has none. The last block has a certificate, unless the blocks up to
- * the next certificate exceed one frame. In that case `tail` proves it with their headers.
+ * Consecutive decided blocks in ascending order. Empty if the sender has none. The last block has a certificate, unless
+ * the blocks up to the next certificate exceed one frame. In that case `tail` proves it with their headers.
  */
 export interface Blocks {
   readonly kind: 'blocks';
@@ -230,7 +230,9 @@ export interface ViewChange {
   readonly prepared: Certificate | null;
 }
 
-/** A quorum of view-changes, as they were signed; everyone computes the base of the view from them alone (PBFT-NV-2). */
+/**
+ * A quorum of view-changes, as they were signed; everyone computes the base of the view from them alone (PBFT-NV-2).
+ */
 export interface NewView {
   readonly kind: 'new-view';
   readonly epoch: Epoch;
@@ -238,7 +240,10 @@ export interface NewView {
   readonly viewChanges: readonly SignedMessage<ViewChange>[];
 }
 
-/** Asks for the receiver's certificates, and for its copy of the sender's latest view-change; answered by `standing` (REC-2). */
+/**
+ * Asks for the receiver's certificates, and for its copy of the sender's latest view-change;
+ * answered by `standing` (REC-2).
+ */
 export interface FetchStanding {
   readonly kind: 'fetch-standing';
   readonly epoch: Epoch;
@@ -251,7 +256,10 @@ export interface StandingMessage {
   readonly epoch: Epoch;
   /** The nonce of the request. */
   readonly nonce: Bytes;
-  /** The highest commit certificate, the latest prepared certificate and the last stable checkpoint. Each is null if there is none. */
+  /**
+   * The highest commit certificate, the latest prepared certificate and the last stable checkpoint.
+   * Each is null if there is none.
+   */
   readonly commit: Certificate | null;
   readonly prepared: Certificate | null;
   readonly stable: CheckpointCertificate | null;
@@ -259,7 +267,9 @@ export interface StandingMessage {
   readonly asked: SignedMessage<ViewChange> | null;
 }
 
-/** [ACC-5] [ACC-6] Votes of `signer` at one position, as they were signed. Two different ones are evidence. Not binding. */
+/**
+ * [ACC-5] [ACC-6] Votes of `signer` at one position, as they were signed. Two different ones are evidence. Not binding.
+ */
 export interface ShownVotes {
   readonly kind: 'shown-votes';
   readonly epoch: Epoch;
@@ -307,7 +317,7 @@ export type PbftMessage =
 /** The messages that bind a PBFT replica. Each is sent only after its records are durable. */
 export type PbftPledge = Vote | CheckpointVote | ViewChange | NewView;
 
-// ---- Paxos (Lamport, Paxos Made Simple, 2001, section 2.2) ------------------------------------------------------------
+// ---- Paxos (Lamport, Paxos Made Simple, 2001, section 2.2) ----------------------------------------------------------
 
 /** Phase 1a: "promise me to accept nothing below `ballot`". Covers all slots above the sender's decided height. */
 export interface PaxosPrepare {
@@ -325,7 +335,10 @@ export interface AcceptedValue {
   readonly hash: Hash;
 }
 
-/** Phase 1b: the promise, with the highest-numbered proposal that the acceptor has accepted in each slot above `decided`. */
+/**
+ * Phase 1b: the promise, with the highest-numbered proposal that the acceptor has accepted in each slot above
+ * `decided`.
+ */
 export interface PaxosPromise {
   readonly kind: 'promise';
   readonly epoch: Epoch;
@@ -376,7 +389,10 @@ export interface Configured {
   readonly ballot: View;
 }
 
-/** Fast Paxos, the "any" message (section 3.3): from this slot on an acceptor may accept what any proposer sends it, in this ballot. */
+/**
+ * Fast Paxos, the "any" message (section 3.3):
+ * from this slot on an acceptor may accept what any proposer sends it, in this ballot.
+ */
 export interface OpenRound {
   readonly kind: 'open-round';
   readonly epoch: Epoch;
@@ -451,7 +467,7 @@ export type PaxosMessage =
 /** The messages that bind a Paxos replica. */
 export type PaxosPledge = PaxosPromise | AcceptedMessage | Configured | FastAccepted | CheckpointVote;
 
-// ---- Raft (Ongaro and Ousterhout, 2014, figure 2) -----------------------------------------------------------------------
+// ---- Raft (Ongaro and Ousterhout, 2014, figure 2) -------------------------------------------------------------------
 
 export interface RequestVote {
   readonly kind: 'request-vote';
@@ -500,7 +516,10 @@ export interface RaftReject {
   readonly last: Height;
 }
 
-/** From the term's leader, which has stopped leading: "start an election now" (Ongaro's dissertation, section 3.10; CFT-H-2). */
+/**
+ * From the term's leader, which has stopped leading:
+ * "start an election now" (Ongaro's dissertation, section 3.10; CFT-H-2).
+ */
 export interface TimeoutNow {
   readonly kind: 'timeout-now';
   readonly epoch: Epoch;
@@ -511,9 +530,12 @@ export type RaftMessage = SharedMessage | RequestVote | RaftVote | AppendEntries
 /** The messages that bind a Raft replica. */
 export type RaftPledge = RaftVote | Appended | CheckpointVote;
 
-// ---- reads in crash-fault mode (crash/reads.ts) -------------------------------------------------------------------------
+// ---- reads in crash-fault mode (crash/reads.ts) ---------------------------------------------------------------------
 
-/** From the ballot's owner to all: "have you promised a higher ballot?" From another replica to the owner: "what is the read point?" */
+/**
+ * From the ballot's owner to all: "have you promised a higher ballot?" From another replica to the owner:
+ * "what is the read point?"
+ */
 export interface ReadQuery {
   readonly kind: 'read-query';
   readonly epoch: Epoch;
@@ -523,8 +545,8 @@ export interface ReadQuery {
 }
 
 /**
- * To the owner: "I have promised no higher ballot, and I have helped to decide nothing above `height`". From the owner: the read point.
- * Binding only through a lease.
+ * To the owner: "I have promised no higher ballot, and I have helped to decide nothing above `height`". From the owner:
+ * the read point. Binding only through a lease.
  */
 export interface ReadReply {
   readonly kind: 'read-reply';
@@ -536,11 +558,14 @@ export interface ReadReply {
 
 export type ReadMessage = ReadQuery | ReadReply;
 
-/** All messages between replicas, and the binding ones among them. The daemon, the guard and the simulator use these types. */
+/**
+ * All messages between replicas, and the binding ones among them.
+ * The daemon, the guard and the simulator use these types.
+ */
 export type ReplicaMessage = PbftMessage | PaxosMessage | RaftMessage | ReadMessage;
 export type ReplicaPledge = PbftPledge | PaxosPledge | RaftPledge;
 
-// ---- signed and verified ----------------------------------------------------------------------------------------------
+// ---- signed and verified --------------------------------------------------------------------------------------------
 
 /** A message with its signed bytes. Signatures are checked over these bytes, never over a re-encoding. */
 export interface SignedMessage<M> {
@@ -558,8 +583,9 @@ export interface VerifiedAs<Kind> {
   readonly [verified]: true;
 }
 /**
- * Well formed, signed by `sender`, and every certificate inside it valid. Made only by verify/verify.ts and for a replica's own messages.
- * It repeats the kind of its message, because TypeScript narrows a union only by a direct field.
+ * Well formed, signed by `sender`, and every certificate inside it valid. Made only by verify/verify.ts and for a
+ * replica's own messages. It repeats the kind of its message,
+ * because TypeScript narrows a union only by a direct field.
  */
 export type Verified<M> = M extends { readonly kind: infer Kind } ? SignedMessage<M> & VerifiedAs<Kind> : never;
 /** Marks a message as verified. Only for messages that verify/verify.ts has checked, and for a replica's own. */

@@ -138,7 +138,10 @@ function encodeAppend({ epoch, term, prev, prevTerm, decided, entry }: AppendEnt
   return writeBlock(writer.array(2).uint(entry.term), entry.value).done();
 }
 
-/** Returns the bytes that one block adds to a `blocks` payload. Used to stay within PAYLOAD_BYTES_MAX, with room for the list header. */
+/**
+ * Returns the bytes that one block adds to a `blocks` payload.
+ * Used to stay within PAYLOAD_BYTES_MAX, with room for the list header.
+ */
 export function certifiedBlockBytes({ block, certificate }: CertifiedBlock): number {
   return 1 + blockBytesOnWire(block) + (certificate === null ? 1 : encodeCertificate(certificate).length);
 }
@@ -175,7 +178,9 @@ const outlineLimits = {
 const newViewLimits = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 3, valuesMax: 4 + 4 * MEMBERS_MAX };
 const standingLimits = { bytesMax: 2 * VIEW_CHANGE_BYTES_MAX, depthMax: 4, valuesMax: 8 + 3 * CERTIFICATE_VALUES_MAX };
 
-/** [WIRE-12] Requires exactly the fields of the kind, each within its bounds. A body after a bad field is not decoded. */
+/**
+ * [WIRE-12] Requires exactly the fields of the kind, each within its bounds. A body after a bad field is not decoded.
+ */
 export function decodeReplicaPayload(
   kind: ReplicaKind,
   payload: Bytes,
@@ -227,7 +232,10 @@ export function decodeReplicaPayload(
   }
 }
 
-/** The fast path for votes, the most frequent messages. Returns undefined on any error, which the general decoder then identifies. */
+/**
+ * The fast path for votes, the most frequent messages.
+ * Returns undefined on any error, which the general decoder then identifies.
+ */
 function fastVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
   const cursor = new Cursor(plain(payload));
   const fields = cursor.array();
@@ -239,7 +247,10 @@ function fastVote(kind: Vote['kind'], payload: Bytes): Vote | undefined {
   return { kind, epoch, view, height, hash: asHash(own(hash)) };
 }
 
-/** [REQ-1] Stops decoding as soon as there are too many transactions. A member could send 300,000 one-byte transactions in a frame. */
+/**
+ * [REQ-1] Stops decoding as soon as there are too many transactions.
+ * A member could send 300,000 one-byte transactions in a frame.
+ */
 function withBundles<M extends { readonly kind: 'forward' | 'offer' | 'outline' }>(
   message: M,
   f: Fields,

@@ -13,7 +13,10 @@ import { bodyBytes } from './encode-block.ts';
 import type { RemoteEnd } from './handshake.ts';
 import type { Message } from './payload.ts';
 
-/** [WIRE-18] Returns the payload itself. If it holds bundles, returns a layout of its content, with hashes in place of bundles and blocks. */
+/**
+ * [WIRE-18] Returns the payload itself.
+ * If it holds bundles, returns a layout of its content, with hashes in place of bundles and blocks.
+ */
 export function signedPart(message: Message, payload: Bytes): Bytes {
   switch (message.kind) {
     case 'forward':
@@ -46,7 +49,10 @@ function withBundles(head: Bytes, bundles: readonly SignedBundle[]): Bytes {
 /** Returns the bytes that the signature of a client's next query covers. Call it once for each query, in order. */
 export type SignedPart = (payload: Bytes) => Bytes;
 
-/** [WIRE-52] Begins the queries of a connection. If they are bound to the session, each signature is valid once, and only there. */
+/**
+ * [WIRE-52] Begins the queries of a connection.
+ * If they are bound to the session, each signature is valid once, and only there.
+ */
 export function signedPartsOf({ boundTo, session }: RemoteEnd): SignedPart {
   if (boundTo !== 'session') return (payload) => payload;
   let count = 0;

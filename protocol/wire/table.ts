@@ -77,7 +77,9 @@ export class Tuple<M> implements Field<M> {
   }
 }
 
-/** [WIRE-12] Decodes an array of exactly `count` fields, and returns the first problem if there is one. Never throws. */
+/**
+ * [WIRE-12] Decodes an array of exactly `count` fields, and returns the first problem if there is one. Never throws.
+ */
 export function decodeFields<T>(
   kind: WireRefusal['kind'],
   encoded: Bytes,

@@ -60,7 +60,8 @@ export class BallotChecks {
       case 'promise':
         said.givenUp = Math.max(said.givenUp, message.ballot);
         return;
-      // A proposer proposes one value per slot and ballot. An acceptor accepts only that value, and nothing below its promise.
+      // A proposer proposes one value per slot and ballot.
+      // An acceptor accepts only that value, and nothing below its promise.
       case 'accept': {
         const { ballot, value } = message;
         return this.#mark(replica, `${inEpoch(message)}accept ${ballot} ${value.header.height}`, toHex(value.hash));
@@ -78,7 +79,10 @@ export class BallotChecks {
     }
   }
 
-  /** [GEN-3] Checks that the pledge's exact content is durable, not just some value at its position (PXS-A-3, RAFT-E-2, RAFT-L-2, CHP-3). */
+  /**
+   * [GEN-3] Checks that the pledge's exact content is durable, not just some value at its position (PXS-A-3,
+   * RAFT-E-2, RAFT-L-2, CHP-3).
+   */
   mustBeDurable(
     message: ReplicaMessage,
     disk: DiskContent,

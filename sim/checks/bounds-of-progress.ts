@@ -7,15 +7,18 @@
 /** 5 Mbit/s. */
 const ASSUMED_BYTES_PER_MS = 625;
 
-/** The first bound: returns the longest wait of a member's oldest bundle, in ms, behind `faultyPrimaries` faulty primaries in a row. */
+/**
+ * The first bound: returns the longest wait of a member's oldest bundle, in ms,
+ * behind `faultyPrimaries` faulty primaries in a row.
+ */
 export function waitMsMax(bound: { timeoutMs: number; faultyPrimaries: number; n: number; bytes: number }): number {
   const { timeoutMs, faultyPrimaries, n, bytes } = bound;
   return 20 * timeoutMs * (faultyPrimaries + 1) + ((n - 1) * bytes) / ASSUMED_BYTES_PER_MS;
 }
 
 /**
- * The second bound: over this time, users keep this share of their rate, and their median wait grows by this factor at most. Two
- * faulty members that imitate a far network can raise the median to `imitatedTimeouts`.
+ * The second bound: over this time, users keep this share of their rate, and their median wait grows by this factor at
+ * most. Two faulty members that imitate a far network can raise the median to `imitatedTimeouts`.
  */
 export const SLOWED = { timeouts: 120, rateShareMin: 1 / 2, medianFactorMax: 3, imitatedTimeouts: 6 } as const;
 

@@ -80,7 +80,10 @@ interface SessionSeen {
 }
 
 export class Checks {
-  /** Set if more than f replicas lie. Honest replicas may then decide two chains, but must never produce evidence against themselves. */
+  /**
+   * Set if more than f replicas lie.
+   * Honest replicas may then decide two chains, but must never produce evidence against themselves.
+   */
   mayFork = false;
   /** Heights at which an honest replica's decision differs from the first decision. */
   readonly forks: { readonly replica: ReplicaId; readonly height: number }[] = [];
@@ -194,7 +197,10 @@ export class Checks {
     }
   }
 
-  /** Records a message of a rolled-back replica. The message may contradict forgotten ones, but later messages must not contradict it. */
+  /**
+   * Records a message of a rolled-back replica.
+   * The message may contradict forgotten ones, but later messages must not contradict it.
+   */
   saidUnknowing(replica: ReplicaId, { message, payload }: SignedMessage<ReplicaMessage>): void {
     const said = this.#said[replica]!;
     const epoch = 'epoch' in message ? Number(message.epoch) : 0; // every binding message has one
@@ -234,12 +240,16 @@ export class Checks {
     }
   }
 
-  /** [REC-3] [REC-4] Checks at the end of a quarantine that the replica's abstention covers all that its key ever signed. */
+  /**
+   * [REC-3] [REC-4] Checks at the end of a quarantine that the replica's abstention covers all that its key ever
+   * signed.
+   */
   readmitted(replica: ReplicaId, { view, height }: ViewAndHeight): void {
     const { votedTo, givenUp } = this.#said[replica]!;
     if (votedTo > height)
       fail('readmitted-above-votes', `node-${replica} votes again above height ${height}, and has voted at ${votedTo}`);
-    // [REC-4] The replica may have requested the next view. It enters that view on the others' requests, and does not request it again.
+    // [REC-4] The replica may have requested the next view.
+    // It enters that view on the others' requests, and does not request it again.
     if (givenUp > view + 1)
       fail('readmitted-above-votes', `node-${replica} votes again above view ${view}, and has asked for ${givenUp}`);
   }
@@ -254,7 +264,10 @@ export class Checks {
     mustBeDurable(replica, message, this.#durable(replica), { ballots: this.#ballots, protocol });
   }
 
-  /** Checks a prepare or a commit against the views that the replica has left, the base of its view, and its earlier votes. */
+  /**
+   * Checks a prepare or a commit against the views that the replica has left, the base of its view,
+   * and its earlier votes.
+   */
   #vote(replica: ReplicaId, vote: Omit<Vote, 'epoch'> & { readonly epoch: number }): void {
     const { kind: phase, epoch, view, height, hash } = vote;
     const said = this.#said[replica]!;
@@ -285,7 +298,9 @@ export class Checks {
     votes.set(position, what);
   }
 
-  /** Returns what an honest replica signed at a position, if anything. Example: `prepare 1 2` for view 1 and height 2. */
+  /**
+   * Returns what an honest replica signed at a position, if anything. Example: `prepare 1 2` for view 1 and height 2.
+   */
   signedBy(replica: ReplicaId, position: string): string | undefined {
     return this.#said[replica]!.votes.get(position);
   }
@@ -395,7 +410,10 @@ export class Checks {
     this.followed(replica, block);
   }
 
-  /** Checks a block that an honest replica received with its proof. If only a liar counted the votes, the block may be new here. */
+  /**
+   * Checks a block that an honest replica received with its proof.
+   * If only a liar counted the votes, the block may be new here.
+   */
   followed(replica: ReplicaId, block: Block): void {
     const { height } = block.header;
     const before = this.#blocks.get(height);

@@ -27,7 +27,9 @@ interface Rules {
   readonly protocol: Protocol | undefined;
 }
 
-/** Fails if a crash now could take away what this pledge promises (PBFT-P-1, PBFT-C-1, PBFT-VC-2, PBFT-CP-1, PBFT-PP-6). */
+/**
+ * Fails if a crash now could take away what this pledge promises (PBFT-P-1, PBFT-C-1, PBFT-VC-2, PBFT-CP-1, PBFT-PP-6).
+ */
 export function mustBeDurable(
   replica: ReplicaId,
   message: ReplicaMessage,
@@ -67,7 +69,10 @@ function isLocked(vote: ViewAndHeight, lock: Bytes | null): boolean {
   return !isRefusal(held) && !isAbove(vote, held);
 }
 
-/** True if the guard has a mark for this checkpoint, or has displaced that mark. The guard keeps few marks, and after a lost log many checkpoints are signed in a row. */
+/**
+ * True if the guard has a mark for this checkpoint, or has displaced that mark. The guard keeps few marks, and after a
+ * lost log many checkpoints are signed in a row.
+ */
 function isMarked({ checkpoints }: Marks, height: number): boolean {
   if (checkpoints.length === checkpointsMax && checkpoints[0]!.height > height) return true;
   return checkpoints.some((mark) => mark.height === height);

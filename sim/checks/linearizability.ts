@@ -41,7 +41,10 @@ export class Linearizability {
     return this.#answered;
   }
 
-  /** [CFT-RP-1] Fails if a read point is older than its request, or above `decided`, which is the head of the answering replica. */
+  /**
+   * [CFT-RP-1] Fails if a read point is older than its request, or above `decided`,
+   * which is the head of the answering replica.
+   */
   answers(replica: number, answers: readonly ReadAnswer[], decided: number): void {
     for (const answer of answers) {
       const head = this.#reads.get(answer.id);

@@ -83,8 +83,9 @@ export class ModelChecks {
 
   /** Learns the parents of the stored blocks, and checks the end of a quarantine. */
   stepped(node: number, { records, readmit, ended }: Pick<Ready, 'records' | 'readmit' | 'ended'>): void {
+    // A core has encoded it.
     for (const record of records)
-      if (record.type === 'block') this.#block(record).parent ??= this.#parentOf(decodeHeader(record.bytes.header)!); // a core has encoded it
+      if (record.type === 'block') this.#block(record).parent ??= this.#parentOf(decodeHeader(record.bytes.header)!);
     if (this.#isFaulty(node)) return;
     const answersAre = (fits: (height: number) => boolean) =>
       this.#isQuorum((other) => fits(this.#quarantines.get(node)?.get(other) ?? Infinity));
@@ -210,7 +211,10 @@ export class ModelChecks {
     return horizonAbove(asHeight(height), this.#document.parameters);
   }
 
-  /** Returns the votes for a block in a view. Null, the lock of a member that has prepared nothing, gives the start block. */
+  /**
+   * Returns the votes for a block in a view.
+   * Null, the lock of a member that has prepared nothing, gives the start block.
+   */
   #at(position: VotedBlock | null): Votes {
     if (position === null) return this.#start;
     const { view, height } = position;

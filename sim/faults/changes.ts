@@ -57,7 +57,9 @@ export function drawChanges(
   return faults;
 }
 
-/** Returns the faults, followed by the changes. A permanently deaf replica receives nothing from the spare nodes either. */
+/**
+ * Returns the faults, followed by the changes. A permanently deaf replica receives nothing from the spare nodes either.
+ */
 export function withChanges(faults: readonly Fault[], changes: readonly Fault[], n: number): Fault[] {
   if (changes.length === 0) return [...faults];
   const spare = Array.from({ length: SPARE_NODES }, (_, i) => n + i);
@@ -101,7 +103,10 @@ export class Changes {
     if (bundle !== null) this.#cluster.submitToAll(bundle);
   }
 
-  /** Returns a control transaction that a quorum has signed: the hostile operator's removal if that is possible, or else a new limit. */
+  /**
+   * Returns a control transaction that a quorum has signed:
+   * the hostile operator's removal if that is possible, or else a new limit.
+   */
   signed(random: Random): Bytes {
     const node = this.#hostile;
     const isRemoved = node !== null && this.hasHostile && this.#mayGo(node);
@@ -115,7 +120,10 @@ export class Changes {
     return this.#operators.epoch.members.some((member) => member.name === name && member.operatorKey !== undefined);
   }
 
-  /** [EPO-3] From now on this node's operator changes its own address whenever it may. It submits to the nodes `through`, or else to all. */
+  /**
+   * [EPO-3] From now on this node's operator changes its own address whenever it may.
+   * It submits to the nodes `through`, or else to all.
+   */
   makeHostile(node: number, through?: readonly number[]): void {
     this.#hostile = node;
     let last: { readonly epoch: number; readonly bundle: SignedBundle } | null = null;
@@ -177,8 +185,8 @@ export class Changes {
   }
 
   /**
-   * [EPO-3] Returns a random set of exactly as many signers as the policy needs. If the affected member's operator is enough, sometimes
-   * returns only that one.
+   * [EPO-3] Returns a random set of exactly as many signers as the policy needs. If the affected member's operator is
+   * enough, sometimes returns only that one.
    */
   #signers(random: Random, own?: number): readonly number[] {
     const { epoch } = this.#operators;
@@ -197,7 +205,10 @@ export class Changes {
     return { signatures: random.chance(0.2) ? 'quorum' : random.between(f + 1, operators) } as const;
   }
 
-  /** Returns the changes that remove this member. They also reset the policy if the remaining operators could not meet it. */
+  /**
+   * Returns the changes that remove this member.
+   * They also reset the policy if the remaining operators could not meet it.
+   */
   #removal(node: number): Change[] {
     const { epoch } = this.#operators;
     const name = `node-${node}`;
@@ -222,8 +233,9 @@ export class Changes {
   }
 
   /**
-   * Returns a change to another protocol, or null. Only runs that begin in crash-fault mode change it, because only PBFT tolerates liars.
-   * Only runs that begin with Cheap Paxos return to it, because they have a period in which all mains are healthy (run.ts).
+   * Returns a change to another protocol, or null. Only runs that begin in crash-fault mode change it, because only
+   * PBFT tolerates liars. Only runs that begin with Cheap Paxos return to it,
+   * because they have a period in which all mains are healthy (run.ts).
    */
   #protocol(pick: number): Change | null {
     const { genesis } = this.#cluster;
@@ -241,7 +253,10 @@ export class Changes {
     return protocol === undefined ? null : { change: 'set-protocol', protocol };
   }
 
-  /** [APP-28] Returns the next version of the application, as a repair or from the next block. Null in half of the calls. */
+  /**
+   * [APP-28] Returns the next version of the application, as a repair or from the next block.
+   * Null in half of the calls.
+   */
   #app(random: Random): Change | null {
     const { epoch } = this.#operators;
     if (random.chance(0.5)) return null;

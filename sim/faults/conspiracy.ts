@@ -29,13 +29,15 @@ import { forged, Rivals } from './rivals.ts';
 const epoch = asEpoch(0);
 /** Old messages that are kept for replay. */
 const SAID_MAX = 200;
-/** Limits the crashes that the adversary causes. Each restart retransmits votes, and each vote may cause another crash. */
+/**
+ * Limits the crashes that the adversary causes. Each restart retransmits votes, and each vote may cause another crash.
+ */
 const CUTS_MAX = 200;
 
 /**
- * As primary, a liar proposes different chains to two halves of the cluster. The liars echo every honest vote, hide their certificates in
- * view-changes, and replay old messages. They also open a view with two sets of view-changes. All their messages are well formed and
- * correctly signed.
+ * As primary, a liar proposes different chains to two halves of the cluster. The liars echo every honest vote, hide
+ * their certificates in view-changes, and replay old messages. They also open a view with two sets of view-changes. All
+ * their messages are well formed and correctly signed.
  */
 export class Conspiracy {
   readonly #cluster: Cluster;
@@ -171,7 +173,10 @@ export class Conspiracy {
     );
   }
 
-  /** [PBFT-NV-1] Once a quorum requests its view, a lying primary opens it twice. Some replicas get the view-changes with the oldest certificates. */
+  /**
+   * [PBFT-NV-1] Once a quorum requests its view, a lying primary opens it twice.
+   * Some replicas get the view-changes with the oldest certificates.
+   */
   #note(from: number, message: ViewChange): void {
     const { view } = message;
     const asked = this.#asked.get(view) ?? new Map<number, ViewChange>();

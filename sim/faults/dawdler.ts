@@ -14,8 +14,8 @@ import type { Cluster } from '../world/cluster.ts';
 
 /**
  * Constant: releases all waiting bundles every `ms`.
- * Adaptive: the same, as late as possible without being replaced. Unlike a real attacker, it reads the other replicas' measurements.
- * Trickle: releases one bundle every `ms`.
+ * Adaptive: the same, as late as possible without being replaced. Unlike a real attacker, it reads the other replicas'
+ * measurements. Trickle: releases one bundle every `ms`.
  * Censor: drops the bundles of the first client that it sees.
  */
 export type Dawdling =
@@ -23,7 +23,10 @@ export type Dawdling =
   | { readonly how: 'adaptive' }
   | { readonly how: 'censor' };
 
-/** The adaptive primary's first delay, its longest delay in timeouts, and the share of the allowed lateness that it uses. */
+/**
+ * The adaptive primary's first delay, its longest delay in timeouts,
+ * and the share of the allowed lateness that it uses.
+ */
 const ADAPTIVE_MS_MIN = 5;
 const ADAPTIVE_TIMEOUTS_MAX = 4;
 const DARES = 0.6;

@@ -17,7 +17,10 @@ const LIMITS = { bytesMax: PAYLOAD_BYTES_MAX, depthMax: 8, valuesMax: PAYLOAD_BY
 /** The probabilities that one more field of the same message is false. Each liar has one. */
 const ONE_MORE = [0, 0.25, 0.8];
 
-/** Makes this replica falsify messages from now on. The period, the receiver and the kind of a message determine the lie. */
+/**
+ * Makes this replica falsify messages from now on.
+ * The period, the receiver and the kind of a message determine the lie.
+ */
 export function falsifyIn(cluster: Cluster, liar: number, seed: number): void {
   const { tamper } = cluster;
   const habits = new Random(seed);
@@ -37,7 +40,9 @@ export function falsifyIn(cluster: Cluster, liar: number, seed: number): void {
   };
 }
 
-/** Returns the message with one false field, or sometimes more. Null if the receiver's decoder would refuse the result. */
+/**
+ * Returns the message with one false field, or sometimes more. Null if the receiver's decoder would refuse the result.
+ */
 export function falsified(
   message: ReplicaMessage,
   parameters: Parameters,

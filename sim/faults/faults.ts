@@ -52,8 +52,8 @@ export type Fault = Timed &
     | { readonly kind: 'narrow-path'; readonly side: readonly number[] }
     | { readonly kind: 'isolation'; readonly node: number }
     /**
-     * Crashes at `at`, or when a write next reaches `point`, which may never happen. 'primary' means the leader of the latest view at that
-     * time, because the others must cope with its unfinished work.
+     * Crashes at `at`, or when a write next reaches `point`, which may never happen. 'primary' means the leader of the
+     * latest view at that time, because the others must cope with its unfinished work.
      */
     | ({
         readonly kind: 'crash';
@@ -71,7 +71,9 @@ export type Fault = Timed &
     | { readonly kind: 'wrong-clocks'; readonly side: readonly number[]; readonly ms: number }
     | { readonly kind: 'stall'; readonly node: number }
     | Forgetting
-    /** From then on a second host runs with its key, from a copy of its disk, and every peer talks to one of the two. */
+    /**
+     * From then on a second host runs with its key, from a copy of its disk, and every peer talks to one of the two.
+     */
     | { readonly kind: 'twin'; readonly node: number }
     /** No write completes until the fault ends. */
     | { readonly kind: 'disk-stall'; readonly node: number }
@@ -121,7 +123,10 @@ type Forgetting = {
     }
   /** The log is lost, but not the sign-state. The replica starts with an empty log (REC-6). */
   | { readonly kind: 'lost-log' }
-  /** The whole disk silently returns to its state at `copiedAt`. The replica may notice (REC-9); otherwise the operator does when the fault ends. */
+  /**
+   * The whole disk silently returns to its state at `copiedAt`. The replica may notice (REC-9);
+   * otherwise the operator does when the fault ends.
+   */
   | { readonly kind: 'rollback'; readonly copiedAt: number }
 );
 
@@ -175,7 +180,9 @@ const LATE_SWARM: Readonly<Record<LateKind, readonly [number, number]>> = {
 };
 type LateKind = 'disk-stall' | 'slow-primary' | 'narrow-path';
 
-/** In bytes per ms. The lowest rates are below what synod is made for, so that the few bundles of a run fill them too. */
+/**
+ * In bytes per ms. The lowest rates are below what synod is made for, so that the few bundles of a run fill them too.
+ */
 const UPLINK_RATES = [40, 150, 625, 2_500, 12_500];
 
 const TRANSFERS_PER_MINUTE = [1, 30] as const;
@@ -265,7 +272,10 @@ export function drawForgetting(random: Random, { n, f, ms }: Swarm, others: read
   return faults;
 }
 
-/** [CFT-H-1] Draws leadership transfers for half of the crash-fault runs that have a leader. Needs separate random numbers. */
+/**
+ * [CFT-H-1] Draws leadership transfers for half of the crash-fault runs that have a leader.
+ * Needs separate random numbers.
+ */
 export function drawLeadershipTransfers(random: Random, ms: number): Fault[] {
   if (random.chance(0.5)) return [];
   const count = Math.max(1, Math.round((random.between(...TRANSFERS_PER_MINUTE) * ms) / 60_000));
@@ -277,8 +287,8 @@ export function drawLeadershipTransfers(random: Random, ms: number): Fault[] {
 }
 
 /**
- * [BLK-4] [BLK-9] In one run out of four, one or more clocks are wrong by hours or weeks, which is longer than a run. Every replica
- * restarts before and after the clocks are corrected. Needs separate random numbers.
+ * [BLK-4] [BLK-9] In one run out of four, one or more clocks are wrong by hours or weeks, which is longer than a run.
+ * Every replica restarts before and after the clocks are corrected. Needs separate random numbers.
  */
 export function drawWrongClocks(random: Random, { n, ms }: Pick<Swarm, 'n' | 'ms'>): Fault[] {
   if (!random.chance(0.25)) return [];
@@ -298,7 +308,10 @@ export function drawWrongClocks(random: Random, { n, ms }: Pick<Swarm, 'n' | 'ms
   return faults.filter(({ at }) => at + 20 <= ms);
 }
 
-/** Draws trouble on all links that follows the other faults. If f allows another liar, one remains when the trouble ends. */
+/**
+ * Draws trouble on all links that follows the other faults.
+ * If f allows another liar, one remains when the trouble ends.
+ */
 export function drawLongTrouble(
   random: Random,
   { n, f, ms, liars }: Swarm,
@@ -317,7 +330,10 @@ export function drawLongTrouble(
   return [trouble, { kind: 'shirker', at: ms + lasts, lasts: null, node }];
 }
 
-/** Draws the faults around the core. `granted` is the number of clients of a closed chain, or 0. Needs separate random numbers. */
+/**
+ * Draws the faults around the core. `granted` is the number of clients of a closed chain, or 0.
+ * Needs separate random numbers.
+ */
 export function drawAroundCore(
   random: Random,
   { n, f, ms, liars, granted, hasOperators }: Swarm & { readonly granted: number; readonly hasOperators: boolean },

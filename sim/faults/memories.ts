@@ -31,7 +31,9 @@ export class Memories {
   /** For each replica that lost its log: the height up to which it may have held rare copies of blocks. */
   readonly #lostBelow = new Map<number, number>();
 
-  /** @param f how many replicas may be faulty at once @param boot starts a replica, unless another fault keeps it down */
+  /**
+   * @param f how many replicas may be faulty at once @param boot starts a replica, unless another fault keeps it down
+   */
   constructor(cluster: Cluster, faults: readonly Fault[], f: number, boot: (id: number) => void) {
     this.#cluster = cluster;
     this.#f = f;

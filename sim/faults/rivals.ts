@@ -86,7 +86,10 @@ export class Rivals {
   }
 }
 
-/** Returns the block with its time one millisecond later. The result is invalid, because its log root is unchanged (`Rivals` builds valid blocks). */
+/**
+ * Returns the block with its time one millisecond later. The result is invalid, because its log root is unchanged
+ * (`Rivals` builds valid blocks).
+ */
 export function spoilt(block: Block): Block {
   const header = { ...block.header, time: asWallTime(block.header.time + 1) };
   const headerBytes = encodeHeader(header);

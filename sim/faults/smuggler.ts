@@ -72,7 +72,10 @@ export function smuggle(cluster: Cluster, liar: number, how: Smuggling): void {
   if (how === 'twice') signTwice(cluster, liar);
 }
 
-/** Gives the liar and the primary a bundle with one signature, and the others a second one. A cluster with stand-ins accepts both. */
+/**
+ * Gives the liar and the primary a bundle with one signature, and the others a second one.
+ * A cluster with stand-ins accepts both.
+ */
 function signTwice(cluster: Cluster, liar: number): void {
   const { genesis } = cluster;
   const client = new SimClient(genesis, 'smuggler');

@@ -203,8 +203,9 @@ export interface Wallet {
 export const WALLET_LABELS = { waiting: 'waiting', paid: '✓ paid', refused: 'not paid' } as const;
 
 /**
- * Returns the wallet that waits for the latest coin, and that of Eve if the coin is spent twice. A contested coin stays in view.
- * A wallet believes any replica's chain, except that of a liar in PBFT: such a replica cannot show a certificate for an invented block.
+ * Returns the wallet that waits for the latest coin, and that of Eve if the coin is spent twice. A contested coin stays
+ * in view. A wallet believes any replica's chain, except that of a liar in PBFT: such a replica cannot show a
+ * certificate for an invented block.
  */
 export function walletsAt(run: Run, at: number, among: (id: number) => boolean = () => true): Wallet[] {
   const decisions = run.decisions.filter(

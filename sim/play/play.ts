@@ -238,7 +238,10 @@ class Player {
     };
   }
 
-  /** The height of the first fork, if any. In Cheap Paxos a lying main counts too, because it may be one of only two, and a client believes it. */
+  /**
+   * The height of the first fork, if any.
+   * In Cheap Paxos a lying main counts too, because it may be one of only two, and a client believes it.
+   */
   get #forkedAt(): number | undefined {
     if (this.#script.protocol !== 'cheap-paxos' || this.#thief.invented.size === 0)
       return this.#cluster.checks.forks[0]?.height;
@@ -336,7 +339,10 @@ class Player {
     }
   }
 
-  /** Notes the message. A promise counts once for each ballot, whatever it reports, and a proposal is the primary's prepare. */
+  /**
+   * Notes the message. A promise counts once for each ballot, whatever it reports,
+   * and a proposal is the primary's prepare.
+   */
   #isRepeat(way: string, message: ReplicaMessage | ReplicaPledge): boolean {
     const { kind } = message;
     if (kind === 'status') return false;

@@ -31,7 +31,10 @@ export interface RaceCounts {
   /** From the payment's arrival at Alice's replica until that has decided it. */
   readonly ms: number;
   readonly isDone: boolean;
-  /** The message delays and the synced writes in sequence that make up this time. They mean nothing if a timer had to run out. */
+  /**
+   * The message delays and the synced writes in sequence that make up this time.
+   * They mean nothing if a timer had to run out.
+   */
   readonly delays: number;
   readonly writes: number;
   /** Once for each recipient, without heartbeats and repeats. */

@@ -9,7 +9,10 @@ import { isByzantine, isProtocol, membersMin, type Protocol, protocols } from '.
 
 export const SCRIPT_LIMITS = { characters: 4_096, acts: 100, replicas: 7, ms: 60_000, seed: 0xffff_ffff } as const;
 
-/** The last field of a link. Raise it in a release whose runs differ, so that a link never shows another run than its author saw. */
+/**
+ * The last field of a link. Raise it in a release whose runs differ,
+ * so that a link never shows another run than its author saw.
+ */
 const VERSION = 2;
 
 /** The number of replicas that each verb names. docs/learn/playground.md explains the verbs. */

@@ -130,7 +130,10 @@ export class Thief {
     return [this.#alice.double((bundles[0] && paymentIn(bundles[0]).coin) ?? undefined)];
   }
 
-  /** Returns the rival of a crash-fault value, always the same one. Such a value does not commit to the log, so other bundles make another valid value. */
+  /**
+   * Returns the rival of a crash-fault value, always the same one. Such a value does not commit to the log, so other
+   * bundles make another valid value.
+   */
   #other(value: Block): Block {
     const known = this.#others.get(toHex(value.hash));
     if (known !== undefined) return known;

@@ -106,7 +106,10 @@ function draw<Values extends Record<string, readonly unknown[]>>(random: Random,
   return Object.fromEntries(Object.entries(values).map(([field, list]) => [field, random.pick(list)])) as Drawn<Values>;
 }
 
-/** Half of the lies are told by everybody and all the time. Their effect shows most clearly, and the search can refine them later. */
+/**
+ * Half of the lies are told by everybody and all the time.
+ * Their effect shows most clearly, and the search can refine them later.
+ */
 const drawLie = (random: Random): Lie => ({
   ...draw(random, LIE_VALUES),
   ...(random.chance(1 / 2) && ({ by: 'all', role: 'any', rotateMs: 0, spellMs: 0 } as const)),
@@ -125,12 +128,16 @@ export function vary(random: Random, { setting, lies }: Attack, other: Attack): 
   };
   if (random.chance(0.2)) return { setting: redrawn(setting, draw(random, SETTING_VALUES)), lies };
   const [chosen, ...rest] = random.shuffled(lies);
-  if (random.chance(0.55)) return { setting, lies: [...rest, redrawn(chosen!, draw(random, LIE_VALUES))] }; // an attack has a lie
+  // An attack has a lie.
+  if (random.chance(0.55)) return { setting, lies: [...rest, redrawn(chosen!, draw(random, LIE_VALUES))] };
   if (lies.length === LIES_MAX || (rest.length > 0 && random.chance(0.25))) return { setting, lies: rest };
   return { setting, lies: [...lies, random.chance(0.5) ? random.pick(other.lies) : drawLie(random)] };
 }
 
-/** Returns the attack in a parsed script, or a sentence that names the wrong field. A number may be any in the range of its list. */
+/**
+ * Returns the attack in a parsed script, or a sentence that names the wrong field.
+ * A number may be any in the range of its list.
+ */
 export function attackIn(script: unknown): Attack | string {
   const { setting, lies } = (script ?? {}) as Partial<Attack>; // checked below
   if (!Array.isArray(lies) || lies.length > LIES_MAX) return `lies: a list of at most ${LIES_MAX} lies`;

@@ -29,7 +29,10 @@ import type { Cluster } from '../world/cluster.ts';
 import { standInKey } from '../world/signatures.ts';
 import { type Lie, SUBJECTS } from './attack.ts';
 
-/** A lie makes no more bundles while the faulty member's sockets or pool hold this many bytes. That bounds the time of a trial. */
+/**
+ * A lie makes no more bundles while the faulty member's sockets or pool hold this many bytes.
+ * That bounds the time of a trial.
+ */
 const BACKLOG_BYTES_MAX = 2 << 20;
 /** The least time between two acts for each byte of their bundles, in ms: 1 MB a second for each lie and member. */
 const MS_PER_BYTE = 1e-3;
@@ -55,7 +58,8 @@ export class Liars {
       for (const lie of lies) this.#repeat(liar, lie);
     }
     if (lies.some(({ how }) => how === 'change-address'))
-      new Changes(cluster, { broken: new Set(faulty), realSignatures: false }).makeHostile(faulty[0]!, faulty); // f is at least 1
+      // F is at least 1.
+      new Changes(cluster, { broken: new Set(faulty), realSignatures: false }).makeHostile(faulty[0]!, faulty);
   }
 
   /** True if this member tells the lie now. */
@@ -97,7 +101,10 @@ export class Liars {
     return null;
   }
 
-  /** Returns the report of distances with this lie in it. Every peer gets the same report, because a move needs the belief of the primary and of its successors. */
+  /**
+   * Returns the report of distances with this lie in it. Every peer gets the same report, because a move needs the
+   * belief of the primary and of its successors.
+   */
   #falseDistances(lie: Lie, message: ReplicaMessage): ReplicaMessage {
     if (message.kind !== 'distances') return message;
     if (lie.how === 'claim-users') return { ...message, load: 2 ** 40, mayLead: true };

@@ -28,7 +28,9 @@ import type { AttackResult } from './trial.ts';
 export const BOUNDS = ['wait', 'slowed', 'deposed'] as const;
 export type ProgressBound = (typeof BOUNDS)[number];
 
-/** The attacks that are kept for each bound. No two have the same setting, so that one network does not take all trials. */
+/**
+ * The attacks that are kept for each bound. No two have the same setting, so that one network does not take all trials.
+ */
 const KEPT_MAX = 8;
 /** The share of attacks that are drawn anew. */
 const FRESH_SHARE = 1 / 3;

@@ -33,11 +33,17 @@ export interface AttackResult {
   readonly harm: { readonly wait: number; readonly slowed: number; readonly deposed: number };
   /** The longest time for which one bundle was its member's oldest. */
   readonly waitMs: number;
-  /** The users' rate as a share of their rate without lies, their median wait, and its limit. Null if the load saturates the links. */
+  /**
+   * The users' rate as a share of their rate without lies, their median wait, and its limit.
+   * Null if the load saturates the links.
+   */
   readonly rateShare: number;
   readonly medianMs: number;
   readonly medianMsMax: number | null;
-  /** How often an honest primary lost the lead, or a faulty one got it back, except by a move that shortens the users' way. */
+  /**
+   * How often an honest primary lost the lead, or a faulty one got it back,
+   * except by a move that shortens the users' way.
+   */
   readonly depositions: number;
   readonly primaries: readonly number[];
 }
@@ -89,13 +95,14 @@ function stageOf(
 }
 
 /**
- * [PLACE-3] Returns a list that fills with the members that rightly transfer leadership: by the true distances, the move's target is more central than
- * the honest primary that began the move, or nearer to the users.
+ * [PLACE-3] Returns a list that fills with the members that rightly transfer leadership: by the true distances, the
+ * move's target is more central than the honest primary that began the move, or nearer to the users.
  */
 function watchMoves(cluster: Cluster, { layout }: AttackSetting, users: readonly number[]): number[] {
   const { watch } = cluster;
   const wayTo = (primary: number) =>
-    users.reduce((sum, member) => sum + (member === primary ? 0 : cluster.network.distanceMs!(member, primary)), 0); // stageOf has set it
+    // stageOf has set it
+    users.reduce((sum, member) => sum + (member === primary ? 0 : cluster.network.distanceMs!(member, primary)), 0);
   const isBetter = (to: number, from: number) => LAYOUTS[layout](to) < LAYOUTS[layout](from) || wayTo(to) < wayTo(from);
   const movers: number[] = [];
   let target: number | null = null;
@@ -113,7 +120,10 @@ function watchMoves(cluster: Cluster, { layout }: AttackSetting, users: readonly
 
 const usualBySetting = new Map<string, Served>();
 
-/** Returns what the users get without lies. The median is the longer one of two runs: the faulty members are idle, or down. */
+/**
+ * Returns what the users get without lies. The median is the longer one of two runs:
+ * the faulty members are idle, or down.
+ */
 function usualIn(setting: AttackSetting): Served {
   const known = usualBySetting.get(JSON.stringify(setting));
   if (known !== undefined) return known;
@@ -126,7 +136,10 @@ function usualIn(setting: AttackSetting): Served {
   return usual;
 }
 
-/** True if a faulty backup can seem far, while a far or slow primary makes its vote seem necessary. SECURITY.md has a longer limit for that. */
+/**
+ * True if a faulty backup can seem far, while a far or slow primary makes its vote seem necessary.
+ * SECURITY.md has a longer limit for that.
+ */
 function imitatesDistance({ setting, lies }: Attack): boolean {
   const has = (...kinds: string[]) => lies.some(({ how, subject }) => kinds.includes(`${how} ${subject}`));
   const isSlow = setting.layout === 'one-far' || has('delay proposals', 'withhold proposals');
@@ -134,7 +147,10 @@ function imitatesDistance({ setting, lies }: Attack): boolean {
 }
 
 export interface TrialOptions {
-  /** True ends the trial early if the attack has done nearly no harm by then. The search saves two thirds of its time that way. */
+  /**
+   * True ends the trial early if the attack has done nearly no harm by then.
+   * The search saves two thirds of its time that way.
+   */
   readonly isHasty?: boolean;
   /** The class of the replicas, with a planted bug. */
   readonly Replica?: typeof SimReplica;
@@ -151,7 +167,9 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
   const { primaries } = load;
   const began = cluster.now;
   const waitMsBehind = (faultyPrimaries: number) => waitMsMax({ timeoutMs: T, faultyPrimaries, n, bytes });
-  /** How near an honest backup has come to suspecting an honest primary, from 0 to 1. That shows the search a direction. */
+  /**
+   * How near an honest backup has come to suspecting an honest primary, from 0 to 1. That shows the search a direction.
+   */
   let suspicion = 0;
   const look = () => {
     for (const { id, core } of faulty.includes(cluster.primary) ? [] : cluster.nodes) {
@@ -163,13 +181,15 @@ export function tryAttack(attack: Attack, { isHasty = false, Replica }: TrialOpt
 
   /** Runs the cluster for this time, and returns the harm so far. */
   const measure = (ms: number): AttackResult => {
-    const timeoutsMin = faulty.includes(primaries.at(-1)!) && imitatesDistance(attack) ? SLOWED.imitatedTimeouts : 1; // never empty
+    // Never empty.
+    const timeoutsMin = faulty.includes(primaries.at(-1)!) && imitatesDistance(attack) ? SLOWED.imitatedTimeouts : 1;
     const { rate, medianMs } = load.measure(ms);
     const medianMsMax = isSaturated ? null : Math.max(timeoutsMin * T, SLOWED.medianFactorMax * usual.medianMs);
     const rateShare = rate / (isSaturated ? usual.rate : BUNDLES_PER_SECOND);
     const isDeposition = (primary: number, i: number) =>
       i > 0 && (!faulty.includes(primaries[i - 1]!) || (faulty.includes(primary) && primaries.indexOf(primary) < i));
-    const losers = primaries.flatMap((primary, i) => (isDeposition(primary, i) ? primaries[i - 1]! : [])); // i is above 0
+    // I is above 0.
+    const losers = primaries.flatMap((primary, i) => (isDeposition(primary, i) ? primaries[i - 1]! : []));
     for (const mover of movers) if (losers.includes(mover)) losers.splice(losers.indexOf(mover), 1);
     const depositions = losers.length;
     const mayReadmit = lies.some(({ how }) => how === 'claim-quarantine');

@@ -12,7 +12,9 @@ import type { Cluster } from '../world/cluster.ts';
 
 /** Ends a run that hangs. Under PBFT, waits.ts fails much sooner if a bundle waits too long. */
 export const LIVENESS_MS_MAX = 300_000;
-/** The blocks that a member misses. The largest number exceeds every retention and checkpoint interval that is drawn. */
+/**
+ * The blocks that a member misses. The largest number exceeds every retention and checkpoint interval that is drawn.
+ */
 const MISSED_BLOCKS = [2, 10, 80];
 /** The others may lack a quorum while a member is away. */
 const AWAY_MS_MAX = 4_000;
@@ -45,7 +47,10 @@ export function checkReturn(cluster: Cluster, healed: readonly number[], random:
   fail('member-returns', `node-${away} is at height ${cluster.height(away)} of ${chain.size} while clients go on`);
 }
 
-/** Fails unless a change that a quorum has signed is decided. A hostile operator first gets the time to end the epoch alone. */
+/**
+ * Fails unless a change that a quorum has signed is decided.
+ * A hostile operator first gets the time to end the epoch alone.
+ */
 export function checkChange(cluster: Cluster, changes: Changes, courier: Courier, random: Random): void {
   const { epoch } = cluster.latestEpoch;
   const control = changes.signed(random);

@@ -42,7 +42,10 @@ interface Step {
 
 type Note = (what: string, run: Step['run']) => void;
 
-/** Runs a seed as `simulate` does. If the seed is a multiple of ten, the real log then replays the history of every disk. */
+/**
+ * Runs a seed as `simulate` does.
+ * If the seed is a multiple of ten, the real log then replays the history of every disk.
+ */
 export async function simulateWithLog(options: SimulationOptions, open = openLogStore): Promise<RunResult> {
   if (options.seed % REAL_LOG_ONE_IN !== 0) return simulate(options);
   const steps: Step[] = [];
@@ -93,7 +96,10 @@ class RealLog {
     this.#store = null;
   }
 
-  /** Ends the process without a warning, and starts the next one. `floor` is the number of the write that the guard remembers. */
+  /**
+   * Ends the process without a warning, and starts the next one.
+   * `floor` is the number of the write that the guard remembers.
+   */
   async restart(floor: number, retain: number): Promise<RecoveredLog> {
     // The old process keeps the old store, so none of its writes arrives late.
     this.#disk = this.#disk.copy();

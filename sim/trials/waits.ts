@@ -13,13 +13,19 @@ import { fail } from '../failure.ts';
 import { nodeOf } from '../membership.ts';
 import type { Cluster } from '../world/cluster.ts';
 
-/** The bound holds only after SETTLED_TIMEOUTS. Most runs are over by then, so the check already begins after this many blocks. */
+/**
+ * The bound holds only after SETTLED_TIMEOUTS.
+ * Most runs are over by then, so the check already begins after this many blocks.
+ */
 const SETTLED_BLOCKS = 10;
 
 /** From now on, fails the run if a bundle waits too long. `faulty` may change while the run goes on. */
 export function watchWaits(cluster: Cluster, faulty: ReadonlySet<number>): void {
   const began = { at: cluster.now, height: cluster.chain.size };
-  /** By node: its oldest bundle, since when it is that, and the most members that were faulty or away at once since then. */
+  /**
+   * By node: its oldest bundle, since when it is that,
+   * and the most members that were faulty or away at once since then.
+   */
   const oldest = new Map<number, { readonly digest: string; readonly since: number; away: number }>();
   const look = () => {
     const epoch = cluster.latestEpoch;

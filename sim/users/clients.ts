@@ -173,7 +173,8 @@ export class PatientClient {
     const waiting = this.#open.filter(({ digest }) => this.#service.positionOf(digest) === undefined);
     const isForgotten = this.#knownUntil !== null && this.#knownUntil <= height;
     if (!isForgotten && waiting.every(({ bundle }) => bundle.validUntil > height)) return;
-    // If the session is forgotten (SES-3) or a bundle has expired, the rest cannot be ordered (SES-1). Resend all in a new session.
+    // If the session is forgotten (SES-3) or a bundle has expired, the rest cannot be ordered (SES-1).
+    // Resend all in a new session.
     this.#beginSession();
     for (const open of waiting) {
       open.sequence = ++this.#sequence;

@@ -28,7 +28,10 @@ export interface Served {
 }
 
 interface MemberQueue {
-  /** The undecided bundles by digest, oldest first: when each user came, and the last height at which his bundle is valid. */
+  /**
+   * The undecided bundles by digest, oldest first:
+   * when each user came, and the last height at which his bundle is valid.
+   */
   readonly open: Map<string, { readonly at: number; readonly validUntil: number }>;
   /** Since when the first of them is the oldest. */
   oldestSince: number;

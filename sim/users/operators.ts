@@ -63,7 +63,8 @@ export class Operators {
       payload,
       signatures: epoch.members.flatMap(({ name, operatorKey }) => {
         if (operatorKey === undefined || !by.includes(Number(name.replace('node-', '')))) return [];
-        const key = this.#operatorKeys.get(toHex(operatorKey))!; // every operator key of an epoch was made here, or with the cluster
+        // Every operator key of an epoch was made here, or with the cluster.
+        const key = this.#operatorKeys.get(toHex(operatorKey))!;
         return [{ operatorKey, signature: key.sign(controlSigningBytes(epoch.chainId, digest)) }];
       }),
       joins: joining.map((key) => {

@@ -83,11 +83,17 @@ export interface ClusterOptions extends Pick<Surroundings, 'diskOf'> {
   readonly parameters?: GenesisDocument['parameters'];
   /** Public keys in hex. Default: an open chain. */
   readonly issuers?: string[] | undefined;
-  /** Uses Ed25519, and encodes and decodes every message. Default: stand-in signatures, and messages are passed as objects. */
+  /**
+   * Uses Ed25519, and encodes and decodes every message. Default:
+   * stand-in signatures, and messages are passed as objects.
+   */
   readonly realSignatures?: boolean;
   /** Whether each member has an operator, who may end the epoch. Default: no. */
   readonly operators?: boolean;
-  /** Whether to record `delivered`, `executedAt`, `events`, `refusals` and `evidence`, which grow with time. Default: yes. */
+  /**
+   * Whether to record `delivered`, `executedAt`, `events`, `refusals` and `evidence`, which grow with time.
+   * Default: yes.
+   */
   readonly history?: boolean;
   /** The class of the replicas. A planted bug is a subclass. */
   readonly Replica?: typeof SimReplica;
@@ -144,7 +150,9 @@ export class Cluster {
   tamper: Tamper | null = null;
   /** If set, receives each step's output, that of liars too. */
   watch: ((id: number, ready: Ready) => void) | null = null;
-  /** Replicas that the adversary controls. Their output is not checked. If such a core throws, its process just ends. */
+  /**
+   * Replicas that the adversary controls. Their output is not checked. If such a core throws, its process just ends.
+   */
   readonly byzantine = new Set<number>();
   /** Replicas that unknowingly run on an older disk. The checks allow them to contradict their earlier signatures. */
   readonly rolledBack = new Set<number>();
@@ -437,7 +445,10 @@ export class Cluster {
     }
   }
 
-  /** Starts a second process with this replica's key and an empty disk. The replica then counts as faulty. By default both reach all peers. */
+  /**
+   * Starts a second process with this replica's key and an empty disk. The replica then counts as faulty.
+   * By default both reach all peers.
+   */
   twin(id: number, reaches: Reaches = () => true): SimReplica {
     this.byzantine.add(id);
     const second = this.hosts.add(asReplicaId(id), reaches);
@@ -562,7 +573,8 @@ export class Cluster {
     for (const event of ready.events) {
       if (event.type === 'readmitted') {
         this.readmissions += 1;
-        // [REC-14] Votes above the end of an epoch are void with it. checks/model-checks.ts checks the conditions of that way out.
+        // [REC-14] Votes above the end of an epoch are void with it.
+        // checks/model-checks.ts checks the conditions of that way out.
         if (!this.byzantine.has(id) && ready.ended?.endsQuarantine !== true) this.checks.readmitted(id, event);
       }
       // [REC-3] The key may have voted for any block of the earlier epochs.
@@ -621,7 +633,10 @@ export class Cluster {
     return asHeight(this.nodes[id]!.core === null ? 0 : this.#heights[id]!);
   }
 
-  /** Returns the height at which this replica itself executed a bundle, even before a restart; undefined if it never did. */
+  /**
+   * Returns the height at which this replica itself executed a bundle, even before a restart;
+   * undefined if it never did.
+   */
   executedAt(id: number, bundle: SignedBundle): number | undefined {
     const at = this.positionOf(toHex(bundle.digest));
     return at !== undefined && this.#deliveredEver[id]!.has(at) ? at : undefined;

@@ -250,7 +250,7 @@ export class SimDisk {
     return this.#blocks.get(height)?.find((sibling) => equalBytes(sibling.hash, hash))?.bytes;
   }
 
-  // ---- reads for catch-up (loop/server.ts) ----------------------------------------------------------------------------
+  // ---- reads for catch-up (loop/server.ts) --------------------------------------------------------------------------
 
   readBlock(height: Height, hash: Hash): BlockBytes | undefined {
     return this.block(height, hash);
@@ -304,7 +304,9 @@ export class SimDisk {
     return own ?? this.block(height, decided?.hash ?? asHash(NO_HASH))?.header ?? NO_BYTES;
   }
 
-  /** Returns what a new process finds in this log: the last checkpoint, and the decided and accepted blocks above it. */
+  /**
+   * Returns what a new process finds in this log: the last checkpoint, and the decided and accepted blocks above it.
+   */
   recover(): RecoveredLog {
     const usable = [...this.checkpoints.keys()].filter((height) => height <= this.#head).sort((a, b) => b - a)[0];
     const from = usable ?? 0;

@@ -129,7 +129,10 @@ export class KnownEpochs {
       : [];
   }
 
-  /** [EPO-20] Returns the node's stable checkpoint with its state. Verifies the signatures; the installer verifies the digest. */
+  /**
+   * [EPO-20] Returns the node's stable checkpoint with its state. Verifies the signatures;
+   * the installer verifies the digest.
+   */
   certifiedState(node: SimReplica): FetchedState | null {
     const proof = node.answer({ kind: 'fetch-checkpoint' });
     if (proof?.kind !== 'checkpoint-proof') return null;
@@ -145,7 +148,10 @@ export class KnownEpochs {
     return { certificate, headerBytes, chunks };
   }
 
-  /** [EPO-14] Accepts a request under a former member's key, because the sender is behind. The answers carry their own proofs. */
+  /**
+   * [EPO-14] Accepts a request under a former member's key, because the sender is behind.
+   * The answers carry their own proofs.
+   */
   #ofFormerMember(signed: SignedMessage<ReplicaMessage>, epoch: number): Verified<ReplicaMessage> | null {
     if (!isRequest(signed.message)) return null;
     for (let before = epoch - 1; before >= 0; before--) {

@@ -151,7 +151,9 @@ export class SimGuard {
     return lock === null ? null : certificateIn(lock);
   }
 
-  /** [REC-1] True if the guard may have forgotten signatures, so that the replica must not vote until it is readmitted. */
+  /**
+   * [REC-1] True if the guard may have forgotten signatures, so that the replica must not vote until it is readmitted.
+   */
   get quarantined(): boolean {
     return this.#rules.content.quarantined;
   }

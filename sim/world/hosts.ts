@@ -55,8 +55,8 @@ export class Hosts {
   }
 
   /**
-   * Adds a second host with a copy of the first one's disk, without starting or connecting it. A key's newer connection replaces the older
-   * one, so each peer talks to one host at a time.
+   * Adds a second host with a copy of the first one's disk, without starting or connecting it. A key's newer connection
+   * replaces the older one, so each peer talks to one host at a time.
    */
   double(id: number): SimReplica {
     const { id: name, disk, keyring } = this.#nodes[id]!;

@@ -27,7 +27,7 @@ export class Keyring {
     return guard;
   }
 
-  // ---- while no process runs ------------------------------------------------------------------------------------------
+  // ---- while no process runs ----------------------------------------------------------------------------------------
 
   /** [REC-1] Loses every file, and replaces it with a quarantined one, as `synod repair --readmit` does. */
   lose(): void {

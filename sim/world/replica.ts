@@ -95,7 +95,9 @@ export interface Surroundings {
   writeMs(replica: ReplicaId): number;
   /** `payload`: of the message, if it is encoded already. `bytes`: what the guard lets the replica sign. */
   sign<M extends ReplicaMessage>(replica: ReplicaId, message: M, payload?: Bytes, bytes?: Bytes): Verified<M>;
-  /** Returns the message with its sender's number in this replica's epoch. Null if no member of that epoch has the key. */
+  /**
+   * Returns the message with its sender's number in this replica's epoch. Null if no member of that epoch has the key.
+   */
   heard(replica: SimReplica, signed: SignedMessage<ReplicaMessage>): SignedMessage<ReplicaMessage> | null;
   /** Verifies with protocol/verify/verify.ts. On failure, records the refusal and returns null. */
   verify(replica: ReplicaId, signed: SignedMessage<ReplicaMessage>): Verified<ReplicaMessage> | null;
@@ -164,7 +166,9 @@ export class SimReplica {
   crashes = 0;
   /** The process hangs until then. */
   stalledUntil = 0;
-  /** [DISK-2] True if the node tells its core that its disk is nearly full. A fault sets this, and writes still succeed. */
+  /**
+   * [DISK-2] True if the node tells its core that its disk is nearly full. A fault sets this, and writes still succeed.
+   */
   isDiskLow = false;
   /** The adversary's filter for inputs, if any. */
   inputFilter: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
@@ -581,7 +585,9 @@ export class SimReplica {
     });
   }
 
-  /** Begins the writes of the log and of the guard's file. Either may be durable first, and a crash may come between. */
+  /**
+   * Begins the writes of the log and of the guard's file. Either may be durable first, and a crash may come between.
+   */
   #persist(persister: Persister): void {
     const writing = this.#writing;
     const { records, guard } = persister.begin();

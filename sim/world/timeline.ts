@@ -152,7 +152,10 @@ const isBefore = (a: Planned, b: Planned): boolean => (a.at !== b.at ? a.at < b.
 
 const SAMPLE_MS = 20;
 
-/** Returns the same condition, computed only once in 20 ms of virtual time. It is for conditions that cost more than an event. */
+/**
+ * Returns the same condition, computed only once in 20 ms of virtual time.
+ * It is for conditions that cost more than an event.
+ */
 export function sampled(clock: { readonly now: number }, condition: () => boolean): () => boolean {
   let dueAt = clock.now;
   let held = false;

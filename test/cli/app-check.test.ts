@@ -1,4 +1,5 @@
-// `synod app check` finds planted bugs, and passes correct ledgers. Also the other tools of an author: the log of a failure, and `dev --watch`.
+// `synod app check` finds planted bugs, and passes correct ledgers. Also the other tools of an author:
+// the log of a failure, and `dev --watch`.
 // Suite: long, 60 s.
 
 import { writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// Tests `synod audit`, `synod evidence` and evidence in `synod verify`: which members they accuse after more than f keys forge a fork.
-// Also, a real replica sees a member sign two votes.
+// Tests `synod audit`, `synod evidence` and evidence in `synod verify`: which members they accuse after more than f
+// keys forge a fork. Also, a real replica sees a member sign two votes.
 // Suite: long, 40 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -34,7 +34,7 @@ const epoch = asEpoch(0);
 
 t.setTimeout(0);
 
-// ---- forged chains --------------------------------------------------------------------------------------------------------
+// ---- forged chains --------------------------------------------------------------------------------------------------
 
 /** All keys of a network, and a directory with its genesis document. */
 class Forger {
@@ -330,7 +330,7 @@ t.test('EVD-5: chains that agree, evidence alone, and invalid files', async (t) 
   t.match(await forger.audit(b, forger.path('cut.chain')), { code: 3, stderr: /cut\.chain.*\[chain-file-malformed\]/ });
 });
 
-// ---- later epochs -----------------------------------------------------------------------------------------------------------
+// ---- later epochs ---------------------------------------------------------------------------------------------------
 
 /** The blocks of a history from a height on, preceded by these epoch proofs. */
 async function lateChain(path: string, world: EpochWorld, from: number, links: readonly Uint8Array[]): Promise<string> {
@@ -494,7 +494,7 @@ t.test('EVD-5: a pool of statements accuses nobody for what others have signed',
   t.strictSame(culprits[0]!.proofs[0]!.piece, piece);
 });
 
-// ---- a real replica ---------------------------------------------------------------------------------------------------------
+// ---- a real replica -------------------------------------------------------------------------------------------------
 
 async function freePorts(count: number): Promise<number> {
   // Searches for eight consecutive free ports.

@@ -362,7 +362,8 @@ tap.test(
     }
 
     step(t, 'the backup is restored on another host');
-    // On another host: the passphrase of encrypted keys is not there yet, an archive has changed the modes, and the network is another one.
+    // On another host: the passphrase of encrypted keys is not there yet, an archive has changed the modes,
+    // and the network is another one.
     const passphrase = join(net, 'passphrase');
     writeFileSync(passphrase, 'correct horse');
     t.equal((await synod(['keys', 'encrypt', join(out, 'replica.key'), '--passphrase-file', passphrase])).code, 0);

@@ -1,4 +1,5 @@
-// Tests epoch changes as operators handle them: change files, the plan and the command line. Also tests `synod verify` on later epochs.
+// Tests epoch changes as operators handle them: change files, the plan and the command line.
+// Also tests `synod verify` on later epochs.
 // Suite: long, 60 s.
 
 import { spawn } from 'node:child_process';

@@ -1,4 +1,5 @@
-// `synod restore --history` and `backup --check` on hand-made backups: another member's folder proves nothing by itself.
+// `synod restore --history` and `backup --check` on hand-made backups:
+// another member's folder proves nothing by itself.
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

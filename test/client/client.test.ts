@@ -1,5 +1,5 @@
-// Tests the client SDK against fake replicas with real sockets, handshakes, keys and certificates. Each lying replica is an honest one with
-// one answer replaced.
+// Tests the client SDK against fake replicas with real sockets, handshakes, keys and certificates. Each lying replica
+// is an honest one with one answer replaced.
 
 import t from 'tap';
 import { BundleReceipt, ClientError, connect, Receipt, verifyReceiptFile } from '../../client/index.ts';
@@ -34,7 +34,7 @@ import { block, certificate, filled, keyOf, must, parameters, text } from '../su
 // The timeout for the whole file, on a busy machine.
 t.setTimeout(0);
 
-// ---- connecting -------------------------------------------------------------------------------------------------------
+// ---- connecting -----------------------------------------------------------------------------------------------------
 
 t.test('connects, submits, and returns a self-contained receipt', async (t) => {
   const { log, replicas, connect } = await cluster(t);
@@ -94,7 +94,7 @@ t.test('a client without a key is read-only', async (t) => {
   await client.close();
 });
 
-// ---- submitting -------------------------------------------------------------------------------------------------------
+// ---- submitting -----------------------------------------------------------------------------------------------------
 
 t.test('concurrent transactions share bundles, in order', async (t) => {
   const { log, replicas, connect } = await cluster(t);
@@ -281,7 +281,7 @@ t.test('the caller can choose the session and its first sequence number', async 
   t.equal((await late.submit(text('c'))).height, 2, 'the session goes on behind it');
 });
 
-// ---- faults -----------------------------------------------------------------------------------------------------------
+// ---- faults ---------------------------------------------------------------------------------------------------------
 
 t.test('if the connection to the primary breaks, the bundles in flight go to the other replicas', async (t) => {
   const { log, replicas, events, connect } = await cluster(t);
@@ -364,7 +364,8 @@ t.test('BUD-8: a bundle that the pool reports as dropped is sent again without a
 t.test('if every receipt is slow, nothing is sent twice', async (t) => {
   const { replicas, connect } = await cluster(t);
   const client = await connect({ escalateMs: 20, retryMs: 60 });
-  // Delay the answers until the client has checked its bundle twice. The network is only busy: no replica withholds anything.
+  // Delay the answers until the client has checked its bundle twice. The network is only busy:
+  // no replica withholds anything.
   const { onSubmit } = replicas[0]!;
   replicas[0]!.onSubmit = (...submitted) => void setTimeout(() => onSubmit(...submitted), 150);
   for (const name of ['a', 'b', 'c', 'd']) await client.submit(text(name));
@@ -649,7 +650,7 @@ t.test('close() with work in progress', async (t) => {
   await until(() => replicas.every(({ apis }) => apis.size === 0));
 });
 
-// ---- following --------------------------------------------------------------------------------------------------------
+// ---- following ------------------------------------------------------------------------------------------------------
 
 t.test('follow covers any range of heights, and waits for future blocks', async (t) => {
   const { log, connect } = await cluster(t);
@@ -828,7 +829,8 @@ t.test('a replica that lies in a stream is replaced, and no false block is deliv
     const client = await connect();
     for (const replica of replicas.slice(0, 3))
       replica.changesBlock = (honest, made) => (made.header.height === at ? told(honest, made) : honest);
-    // A quorum signs this fork, so only the parent hashes reveal it. Three of four replicas lie, and the client finds the fourth.
+    // A quorum signs this fork, so only the parent hashes reveal it.
+    // Three of four replicas lie, and the client finds the fourth.
     const blocks = await take(client.follow({ from: 1, to: 9 }));
     t.same(
       blocks.map(({ hash }) => toHex(hash)),

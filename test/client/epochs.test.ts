@@ -1,5 +1,5 @@
-// The client across membership changes: it fetches epoch proofs from any node, rejects false ones, and continues with the next members.
-// Receipts and streams cross epochs too.
+// The client across membership changes: it fetches epoch proofs from any node, rejects false ones, and continues with
+// the next members. Receipts and streams cross epochs too.
 // Suite: long, every Node, 10 s.
 
 import t from 'tap';

@@ -1,4 +1,5 @@
-// Tests the SDK on full links: its window and its choice of members against models, and the whole client against fake replicas.
+// Tests the SDK on full links:
+// its window and its choice of members against models, and the whole client against fake replicas.
 
 import t from 'tap';
 import type { Client } from '../../client/index.ts';
@@ -74,7 +75,10 @@ t.test('LINK-45: the shares of the members follow their links', async (t) => {
   t.ok(picks() >= 10, 'until the client has waited as long for the others');
 });
 
-/** Makes the replicas answer `queued` first, and submits one transaction that takes at least `slowMs`, so that the client knows. */
+/**
+ * Makes the replicas answer `queued` first, and submits one transaction that takes at least `slowMs`,
+ * so that the client knows.
+ */
 async function fill(replicas: readonly Replica[], client: Client, slowMs = 30): Promise<void> {
   await until(() => client.status().every(({ state }) => state === 'open'));
   let isFirst = true;

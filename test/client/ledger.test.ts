@@ -1,4 +1,5 @@
-// `Ledger` and its state on disk: outcomes and their proofs, copies, timers, limits, faults, scans, and states of another format.
+// `Ledger` and its state on disk:
+// outcomes and their proofs, copies, timers, limits, faults, scans, and states of another format.
 // Suite: long, every Node, no build, 7 s.
 
 import assert from 'node:assert/strict';

@@ -1,4 +1,5 @@
-// Tests the SDK's choice of a near member: the rules with a clock of their own, and the whole client against fake replicas.
+// Tests the SDK's choice of a near member:
+// the rules with a clock of their own, and the whole client against fake replicas.
 
 import t from 'tap';
 import { Nearest } from '../../client/submit/nearest.ts';

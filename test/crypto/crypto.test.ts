@@ -62,8 +62,8 @@ function verdict(publicKey: Bytes, message: Bytes, signature: Bytes): boolean {
 }
 
 /**
- * Newer Nodes refuse small-order keys and R by themselves (24.21 does; 22.23 with the same OpenSSL does not). Fewer vectors then depend on
- * our rule alone. The probe uses the identity as key and as R, which any equation accepts.
+ * Newer Nodes refuse small-order keys and R by themselves (24.21 does; 22.23 with the same OpenSSL does not). Fewer
+ * vectors then depend on our rule alone. The probe uses the identity as key and as R, which any equation accepts.
  */
 const rawRefusesSmallOrder = !opensslVerify(
   null,
@@ -195,7 +195,8 @@ t.test('Taming the many EdDSAs: the 12 cases', async (t) => {
     [
       'key-small-order false', // 0 and 1: A of small order
       'key-small-order false',
-      'key-torsion false', // 2 to 5: A of mixed order; R small, mixed, and two that only the cofactored equation accepts
+      // 2 to 5: A of mixed order; R small, mixed, and two that only the cofactored equation accepts
+      'key-torsion false',
       'key-torsion false',
       'key-torsion false',
       'key-torsion false',

@@ -1,4 +1,5 @@
-// How one node gets a quorum's statements from scripted members, on real sockets. The tests count connections, questions and signature checks.
+// How one node gets a quorum's statements from scripted members, on real sockets. The tests count connections,
+// questions and signature checks.
 
 import t, { type Test } from 'tap';
 import { type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';

@@ -1,6 +1,7 @@
-// The main rows of the adversary's book (docs/explain/adversary.md) with real processes, keys, disks and sockets: three honest replicas, a liar, and
-// clients that submit all the while. The lies are those of the simulator (test/support/liars.ts). No assertion here has a clock: conditions are waited
-// for, with generous deadlines; the bounds are asserted in virtual time (adversary.test.ts).
+// The main rows of the adversary's book (docs/explain/adversary.md) with real processes, keys, disks and sockets: three
+// honest replicas, a liar, and clients that submit all the while. The lies are those of the simulator
+// (test/support/liars.ts). No assertion here has a clock: conditions are waited for, with generous deadlines; the
+// bounds are asserted in virtual time (adversary.test.ts).
 //
 // REAL_ONLY=silent one of them; REAL_KEEP=1 keeps files and logs.
 // Suite: long, 210 s.
@@ -109,7 +110,10 @@ function attack(name: string, title: string, { lies = {}, faulty = [], config, b
   });
 }
 
-/** Exports the honest replicas' evidence with `synod evidence`, and checks it with `synod verify` and the genesis document alone. */
+/**
+ * Exports the honest replicas' evidence with `synod evidence`,
+ * and checks it with `synod verify` and the genesis document alone.
+ */
 async function checkEvidence({ t, stage }: Play, { of, words }: NonNullable<Attack['evidence']>): Promise<void> {
   for (const [index, name] of stage.honest.entries()) {
     const out = join(stage.directory, `${name}-${index}.witness`);
@@ -141,7 +145,7 @@ async function checkEvidence({ t, stage }: Play, { of, words }: NonNullable<Atta
   t.fail(`nobody holds evidence against ${of}`);
 }
 
-// ---- primaries ------------------------------------------------------------------------------------------------------------
+// ---- primaries ------------------------------------------------------------------------------------------------------
 
 attack('equivocates', 'A1 a primary tells two halves two chains', {
   lies: { 'node-0': 'equivocates' },
@@ -207,7 +211,7 @@ for (const lie of ['lies-in-transfer', 'withholds-transfer'] as const)
     },
   });
 
-// ---- one key, two processes ----------------------------------------------------------------------------------------------------
+// ---- one key, two processes -----------------------------------------------------------------------------------------
 
 attack('twins', 'A20 the key of a primary runs twice', {
   // Both processes run plain `synod start`. Together they are faulty.
@@ -278,12 +282,12 @@ async function connectToAnotherChain({ directory, network: { replicas } }: Chaos
   await client.close();
 }
 
-// ---- clients ---------------------------------------------------------------------------------------------------------------------
+// ---- clients --------------------------------------------------------------------------------------------------------
 
 /**
- * Limit on a replica's resident memory, whatever clients do. Sums the benchmark load (bench/targets.ts, 400 MiB), a full pool
- * (protocol/engine/pool.ts, 160 MiB), as much again for unchecked input, and 300 MiB of uncollected heap. Measured: 384 to 637 MiB, more on
- * faster machines.
+ * Limit on a replica's resident memory, whatever clients do. Sums the benchmark load (bench/targets.ts, 400 MiB), a
+ * full pool (protocol/engine/pool.ts, 160 MiB), as much again for unchecked input, and 300 MiB of uncollected heap.
+ * Measured: 384 to 637 MiB, more on faster machines.
  */
 const RESIDENT_MIB_MAX = 1_024;
 
@@ -304,7 +308,7 @@ attack('flood', 'A14 clients that flood every gateway with tiny transactions: bo
   },
 });
 
-// ---- connections ----------------------------------------------------------------------------------------------------------------
+// ---- connections ----------------------------------------------------------------------------------------------------
 
 attack('connections', 'A25 A27 hostile strangers: half frames, floods, stalled readers, another chain', {
   async act({ t, stage, more }) {

@@ -1,4 +1,5 @@
-// Runs the benchmarks `links`, `users` and `distance` at tiny sizes, and draws their results. A slow machine cannot break the bounds that are asserted.
+// Runs the benchmarks `links`, `users` and `distance` at tiny sizes, and draws their results. A slow machine cannot
+// break the bounds that are asserted.
 // Suite: long, 30 s.
 
 import { readFileSync } from 'node:fs';

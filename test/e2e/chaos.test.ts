@@ -1,9 +1,9 @@
-// Chaos with real processes, sockets, disks and keys: replicas are killed, frozen and stopped at any moment, again and again, under
-// load. No acknowledged transaction is lost or duplicated, all chains are identical, and progress has a time bound.
-// Then damaged files: a replica that cannot know what it has signed does not start. A2, A19, A21, A22, A23.
+// Chaos with real processes, sockets, disks and keys: replicas are killed, frozen and stopped at any moment, again and
+// again, under load. No acknowledged transaction is lost or duplicated, all chains are identical, and progress has a
+// time bound. Then damaged files: a replica that cannot know what it has signed does not start. A2, A19, A21, A22, A23.
 //
-// CHAOS_SEED=7 one seed instead of the fixed ones; CHAOS_SECONDS=300 of faults for each seed; CHAOS_PART=faults, damage or memory, one of
-// them; CHAOS_KEEP=1 keeps files and logs.
+// CHAOS_SEED=7 one seed instead of the fixed ones; CHAOS_SECONDS=300 of faults for each seed; CHAOS_PART=faults, damage
+// or memory, one of them; CHAOS_KEEP=1 keeps files and logs.
 // Suite: long, 230 s.
 
 import { execFile } from 'node:child_process';
@@ -140,7 +140,8 @@ tap.test(
   { skip: part !== undefined && part !== 'memory' },
   async (t) => {
     const habits: Habit[] = ['bundles', 'stream'];
-    // A readmission needs only a few dozen blocks. A heavier load would take the processors from the commands and the restarts.
+    // A readmission needs only a few dozen blocks.
+    // A heavier load would take the processors from the commands and the restarts.
     const pace = { paceMs: 150 };
     await play(t, { habits, pace, random: randomFrom(3) }, async (play) => {
       const { stage } = play;
@@ -246,7 +247,10 @@ function filesOf({ directory }: ChaosStage): Files {
   return { data, whole: `${data}-whole`, older: `${data}-older` };
 }
 
-/** A replica refuses marks that were restored by hand. This test knows that these marks are the latest, and declares that. */
+/**
+ * A replica refuses marks that were restored by hand.
+ * This test knows that these marks are the latest, and declares that.
+ */
 function restore({ data, whole }: Files): void {
   rmSync(data, { recursive: true });
   cpSync(whole, data, { recursive: true });
@@ -270,7 +274,10 @@ async function checkRefused(play: Settling, files: Files, damage: Damage): Promi
   await progress(play, damage.name);
 }
 
-/** [A22] The replica exits without sending what it could not write. The others continue, and the replica returns once there is space. */
+/**
+ * [A22] The replica exits without sending what it could not write.
+ * The others continue, and the replica returns once there is space.
+ */
 async function checkFullDisk(play: Settling, name: string): Promise<void> {
   const { t, stage } = play;
   const ended = stage.ended(name);

@@ -1,5 +1,5 @@
-// The clocks of real replicas are an hour ahead and are then corrected. A rolling restart follows, and ordering must never stop. A preload
-// shifts `Date.now` in each process by the offset in a file. No assertion depends on timing.
+// The clocks of real replicas are an hour ahead and are then corrected. A rolling restart follows, and ordering must
+// never stop. A preload shifts `Date.now` in each process by the offset in a file. No assertion depends on timing.
 // Suite: long, 15 s.
 
 import { renameSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// The drill: a consortium with everything switched on lives through bad days, by the documents alone (CONTRIBUTING.md, "The drill").
-// Its hosts are namespaces with a real systemd, and install the real release.
+// The drill: a consortium with everything switched on lives through bad days, by the documents alone (CONTRIBUTING.md,
+// "The drill"). Its hosts are namespaces with a real systemd, and install the real release.
 // Suite: long, 300 s.
 
 import { mkdtempSync, rmSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// A22 with real replicas: a write to the sign-state or the log fails under load. The process exits with its code, and every vote that it
-// sent is on its disk. The replica returns once there is space.
+// A22 with real replicas: a write to the sign-state or the log fails under load. The process exits with its code, and
+// every vote that it sent is on its disk. The replica returns once there is space.
 // Suite: long, every Node, 50 s.
 
 import { spawnSync } from 'node:child_process';
@@ -111,7 +111,10 @@ for (const protocol of ['raft', 'multi-paxos', 'basic-paxos', 'fast-paxos'] as c
     }
   });
 
-/** Checks each vote of the replica that the others hold, decided or not: the mark is in the sign-state, and the block in the log. */
+/**
+ * Checks each vote of the replica that the others hold, decided or not:
+ * the mark is in the sign-state, and the block in the log.
+ */
 async function checkSilence(t: Test, stage: ChaosStage): Promise<void> {
   const { marked, stored, head } = await durableAt(join(stage.directory, full, CONFIG_FILE));
   let heard = 0;

@@ -1,4 +1,5 @@
-// One real network goes through a change, a second process and outages. The commands, logs, alerts and the board must name the right member.
+// One real network goes through a change, a second process and outages.
+// The commands, logs, alerts and the board must name the right member.
 // Suite: long, 45 s.
 
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// A rolling restart of a real network, always the leader first, as in an upgrade. On SIGTERM each leader transfers leadership before it
-// exits. No replica times out, and all submitted transactions are ordered.
+// A rolling restart of a real network, always the leader first, as in an upgrade. On SIGTERM each leader transfers
+// leadership before it exits. No replica times out, and all submitted transactions are ordered.
 // Suite: long, 110 s.
 
 import { join } from 'node:path';
@@ -29,7 +29,8 @@ for (const protocol of LED)
     try {
       for (const name of stage.names) stage.start(name);
       await stage.allUp();
-      // In Cheap Paxos a returning main is taken back after 2 T the first time. Until then there is no successor (CHP-5).
+      // In Cheap Paxos a returning main is taken back after 2 T the first time.
+      // Until then there is no successor (CHP-5).
       const turns = protocol === 'cheap-paxos' ? 1 : stage.names.length;
       for (let turn = 0; turn < turns; turn++) {
         t.equal((await synod(['submit', '--network', directory, `before ${turn}`])).code, 0);
@@ -48,8 +49,9 @@ for (const protocol of LED)
             .filter(({ type }) => type === 'view-change-started'),
         );
         t.ok(changes.length > 0, 'another one leads');
-        // The new leader's own ballots: in Cheap Paxos the main that is away is dropped, in Fast Paxos two are no fast quorum.
-        // A replica that joins f + 1 view-changes (PBFT-VC-3) learned of the transfer from their senders, which have given the reason.
+        // The new leader's own ballots: in Cheap Paxos the main that is away is dropped, in Fast Paxos two are no fast
+        // quorum. A replica that joins f + 1 view-changes (PBFT-VC-3) learned of the transfer from their senders,
+        // which have given the reason.
         const reasons = changes
           .map(({ reason }) => reason)
           .filter((reason) => !/a main|fast quorum|replicas asked for it/.test(String(reason)));

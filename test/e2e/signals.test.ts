@@ -1,4 +1,5 @@
-// Tests with real processes how a replica handles signals, that no signal exposes its keys, and which keys it refuses at startup.
+// Tests with real processes how a replica handles signals, that no signal exposes its keys,
+// and which keys it refuses at startup.
 // Suite: long, every Node, no build, 30 s.
 
 import { execFileSync, spawn } from 'node:child_process';

@@ -121,7 +121,10 @@ function* wrongCourse({ run, localNode, snapshots }: Watch): Generator<[number, 
   if (changes.length > HEADINGS_MAX) yield [0, `the heading changes too often: ${changes.join(' | ')} (${localNode})`];
 }
 
-/** Returns the members that a snapshot blames as a fact, or against which it advises an action. A claim may lead to its source. */
+/**
+ * Returns the members that a snapshot blames as a fact, or against which it advises an action.
+ * A claim may lead to its source.
+ */
 const blamedIn = ({ causes, members }: NetworkSnapshot): number[] =>
   [
     ...causes.flatMap(({ isClaim, who }) => (isClaim ? [] : who)),

@@ -1,5 +1,5 @@
-// `synod why` in crash-fault mode: the states of why.test.ts in every protocol, in virtual time. The diagnosis must name exactly the
-// injected faults, and must not blame a healthy disk.
+// `synod why` in crash-fault mode: the states of why.test.ts in every protocol, in virtual time. The diagnosis must
+// name exactly the injected faults, and must not blame a healthy disk.
 // Suite: long, 15 s.
 
 import t from 'tap';

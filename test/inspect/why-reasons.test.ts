@@ -1,4 +1,5 @@
-// Tests how the reasons of failed connections reach a diagnosis. daemon/transport/lanes.test.ts finds them on real sockets.
+// Tests how the reasons of failed connections reach a diagnosis.
+// daemon/transport/lanes.test.ts finds them on real sockets.
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';

@@ -1,5 +1,5 @@
-// `synod why` counts the members that vote, not those that answer. Tests withheld votes, quarantine, a wrong clock and a primary that
-// proposes two blocks, in virtual time. The diagnosis must name exactly the injected faults.
+// `synod why` counts the members that vote, not those that answer. Tests withheld votes, quarantine, a wrong clock and
+// a primary that proposes two blocks, in virtual time. The diagnosis must name exactly the injected faults.
 // Suite: long, background, 10 s.
 
 import t from 'tap';

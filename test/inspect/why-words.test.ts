@@ -1,5 +1,5 @@
-// Tests every sentence of `synod why` and `synod explain`, and the answers of /v1/explain. Also runs both commands against HTTP APIs that
-// lie, are slow, or are unreachable (WHY-5). why.test.ts creates the stalled states.
+// Tests every sentence of `synod why` and `synod explain`, and the answers of /v1/explain. Also runs both commands
+// against HTTP APIs that lie, are slow, or are unreachable (WHY-5). why.test.ts creates the stalled states.
 // Suite: long, 10 s.
 
 import { readFileSync } from 'node:fs';
@@ -624,7 +624,7 @@ t.test('WHY-4: a cause that follows from the problem of another replica is omitt
 /** Causes that more replicas report come first. */
 const byCount = (a: string, b: string) => b.split(' by ')[1]!.length - a.split(' by ')[1]!.length;
 
-// ---- subjects ---------------------------------------------------------------------------------------------------------------
+// ---- subjects -------------------------------------------------------------------------------------------------------
 
 const healthy = diagnose(report());
 const candidate = {
@@ -792,7 +792,7 @@ t.test('the newest refusals are remembered until the bundle is accepted', async 
   t.match(memory.of(digest(4_999)), { code: 'sequence-gap' });
 });
 
-// ---- the routes --------------------------------------------------------------------------------------------------------------
+// ---- the routes -----------------------------------------------------------------------------------------------------
 
 /** Returns the routes over a minimal fake replica. */
 function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {}): Why {
@@ -820,7 +820,8 @@ function routes(change: Partial<ReplicaPort> = {}, more: Partial<WhyParts> = {})
 
 async function explained(why: Why, subject: string) {
   const account = { prices: { byte: 0 }, surcharge() {} };
-  const reply = await why.explain({ path: new Map([['subject', subject]]), account } as never); // no other field is read
+  // No other field is read.
+  const reply = await why.explain({ path: new Map([['subject', subject]]), account } as never);
   return 'body' in reply ? { status: reply.status, ...JSON.parse(String(reply.body)) } : reply;
 }
 
@@ -898,7 +899,7 @@ t.test('/v1/explain: a decided block with its signers, and a decided transaction
   t.match(answer, { stage: 'decided', bundle: toHex(digest), transaction: 2, height: first.header.height, index: 2 });
 });
 
-// ---- the commands, against fake HTTP APIs --------------------------------------------------------------------------------------
+// ---- the commands, against fake HTTP APIs ---------------------------------------------------------------------------
 
 const epochs = new EpochChain(context);
 const servers: Server[] = [];

@@ -1,5 +1,5 @@
-// Tests `synod why` and `synod explain` without sockets. Every stalled state is created on a whole cluster in virtual time. The diagnosis
-// must name exactly the injected faults. why-words.test.ts tests the sentences and the commands.
+// Tests `synod why` and `synod explain` without sockets. Every stalled state is created on a whole cluster in virtual
+// time. The diagnosis must name exactly the injected faults. why-words.test.ts tests the sentences and the commands.
 // Suite: long, background, 10 s.
 
 import t from 'tap';
@@ -14,7 +14,7 @@ import { wipe } from '../support/readmission.ts';
 t.setTimeout(0);
 
 const text = (value: string) => Buffer.from(value);
-// ---- the stalled states ---------------------------------------------------------------------------------------------------
+// ---- the stalled states ---------------------------------------------------------------------------------------------
 
 t.test('a healthy cluster has no cause, idle or under load', async (t) => {
   for (const n of [4, 7]) {
@@ -195,7 +195,8 @@ t.test('one lagging replica: catching up while it gains, behind when nothing arr
     'there',
   );
 
-  // Wait until the last decision is durable. Otherwise the replica would restart with an undecided block and ask for another view.
+  // Wait until the last decision is durable.
+  // Otherwise the replica would restart with an undecided block and ask for another view.
   cluster.run(T);
   cluster.crash(3);
   for (let i = 0; i < 60; i++) t.ok(order(cluster, client, [0, 1, 2]));
@@ -415,7 +416,7 @@ t.test('WHY-1: explaining changes nothing: the trace is the same with and withou
   t.equal(run(true), run(false));
 });
 
-// ---- heights and bundles -------------------------------------------------------------------------------------------------
+// ---- heights and bundles --------------------------------------------------------------------------------------------
 
 t.test('a height, from unknown to decided, with who has voted', async (t) => {
   const { cluster, client } = begin();

@@ -1,5 +1,6 @@
-// No kind of message lets a member take more than its share of the loop, and needed work never waits. The core, the inbox and the
-// signatures are real. The clock moves only when the test says so, and by a fixed time for each signature check.
+// No kind of message lets a member take more than its share of the loop, and needed work never waits. The core, the
+// inbox and the signatures are real.
+// The clock moves only when the test says so, and by a fixed time for each signature check.
 // Suite: long, background, 7 s.
 
 import { EventEmitter } from 'node:events';
@@ -90,7 +91,10 @@ class World {
     return messages.map(({ signed }) => signed);
   }
 
-  /** A peer sends whenever its connection is read. Returns the part of the time that its frames took, after its credit was spent. */
+  /**
+   * A peer sends whenever its connection is read.
+   * Returns the part of the time that its frames took, after its credit was spent.
+   */
   flood(sender: number, next: () => Bytes, { votes = true, beforeTurn = () => {} } = {}): number {
     const from = asReplicaId(sender);
     const run = (ms: number) => {
@@ -275,7 +279,8 @@ t.test('[SHARE-2] bytes that make no frame are bounded too', async (t) => {
   });
   const socket = new Socket();
   const context = new Context({ options: defaultOptions, meter, log, now: () => 0, random: () => 0 });
-  const connection = context.connection({ ws: ws as unknown as WebSocket, socket, channel: 'bulk' }); // all that is used
+  // All that is used.
+  const connection = context.connection({ ws: ws as unknown as WebSocket, socket, channel: 'bulk' });
   connection.authenticated();
   const frame = Buffer.from([0x82, 100, ...new Uint8Array(100)]);
   for (let i = 0; i < 10_000; i++) {

@@ -1,5 +1,6 @@
-// `npm run test:mutants`: tries one-line mutants of the protocols, the chain state, the verifiers, the guard and the log, one at a time. Prints those
-// that no nearby test detects. docs/explain/adr/0012-mutants.md explains why this is our own tool.
+// `npm run test:mutants`: tries one-line mutants of the protocols, the chain state, the verifiers, the guard and the
+// log, one at a time. Prints those that no nearby test detects.
+// docs/explain/adr/0012-mutants.md explains why this is our own tool.
 
 import {
   appendFileSync,

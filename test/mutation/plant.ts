@@ -1,5 +1,5 @@
-// Instruments a compiled file so that a process can switch on any one mutant. A mutant omits a check, half of a condition or a statement of
-// a rule, or moves a bound by one.
+// Instruments a compiled file so that a process can switch on any one mutant. A mutant omits a check, half of a
+// condition or a statement of a rule, or moves a bound by one.
 
 import { type AnyNode, type BinaryExpression, type Comment, type Expression, type Node, parse } from 'acorn';
 
@@ -122,7 +122,9 @@ function nameOf(node: AnyNode): string | null {
   return named !== null && 'name' in named ? named.name : null;
 }
 
-/** The outermost function, method or constant around a place, with the rules that it and the comments before it name. */
+/**
+ * The outermost function, method or constant around a place, with the rules that it and the comments before it name.
+ */
 function ruleFinder(members: readonly Member[], comments: readonly Comment[]) {
   return ({ start, end }: Node) => {
     const member = members.find((each) => each.start <= start && end <= each.end);

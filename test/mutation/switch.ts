@@ -1,4 +1,5 @@
-// Selects the active mutant. Every file that `npm run test:mutants` has instrumented asks this module at each mutated place.
+// Selects the active mutant. Every file that `npm run test:mutants` has instrumented asks this module at each mutated
+// place.
 
 /** `plant` finds about 3,600. */
 export const placesMax = 1 << 16;

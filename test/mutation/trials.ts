@@ -1,5 +1,5 @@
-// Finds the tests that reach a mutant, and runs them until one fails: first those that name a rule of the changed function, then the
-// quickest.
+// Finds the tests that reach a mutant, and runs them until one fails: first those that name a rule of the changed
+// function, then the quickest.
 
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -29,7 +29,9 @@ const budgetMillis = 3_000;
 /** The budget never skips a test that is this quick, because such a test is often the only one for a mutant. */
 const quickMillis = 250;
 
-/** The tests of a file, with the places that they reach. Runs them once, unless nothing has changed since the last time. */
+/**
+ * The tests of a file, with the places that they reach. Runs them once, unless nothing has changed since the last time.
+ */
 export async function reachOf(workshop: string, file: string): Promise<NearTest[]> {
   const print = printOf(readFileSync(join(workshop, 'test', `${file}.test.js`)));
   const path = join(workshop, 'test', `${file}.${printOf(print, readFileSync(join(workshop, 'places.json')))}.reach`);
@@ -68,8 +70,8 @@ export function jobOf(workshop: string, near: readonly NearTest[], mutant: Mutan
 }
 
 /**
- * Yields each job as soon as it is decided, with the first failing test or null. One process for each test file tries many mutants. Jobs
- * are skipped if time runs out.
+ * Yields each job as soon as it is decided, with the first failing test or null. One process for each test file tries
+ * many mutants. Jobs are skipped if time runs out.
  */
 export async function* verdictsOf(
   workshop: string,

@@ -1,5 +1,5 @@
-// Loads one test file and runs its tests repeatedly in one process: first to measure coverage, then with one mutant after another.
-// Arguments: the file, a task, and a file for the answers, one a line.
+// Loads one test file and runs its tests repeatedly in one process: first to measure coverage, then with one mutant
+// after another. Arguments: the file, a task, and a file for the answers, one a line.
 
 import { appendFileSync, readFileSync } from 'node:fs';
 import t from 'tap';
@@ -70,7 +70,10 @@ async function look(): Promise<void> {
   }
 }
 
-/** A failure counts if the test passes without the mutant: afterwards, or twice before if this is the first mutant of the process. */
+/**
+ * A failure counts if the test passes without the mutant:
+ * afterwards, or twice before if this is the first mutant of the process.
+ */
 async function attempt({ place, tests: chosen }: Try, isFirst: boolean): Promise<void> {
   for (const { title, millis } of chosen) {
     const test = tests.get(title);

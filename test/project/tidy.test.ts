@@ -136,6 +136,16 @@ t.test('comments and documents are in plain English', async (t) => {
       t.ok(rate <= RATE_MAX, `${name}: ${rule} (${rate.toFixed(2)} in 1,000 words)`, { offences });
 });
 
+t.test('comments end at column 120, as code does', async (t) => {
+  // The formatter does not wrap comments. A directive for the linter must stay on one line.
+  const isTooLong = (line: string) =>
+    line.length > 120 && /^\s*(\/\/|\/?\*)|[;,{] \/\/ /.test(line) && !line.includes('biome-ignore');
+  const tooLong = [...sources, ...tests].flatMap(({ path, text }) =>
+    text.split('\n').flatMap((line, index) => (isTooLong(line) ? `${path}:${index + 1}` : [])),
+  );
+  t.strictSame(tooLong, []);
+});
+
 t.test('Markdown has one sentence a line', async (t) => {
   t.strictSame(documents.flatMap(badLines), []);
 });

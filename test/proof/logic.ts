@@ -1,5 +1,6 @@
 // The language of the models: first-order formulas as SMT-LIB text, and state machines made of them.
-// This file turns a model into questions for the solver. A reader who checks the proof must trust it, so it stays small (docs/explain/proof.md).
+// This file turns a model into questions for the solver.
+// A reader who checks the proof must trust it, so it stays small (docs/explain/proof.md).
 
 /** A formula or a term in SMT-LIB. */
 export type Term = string;
@@ -56,13 +57,19 @@ export interface Model<Name extends string = string> {
   steps(s: State<Name>, parameters: Parameters): Readonly<Record<string, Step<Name>>>;
   /** Named claims, which must hold for every member `r`. */
   invariant(s: State<Name>, r: Term): Readonly<Record<string, Claim>>;
-  /** A simpler model whose runs include the runs of this one, because of the claims in `uses`. Its claims then hold here too. */
+  /**
+   * A simpler model whose runs include the runs of this one, because of the claims in `uses`.
+   * Its claims then hold here too.
+   */
   readonly refines?: { readonly model: Model; readonly uses: readonly string[] };
 }
 
 export interface Claim {
   readonly holds: Term;
-  /** The other claims that are assumed before a step. Fewer assumptions make the solver faster, and can never make a proof wrong. */
+  /**
+   * The other claims that are assumed before a step.
+   * Fewer assumptions make the solver faster, and can never make a proof wrong.
+   */
   readonly uses?: readonly string[];
 }
 
@@ -83,7 +90,10 @@ export const never: Relation = () => 'false';
 const parametersOf = (suffix: string) =>
   Object.fromEntries(PARAMETERS.map((name) => [name, `${name}${suffix}`])) as Parameters; // has every key
 
-/** The number of elements of each sort. A search for an example is faster in a small world. A proof never has this limit. */
+/**
+ * The number of elements of each sort. A search for an example is faster in a small world.
+ * A proof never has this limit.
+ */
 export type Sizes = Readonly<Record<Sort, number>>;
 
 const elementsOf = (sort: Sort, sizes: Sizes) => Array.from({ length: sizes[sort] }, (_, i) => `${sort}${i}`);
@@ -106,22 +116,25 @@ function question(model: Model, constants: readonly Term[], facts: readonly Term
   ].join('\n');
 }
 
-const afterStep = (s: State<string>, { sets }: Step<string>) => ({ ...s, ...sets }) as State<string>; // no value is undefined
+// No value is undefined.
+const afterStep = (s: State<string>, { sets }: Step<string>) => ({ ...s, ...sets }) as State<string>;
 
 /** Returns a formula that is true if both states give the same values to the model's variables. */
 const areEqual = ({ variables }: Model, one: State<string>, other: State<string>) =>
   and(
     ...Object.entries(variables).map(([name, sorts]) => {
-      const positions = sorts.slice(0, -1).map((sort, i) => `${SORTS[sort as Sort].charAt(0).toUpperCase()}_${i}`); // only the result is Bool
+      // Only the result is Bool.
+      const positions = sorts.slice(0, -1).map((sort, i) => `${SORTS[sort as Sort].charAt(0).toUpperCase()}_${i}`);
       const same = equal(one[name]!(...positions), other[name]!(...positions));
       return positions.length === 0 ? same : forAll(positions, same);
     }),
   );
 
 /**
- * Returns the questions of a proof by induction, by name. Can a claim be false at first, or after a step from a state in which the claims hold?
- * The invariant is proved if every answer is no. Claims are assumed only for `r` and the member that acts, which keeps the questions decidable.
- * With `sizes`, the questions search for a counterexample in a small world instead, and assume every claim for every member.
+ * Returns the questions of a proof by induction, by name. Can a claim be false at first, or after a step from a state
+ * in which the claims hold? The invariant is proved if every answer is no. Claims are assumed only for `r` and the
+ * member that acts, which keeps the questions decidable. With `sizes`, the questions search for a counterexample in a
+ * small world instead, and assume every claim for every member.
  */
 export function induction(model: Model, sizes?: Sizes): Map<string, string> {
   const { refines } = model;
@@ -153,7 +166,9 @@ export function induction(model: Model, sizes?: Sizes): Map<string, string> {
   return questions;
 }
 
-/** Returns the question whether these steps can follow each other from the first state, and end in a state with `goal`. */
+/**
+ * Returns the question whether these steps can follow each other from the first state, and end in a state with `goal`.
+ */
 export function run(model: Model, steps: readonly string[], goal: (s: State<string>) => Term): string {
   let s = model.first;
   const constants: Term[] = [];

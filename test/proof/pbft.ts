@@ -1,5 +1,6 @@
-// The model of chained PBFT in one epoch, and its invariant. docs/explain/proof.md explains how to read it, and docs/reference/spec.md has the rules.
-// A `Member` is an honest member. Faulty members sign everything, so a quorum has signed as soon as its honest members have.
+// The model of chained PBFT in one epoch, and its invariant. docs/explain/proof.md explains how to read it, and
+// docs/reference/spec.md has the rules. A `Member` is an honest member. Faulty members sign everything, so a quorum has
+// signed as soon as its honest members have.
 // sim/checks/model-checks.ts checks the conditions of these steps on the messages of the real core.
 
 import {
@@ -129,7 +130,8 @@ export function stepsOf(s: State<Signed>, own: Memory, { n, q, v, w, b, c, d }: 
       needs: [s.prepared(w, b), everyone(q, (member) => s.shows(member, v, w, b))],
       sets: { base: plus(s.base, just(v, b)) },
     },
-    // [PBFT-NV-2] A member has decided b, by the certificate of d. If the base c does not extend b, the member builds on b instead.
+    // [PBFT-NV-2] A member has decided b, by the certificate of d.
+    // If the base c does not extend b, the member builds on b instead.
     'drop-base': {
       needs: [
         s.base(v, c),
@@ -139,7 +141,8 @@ export function stepsOf(s: State<Signed>, own: Memory, { n, q, v, w, b, c, d }: 
       ],
       sets: { base: plus(s.base, just(v, b)) },
     },
-    // [PBFT-PP-2] [PBFT-PP-5] [PBFT-PP-9] [PBFT-NV-3] n prepares or proposes b in view v: on a base, and on the chain of its other prepares.
+    // [PBFT-PP-2] [PBFT-PP-5] [PBFT-PP-9] [PBFT-NV-3] n prepares or proposes b in view v:
+    // on a base, and on the chain of its other prepares.
     prepare: {
       needs: [
         not(own.left(n, v)),

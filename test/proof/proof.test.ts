@@ -1,4 +1,5 @@
-// Z3 checks the proofs of docs/explain/proof.md, refutes each planted mistake, and finds runs that show that the models are not empty.
+// Z3 checks the proofs of docs/explain/proof.md, refutes each planted mistake,
+// and finds runs that show that the models are not empty.
 // Suite: long, 35 s.
 
 import t from 'tap';
@@ -102,6 +103,7 @@ const BREAKS: Readonly<Record<QuarantineMistake, string>> = {
 const SMALL: Sizes = { Member: 2, Quorum: 1, View: 3, Block: 3 };
 
 t.test('each mistake in the quarantine breaks its proof', async (t) => {
+  // A key of BREAKS.
   for (const [mistake, name] of Object.entries(BREAKS))
-    t.equal(solve(induction(quarantine(mistake as QuarantineMistake), SMALL).get(name)!), 'sat', mistake); // a key of BREAKS
+    t.equal(solve(induction(quarantine(mistake as QuarantineMistake), SMALL).get(name)!), 'sat', mistake);
 });

@@ -1,5 +1,6 @@
-// The model of pbft.ts, with members that lose their memory and return through a quarantine (ADR 6). Any number of them may, any number of times.
-// A member's steps now depend only on what it recalls. The theorem: each step is still a step of pbft.ts, or signs nothing. So agreement holds.
+// The model of pbft.ts, with members that lose their memory and return through a quarantine (ADR 6). Any number of them
+// may, any number of times. A member's steps now depend only on what it recalls. The theorem: each step is still a step
+// of pbft.ts, or signs nothing. So agreement holds.
 
 import {
   A,
@@ -201,8 +202,8 @@ function steps(s: State<Name>, parameters: Parameters, mistake?: Mistake) {
         answered: plus(s.answered, (asker, member, block) => and(just(m, n)(asker, member), noHigher(b, block))),
       },
     },
-    // [REC-3] [REC-4] No answer of a quorum is higher than c. Above c's horizon, d is decided in view v and b is prepared in view w.
-    // n gives up the views up to v, and takes (w, b) as its lock.
+    // [REC-3] [REC-4] No answer of a quorum is higher than c. Above c's horizon, d is decided in view v and b is
+    // prepared in view w. n gives up the views up to v, and takes (w, b) as its lock.
     readmit: {
       needs: [
         s.quarantined(n),
@@ -237,7 +238,8 @@ function invariant(s: State<Name>, r: Term): Record<string, Claim> {
     'no old view is above the bound',
   ];
   return {
-    // Outside a quarantine, the memory covers all that the key ever signed. So every step meets the conditions of pbft.ts.
+    // Outside a quarantine, the memory covers all that the key ever signed.
+    // So every step meets the conditions of pbft.ts.
     'the guard covers all requests': {
       holds: otherwise(forAll([V], implies(s.left(r, V), s.givenUp(r, V)))),
       uses: [...readmission, 'a commit has a certificate', 'a decision has commits'],
@@ -291,7 +293,8 @@ function invariant(s: State<Name>, r: Term): Record<string, Claim> {
       uses: ['a commit has a certificate', 'votes are in the horizon'],
     },
 
-    // The views: a quorum had left every view below those in which r has signed. Such a view certifies nothing above the bound.
+    // The views: a quorum had left every view below those in which r has signed.
+    // Such a view certifies nothing above the bound.
     'views are left one by one': {
       holds: forAll(
         [U],

@@ -1,4 +1,5 @@
-// Installs and runs Z3. The package has 35 MB and only the proof needs it, so it has its own lockfile, and `npm start` never downloads it.
+// Installs and runs Z3. The package has 35 MB and only the proof needs it, so it has its own lockfile,
+// and `npm start` never downloads it.
 
 import { execFileSync } from 'node:child_process';
 import { copyFileSync } from 'node:fs';
@@ -6,7 +7,10 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { projectPath } from '../../daemon/own-files.ts';
 
-/** Z3's own count of its work for one question, which does not depend on the machine or its load. The hardest question needs a tenth. */
+/**
+ * Z3's own count of its work for one question, which does not depend on the machine or its load.
+ * The hardest question needs a tenth.
+ */
 const WORK_MAX = 15_000_000;
 
 /** The part of `z3-solver` that is used. Its own types are not installed when this file is compiled. */
@@ -22,7 +26,10 @@ interface Z3Package {
   }>;
 }
 
-/** Returns `sat` if the assertions can be true together, and `unsat` if they cannot. Any other text, such as `unknown`, is no answer. */
+/**
+ * Returns `sat` if the assertions can be true together, and `unsat` if they cannot.
+ * Any other text, such as `unknown`, is no answer.
+ */
 export type Solve = (question: string) => string;
 
 /** Installs Z3 in an empty directory. npm checks the package against the lockfile's hash, and keeps it in its cache. */

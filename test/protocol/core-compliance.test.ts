@@ -1,4 +1,5 @@
-// Scenarios that every protocol must pass, on whole clusters in virtual time. The list of protocols comes from base/modes.ts.
+// Scenarios that every protocol must pass, on whole clusters in virtual time.
+// The list of protocols comes from base/modes.ts.
 
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';

@@ -41,7 +41,9 @@ const attackOf = (setting: Partial<AttackSetting>, ...lies: readonly (Partial<Li
 
 const brokenBy = ({ harm }: AttackResult) => BOUNDS.filter((bound) => harm[bound] > 1);
 
-/** Makes node-0 hear only these members' bundles, and only a little faster than it owes them at round trips of 350 ms. */
+/**
+ * Makes node-0 hear only these members' bundles, and only a little faster than it owes them at round trips of 350 ms.
+ */
 function serveAsOwed(cluster: Cluster, served: readonly number[]): void {
   const GAP_MS = 40;
   const nextAt = new Map<number, number>();
@@ -172,7 +174,9 @@ t.test(
   },
 );
 
-/** For each weakening, an attack of one lie. The search finds such attacks within minutes, which is too long for a test. */
+/**
+ * For each weakening, an attack of one lie. The search finds such attacks within minutes, which is too long for a test.
+ */
 const FOUND: Record<keyof typeof WEAKENINGS, Attack> = {
   'PACE-1: the allowance is always the largest': attackOf({}, { how: 'hear-late', ms: 700 }),
   'PACE-2: the account never fills': attackOf({}, { how: 'hear-late', ms: 700 }),
@@ -219,10 +223,12 @@ t.test('every drawn or varied attack is a valid script, and a wrong script names
 t.test('synod sim --search prints the worst attacks, and --attack replays them', async (t) => {
   const search = await synod(['sim', '--search', '1', '--seed', '15', '--jobs', '1']);
   t.equal(search.code, 0, search.stdout);
-  const scripts = [...search.stdout.matchAll(/^held .*\n +synod sim --attack '(.*)'$/gm)].map(([, script]) => script!); // one group
+  // One group.
+  const scripts = [...search.stdout.matchAll(/^held .*\n +synod sim --attack '(.*)'$/gm)].map(([, script]) => script!);
   t.equal(scripts.length, BOUNDS.length);
   const replay = await synod(['sim', '--attack', scripts[0]!, '--json']); // as tested
-  t.match({ ...replay, result: JSON.parse(replay.stdout) }, { code: 0, result: { attack: JSON.parse(scripts[0]!) } }); // as above
+  // As above.
+  t.match({ ...replay, result: JSON.parse(replay.stdout) }, { code: 0, result: { attack: JSON.parse(scripts[0]!) } });
   for (const script of ['{"lies":[]}', '{', 'no-such-file'])
     t.match(
       await synod(['sim', '--attack', script]),

@@ -1,4 +1,5 @@
-// Each step of the course shows what it says, each question has one right choice, and the levels can be won as they claim.
+// Each step of the course shows what it says, each question has one right choice,
+// and the levels can be won as they claim.
 // Suite: long, background, 5 s.
 
 import t from 'tap';

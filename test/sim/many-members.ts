@@ -1,5 +1,6 @@
-// Measures what grows with the number of members, in the simulator. It runs the real cores, but charges nothing for processor time.
-// `node dist/test/sim/many-members.js [n ...]` prints the table of docs/explain/benchmarks.md. It is here, because bench/ may not import sim/.
+// Measures what grows with the number of members, in the simulator. It runs the real cores, but charges nothing for
+// processor time. `node dist/test/sim/many-members.js [n ...]` prints the table of docs/explain/benchmarks.md. It is
+// here, because bench/ may not import sim/.
 
 import { median } from '../../bench/harness/histogram.ts';
 import { REGIONS, roundTripMs } from '../../bench/harness/regions.ts';

@@ -1,5 +1,5 @@
-// Each condition of sim/checks/model-checks.ts refuses a history that breaks it, and accepts the nearest one that does not.
-// The same check catches bugs in the real core, here and in test/support/planted/pbft.ts.
+// Each condition of sim/checks/model-checks.ts refuses a history that breaks it, and accepts the nearest one that does
+// not. The same check catches bugs in the real core, here and in test/support/planted/pbft.ts.
 // Suite: long, 6 s.
 
 import t from 'tap';
@@ -103,7 +103,8 @@ class History {
   }
 
   endEpoch(height: number): this {
-    const ended = { endsQuarantine: true, next: { start: a(height) as object } } as EpochEnd; // the check reads nothing else
+    // The check reads nothing else.
+    const ended = { endsQuarantine: true, next: { start: a(height) as object } } as EpochEnd;
     this.checks.stepped(0, { records: [], ended, readmit: null });
     return this;
   }

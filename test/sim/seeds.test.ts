@@ -1,5 +1,6 @@
-// Seeded simulator runs (docs/explain/simulator.md) on all cores: whole clusters under all kinds of faults, then planted bugs that must be caught.
-// Replay a failing seed with the printed command or with SEED=n. SEEDS=5000 runs more seeds.
+// Seeded simulator runs (docs/explain/simulator.md) on all cores: whole clusters under all kinds of faults, then
+// planted bugs that must be caught. Replay a failing seed with the printed command or with SEED=n.
+// SEEDS=5000 runs more seeds.
 // Suite: long, background, 450 s.
 
 import { availableParallelism } from 'node:os';

@@ -44,7 +44,7 @@ const life = (seed: number, more: Partial<SimulationOptions> = {}): SimulationOp
 
 const synodSim = (...args: readonly (string | number)[]): Promise<Run> => synod(['sim', ...args.map(String)]);
 
-// ---- determinism ----------------------------------------------------------------------------------------------------------
+// ---- determinism ----------------------------------------------------------------------------------------------------
 
 t.test('GEN-2: the same seed gives the same run, in this process and in another one', async (t) => {
   for (const seed of [3, 16, 17]) {
@@ -92,7 +92,7 @@ t.test('real signatures and stand-ins', async (t) => {
   t.equal(simulate(life(5, { realSignatures: true, ms: 2_000 })).failure, null);
 });
 
-// ---- faults ---------------------------------------------------------------------------------------------------------------
+// ---- faults ---------------------------------------------------------------------------------------------------------
 
 t.test('the swarm draws all kinds, and never breaks more than f replicas for ever', async (t) => {
   const forEver = ['twin', 'liar', 'falsifier', 'amnesia', 'lost-log', 'rollback'];
@@ -199,7 +199,7 @@ t.test('connections: clogged ones lose nothing, cut ones everything, and order i
   t.same(heard, [], 'lost');
 });
 
-// ---- the checks catch bugs ------------------------------------------------------------------------------------------------
+// ---- the checks catch bugs ------------------------------------------------------------------------------------------
 
 t.test('checks that the planted bugs do not reach first, one by one', async (t) => {
   const begin = () => {
@@ -376,7 +376,7 @@ t.test('a chain that stalls after it has recovered is caught', async (t) => {
   t.throws(() => checkProgress(cluster, cluster.live()), /after it had recovered/);
 });
 
-// ---- shrinking ------------------------------------------------------------------------------------------------------------
+// ---- shrinking ------------------------------------------------------------------------------------------------------
 
 t.test('a failure is shrunk: every remaining fault is needed', async (t) => {
   const bug = PLANTED.find(({ name }) => name === 'the base of a new view is not recomputed')!;
@@ -394,7 +394,7 @@ t.test('a failure is shrunk: every remaining fault is needed', async (t) => {
     }
 });
 
-// ---- the command line -----------------------------------------------------------------------------------------------------
+// ---- the command line -----------------------------------------------------------------------------------------------
 
 t.test('synod sim: one seed, a range, a trace, JSON', async (t) => {
   const one = await synodSim('--seed', 7, '--ms', 2_000);

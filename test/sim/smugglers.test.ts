@@ -1,4 +1,5 @@
-// Members and clients that lie about separate bodies: they get no honest primary replaced, and a primary that withholds bodies is replaced.
+// Members and clients that lie about separate bodies:
+// they get no honest primary replaced, and a primary that withholds bodies is replaced.
 // Suite: long, 10 s.
 
 import t from 'tap';

@@ -1,5 +1,5 @@
-// Tests storage/bulk.ts, which keeps bodies in separate files, over each disk engine. Covers the common store suite, damaged files, killed
-// processes, and the creation and deletion of files.
+// Tests storage/bulk.ts, which keeps bodies in separate files, over each disk engine. Covers the common store suite,
+// damaged files, killed processes, and the creation and deletion of files.
 // Suite: long, every Node, 30 s.
 
 import { spawn } from 'node:child_process';

@@ -1,4 +1,5 @@
-// storage/convert.ts and `synod convert-log`, on real files. Only Node 20 loads both engines; under a later Node the refusal is tested.
+// storage/convert.ts and `synod convert-log`, on real files. Only Node 20 loads both engines;
+// under a later Node the refusal is tested.
 // Suite: long, every Node, no build, 5 s.
 
 import { spawnSync } from 'node:child_process';

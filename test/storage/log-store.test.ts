@@ -1,4 +1,5 @@
-// The log on a disk in memory: its gaps, its retention and the compliance suite. The cases are quick, so the mutants run all of them.
+// The log on a disk in memory: its gaps, its retention and the compliance suite.
+// The cases are quick, so the mutants run all of them.
 
 import t from 'tap';
 import { ascii } from '../../crypto/bytes.ts';

@@ -1,4 +1,5 @@
-// Tests proofs of a block's inclusion in an ended epoch, built from a mostly pruned tree, and the log that stores the data for them.
+// Tests proofs of a block's inclusion in an ended epoch, built from a mostly pruned tree,
+// and the log that stores the data for them.
 // Suite: long, every Node, 15 s.
 
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -40,7 +41,9 @@ const { sha256 } = native;
 
 const leaves = Array.from({ length: 3_000 }, (_, i) => leafHash(sha256, Uint8Array.of(i >> 8, i & 255)));
 
-/** The retained part of a tree: frontiers from `base` on, as the log stores them, and the leaves after the first one. */
+/**
+ * The retained part of a tree: frontiers from `base` on, as the log stores them, and the leaves after the first one.
+ */
 function keptFrom(base: number, counts = { frontiers: 0, leaves: 0 }): SparseTree {
   const frontier = Frontier.empty(sha256);
   const kept = [frontier.state()];

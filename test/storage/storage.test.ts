@@ -1,5 +1,6 @@
-// Tests storage/. Runs the compliance suite on RocksDB and LevelDB. Injects disk failures, in memory and with real files and
-// killed processes. Compares random histories with crashes against a model. If Node cannot load RocksDB, its tests are skipped.
+// Tests storage/. Runs the compliance suite on RocksDB and LevelDB. Injects disk failures, in memory and with real
+// files and killed processes. Compares random histories with crashes against a model.
+// If Node cannot load RocksDB, its tests are skipped.
 // Suite: long, every Node, no build, 45 s.
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -306,7 +307,9 @@ onDisk('opening: locked, not writable', async (t, backend) => {
   t.match(refusal, { code: 'storage-not-writable' });
 });
 
-/** A process that writes and syncs one block after another, and prints each position that was acknowledged as durable. */
+/**
+ * A process that writes and syncs one block after another, and prints each position that was acknowledged as durable.
+ */
 interface Writer {
   /** Waits for `more` further lines, and returns the last position. */
   acknowledged(more: number): Promise<LogPosition>;
@@ -397,7 +400,10 @@ onDisk(
   },
 );
 
-/** A directory with `count` blocks of 4000 bytes, one batch each, closed by SIGKILL so that everything is still in the WAL. */
+/**
+ * A directory with `count` blocks of 4000 bytes, one batch each,
+ * closed by SIGKILL so that everything is still in the WAL.
+ */
 async function killed(
   t: Test,
   backend: Backend,
@@ -464,8 +470,9 @@ onDisk('A21 LOG-4 a bit flipped in the middle of the write-ahead log', async (t,
     const { path, floor } = await killed(t, backend, 60);
     const [wal] = await files(path, /\.log$/);
     await flip(wal!, Math.floor((await stat(wal!)).size * part));
-    // Both engines skip the rest of the damaged 32 KiB of their log and continue after it. The journal reveals this hole even without a
-    // floor. If nothing follows the damage, the result is an older log, which only the floor reveals.
+    // Both engines skip the rest of the damaged 32 KiB of their log and continue after it. The journal reveals this
+    // hole even without a floor. If nothing follows the damage, the result is an older log,
+    // which only the floor reveals.
     const code = /^storage-(damaged|lost-writes)$/;
     await t.rejects(readThrough(backend, path, floor), { code }, `at ${part}`);
     const rest = await readThrough(backend, path, null).catch((error: unknown) => error);

@@ -1,8 +1,9 @@
-// Bundles the programs that tests start as processes. The tests start thousands of them, and most of each start is spent on
-// finding and compiling some 300 modules. A bundle is one script, which launch-bundle.ts runs with V8's compiled code.
+// Bundles the programs that tests start as processes. The tests start thousands of them, and most of each start is
+// spent on finding and compiling some 300 modules.
+// A bundle is one script, which launch-bundle.ts runs with V8's compiled code.
 //
-// A bundle is the built code with the edits `CHEAPER`. Only the runner offers it, and not to files with the mark `no build`.
-// So those files, the releases and the packages test the modules as users load them.
+// A bundle is the built code with the edits `CHEAPER`. Only the runner offers it, and not to files with the mark
+// `no build`. So those files, the releases and the packages test the modules as users load them.
 
 import assert from 'node:assert/strict';
 import { copyFileSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -19,7 +20,10 @@ const NATIVE = ['rocksdb', 'classic-level', 'bufferutil'];
 const dist = projectPath('dist');
 const folder = join(dist, '.bundle');
 
-/** Returns a module's code for a script, which has neither `import.meta` nor an `import()` for the modules of applications. */
+/**
+ * Returns a module's code for a script,
+ * which has neither `import.meta` nor an `import()` for the modules of applications.
+ */
 function editedCode(path: string): string {
   const [old, fresh] = CHEAPER[relative(dist, path)] ?? ['', ''];
   const code = readFileSync(path, 'utf8');

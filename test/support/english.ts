@@ -1,5 +1,5 @@
-// Measures the English of comments and documents, and checks lines and references. The tests in test/project/ apply it to the tree.
-// To check some files: node dist/test/support/english.js FILE...
+// Measures the English of comments and documents, and checks lines and references. The tests in test/project/ apply it
+// to the tree. To check some files: node dist/test/support/english.js FILE...
 
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
@@ -8,7 +8,10 @@ import { projectPath } from '../../daemon/own-files.ts';
 
 const root = projectPath('.');
 
-/** Offending sentences in 1,000 words, for each rule. The limit is above zero because the patterns also match some good sentences. */
+/**
+ * Offending sentences in 1,000 words, for each rule.
+ * The limit is above zero because the patterns also match some good sentences.
+ */
 export const RATE_MAX = 0.1;
 
 export interface TextFile {

@@ -1,5 +1,5 @@
-// The counter with `export` and `import` instead of snapshots. It has neither while its directory has the file `plain`, and reports the
-// height in the file `durable` as durable.
+// The counter with `export` and `import` instead of snapshots. It has neither while its directory has the file `plain`,
+// and reports the height in the file `durable` as durable.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,6 @@
-// Runs the bundle that has the same name as the copy of this file (bundle.ts), with the code that V8 compiled in earlier runs.
-// Node's own compile cache lacks the functions that V8 compiles at their first call, and Node 20 has no such cache.
+// Runs the bundle that has the same name as the copy of this file (bundle.ts), with the code that V8 compiled in
+// earlier runs. Node's own compile cache lacks the functions that V8 compiles at their first call,
+// and Node 20 has no such cache.
 
 import { createRequire } from 'node:module';
 import { Script } from 'node:vm';

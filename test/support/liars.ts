@@ -1,6 +1,6 @@
-// Byzantine replicas. A liar is an honest core whose input, output or clock is changed from outside. A liar has only its own key. The same
-// lies run in the simulator and around the real daemon (test/e2e/adversaries.test.ts). For f colluding liars that see everything, see
-// sim/faults/conspiracy.ts.
+// Byzantine replicas. A liar is an honest core whose input, output or clock is changed from outside. A liar has only
+// its own key. The same lies run in the simulator and around the real daemon (test/e2e/adversaries.test.ts). For f
+// colluding liars that see everything, see sim/faults/conspiracy.ts.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
@@ -42,7 +42,7 @@ export type Lie = (world: LiarWorld) => Liar;
 /** The number of old messages kept for each kind. */
 const REMEMBERED_MAX = 64;
 
-// ---- what is forged ---------------------------------------------------------------------------------------------------
+// ---- what is forged -------------------------------------------------------------------------------------------------
 
 const altered = (signed: SignedMessage<ViewChange>, change: Partial<ViewChange>): SignedMessage<ViewChange> => {
   const message = { ...signed.message, ...change };
@@ -85,7 +85,7 @@ export const NEW_VIEW_FORGERIES: readonly {
   },
 ];
 
-// ---- the lies ---------------------------------------------------------------------------------------------------------
+// ---- the lies -------------------------------------------------------------------------------------------------------
 
 /** Sends one block to the lower half and another to the upper half, with matching votes (A1). */
 const equivocates: Lie = ({ self, n, rivals }) => ({
@@ -212,7 +212,7 @@ export const LIES = {
 
 export type LieName = keyof typeof LIES;
 
-// ---- telling them -----------------------------------------------------------------------------------------------------
+// ---- telling them ---------------------------------------------------------------------------------------------------
 
 /** Applies a lie to a core's inputs and outgoing messages. */
 export class LyingReplica {

@@ -1,5 +1,6 @@
-// A lying replica as a process: the real daemon (daemon/node/member.ts) with one rule overridden (test/support/liars.ts). This file reads the
-// replica's key as a thief would, and signs the lies without the vote guard.
+// A lying replica as a process: the real daemon (daemon/node/member.ts) with one rule overridden
+// (test/support/liars.ts). This file reads the replica's key as a thief would,
+// and signs the lies without the vote guard.
 //
 // node lying-replica.js LIE config.json --with-parent
 
@@ -89,7 +90,10 @@ function ownMessage(bytes: Uint8Array, { chainId, initial }: Genesis): ReplicaMe
   return isRefusal(signed) || signed.sender !== self ? null : signed.message;
 }
 
-/** Makes the core send no outlines. The liar sees only finished frames, and cannot build the rival of a block from its outline. */
+/**
+ * Makes the core send no outlines.
+ * The liar sees only finished frames, and cannot build the rival of a block from its outline.
+ */
 function proposeWhole(core: Core): void {
   const step = core.step.bind(core);
   core.step = (inputs, now) => {

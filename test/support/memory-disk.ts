@@ -23,7 +23,9 @@ export interface MemoryFaults {
   readonly capacityBytes?: number;
 }
 
-/** The outcome of a write that a crash interrupts. `torn` keeps half of its operations, which no correct engine does. */
+/**
+ * The outcome of a write that a crash interrupts. `torn` keeps half of its operations, which no correct engine does.
+ */
 export type Interrupted = 'lost' | 'kept' | 'torn';
 
 /** How many durable batches can be taken back with loseLast. */
@@ -187,7 +189,8 @@ class OpenDisk implements KeyValueStore {
     const { onWrite, capacityBytes } = this.#disk.faults;
     const number = this.#disk.begin();
     const bytes = ops.reduce((sum, op) => sum + op.key.length + (op.type === 'put' ? op.value.length : 0), 0);
-    // Always yield before the write is durable. Otherwise a caller that forgets to wait would pass here and fail on a real disk.
+    // Always yield before the write is durable.
+    // Otherwise a caller that forgets to wait would pass here and fail on a real disk.
     const fate = await (onWrite?.({ number, bytes }) ?? 'durable');
     // A crash came first: the caller is gone, and crash() has dealt with the operations.
     if (this.#closed) throw new StorageError('storage-closed');

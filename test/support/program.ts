@@ -4,7 +4,10 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { basename, join } from 'node:path';
 import { modulePath } from '../../daemon/own-files.ts';
 
-/** Returns the module to run for one of the programs of bundle.ts. If the runner offers its bundle, the module is from there. */
+/**
+ * Returns the module to run for one of the programs of bundle.ts.
+ * If the runner offers its bundle, the module is from there.
+ */
 export function programPath(source: string): string {
   const bundle = process.env.SYNOD_TEST_BUNDLE;
   return bundle ? join(bundle, `${basename(source, '.ts')}.mjs`) : modulePath(source);
@@ -13,15 +16,17 @@ export function programPath(source: string): string {
 export const program = programPath('cli/main.ts');
 
 /**
- * Two edits of built files that save much processor time, in the bundle and in the drill's release. A config may keep fewer than
- * 1,024 blocks, and new keys get the cheapest encrypt that a reader accepts.
+ * Two edits of built files that save much processor time, in the bundle and in the drill's release. A config may keep
+ * fewer than 1,024 blocks, and new keys get the cheapest encrypt that a reader accepts.
  */
 export const CHEAPER: Readonly<Record<string, readonly [old: string, fresh: string]>> = {
   'daemon/config.js': ['union([count(1_024,', 'union([count(1,'],
   'crypto/encrypt.js': ['defaultCost = { n: 2 ** 17,', 'defaultCost = { n: 2 ** 15,'],
 };
 
-/** A small `retainBlocks` that `program` accepts. A test that only needs a pruned log need not wait for 1,024 blocks. */
+/**
+ * A small `retainBlocks` that `program` accepts. A test that only needs a pruned log need not wait for 1,024 blocks.
+ */
 export const FEW_BLOCKS = process.env.SYNOD_TEST_BUNDLE ? 256 : 1_024;
 
 export interface Run {

@@ -1,5 +1,5 @@
-// fast-check for every test of the project: the same cases each time, unless a seed is given, so that a suite that passed
-// passes again, and one that failed fails again.
+// fast-check for every test of the project: the same cases each time, unless a seed is given, so that a suite that
+// passed passes again, and one that failed fails again.
 
 import fc from 'fast-check';
 

@@ -1,4 +1,5 @@
-// Amnesia for simulated clusters: a replica loses its disk and guard, and returns in quarantine. A witness records all that it ever signed.
+// Amnesia for simulated clusters: a replica loses its disk and guard, and returns in quarantine.
+// A witness records all that it ever signed.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';

@@ -1,5 +1,6 @@
 // Names the steps of a test that tells one long story. Each step builds on the state that the steps before it have
-// left, so the steps cannot be tests of their own: after one failure, the later ones would only wait for their timeouts.
+// left, so the steps cannot be tests of their own:
+// after one failure, the later ones would only wait for their timeouts.
 
 import type { Test } from 'tap';
 

@@ -1,5 +1,5 @@
-// The compliance suite for key-value stores and the log above them. storage.test.ts runs it over memory, RocksDB and LevelDB. This file
-// also has the synthetic chain that those tests write, and the process that they kill.
+// The compliance suite for key-value stores and the log above them. storage.test.ts runs it over memory, RocksDB and
+// LevelDB. This file also has the synthetic chain that those tests write, and the process that they kill.
 
 import type { Test } from 'tap';
 import { ascii, type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -114,7 +114,10 @@ export async function fill(log: LogStore, blocks: number, bytes: number): Promis
   return most;
 }
 
-/** Writes until the condition holds. Each write prunes a few records found in the background, so the number of writes depends on the machine. */
+/**
+ * Writes until the condition holds.
+ * Each write prunes a few records found in the background, so the number of writes depends on the machine.
+ */
 async function settleUntil(log: LogStore, isSo: () => boolean | Promise<boolean>): Promise<void> {
   const deadline = performance.now() + 30_000;
   while (!(await isSo())) {
@@ -134,8 +137,8 @@ export async function keysIn(kv: KeyValueStore, name: keyof typeof column): Prom
 }
 
 /**
- * Runs in a child process that storage.test.ts kills. Writes one synced batch for each block, and prints its position (sequence and hash)
- * once durable. If a write fails, prints `failed` with the code, and ends.
+ * Runs in a child process that storage.test.ts kills. Writes one synced batch for each block, and prints its position
+ * (sequence and hash) once durable. If a write fails, prints `failed` with the code, and ends.
  */
 export async function writeUntilKilled(path: string, bytes: number, store: StoreOptions): Promise<never> {
   const { log, recovered } = await openLogStore(await openStore(path, store), options());

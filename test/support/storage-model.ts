@@ -1,5 +1,5 @@
-// Random histories of the log with crashes at any point, and the model they are compared with: plain maps and arrays, which
-// remember what every batch left behind.
+// Random histories of the log with crashes at any point, and the model they are compared with: plain maps and arrays,
+// which remember what every batch left behind.
 
 import type { Test } from 'tap';
 import { ascii, toHex } from '../../crypto/bytes.ts';
@@ -278,7 +278,8 @@ async function history(lives: readonly Life[], retainBlocks: number | 'all'): Pr
       const before = log.position;
       const position = await writing;
       same(position.sequence, model.sequence, 'sequence');
-      // The guard's floor is the position before the batch, as when both write at the same time; sometimes it lags more.
+      // The guard's floor is the position before the batch, as when both write at the same time;
+      // sometimes it lags more.
       if (i % 3 !== 1 && i < lies) {
         floor = { sequence: before.sequence, hash: before.hash };
         log.moveFloor(before);

@@ -2,7 +2,10 @@
 
 import type { Test } from 'tap';
 
-/** tap runs teardowns and the removal in the order of their first use. A removal that comes first fails if a replica still writes. */
+/**
+ * tap runs teardowns and the removal in the order of their first use.
+ * A removal that comes first fails if a replica still writes.
+ */
 export function testdir(t: Test, content?: Parameters<Test['testdir']>[0]): string {
   t.teardown(() => {});
   return t.testdir(content);

@@ -44,8 +44,8 @@ export function parseBitcoinBlock(sha256: Sha256, bytes: Bytes): BitcoinBlock | 
 }
 
 /**
- * The root over transactions in this order: double SHA-256 of each, then of pairs, the last one of an odd level with itself.
- * 32 zero bytes for none, as Bitcoin Core has it.
+ * The root over transactions in this order: double SHA-256 of each, then of pairs, the last one of an odd level with
+ * itself. 32 zero bytes for none, as Bitcoin Core has it.
  */
 export function bitcoinMerkleRoot(sha256: Sha256, transactions: readonly Bytes[]): Bytes {
   let level = transactions.map((transaction) => doubleSha256(sha256, transaction));

@@ -24,7 +24,9 @@ export interface Figures {
   /** From the first bundle sent to the last receipt, the crash included. */
   readonly totalMs: number;
   readonly transactionsPerSecond: number;
-  /** From a bundle's sending to its verified receipt: all of them, and those that were sent and proved before the crash. */
+  /**
+   * From a bundle's sending to its verified receipt: all of them, and those that were sent and proved before the crash.
+   */
   readonly latencyP50Ms: number;
   readonly latencyP99Ms: number;
   readonly calmLatencyP50Ms: number;

@@ -67,7 +67,10 @@ export class DemoProgress {
   sent = 0;
   committed = 0;
   readonly receipts: Committed[] = [];
-  /** The last bundle waits for this. A slow network would otherwise get all bundles before the kill, and show nothing after it. */
+  /**
+   * The last bundle waits for this.
+   * A slow network would otherwise get all bundles before the kill, and show nothing after it.
+   */
   readonly killed = deferred<void>();
 }
 

@@ -103,7 +103,9 @@ export class Stage {
   }
 }
 
-/** Uses the working directory. The system's temporary directory is often in memory, so writes would not reach a disk. */
+/**
+ * Uses the working directory. The system's temporary directory is often in memory, so writes would not reach a disk.
+ */
 function freshDirectory(): string {
   mkdirSync('data', { recursive: true });
   return join(mkdtempSync(resolve('data', 'demo-')), 'net');

@@ -1,4 +1,5 @@
-// Counts the signature checks and new keys that a stranger's frame costs. Cheap checks must refuse the frame before expensive ones begin.
+// Counts the signature checks and new keys that a stranger's frame costs.
+// Cheap checks must refuse the frame before expensive ones begin.
 
 import t from 'tap';
 import type { Bytes } from '../../../crypto/bytes.ts';

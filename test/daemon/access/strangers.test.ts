@@ -1,5 +1,5 @@
-// An attack must cost a stranger more than it costs the node. Tests the time budget, connection slots for known keys, and TLS between
-// members.
+// An attack must cost a stranger more than it costs the node. Tests the time budget, connection slots for known keys,
+// and TLS between members.
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -43,7 +43,7 @@ import {
 
 t.setTimeout(0);
 
-// ---- the budget, on a clock that the test moves -----------------------------------------------------------------------------
+// ---- the budget, on a clock that the test moves ---------------------------------------------------------------------
 
 const prices = calibrate();
 const nothing = () => {};
@@ -52,7 +52,10 @@ function budgetWorld(named?: Uint8Array, more: Partial<BudgetOptions> = {}) {
   const clock = { now: 0, isBusy: true };
   const names = new Set(named === undefined ? [] : [toHex(named)]);
   const budget = new Budget({ prices, named: names, isBusy: () => clock.isBusy, now: () => clock.now, ...more });
-  /** Each account takes all it can for five seconds, after one second of warm-up. Returns each one's percentage of that time. */
+  /**
+   * Each account takes all it can for five seconds, after one second of warm-up.
+   * Returns each one's percentage of that time.
+   */
   const percents = (takers: readonly (() => Account)[], how: 'charge' | 'surcharge' = 'charge') => {
     const got = takers.map(() => 0);
     for (let ms = 0; ms < 6_000; ms += 5, clock.now += 5)
@@ -142,7 +145,7 @@ t.test('BUD-5: addresses that take all they can leave room in the pool', async (
   t.equal(takes('d'), 313);
 });
 
-// ---- slots -----------------------------------------------------------------------------------------------------------------
+// ---- slots ----------------------------------------------------------------------------------------------------------
 
 t.test('NET-4: a newcomer displaces the idlest stranger of the fullest address', async (t) => {
   const positions = new ClientSlots({ clientsMax: 4, connectionsPerAddressMax: 3, regularAfterMs: 10 });
@@ -283,7 +286,7 @@ t.test('NET-3: the SDK shows its key in a key hint only when it dials again', as
   t.same(heard.slice(0, 2), [false, true]);
 });
 
-// ---- TLS --------------------------------------------------------------------------------------------------------------------
+// ---- TLS ------------------------------------------------------------------------------------------------------------
 
 /** Member 0 dials member 1 through a man in the middle. */
 async function through(t: Test, middleFor: (port: number) => Server) {

@@ -1,4 +1,5 @@
-// [WIRE-39] For an ended epoch, the client APIs serve each receipt and stream frame with a proof that its blocks lie below the end.
+// [WIRE-39] For an ended epoch,
+// the client APIs serve each receipt and stream frame with a proof that its blocks lie below the end.
 // Suite: mutants.
 
 import t from 'tap';
@@ -29,7 +30,10 @@ const isProven = (headerBytes: Uint8Array, inclusion: EpochInclusion | null | un
   return isIncluded(sha256, { height, hash: blockHash(sha256, headerBytes) }, inclusion ?? null, end);
 };
 
-/** Returns how many blocks a follower that knows the end holds back, at most and finally. Throws if an inclusion proof is wrong. */
+/**
+ * Returns how many blocks a follower that knows the end holds back, at most and finally.
+ * Throws if an inclusion proof is wrong.
+ */
 function held(blocks: readonly StreamedBlock[], end: EndBlock): { readonly most: number; readonly last: number } {
   let waiting = 0;
   let most = 0;

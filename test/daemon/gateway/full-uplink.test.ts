@@ -1,4 +1,5 @@
-// Tests how both APIs hold bundles back while the uplink is full, with a replica whose uplink and clock the test controls.
+// Tests how both APIs hold bundles back while the uplink is full,
+// with a replica whose uplink and clock the test controls.
 // Suite: no build.
 
 import t from 'tap';

@@ -1,5 +1,5 @@
-// Tests the gateway (daemon/gateway/) and the metrics over real sockets, with a replica that the test controls. http.test.ts covers the
-// HTTP API. Rows A12 to A15, A25 and A26 of docs/explain/adversary.md.
+// Tests the gateway (daemon/gateway/) and the metrics over real sockets, with a replica that the test controls.
+// http.test.ts covers the HTTP API. Rows A12 to A15, A25 and A26 of docs/explain/adversary.md.
 // Suite: long, every Node, no build, 10 s.
 
 import t from 'tap';
@@ -38,7 +38,7 @@ type TestKey = fixture.TestKey;
 // Allow for a busy machine.
 t.setTimeout(0);
 
-// ---- the pieces -----------------------------------------------------------------------------------------------------------
+// ---- the pieces -----------------------------------------------------------------------------------------------------
 
 t.test('the tree of a block gives the proofs of crypto/merkle.ts', async (t) => {
   for (let size = 1; size <= 40; size++) {
@@ -119,7 +119,7 @@ t.test('metrics: explain() is read at the scrape', async (t) => {
   t.match(text, /synod_view_timeout_seconds 0\.5/);
 });
 
-// ---- submit ------------------------------------------------------------------------------------------------------------------
+// ---- submit ---------------------------------------------------------------------------------------------------------
 
 t.test('submit, admission, receipt: verified offline; one frame for all of a delivery', async (t) => {
   const { replica, client } = await world(t);
@@ -448,7 +448,7 @@ t.test('heads: on request, and to everyone when the view changes', async (t) => 
   t.equal(all[0]!.messages.length, 3, 'once for a turn');
 });
 
-// ---- follow ----------------------------------------------------------------------------------------------------------------
+// ---- follow ---------------------------------------------------------------------------------------------------------
 
 const follow = (
   from: number,

@@ -1,4 +1,5 @@
-// Tests the HTTP API (daemon/http/) over real sockets, with a replica that the test controls. Rows A14, A25 and A26 of docs/explain/adversary.md.
+// Tests the HTTP API (daemon/http/) over real sockets, with a replica that the test controls.
+// Rows A14, A25 and A26 of docs/explain/adversary.md.
 // Suite: no build.
 
 import { once } from 'node:events';

@@ -1,5 +1,5 @@
-// The flight recorder (daemon/replica/recorder.ts) and `synod replay`: the ring and its bounds, disks that fill and fail, files that are torn, damaged or
-// changed, and a real replica under load that is killed.
+// The flight recorder (daemon/replica/recorder.ts) and `synod replay`: the ring and its bounds, disks that fill and
+// fail, files that are torn, damaged or changed, and a real replica under load that is killed.
 // Suite: long, 60 s.
 
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -168,7 +168,7 @@ t.test('FLR-3, FLR-5: the steps of the next epoch have a segment of their own', 
   }
 });
 
-// ---- the ring ---------------------------------------------------------------------------------------------------------
+// ---- the ring -------------------------------------------------------------------------------------------------------
 
 t.test('FLR-4: a ring never takes more than its bytes, and each segment replays by itself', async (t) => {
   const directory = join(testdir(t), 'recorder');
@@ -375,7 +375,7 @@ t.test('if a core throws, the recording ends with its last inputs', async (t) =>
   t.match(run.stdout, /the core threw, as it did then[^\n]*\nidentical\n$/);
 });
 
-// ---- files ------------------------------------------------------------------------------------------------------------
+// ---- files ----------------------------------------------------------------------------------------------------------
 
 t.test('FLR-3: a torn tail is read up to the tear, wherever it is', async (t) => {
   const { file } = await record(t);
@@ -656,7 +656,7 @@ function versioned(whole: Uint8Array, version: number): Uint8Array {
   return changed;
 }
 
-// ---- the command line ---------------------------------------------------------------------------------------------------
+// ---- the command line -----------------------------------------------------------------------------------------------
 
 t.test('synod replay: a line for each step, a part of them, the state, and JSON', async (t) => {
   const { file, directory } = await record(t);
@@ -763,7 +763,7 @@ t.test('recorderMiB: 0, or at least 16; 256 by default', async (t) => {
     t.match(config({ recorderMiB }), { refused: 'config-invalid', field: 'recorderMiB', problem: /0, or 16 to 65536/ });
 });
 
-// ---- a real replica -------------------------------------------------------------------------------------------------------
+// ---- a real replica -------------------------------------------------------------------------------------------------
 
 t.test('FLR-2, FLR-4, FLR-5, FLR-6: replicas under load, one killed, one without a recorder', async (t) => {
   const directory = join(testdir(t), 'net');

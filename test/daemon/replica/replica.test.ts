@@ -1,6 +1,6 @@
-// Tests daemon/replica/replica.ts and daemon/replica/persist-then-send.ts: turns, bounds, penalties, when the core is called, and that no
-// pledge is sent before it is durable. The core is a stub if its outputs matter, and real if its decisions do. The log is real, on a disk
-// that the test controls. The guard and the network record their calls.
+// Tests daemon/replica/replica.ts and daemon/replica/persist-then-send.ts: turns, bounds, penalties, when the core is
+// called, and that no pledge is sent before it is durable. The core is a stub if its outputs matter, and real if its
+// decisions do. The log is real, on a disk that the test controls. The guard and the network record their calls.
 // Suite: mutants.
 
 import t, { type Test } from 'tap';
@@ -82,7 +82,7 @@ async function until(what: string, condition: () => boolean): Promise<void> {
   }
 }
 
-// ---- the parts around the loop ---------------------------------------------------------------------------------------------
+// ---- the parts around the loop --------------------------------------------------------------------------------------
 
 /** Formats kind, view and height, if present: `prepare 0/3`. */
 function nameOf(message: ReplicaMessage): string {
@@ -849,7 +849,9 @@ t.test('[LOOP-2] no needed vote is dropped unread, in whichever order a liar sen
   };
   const context = { ...stage.verify, crypto: { ...native, verify } };
   type Frames = readonly (readonly [number, Bytes])[];
-  /** True if there is a quorum once all but the liar have voted, or if the view ended because its primary was caught. */
+  /**
+   * True if there is a quorum once all but the liar have voted, or if the view ended because its primary was caught.
+   */
   const completes = (phase: VotePhase, ...turns: readonly Frames[]): boolean => {
     const { core } = new Solo({ n }).connect();
     const parts = { core: core as unknown as Core, verify: context, meter }; // the core receives only its own kinds
@@ -1047,7 +1049,7 @@ t.test('[SHARE-1] a peer pays for the blocks that it fetches, and for each new c
   );
 });
 
-// ---- when the core is called -------------------------------------------------------------------------------------------------
+// ---- when the core is called ----------------------------------------------------------------------------------------
 
 /** Manual timers, so that nothing depends on the machine's speed. */
 class Time {
@@ -1095,7 +1097,9 @@ t.test('the core is called only on input or at the time it requested (PBFT-HB-1)
   core.answer = () => ({ wakeAt: asMillis(wakeAt) });
   const replica = stage.replica(t, core, time.clock);
   await turns();
-  /** The time and input count of each call of the core, ignoring real stalls and lags of this machine (STALL-1, LINK-4). */
+  /**
+   * The time and input count of each call of the core, ignoring real stalls and lags of this machine (STALL-1, LINK-4).
+   */
   const called = () =>
     core.steps
       .splice(0)

@@ -8,7 +8,10 @@ import { frame, keyOf, Node, one, two, zero } from '../../support/sockets/transp
 
 t.setTimeout(0);
 
-/** Forwards bytes. After `forget`, existing connections drop everything, even a close; new ones work. A direction ends for good at a chunk above its limit. */
+/**
+ * Forwards bytes. After `forget`, existing connections drop everything, even a close; new ones work. A direction ends
+ * for good at a chunk above its limit.
+ */
 async function firewall(to: number, bytesMax = { out: Infinity, back: Infinity }) {
   const sockets = new Set<Socket>();
   let known = new Set<Socket>();

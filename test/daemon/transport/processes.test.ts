@@ -1,4 +1,5 @@
-// The detection of a second process with a member's key, and the verdicts of `synod doctor` that a healthy host cannot show.
+// The detection of a second process with a member's key,
+// and the verdicts of `synod doctor` that a healthy host cannot show.
 
 import { randomBytes } from 'node:crypto';
 import t from 'tap';

@@ -1,5 +1,6 @@
-// Tests key changes on an open connection (WIRE-38, EPO-23) and members that join with an epoch (EPO-24). Covers the proof alone, and real
-// transports that switch in every order, also with a stolen old key. No fixed sleeps: every wait is for an event, with a deadline.
+// Tests key changes on an open connection (WIRE-38, EPO-23) and members that join with an epoch (EPO-24). Covers the
+// proof alone, and real transports that switch in every order, also with a stolen old key. No fixed sleeps: every wait
+// is for an event, with a deadline.
 
 import t from 'tap';
 import type { Bytes } from '../../../crypto/bytes.ts';
@@ -34,7 +35,7 @@ import {
 
 t.setTimeout(0);
 
-// ---- the proof --------------------------------------------------------------------------------------------------------
+// ---- the proof ------------------------------------------------------------------------------------------------------
 
 const framed = (bytes: Bytes): Frame => {
   const decoded = decodeFrame(bytes);
@@ -184,7 +185,7 @@ t.test('[WIRE-38] no input throws, and only the proof is accepted', async (t) =>
   t.equal(code(b, valid), 'taken');
 });
 
-// ---- over real sockets ------------------------------------------------------------------------------------------------
+// ---- over real sockets ----------------------------------------------------------------------------------------------
 
 interface Change {
   readonly epoch: number;

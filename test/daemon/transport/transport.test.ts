@@ -1,5 +1,5 @@
-// Tests daemon/transport/ over real sockets: admission, ordering, and the harm that one peer or stranger can do (docs/explain/adversary.md, A14,
-// A25, A27). No fixed sleeps: every wait is for an event, with a deadline.
+// Tests daemon/transport/ over real sockets: admission, ordering, and the harm that one peer or stranger can do
+// (docs/explain/adversary.md, A14, A25, A27). No fixed sleeps: every wait is for an event, with a deadline.
 // Suite: long, every Node, no build, 20 s.
 
 import { fork, spawnSync } from 'node:child_process';
@@ -47,7 +47,7 @@ import {
 } from '../../support/sockets/transport-world.ts';
 import { testdir } from '../../support/testdir.ts';
 
-// ---- the other process ------------------------------------------------------------------------------------------------------
+// ---- the other process ----------------------------------------------------------------------------------------------
 
 const childPort = process.env.SYNOD_TRANSPORT_TEST_PORT;
 if (childPort !== undefined) {
@@ -80,7 +80,7 @@ async function spawn(port: number): Promise<{ readonly port: number; kill(): voi
   };
 }
 
-// ---- the tests --------------------------------------------------------------------------------------------------------------
+// ---- the tests ------------------------------------------------------------------------------------------------------
 
 function tests(): void {
   // This limit covers the whole file, which takes ten seconds alone and longer on a busy machine.
@@ -199,7 +199,8 @@ function tests(): void {
   });
 
   t.test('a member in the middle cannot pass one replica off as itself, nor itself as another', async (t) => {
-    // 0 dials 2, whose address belongs to the attacker. The attacker is member 1, and relays the received messages to 3.
+    // 0 dials 2, whose address belongs to the attacker.
+    // The attacker is member 1, and relays the received messages to 3.
     const victim = await Node.open(three);
     const server = createHttpsServer(makeTlsIdentity()).listen(0, '127.0.0.1');
     t.teardown(() => void server.close());

@@ -1,4 +1,5 @@
-// One real network with an issuer: a stranger tries every route and every message, and then each kind of reader gets in.
+// One real network with an issuer:
+// a stranger tries every route and every message, and then each kind of reader gets in.
 // Suite: long, 40 s.
 
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
-// Cheap Paxos with real processes: an auxiliary uses little memory and disk while the mains order megabytes. The auxiliary helps while a
-// main is down, and drops its data when the main is back.
+// Cheap Paxos with real processes: an auxiliary uses little memory and disk while the mains order megabytes. The
+// auxiliary helps while a main is down, and drops its data when the main is back.
 // Suite: long, 10 s.
 
 import { readdirSync, readFileSync, statSync } from 'node:fs';

@@ -1,4 +1,5 @@
-// Runs the demo (`npm start -- --protocol X`) for every crash-fault protocol, with real processes. e2e/network.test.ts covers PBFT.
+// Runs the demo (`npm start -- --protocol X`) for every crash-fault protocol, with real processes.
+// e2e/network.test.ts covers PBFT.
 // Suite: long, 60 s.
 
 import { readdirSync } from 'node:fs';

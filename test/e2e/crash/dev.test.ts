@@ -1,5 +1,5 @@
-// Runs `synod dev --protocol X` for every crash-fault protocol, until `synod why` reports it healthy and a typed line is ordered.
-// e2e/network.test.ts covers PBFT.
+// Runs `synod dev --protocol X` for every crash-fault protocol, until `synod why` reports it healthy and a typed line
+// is ordered. e2e/network.test.ts covers PBFT.
 // Suite: long, 40 s.
 
 import { readFileSync } from 'node:fs';

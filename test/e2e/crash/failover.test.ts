@@ -1,5 +1,5 @@
-// Tests each crash-fault protocol with real processes, sockets and disks. The network orders, loses its leader to SIGKILL, continues, and
-// lets it rejoin. Receipts state that they rely on trust.
+// Tests each crash-fault protocol with real processes, sockets and disks. The network orders, loses its leader to
+// SIGKILL, continues, and lets it rejoin. Receipts state that they rely on trust.
 // Suite: long, 120 s.
 
 import { execFile } from 'node:child_process';

@@ -1,5 +1,5 @@
-// Four stock geths in production: a liar, kills under load, a power failure, proofs, a switch, a backup, and a new node after pruning.
-// The log is pruned only after 160 EVM blocks, so this takes at least as many seconds.
+// Four stock geths in production: a liar, kills under load, a power failure, proofs, a switch, a backup, and a new node
+// after pruning. The log is pruned only after 160 EVM blocks, so this takes at least as many seconds.
 // Suite: long, 240 s.
 
 import { execFileSync } from 'node:child_process';

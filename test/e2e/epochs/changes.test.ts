@@ -1,5 +1,5 @@
-// Real processes go through several epochs. A limit and a key change while one replica is down, a fifth joins, and the first primary
-// leaves. Ordering never stops, and at the end everything is verified from the genesis document.
+// Real processes go through several epochs. A limit and a key change while one replica is down, a fifth joins, and the
+// first primary leaves. Ordering never stops, and at the end everything is verified from the genesis document.
 // Suite: long, 160 s.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -107,7 +107,8 @@ t.test('[EPO-12] [EPO-16] [EPO-17] a network changes its limits, a key and its m
   await inEpoch(3, four);
   await order('all four again');
 
-  // The replica moves. The peer addresses in its config are dead, so the peers must connect to the address in the epoch.
+  // The replica moves. The peer addresses in its config are dead,
+  // so the peers must connect to the address in the epoch.
   await stop('node-3');
   const newPort = await freePort();
   const moved = {

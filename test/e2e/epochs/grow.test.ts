@@ -1,5 +1,5 @@
-// A real network grows from four to seven members and shrinks to four under constant load, until no original member is left. A backup is
-// down during one change, the current primary leaves first, and the batch limits change too.
+// A real network grows from four to seven members and shrinks to four under constant load, until no original member is
+// left. A backup is down during one change, the current primary leaves first, and the batch limits change too.
 // Suite: long, 270 s.
 
 import { readFileSync } from 'node:fs';
@@ -101,7 +101,8 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   t.equal(members.length, 7, 'seven');
 
   step(t, 'the first four members leave');
-  // The primary stays in each new epoch, and the next member follows one that leaves. So a removal usually hits the current primary.
+  // The primary stays in each new epoch, and the next member follows one that leaves.
+  // So a removal usually hits the current primary.
   const removed: string[] = [];
   const led: string[] = [];
   const shrinkFirst = async () => {

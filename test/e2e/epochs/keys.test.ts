@@ -1,5 +1,5 @@
-// Replaces keys in a real network: a replica key by its own operator, an operator key, and a lost key by the other operators. Also tests
-// what an observer serves besides blocks.
+// Replaces keys in a real network: a replica key by its own operator, an operator key, and a lost key by the other
+// operators. Also tests what an observer serves besides blocks.
 // Suite: long, 100 s.
 
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
@@ -84,8 +84,8 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   await inEpoch(3, four);
 
   step(t, 'the other operators replace a lost key');
-  // A key is lost, and nothing else of that replica. docs/how-to/change-members.md: "If the old key is lost, make the new one `key`, start with `--observe`, and let
-  // the other operators sign."
+  // A key is lost, and nothing else of that replica. docs/how-to/change-members.md: "If the old key is lost, make the
+  // new one `key`, start with `--observe`, and let the other operators sign."
   nodes.get('node-3')!.child.kill('SIGKILL');
   await nodes.get('node-3')!.ended;
   rmSync(join(dir, 'net/node-3/replica.key'));

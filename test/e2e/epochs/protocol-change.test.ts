@@ -1,5 +1,6 @@
-// Changes the fault model of a network and back, under constant load, with real processes, sockets and disks. Nothing is lost or
-// duplicated. One replica misses a change, and one is killed in each protocol. Every proof is checked with the genesis document alone.
+// Changes the fault model of a network and back, under constant load, with real processes, sockets and disks. Nothing
+// is lost or duplicated. One replica misses a change, and one is killed in each protocol.
+// Every proof is checked with the genesis document alone.
 // Suite: long, 50 s.
 
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -90,8 +91,8 @@ t.test('CFT-PR-1, EPO-12: from pbft to raft, to multi-paxos and back to pbft, un
 
   t.same(await load.wrongs(client), [], 'nothing is lost, nothing is doubled');
 
-  // Verify receipts of every epoch from the genesis document alone. Those before crash-fault mode are proved; the rest state their
-  // assumption.
+  // Verify receipts of every epoch from the genesis document alone. Those before crash-fault mode are proved; the rest
+  // state their assumption.
   const byEpoch = new Map<number, Receipt>();
   for (const receipt of receipts.values()) {
     const { certificate, trust } = JSON.parse(JSON.stringify(receipt));

@@ -1,4 +1,5 @@
-// Two of four memories lost for good: the operators recover the network (docs/explain/adr/0013-recovery.md). Real processes.
+// Two of four memories lost for good: the operators recover the network (docs/explain/adr/0013-recovery.md).
+// Real processes.
 // Suite: long, 90 s.
 
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';

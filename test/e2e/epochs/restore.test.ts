@@ -1,4 +1,5 @@
-// Encrypted keys over changes of the epoch, and a member that comes back from a backup after its key was replaced. Real processes.
+// Encrypted keys over changes of the epoch, and a member that comes back from a backup after its key was replaced.
+// Real processes.
 // Suite: long, 70 s.
 
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';

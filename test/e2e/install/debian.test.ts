@@ -1,4 +1,5 @@
-// Builds a release and installs it in a plain Debian root. One replica runs as the Dockerfile says, and one under a real systemd.
+// Builds a release and installs it in a plain Debian root.
+// One replica runs as the Dockerfile says, and one under a real systemd.
 // Suite: long, 60 s.
 
 import { execFile } from 'node:child_process';

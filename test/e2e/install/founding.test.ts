@@ -1,5 +1,5 @@
-// Runs the commands of docs/how-to/found-a-network.md, in order, on hosts with their own directories and network namespaces.
-// Without namespaces the hosts are loopback addresses.
+// Runs the commands of docs/how-to/found-a-network.md, in order, on hosts with their own directories and network
+// namespaces. Without namespaces the hosts are loopback addresses.
 // Suite: long, 55 s.
 
 import assert from 'node:assert/strict';

@@ -1,4 +1,5 @@
-// An application behind four real replicas and an observer: admission, queries, certified state, failures, divergence and snapshots.
+// An application behind four real replicas and an observer:
+// admission, queries, certified state, failures, divergence and snapshots.
 // Suite: long, 40 s.
 
 import { spawn } from 'node:child_process';

@@ -1,4 +1,5 @@
-// The code of docs/learn/ledger.md as it stands, on four replicas: with kills, and with a replica that lies about every value.
+// The code of docs/learn/ledger.md as it stands, on four replicas:
+// with kills, and with a replica that lies about every value.
 // Suite: long, 25 s.
 
 import { execFile } from 'node:child_process';

@@ -1,5 +1,5 @@
-// The auction house on a closed network, for users who reach one node: from a page of another site, after restarts, and through a liar.
-// SYNOD_SCREENSHOTS names a folder for pictures of the explorer.
+// The auction house on a closed network, for users who reach one node: from a page of another site, after restarts, and
+// through a liar. SYNOD_SCREENSHOTS names a folder for pictures of the explorer.
 // Suite: long, 70 s.
 
 import { once } from 'node:events';

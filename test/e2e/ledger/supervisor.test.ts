@@ -57,7 +57,9 @@ const application = `
     }
   }`;
 
-/** The folder is outside the repository, so no `node_modules` is above it, and its path is short enough for a socket. */
+/**
+ * The folder is outside the repository, so no `node_modules` is above it, and its path is short enough for a socket.
+ */
 function scratch(t: Test): string {
   const folder = fs.mkdtempSync(join(tmpdir(), 'synod-'));
   t.teardown(() => fs.rmSync(folder, { recursive: true }));

@@ -33,7 +33,8 @@ t.test('the console of a network', async (t) => {
 
   const page = await browser.newPage({ viewport: { width: 1360, height: 900 } });
   page.setDefaultTimeout(60_000);
-  // The first listener starts the interception of file dialogs in the background. A key press could overtake a later start.
+  // The first listener starts the interception of file dialogs in the background.
+  // A key press could overtake a later start.
   page.on('filechooser', () => {});
   const faults: string[] = [];
   const downloads: Download[] = [];

@@ -1,4 +1,5 @@
-// The playground in Chromium, as static files below a path, under a strict content security policy, and as one file from disk.
+// The playground in Chromium, as static files below a path, under a strict content security policy,
+// and as one file from disk.
 // Suite: long, 30 s.
 
 import { once } from 'node:events';

@@ -1,5 +1,5 @@
-// Tests the vote guard with random operations on a file in memory. A vote must be durable when it is signed, even if a pending write is
-// lost. Planted bugs must be noticed.
+// Tests the vote guard with random operations on a file in memory. A vote must be durable when it is signed, even if a
+// pending write is lost. Planted bugs must be noticed.
 
 import t from 'tap';
 import { GuardRefusal } from '../../../keys/errors.ts';

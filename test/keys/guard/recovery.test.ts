@@ -1,4 +1,5 @@
-// What the guard keeps after a loss: a quarantine, a lost log, the request for a view (docs/explain/adr/0006-amnesia.md).
+// What the guard keeps after a loss: a quarantine, a lost log, the request for a view
+// (docs/explain/adr/0006-amnesia.md).
 
 import { copyFile, readFile, rename, rm } from 'node:fs/promises';
 import t from 'tap';

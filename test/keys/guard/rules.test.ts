@@ -118,7 +118,10 @@ function same(what: string, got: unknown, expected: unknown): void {
   if (got !== expected) throw new Error(`${what}: ${got}, not ${expected}`);
 }
 
-/** A model of GRD-2, GRD-4, GRD-6, GRD-7 and GRD-17 for a guard that forgets no height. Predicts refused votes and their codes. */
+/**
+ * A model of GRD-2, GRD-4, GRD-6, GRD-7 and GRD-17 for a guard that forgets no height.
+ * Predicts refused votes and their codes.
+ */
 class VoteModel {
   /** How often a conflict burned a view that was not burned yet. */
   burns = 0;

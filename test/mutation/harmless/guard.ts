@@ -1,4 +1,5 @@
-// Planted mistakes in the vote guard, the chain state and what all cores share that do no harm: each reason with the mistakes that it explains.
+// Planted mistakes in the vote guard, the chain state and what all cores share that do no harm:
+// each reason with the mistakes that it explains.
 
 export const guard: Readonly<Record<string, readonly string[]>> = {
   'The condition only saves work: the longer way gives the same result.': [

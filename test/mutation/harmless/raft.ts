@@ -1,4 +1,5 @@
-// Planted mistakes in Raft and what the crash-fault cores share that do no harm: each reason with the mistakes that it explains.
+// Planted mistakes in Raft and what the crash-fault cores share that do no harm:
+// each reason with the mistakes that it explains.
 
 export const raft: Readonly<Record<string, readonly string[]>> = {
   'Only saves work: a missing or stale hash matches no chosen value, so the guessed blocks are dropped and built again.':

@@ -1,5 +1,5 @@
-// Crash-fault mode: rows A28 to A31 of docs/explain/adversary.md and the examples of the papers, on whole clusters in virtual time. A scenario that
-// justifies a rule runs a second time without the rule, and must then fail.
+// Crash-fault mode: rows A28 to A31 of docs/explain/adversary.md and the examples of the papers, on whole clusters in
+// virtual time. A scenario that justifies a rule runs a second time without the rule, and must then fail.
 // Suite: long, background, 7 s.
 
 import t, { type Test } from 'tap';
@@ -35,8 +35,8 @@ function begin(protocol: Protocol, options: ClusterOptions = {}) {
 }
 
 /**
- * E of docs/explain/adversary.md, counted from the loss of the leader. E is T to detect the loss, T/4 for the other voters, T/2 for each position
- * after the last leader, a heartbeat, and the message delays.
+ * E of docs/explain/adversary.md, counted from the loss of the leader. E is T to detect the loss, T/4 for the other
+ * voters, T/2 for each position after the last leader, a heartbeat, and the message delays.
  */
 function electionMs(cluster: Cluster): number {
   const { T: timeout, delta, heartbeat } = boundsOf(cluster);
@@ -59,7 +59,7 @@ function holdsBy(t: Test, play: () => void, takeOutRule: () => () => void, what:
   }
 }
 
-// ---- A28 ------------------------------------------------------------------------------------------------------------------
+// ---- A28 ------------------------------------------------------------------------------------------------------------
 
 /** Connects only these replicas, in both directions. */
 function links(cluster: Cluster, pairs: readonly (readonly [number, number])[]): void {
@@ -69,7 +69,8 @@ function links(cluster: Cluster, pairs: readonly (readonly [number, number])[]):
 
 t.test('A28 partly connected: a replica that reaches a majority leads within three elections, and stays', async (t) => {
   for (const protocol of ELECTED) {
-    // The leader reaches one other only, and that one is the only one that reaches a majority (etcd in the Cloudflare outage of 2020; the quorum-loss case of OmniPaxos).
+    // The leader reaches one other only, and that one is the only one that reaches a majority (etcd in the Cloudflare
+    // outage of 2020; the quorum-loss case of OmniPaxos).
     const { cluster, client, leader } = begin(protocol);
     const hub = (leader + 3) % 5;
     links(
@@ -124,11 +125,14 @@ t.test('A28 a chain: a replica that is cut off from the leader alone, or returns
   }
 });
 
-// ---- A29 ------------------------------------------------------------------------------------------------------------------
+// ---- A29 ------------------------------------------------------------------------------------------------------------
 
 t.test('A29 a vote or a promise not synced, then a crash: one vote a term, and no promise is broken', async (t) => {
   const points: readonly CrashPoint[] = ['write-begun', 'log-written', 'guard-written', 'spoken'];
-  /** Runs elections in which replicas sometimes crash during a write. The write to each of the two files may survive or be lost. */
+  /**
+   * Runs elections in which replicas sometimes crash during a write.
+   * The write to each of the two files may survive or be lost.
+   */
   const play = (protocol: Protocol, Replica?: typeof SpeaksTooSoon) => {
     for (const [seed, point] of points.entries()) {
       const { cluster } = begin(protocol, { n: 3, seed, ...(Replica === undefined ? {} : { Replica }) });
@@ -161,9 +165,12 @@ t.test('A29 a vote or a promise not synced, then a crash: one vote a term, and n
   }
 });
 
-// ---- A30 ------------------------------------------------------------------------------------------------------------------
+// ---- A30 ------------------------------------------------------------------------------------------------------------
 
-/** Four of five accept one value in the fast round, which is chosen; one accepts another. One replica learns it, and the leader crashes before it settles anything. */
+/**
+ * Four of five accept one value in the fast round, which is chosen; one accepts another. One replica learns it, and the
+ * leader crashes before it settles anything.
+ */
 function collision(t: Test): void {
   const { cluster, leader } = begin('fast-paxos');
   cluster.run(4 * T);
@@ -199,7 +206,7 @@ t.test('A30 a collision in a fast round, and the coordinator crashes: what may h
   holdsBy(t, () => collision(t), planted(PLANTED_FAST, /any value/), 'where any value will do, another one is chosen');
 });
 
-// ---- A31 ------------------------------------------------------------------------------------------------------------------
+// ---- A31 ------------------------------------------------------------------------------------------------------------
 
 /** Every member that keeps a log is in the next epoch. */
 const hasChanged = ({ nodes, genesis }: Cluster) =>
@@ -208,9 +215,9 @@ const documents = ({ nodes }: Cluster) =>
   new Set(nodes.flatMap(({ epoch }) => (epoch.epoch >= 1 ? [toHex(epoch.hash)] : []))).size;
 
 t.test('A31 two changes of the members, by two leaders, while the first is still undecided', async (t) => {
-  // The schedule of the bug in Raft's single-server changes (Ongaro, raft-dev, July 2015). S1 appends "add S5", which no peer receives. S2
-  // is elected and copies "remove S1" to one more log: a majority of the remaining three. Then S1 returns. Here a change counts only when
-  // the old members have decided it, so neither counts yet.
+  // The schedule of the bug in Raft's single-server changes (Ongaro, raft-dev, July 2015). S1 appends "add S5", which
+  // no peer receives. S2 is elected and copies "remove S1" to one more log: a majority of the remaining three. Then S1
+  // returns. Here a change counts only when the old members have decided it, so neither counts yet.
   for (const protocol of ['raft', 'multi-paxos'] as const) {
     const { cluster, leader: s1 } = begin(protocol, { n: 4, spare: 1, operators: true });
     const operators = new Operators(cluster);
@@ -259,7 +266,7 @@ t.test('A31 two changes at once, at two replicas: one of them ends the epoch', a
   }
 });
 
-// ---- the papers' own examples -----------------------------------------------------------------------------------------------
+// ---- the papers' own examples ---------------------------------------------------------------------------------------
 
 /** Makes `candidate` the next leader by dropping the requests of the others. */
 function figure8(t: Test): void {
@@ -291,7 +298,8 @@ function figure8(t: Test): void {
   cluster.crash(s5);
   cluster.boot(s1);
   cluster.boot(s2);
-  // (c) S1 is elected, and gives the entry of its old term to S3 as well: three of five have it. The one of its new term reaches nobody.
+  // (c) S1 is elected, and gives the entry of its old term to S3 as well: three of five have it.
+  // The one of its new term reaches nobody.
   candidate = s1;
   reaches = (to, at) => at === height && (to === s2 || to === s3);
   t.ok(
@@ -324,7 +332,9 @@ t.test('RAFT-L-3: figure 8 of the Raft paper, an entry of an old term is not com
   holdsBy(t, () => figure8(t), anyTermCounts, 'two blocks at one height, where any term counts');
 });
 
-/** Three of five accept, and one learner learns this. The leader fails, and the next leader has never seen the value. */
+/**
+ * Three of five accept, and one learner learns this. The leader fails, and the next leader has never seen the value.
+ */
 function laterBallot(t: Test, protocol: 'multi-paxos' | 'basic-paxos'): void {
   const { cluster, client, leader } = begin(protocol);
   const bundle = client.bundle([text('chosen')]);
@@ -363,7 +373,7 @@ t.test('PXS-P-2: Paxos Made Simple, section 2.2, a chosen value binds every late
     );
 });
 
-// ---- A32 ------------------------------------------------------------------------------------------------------------------
+// ---- A32 ------------------------------------------------------------------------------------------------------------
 
 const everybodyHas = (cluster: Cluster, bundle: SignedBundle) =>
   mainsOf(cluster.genesis.initial).every((id) => cluster.has(Number(id), bundle));
@@ -376,7 +386,8 @@ t.test('A32 CFT-T-1: a replica that hangs unseats no leader, and a leader that h
       follower.cluster.nodes[other]!.stalledUntil = follower.cluster.now + 4 * T;
       follower.cluster.run(4 * T + 300);
     }
-    // The leader may take new ballots: Cheap Paxos drops a silent main (CHP-5), and in Fast Paxos too few may answer (FST-C-2).
+    // The leader may take new ballots:
+    // Cheap Paxos drops a silent main (CHP-5), and in Fast Paxos too few may answer (FST-C-2).
     t.equal(follower.cluster.primary, follower.leader, `${protocol}: the same one leads`);
 
     const { cluster, client, leader } = begin(protocol);

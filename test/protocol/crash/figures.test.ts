@@ -1,4 +1,5 @@
-// Measures the figures of docs/explain/protocols.md in simulated delays and writes, and compares them with the page. FAMILY_PAGE=write updates it.
+// Measures the figures of docs/explain/protocols.md in simulated delays and writes,
+// and compares them with the page. FAMILY_PAGE=write updates it.
 // Suite: long.
 
 import { readFileSync, writeFileSync } from 'node:fs';

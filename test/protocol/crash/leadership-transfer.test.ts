@@ -1,5 +1,5 @@
-// Leadership transfer in virtual time: no replica waits for a timeout, no request is lost, and a lagging successor is not told to lead.
-// test/e2e/rolling-restart.test.ts does rolling restarts of real networks.
+// Leadership transfer in virtual time: no replica waits for a timeout, no request is lost, and a lagging successor is
+// not told to lead. test/e2e/rolling-restart.test.ts does rolling restarts of real networks.
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
@@ -74,7 +74,8 @@ for (const protocol of LED)
       t.not(successor, leader);
       t.ok(leads(cluster, successor));
       t.notOk(leads(cluster, leader));
-      // Under Fast Paxos the bundles of two replicas may collide. The leader then begins a classic ballot, without a timeout.
+      // Under Fast Paxos the bundles of two replicas may collide.
+      // The leader then begins a classic ballot, without a timeout.
       const runs = started(cluster)
         .slice(before)
         .filter(({ detail }) => !detail.includes('values collide too often'));

@@ -456,7 +456,7 @@ t.test('CHP-8: the working set is enough, and no auxiliary is asked', async (t) 
   }
 });
 
-// ---- leases -------------------------------------------------------------------------------------------------------------
+// ---- leases ---------------------------------------------------------------------------------------------------------
 
 const leaseMs = 400;
 
@@ -551,7 +551,10 @@ t.test('PXS-R-2, PXS-R-3: during a lease an acceptor answers no other proposer a
   t.equal(r.until(/prepare 6/), T);
 });
 
-/** Reads from an isolated leader while the other two continue. The third replica waits to lead, and the acceptor that granted the lease may restart. */
+/**
+ * Reads from an isolated leader while the other two continue. The third replica waits to lead, and the acceptor that
+ * granted the lease may restart.
+ */
 function orphanedLease(restarts: boolean): { readonly answered: number; readonly handedOverMs: number } {
   const { cluster, client, mains } = begin({ leaseMs });
   if (!orders(cluster, client, mains)) throw new Error('nothing is ordered');

@@ -177,7 +177,8 @@ t.test('PBFT-CU-4: a core keeps no body of a decided block, and does not grow wi
     }
     return solo.core.snapshot().length;
   };
-  // The core keeps the last 128 prepares of the primary (ACC-5). The log tree has as many peaks at height 386 as at 388.
+  // The core keeps the last 128 prepares of the primary (ACC-5).
+  // The log tree has as many peaks at height 386 as at 388.
   t.equal(sizeAfter(386), sizeAfter(2));
   solo.decide(solo.block({ bundles: [solo.client.bundle([text('a decided transaction')])] }));
   t.notOk(Buffer.from(solo.core.snapshot()).includes('a decided transaction'));

@@ -43,7 +43,7 @@ t.setTimeout(0);
 
 const shortHorizon = { checkpointInterval: 16, validUntilHorizon: 64 } satisfies GenesisDocument['parameters'];
 
-// ---- blocks -----------------------------------------------------------------------------------------------------------
+// ---- blocks ---------------------------------------------------------------------------------------------------------
 
 t.test('BLK-1: the hash of a block is the SHA-256 of its 256 bytes', async (t) => {
   const chainState = newChainState();
@@ -223,7 +223,7 @@ t.test('BLK-6: a block holds at least one bundle', async (t) => {
   t.equal(chainState.build([], { bundles: [], time, proposer }), null, 'and nobody builds another one');
 });
 
-// ---- sessions ---------------------------------------------------------------------------------------------------------
+// ---- sessions -------------------------------------------------------------------------------------------------------
 
 t.test('REQ-5: a primary omits only the bundles that would make its block invalid', async (t) => {
   const chainState = newChainState();
@@ -239,7 +239,7 @@ t.test('REQ-5: a primary omits only the bundles that would make its block invali
   t.equal(refusal(chainState, [], block), 'accepted');
 });
 
-// ---- quorums and votes --------------------------------------------------------------------------------------------------
+// ---- quorums and votes ----------------------------------------------------------------------------------------------
 
 t.test("CFT-V-4: the proposer's marks of a body count only if no bundle is left out", async (t) => {
   const world = new World();

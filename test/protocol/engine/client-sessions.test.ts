@@ -103,7 +103,10 @@ const moves = fc.array(
 );
 const keys = [0, 1, 2, 3].map((i) => new SimClient(genesis, `property-${i}`));
 
-/** Returns bundles for the next block of this chain, in sequence. The chain state checks no signatures, so none are made. */
+/**
+ * Returns bundles for the next block of this chain, in sequence.
+ * The chain state checks no signatures, so none are made.
+ */
 function bundlesOf(chainState: ChainState, chain: readonly Extension[], block: readonly Move[]): SignedBundle[] {
   const height = asHeight(chainState.height + chain.length + 1);
   const taken = new Map<string, number>();

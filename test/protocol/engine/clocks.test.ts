@@ -1,5 +1,5 @@
-// After wrong clocks are corrected, the chain must not stop for the length of the error (BLK-4, BLK-9). These tests use whole clusters in
-// virtual time, and e2e/clocks.test.ts uses processes.
+// After wrong clocks are corrected, the chain must not stop for the length of the error (BLK-4, BLK-9). These tests use
+// whole clusters in virtual time, and e2e/clocks.test.ts uses processes.
 // Suite: long, background, 5 s.
 
 import t from 'tap';
@@ -43,7 +43,10 @@ function rollingRestart(cluster: Cluster): void {
   }
 }
 
-/** True if one more transaction is ordered within a few view changes, by all replicas or by the first three (auxiliaries keep no log). */
+/**
+ * True if one more transaction is ordered within a few view changes,
+ * by all replicas or by the first three (auxiliaries keep no log).
+ */
 function goesOn(cluster: Cluster, client: SimClient): boolean {
   const { T, VC } = boundsOf(cluster);
   const ids = cluster.live().filter((id) => id < 3 || cluster.genesis.initial.protocol !== 'cheap-paxos');
@@ -64,12 +67,14 @@ const tightClocksOf = (own: number, peers: readonly (number | null)[], connected
   parameters: { ...genesis.initial.parameters, timeDriftMsMax: 100 },
 });
 
-// ---- the rules at their edges -------------------------------------------------------------------------------------------
+// ---- the rules at their edges ---------------------------------------------------------------------------------------
 
 const now = 1_000_000;
 const drift = parameters.timeDriftMsMax;
 
-/** A replica of four or seven, with the offsets of its own and its peers' wall clocks from `now`. Null means unknown. */
+/**
+ * A replica of four or seven, with the offsets of its own and its peers' wall clocks from `now`. Null means unknown.
+ */
 function clocksOf(own: number, others: readonly (number | null)[], connected = true): Clocks {
   const peers = others.map((ahead, i) => [asReplicaId(i + 1), { connected, wallAheadMs: ahead }] as const);
   const quorums = byzantineQuorums(others.length + 1);
@@ -142,7 +147,7 @@ t.test('[BLK-4] a time is voted for from E - D to L + D, and f clocks widen noth
   t.equal(timeProblem(clocks, asWallTime(ahead.parent + 1), ahead), 2 * drift + 1, 'and no faster');
 });
 
-// ---- whole clusters -----------------------------------------------------------------------------------------------------
+// ---- whole clusters -------------------------------------------------------------------------------------------------
 
 t.test('[BLK-4] clocks that were an hour ahead are corrected, then a rolling restart', async (t) => {
   for (const protocol of all) {

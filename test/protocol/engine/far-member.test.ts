@@ -19,7 +19,10 @@ t.setTimeout(0);
 
 const FAR = 3;
 
-/** Returns a busy cluster whose member FAR has missed `missed` blocks and has just started. `fetched` counts the bytes of its answers. */
+/**
+ * Returns a busy cluster whose member FAR has missed `missed` blocks and has just started.
+ * `fetched` counts the bytes of its answers.
+ */
 function returning({ oneWayMs = 0, everyMs = 10, bytes = 1, missed = 0, retain = Infinity, bytesPerMs = Infinity }) {
   const cluster = new Cluster({ history: false });
   cluster.faults = { ...calm, delayMs: [1, 1], writeMs: [1, 1], inOrder: bytesPerMs === Infinity };

@@ -1,4 +1,5 @@
-// A quarantine on a chain that nobody uses (docs/explain/adr/0006-amnesia.md): the replica makes the blocks that it waits for.
+// A quarantine on a chain that nobody uses (docs/explain/adr/0006-amnesia.md):
+// the replica makes the blocks that it waits for.
 // Suite: long, 4 s.
 
 import t from 'tap';

@@ -1,4 +1,5 @@
-// Sessions expire by height, so a full table must not keep a chain from making blocks (docs/explain/adr/0026-no-veto.md).
+// Sessions expire by height, so a full table must not keep a chain from making blocks
+// (docs/explain/adr/0026-no-veto.md).
 // Suite: long, 10 s.
 
 import t from 'tap';

@@ -1,4 +1,5 @@
-// Closed chains (docs/how-to/access.md): grants and issuers, the chain state, one core, simulated clusters and both APIs.
+// Closed chains (docs/how-to/access.md):
+// grants and issuers, the chain state, one core, simulated clusters and both APIs.
 // Suite: long, 6 s.
 
 import t from 'tap';

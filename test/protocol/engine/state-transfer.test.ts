@@ -1,5 +1,5 @@
-// State transfer (PBFT-CU-3): a core fetches a checkpoint from its peers, chunk by chunk (protocol/engine/catch-up.ts), and a replica
-// serves one from its log (loop/server.ts). catch-up.test.ts has the fetching of blocks.
+// State transfer (PBFT-CU-3): a core fetches a checkpoint from its peers, chunk by chunk (protocol/engine/catch-up.ts),
+// and a replica serves one from its log (loop/server.ts). catch-up.test.ts has the fetching of blocks.
 
 import t from 'tap';
 import { type Bytes, equalBytes, toHex } from '../../../crypto/bytes.ts';
@@ -220,7 +220,8 @@ t.test(
 t.test('PBFT-CU-5: a transfer ends if no peer serves it, also if the peers fail one after another', async (t) => {
   const { solo, snapshot, ahead, fetches } = transferring();
   solo.asked.delete('fetch-checkpoint');
-  // Each peer deletes the state at another time, so the periods in which they are skipped never all overlap. Chunk 0 comes too late.
+  // Each peer deletes the state at another time, so the periods in which they are skipped never all overlap.
+  // Chunk 0 comes too late.
   let open = fetches;
   for (let waited = 0; waited < 20 * T && !solo.asked.has('fetch-checkpoint'); waited += T / 2) {
     const served = open
@@ -243,7 +244,8 @@ t.test('PBFT-CU-5: a checkpoint is refused if honest peers have deleted its stat
 
 /**
  * Only the first f peers offer `blocks`, and each of their answers has `each` blocks. With 0 they stay silent.
- * Returns the number of timeouts with requests for blocks before the first request for a checkpoint, or null if none follows within 40 T.
+ * Returns the number of timeouts with requests for blocks before the first request for a checkpoint,
+ * or null if none follows within 40 T.
  */
 function requestsBeforeCheckpoint(solo: Solo, blocks: readonly Block[], each: number): number | null {
   const f = solo.others.length / 3;
@@ -369,7 +371,8 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
   ] as const)
     t.equal(await fetch(height, chunk), null, `chunk ${chunk} at ${height}`);
 
-  // A peer may keep fetching the first checkpoint while newer ones arrive. The peer receives the remaining chunks, never a later state.
+  // A peer may keep fetching the first checkpoint while newer ones arrive.
+  // The peer receives the remaining chunks, never a later state.
   await write(second);
   t.strictSame(await served(first), all, 'while the second is written');
   await stabilise(second);
@@ -392,7 +395,10 @@ t.test('PBFT-CU-3: a replica serves the state of a stable checkpoint, and nothin
   await log.close();
 });
 
-/** A replica of seven that has asked the only peer that is ahead for a checkpoint. That peer says that it has pruned everything. */
+/**
+ * A replica of seven that has asked the only peer that is ahead for a checkpoint.
+ * That peer says that it has pruned everything.
+ */
 function boastedTo() {
   const solo = new Solo({ n: 7, self: 6, parameters: small }).connect();
   const blocks = history(solo, 8);

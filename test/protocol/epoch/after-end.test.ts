@@ -1,5 +1,5 @@
-// Old keys keep signing in an epoch after its end (docs/reference/wire.md, EVD-6). `synod audit` names them from any files that show this. Votes that
-// were in flight when the epoch ended accuse nobody.
+// Old keys keep signing in an epoch after its end (docs/reference/wire.md, EVD-6). `synod audit` names them from any
+// files that show this. Votes that were in flight when the epoch ended accuse nobody.
 // Suite: long, 20 s.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -149,7 +149,8 @@ t.test(
       t.match(json, { verdict: 'guilty', epoch: 0, fork: { height: 4 }, needs: [] }, name);
     };
     for (const [name, lie] of Object.entries(lies)) await found(name, truth, lie);
-    // Only the end is known: from a file that ends there, from the epoch proofs of a later file, or from the file of epochs.
+    // Only the end is known: from a file that ends there, from the epoch proofs of a later file,
+    // or from the file of epochs.
     const above = files.path('above-last.chain');
     await found('beside the end', atEnd, above);
     await found('beside links', late, above);

@@ -70,7 +70,10 @@ const judged = (epoch: EpochDocument, draft: Draft, height = 1) =>
   judgeControl(epoch, opened(controlFor(epoch, draft)), asHeight(height));
 const verdict = (epoch: EpochDocument, draft: Draft, height = 1) => codeOf(judged(epoch, draft, height));
 
-/** Returns the block that a careless primary would build from these bundles on the head. Only the requested flaw is present. */
+/**
+ * Returns the block that a careless primary would build from these bundles on the head.
+ * Only the requested flaw is present.
+ */
 function careless(world: EpochWorld, bundles: Block['bundles']): Block {
   const { chainState } = world;
   const plain = world.bundle('filler');

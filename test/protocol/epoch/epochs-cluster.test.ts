@@ -1,5 +1,6 @@
-// Epochs on whole clusters in virtual time: a change is decided with blocks in flight, during a view change, over crashes at every point of a write;
-// keys are replaced, limits change, and every check of the simulator holds over all of it. SEED=n replays one seed, SEEDS=500 runs more.
+// Epochs on whole clusters in virtual time: a change is decided with blocks in flight, during a view change, over
+// crashes at every point of a write; keys are replaced, limits change, and every check of the simulator holds over all
+// of it. SEED=n replays one seed, SEEDS=500 runs more.
 // Suite: long, background, 80 s.
 
 import t from 'tap';
@@ -56,7 +57,10 @@ function begin(options: ClusterOptions = {}) {
   return { cluster, operators, client, order, everywhere, epochs, inEpoch };
 }
 
-/** Runs `start` while no node is reachable. A replica that starts then learns of no later epoch, and so is a member at once (EPO-35). */
+/**
+ * Runs `start` while no node is reachable.
+ * A replica that starts then learns of no later epoch, and so is a member at once (EPO-35).
+ */
 function unaware<T>(cluster: Cluster, start: () => T): T {
   cluster.partition = [];
   const result = start();
@@ -542,8 +546,8 @@ t.test('[REC-3] [REC-10] seeds in which the bound left out the block that the ep
 t.test(
   '[EPO-19] a liar proves the block that ends the epoch, and no other replica has counted its votes',
   async (t) => {
-    // Three of five have sent their commits and stopped voting in that epoch. The liar has the fourth commit, and the others follow its
-    // proof.
+    // Three of five have sent their commits and stopped voting in that epoch. The liar has the fourth commit, and the
+    // others follow its proof.
     const { failure } = simulate({
       seed: 135,
       n: null,

@@ -1,4 +1,5 @@
-// One operator ends epoch after epoch by changing its own member. That must void nothing that others have signed (docs/explain/adr/0026-no-veto.md).
+// One operator ends epoch after epoch by changing its own member. That must void nothing that others have signed
+// (docs/explain/adr/0026-no-veto.md).
 
 import t from 'tap';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';

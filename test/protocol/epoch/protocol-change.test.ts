@@ -1,5 +1,6 @@
-// From one protocol to another by a change of the epoch, under load: nothing is lost, nothing is doubled, and the chain is proved across the switch.
-// All six in turn in the simulator, with a crash in each, and from real process to real process and back. docs/explain/adr/0009-crash-fault-family.md.
+// From one protocol to another by a change of the epoch, under load: nothing is lost, nothing is doubled, and the chain
+// is proved across the switch. All six in turn in the simulator, with a crash in each, and from real process to real
+// process and back. docs/explain/adr/0009-crash-fault-family.md.
 // Suite: long, background, 5 s.
 
 import t from 'tap';

@@ -1,4 +1,5 @@
-// Recoveries (docs/explain/adr/0013-recovery.md) by rules and files, without a network. epochs/recovery.test.ts has the network.
+// Recoveries (docs/explain/adr/0013-recovery.md) by rules and files, without a network.
+// epochs/recovery.test.ts has the network.
 // Suite: long, background, 8 s.
 
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
-// Old keys sign a rival history: another end of their epoch, and later epochs. The two histories do not show which one is right, so a node
-// or client that sees both must notice and report the conflict.
+// Old keys sign a rival history: another end of their epoch, and later epochs. The two histories do not show which one
+// is right, so a node or client that sees both must notice and report the conflict.
 // Suite: long, 20 s.
 
 import { writeFileSync } from 'node:fs';
@@ -29,7 +29,9 @@ const window = (value: number) => ({
   by: ['a', 'b', 'c'],
 });
 
-/** Epochs that end after `lengths` blocks each, and some blocks of the last one. `lie` is the first epoch that differs. */
+/**
+ * Epochs that end after `lengths` blocks each, and some blocks of the last one. `lie` is the first epoch that differs.
+ */
 function worldOf(lengths: readonly number[], lie = Number.POSITIVE_INFINITY): EpochWorld {
   const world = new EpochWorld();
   for (const [epoch, length] of lengths.entries()) {

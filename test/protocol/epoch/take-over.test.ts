@@ -1,4 +1,5 @@
-// What an epoch takes over from the previous one: its first primary, the account of that primary, and the bundles with their clocks.
+// What an epoch takes over from the previous one:
+// its first primary, the account of that primary, and the bundles with their clocks.
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';

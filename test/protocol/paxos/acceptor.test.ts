@@ -272,7 +272,8 @@ t.test('PXS-A-4: an acceptance from before a restart is sent when it is requeste
   t.equal(acceptor.accept(host, asView(5), valueIn(3)), 'accepted');
   t.equal(acceptor.accept(host, asView(5), valueIn(3)), 'again');
   t.same(said(), [[3]]);
-  // The only other healthy replica stored an acceptance and crashed. Its leader waits for it and has no reason to step down.
+  // The only other healthy replica stored an acceptance and crashed.
+  // Its leader waits for it and has no reason to step down.
   t.equal(
     simulate({ seed: 908, protocol: 'multi-paxos', n: null, ms: 10_000, realSignatures: null, coreOnly: true }).failure,
     null,

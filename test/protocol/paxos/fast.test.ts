@@ -123,7 +123,10 @@ t.test('FST-P-1: the value with the most acceptances in the highest round binds'
   t.match(r.hear([1, 3], 'promise 5 b1@2'), /^accept 5 a1/);
 });
 
-/** Returns the number of message delays until the client's replica has decided. A message takes 100 ms, and a write 1 ms. */
+/**
+ * Returns the number of message delays until the client's replica has decided.
+ * A message takes 100 ms, and a write 1 ms.
+ */
 function ways(of: Protocol, n: number): number {
   const { cluster, client } = begin({ of, n });
   cluster.run(4 * T);

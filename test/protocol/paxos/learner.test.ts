@@ -21,7 +21,8 @@ t.test('PXS-L-1: acceptances of one proposal make it chosen, number and value', 
       asReplicaId(replica),
       ({ length }) => length >= 2,
     );
-  // Paxos Made Simple, 2.2: v accepted in ballot 1 by one, in ballot 4 by another, is not yet chosen; ballot 3 may choose w.
+  // Paxos Made Simple, 2.2: v accepted in ballot 1 by one, in ballot 4 by another, is not yet chosen;
+  // ballot 3 may choose w.
   hear(1, hash, 0);
   hear(4, hash, 2);
   t.equal(learner.chosen(slot), undefined, 'two ballots are two proposals');

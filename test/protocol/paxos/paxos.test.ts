@@ -25,7 +25,7 @@ t.setTimeout(0);
 
 const { sha256 } = native;
 
-// ---- the roles ----------------------------------------------------------------------------------------------------------
+// ---- the roles ------------------------------------------------------------------------------------------------------
 
 t.test('CFT-Q-1: a majority of any n from 3 up', async (t) => {
   t.same(
@@ -41,7 +41,7 @@ t.test('CFT-Q-1: a majority of any n from 3 up', async (t) => {
   for (const n of [0, 2, 129, 3.5]) t.throws(() => crashQuorums(n));
 });
 
-// ---- what a proof is worth ------------------------------------------------------------------------------------------------
+// ---- what a proof is worth ------------------------------------------------------------------------------------------
 
 t.test('CFT-PR-1 CFT-W-1: no proof and no frame of one kind of chain passes in the other', async (t) => {
   const cluster = begin();
@@ -147,7 +147,7 @@ t.test('GRD-19 GRD-20: the guard keeps a ballot, and one statement per height', 
   await guard.close();
 });
 
-// ---- clusters -------------------------------------------------------------------------------------------------------------
+// ---- clusters -------------------------------------------------------------------------------------------------------
 
 t.test('CFT-V-2: every replica omits the same invalid content from a block', async (t) => {
   const l = chainState();

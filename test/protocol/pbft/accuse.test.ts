@@ -683,7 +683,8 @@ t.test('PBFT-PP-9: a replica whose chain contradicts a decision stops voting in 
   cluster.partition = null;
   // Evidence would end the view as well (ACC-5).
   cluster.tamper = (_from, _to, message) => (message.kind === 'shown-votes' ? null : message);
-  // The next proposal of the view follows at once. Its parent is the decided block, not the block that this replica voted for.
+  // The next proposal of the view follows at once.
+  // Its parent is the decided block, not the block that this replica voted for.
   const bundles = [new SimClient(cluster.genesis, 'z').bundle([text('z')])];
   const chainState = new ChainState({ sha256: native.sha256, genesis: cluster.genesis });
   const above = chainState.extend([], y);

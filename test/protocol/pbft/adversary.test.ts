@@ -1,6 +1,6 @@
-// Tests the rows of docs/explain/adversary.md on whole clusters in virtual time. The attacker controls some keys, the network, the power or a
-// clock. Time bounds come from the chain's parameters (test/support/core/cluster-world.ts). Tests with real processes are in
-// e2e/adversaries.test.ts.
+// Tests the rows of docs/explain/adversary.md on whole clusters in virtual time. The attacker controls some keys, the
+// network, the power or a clock. Time bounds come from the chain's parameters (test/support/core/cluster-world.ts).
+// Tests with real processes are in e2e/adversaries.test.ts.
 // Suite: long, background, 15 s.
 
 import t, { type Test } from 'tap';
@@ -74,7 +74,7 @@ function ordered(
   return bundle;
 }
 
-// ---- primaries ------------------------------------------------------------------------------------------------------------
+// ---- primaries ------------------------------------------------------------------------------------------------------
 
 t.test('A1 two blocks to two halves: at most one is prepared, and the primary is convicted and replaced', async (t) => {
   // PBFT-PP-4, ACC-5. Each half gets one block, so no replica sees both at first.
@@ -317,7 +317,8 @@ t.test('A8 a new-view that leaves out, cherry-picks or invents is refused, and t
 });
 
 t.test('A8 a primary that hides what it prepared itself cannot undo what was decided', async (t) => {
-  // PBFT-NV-2, PBFT-VC-2: the primary can falsify its own view-change, but one honest view-change in each quorum shows the certificate.
+  // PBFT-NV-2, PBFT-VC-2: the primary can falsify its own view-change,
+  // but one honest view-change in each quorum shows the certificate.
   for (const n of [4, 7]) {
     const { cluster, client } = begin({ n, realSignatures: true });
     const { VC } = boundsOf(cluster);
@@ -327,8 +328,8 @@ t.test('A8 a primary that hides what it prepared itself cannot undo what was dec
     cluster.submit(0, bundle);
     t.ok(cluster.until(() => cluster.has(only, bundle), 200));
     const hash = cluster.chain.get(1);
-    // The first primary is cut off, and nothing of its view is retransmitted. A replica that has decided votes and asks, but serves no
-    // block.
+    // The first primary is cut off, and nothing of its view is retransmitted. A replica that has decided votes and
+    // asks, but serves no block.
     const speaks = ['view-change', 'prepare', 'commit'];
     cluster.tamper = (from, _, message) =>
       from === 0 ||
@@ -420,7 +421,8 @@ t.test("A7 of two prepared certificates the later view's wins", async (t) => {
   // PBFT-VC-2, PBFT-NV-2
   const { cluster, client } = begin({ n: 7, realSignatures: true });
   const { T, VC } = boundsOf(cluster);
-  // View 0 prepares a block only at replicas 0 and 2. View 1 does not know that block, and prepares another only at 3 and 4.
+  // View 0 prepares a block only at replicas 0 and 2.
+  // View 1 does not know that block, and prepares another only at 3 and 4.
   const bundle = client.bundle([text('x')]);
   cluster.tamper = (_, to, message) => {
     if (message.kind === 'commit') return null;
@@ -685,7 +687,7 @@ t.test('A17 f wrong checkpoint votes change nothing', async (t) => {
   }
 });
 
-// ---- power and disks -----------------------------------------------------------------------------------------------------------------
+// ---- power and disks ------------------------------------------------------------------------------------------------
 
 t.test(
   'A22 a replica whose disk fails exits before it sends; the others continue; it returns when the disk works',
@@ -747,7 +749,7 @@ t.test('A23 a power cut everywhere at once: decided blocks survive, and ordering
     }
 });
 
-// ---- one key, two processes ----------------------------------------------------------------------------------------------------------
+// ---- one key, two processes -----------------------------------------------------------------------------------------
 
 t.test('A20 one key on two hosts: safe while the faulty are at most f, and the peers hold evidence', async (t) => {
   // ACC-1, PBFT-PP-4
@@ -809,7 +811,7 @@ t.test('A20 twins that are kept apart, each with a half of the others: one chain
   }
 });
 
-// ---- every lie at once ------------------------------------------------------------------------------------------------------------------
+// ---- every lie at once ----------------------------------------------------------------------------------------------
 
 t.test('A8 A10 A16 no message that one replica signs can break another replica: GEN-1', async (t) => {
   for (const seed of [1, 2, 3, 4, 5, 6]) {

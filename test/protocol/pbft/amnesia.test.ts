@@ -1,5 +1,6 @@
-// A19: a replica loses the record of its signatures (docs/reference/spec.md, REC; docs/explain/adr/0006-amnesia.md), on whole clusters in virtual time. The
-// replica follows without voting, ends its quarantine by itself, and never signs conflicting messages across restarts.
+// A19: a replica loses the record of its signatures (docs/reference/spec.md, REC; docs/explain/adr/0006-amnesia.md), on
+// whole clusters in virtual time. The replica follows without voting, ends its quarantine by itself, and never signs
+// conflicting messages across restarts.
 //
 // SEED=n one seed instead of the fixed ones; SEEDS=n that many.
 // Suite: long, background, 25 s.

@@ -1,5 +1,5 @@
-// Regression tests for attacks that once succeeded, with real keys and in virtual time. Then f replicas collude while honest ones crash and
-// restart. SEEDS=200 runs more seeds, and SEED=n runs one.
+// Regression tests for attacks that once succeeded, with real keys and in virtual time. Then f replicas collude while
+// honest ones crash and restart. SEEDS=200 runs more seeds, and SEED=n runs one.
 // Suite: long, background, 15 s.
 
 import t from 'tap';
@@ -131,7 +131,7 @@ function certificate(
   return { ...position, signatures };
 }
 
-// ---- two blocks at one height -----------------------------------------------------------------------------------------------
+// ---- two blocks at one height ---------------------------------------------------------------------------------------
 
 t.test(
   'PBFT-PP-8: a restarted replica forgets nothing it voted for, and nobody can fork the chain with it',
@@ -253,7 +253,7 @@ t.test('PBFT-NV-2, GEN-1: two valid new-views of one primary stop no honest repl
   );
 });
 
-// ---- clients ------------------------------------------------------------------------------------------------------------------
+// ---- clients --------------------------------------------------------------------------------------------------------
 
 t.test('REQ-5, SES-5: no client breaks a primary by filling the session table', async (t) => {
   const emptyOtherBuckets = fillOtherBuckets(t, 0);
@@ -366,7 +366,7 @@ t.test('REQ-5, A5: a primary that leaves out one client is replaced at a low rat
   t.match(started(cluster)[0]!.detail, /too often late/);
 });
 
-// ---- small requests, large answers --------------------------------------------------------------------------------------------
+// ---- small requests, large answers ----------------------------------------------------------------------------------
 
 t.test('PBFT-NV-5: a new-view is retransmitted at intervals, not for each request', async (t) => {
   const cluster = begin();
@@ -430,7 +430,7 @@ t.test(
   },
 );
 
-// ---- alone in a later view ----------------------------------------------------------------------------------------------------
+// ---- alone in a later view ------------------------------------------------------------------------------------------
 
 /** The guard of a replica remembers a vote of view 0 for a block that the replica does not know of. */
 function forgetful(cluster: Cluster, id: number, height: number): void {
@@ -525,7 +525,10 @@ interface Outcome {
   readonly evidence: number;
 }
 
-/** Runs crashes, partitions and loss with active liars. Then all honest replicas are up, and must order everything despite the liars. */
+/**
+ * Runs crashes, partitions and loss with active liars.
+ * Then all honest replicas are up, and must order everything despite the liars.
+ */
 function outlives(seed: number): Outcome {
   const n = seed % 3 === 0 ? 7 : 4;
   const members = n === 4 ? [seed % 4] : [seed % 7, (seed + 2) % 7];

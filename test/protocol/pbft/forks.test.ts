@@ -1,5 +1,6 @@
-// More than f replicas collude (sim/faults/conspiracy.ts), and the chain forks. Checks that honest keys stay consistent, and which members are
-// accused. Whole clusters in virtual time. SEEDS=200 runs more seeds, and SEED=n runs one.
+// More than f replicas collude (sim/faults/conspiracy.ts), and the chain forks. Checks that honest keys stay
+// consistent, and which members are accused. Whole clusters in virtual time.
+// SEEDS=200 runs more seeds, and SEED=n runs one.
 // Suite: long, 20 s.
 
 import t from 'tap';
@@ -173,7 +174,8 @@ t.test(
   'ACC-3, EVD-5: more than f lie and the chain forks: no honest key is ever the culprit, f + 1 liars are',
   async (t) => {
     const only = process.env.SEED === undefined ? null : [Number(process.env.SEED)];
-    // About one life in nine forks, and every change of the protocol changes which. So the test goes on until it has seen enough forks.
+    // About one life in nine forks, and every change of the protocol changes which.
+    // So the test goes on until it has seen enough forks.
     const livesMin = Number(process.env.SEEDS ?? 24);
     const forksMin = 3;
     const seeds = only ?? Array.from({ length: 8 * livesMin }, (_, i) => i + 1);

@@ -1,4 +1,5 @@
-// Tests how soon a chain resumes after an outage while one replica keeps lying. Bounds are in virtual time, from the chain's parameters.
+// Tests how soon a chain resumes after an outage while one replica keeps lying.
+// Bounds are in virtual time, from the chain's parameters.
 // Suite: long.
 
 import t from 'tap';

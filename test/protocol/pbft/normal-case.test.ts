@@ -599,7 +599,8 @@ t.test('PBFT-B-2: votes and proposals are looked at above the decided block, for
 });
 
 t.test('[PBFT-B-3] a former primary is not blamed for what a later view decided', async (t) => {
-  // Views 0 and 1 went two ways after height 1. This replica is still in view 0, and learns from others what view 1 has decided.
+  // Views 0 and 1 went two ways after height 1.
+  // This replica is still in view 0, and learns from others what view 1 has decided.
   const solo = new Solo({ parameters: small }).connect();
   solo.decide(solo.block());
   const left = solo.block();

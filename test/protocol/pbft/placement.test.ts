@@ -16,7 +16,8 @@ const NOISE_MS = 4;
 const even = (n: number, tripMs: number): number[][] =>
   Array.from({ length: n }, (_, a) => Array.from({ length: n }, (_, b) => (a === b ? 0 : tripMs)));
 const ofFour = (trips: number[][], weights = [1, 1, 1, 1]): Geography => ({ trips, weights, quorum: 3, f: 1 });
-const distanceAt = (cluster: Cluster, id: number) => cluster.nodes[id]!.core!.explain().distance!; // a running PBFT member
+// A running PBFT member.
+const distanceAt = (cluster: Cluster, id: number) => cluster.nodes[id]!.core!.explain().distance!;
 
 function restart(cluster: Cluster, id: number): void {
   cluster.crash(id);

@@ -1,5 +1,5 @@
-// Runs test/scenarios/*.txt, readable examples of the rules of docs/reference/spec.md. Each has commands, `----`, and the exact output. After an
-// intended change, SCENARIOS_REWRITE=1 writes the current output; review the diff.
+// Runs test/scenarios/*.txt, readable examples of the rules of docs/reference/spec.md. Each has commands, `----`, and
+// the exact output. After an intended change, SCENARIOS_REWRITE=1 writes the current output; review the diff.
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -77,7 +77,7 @@ const hasLeft = (cluster: Cluster, slow: number) =>
     return id === slow || now === undefined || (now.primary !== slow && now.phase !== 'view-change');
   });
 
-// ---- A4 -------------------------------------------------------------------------------------------------------------------
+// ---- A4 -------------------------------------------------------------------------------------------------------------
 
 /** The first bound of progress, for one faulty primary. */
 const BOUND_MS = 20 * T;
@@ -132,7 +132,7 @@ t.test('A4, PBFT-VC-7: one replica alone cannot have a primary replaced by calli
   t.same(started(cluster), []);
 });
 
-// ---- A5 -------------------------------------------------------------------------------------------------------------------
+// ---- A5 -------------------------------------------------------------------------------------------------------------
 
 t.test('A5, REQ-6: a primary that leaves out one client is replaced, at any rate and size of blocks', async (t) => {
   for (const load of [FEW, { clients: 2, ahead: 4 }, { clients: 12, ahead: 1 }]) {
@@ -194,7 +194,7 @@ t.test('A5, PACE-1: a primary that always delays one session of a client is repl
   );
 });
 
-// ---- A32 ------------------------------------------------------------------------------------------------------------------
+// ---- A32 ------------------------------------------------------------------------------------------------------------
 
 /** True if ordering has resumed and the view changes have stopped. */
 function isStable(cluster: Cluster, tally: { readonly done: number }): boolean {
@@ -204,7 +204,10 @@ function isStable(cluster: Cluster, tally: { readonly done: number }): boolean {
   return tally.done - before >= 10 && started(cluster).length === views;
 }
 
-/** Makes one backup hang for a while under load. Returns the replicas that suspected the primary, and the account that the backup keeps. */
+/**
+ * Makes one backup hang for a while under load.
+ * Returns the replicas that suspected the primary, and the account that the backup keeps.
+ */
 function hangs(seed: number) {
   const { cluster } = begin({ seed });
   const suspects = new Set<number>();
@@ -296,7 +299,7 @@ t.test('PBFT-VC-7: a primary that cannot send joins the suspicions of the others
   t.ok(cluster.until(() => isStable(cluster, tally), 3 * T));
 });
 
-// ---- honest clusters ------------------------------------------------------------------------------------------------------
+// ---- honest clusters ------------------------------------------------------------------------------------------------
 
 const CALM_MS = 1_500;
 
@@ -350,7 +353,7 @@ for (const n of [4, 7])
     }
   });
 
-// ---- planted bugs ---------------------------------------------------------------------------------------------------------
+// ---- planted bugs ---------------------------------------------------------------------------------------------------
 
 t.test('A32: planted: a replica blames the primary for its own stall: caught by the first seed', async (t) => {
   t.capture(Pbft.prototype as unknown as { blameSelf(): void }, 'blameSelf'); // the method is protected

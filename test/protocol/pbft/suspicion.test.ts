@@ -1,4 +1,5 @@
-// When a PBFT replica suspects its primary, and when suspicions end a view. T is 500 ms. slow-primary.test.ts has whole clusters.
+// When a PBFT replica suspects its primary, and when suspicions end a view. T is 500 ms.
+// slow-primary.test.ts has whole clusters.
 
 import t from 'tap';
 import { asHeight, asView } from '../../../protocol/base/types.ts';

@@ -1,4 +1,5 @@
-// When a PBFT replica asks for a later view, and what its request carries. suspicion.test.ts has the reasons that depend on time.
+// When a PBFT replica asks for a later view, and what its request carries.
+// suspicion.test.ts has the reasons that depend on time.
 
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
@@ -42,7 +43,8 @@ t.test(
     t.strictSame([asked?.prepared?.height, asked?.prepared?.view, asked?.prepared?.phase], [2, 0, 'prepare']);
     t.ok(out.records.some(({ type }) => type === 'hard-state'));
 
-    // A later view that prepares nothing does not hide the certificate. A certificate of a later view wins, even at a lower height.
+    // A later view that prepares nothing does not hide the certificate.
+    // A certificate of a later view wins, even at a lower height.
     solo.hear(1, solo.newView(1));
     depose(solo, [0, 2]);
     const second = solo.pledgesOf('view-change')[1];

@@ -361,7 +361,8 @@ t.test('RAFT-L-5: a candidate without entries above an installed state stays a c
 });
 
 t.test('RAFT-L-5: a leader whose term is over takes the blocks decided since, and steps down', async (t) => {
-  // node-0 hangs, isolated, while it leads term 4. On learning that others are ahead, it requests their blocks before it learns their term.
+  // node-0 hangs, isolated, while it leads term 4.
+  // On learning that others are ahead, it requests their blocks before it learns their term.
   const { failure } = simulate({
     seed: 9570,
     protocol: 'raft',

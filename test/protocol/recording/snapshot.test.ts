@@ -1,5 +1,5 @@
-// Tests snapshots of a core and records of its steps: nothing is missing, a forgotten field is noticed, and untrusted bytes are read
-// safely. Set SEEDS=200 for more runs.
+// Tests snapshots of a core and records of its steps: nothing is missing, a forgotten field is noticed, and untrusted
+// bytes are read safely. Set SEEDS=200 for more runs.
 // Suite: long, background, 100 s.
 
 import { readdirSync, readFileSync } from 'node:fs';
@@ -44,7 +44,7 @@ const RARE: Readonly<Record<string, readonly string[]>> = {
 };
 const sources = projectPath('protocol');
 
-// ---- nothing is missing -----------------------------------------------------------------------------------------------
+// ---- nothing is missing ---------------------------------------------------------------------------------------------
 
 const tally = newTally();
 
@@ -221,7 +221,8 @@ for (const protocol of protocols.filter((name) => name !== 'pbft'))
     const rare = new Set(RARE[protocol]);
     const unseen = () =>
       [...own.first.keys()].filter((path) => path.startsWith('own.') && !own.moved.has(path) && !rare.has(path));
-    // Each new draw in the simulator alters which seeds change which field. So more seeds run until every field has changed.
+    // Each new draw in the simulator alters which seeds change which field.
+    // So more seeds run until every field has changed.
     for (let seed = 1; seed <= SEEDS / 2 || (unseen().length > 0 && seed <= 4 * SEEDS); seed++) {
       const Replica = twinned(own, { seed, every: 20 });
       const { failure } = simulate({
@@ -279,7 +280,7 @@ t.test('FLR-1: a core that has not taken a step yet, and fresh bundles of a pool
   t.same([again.bundles, again.bytes], [pool.bundles, pool.bytes]);
 });
 
-// ---- a forgotten field is noticed --------------------------------------------------------------------------------------
+// ---- a forgotten field is noticed -----------------------------------------------------------------------------------
 
 /** Private fields that are constant, are derived from other fields, or belong to a core that takes no further step. */
 const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
@@ -447,7 +448,7 @@ t.test('FLR-1: a core restored from an incomplete snapshot diverges, and the twi
   t.doesNotThrow(troubledRun, 'with complete snapshots');
 });
 
-// ---- untrusted bytes ----------------------------------------------------------------------------------------------------
+// ---- untrusted bytes ------------------------------------------------------------------------------------------------
 
 t.test('FLR-1, FLR-3: malformed snapshots and steps are refused without throwing', async (t) => {
   const solo = new Solo().connect();

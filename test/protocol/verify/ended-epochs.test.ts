@@ -1,5 +1,5 @@
-// Old keys prove nothing: a verifier that knows how an epoch ended accepts no other history of it, even with valid signatures. Here an
-// attacker holds all keys of every ended epoch, and attacks each verifier.
+// Old keys prove nothing: a verifier that knows how an epoch ended accepts no other history of it, even with valid
+// signatures. Here an attacker holds all keys of every ended epoch, and attacks each verifier.
 // Suite: long, 15 s.
 
 import { spawn } from 'node:child_process';
@@ -586,7 +586,8 @@ t.test(
       t.teardown(() => made.close());
       world.onBundle = (bundle) => {
         if (world.height > 20) return;
-        // The second-last block of its epoch. The nodes report it when they know the end of the epoch, but not yet its inclusion proof.
+        // The second-last block of its epoch.
+        // The nodes report it when they know the end of the epoch, but not yet its inclusion proof.
         for (const node of nodes) node.inclusions = false;
         world.decide(bundle);
         world.end(window(4));
@@ -700,7 +701,8 @@ t.test(
 t.test(
   '[EPO-30] a client that begins with the first members learns of the next epoch before it trusts them',
   async (t) => {
-    // The network has grown since: three of its first four members are no more than f now, and still a quorum of epoch 0.
+    // The network has grown since:
+    // three of its first four members are no more than f now, and still a quorum of epoch 0.
     const world = worldWith(12);
     const rival = rivalOf(world, { shared: 2, count: 40 });
     rival.onBundle = (bundle) => void rival.decide(bundle);

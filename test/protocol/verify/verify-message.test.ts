@@ -422,7 +422,8 @@ t.test('WIRE-21: decided blocks from a peer', async (t) => {
   t.equal(verdict(tailed([b2], fx.certificate(b2, 'commit', 0, [0, 1]))), 'certificate-below-quorum');
   const elsewhere = fx.block(b1.bundles, { chainId: fx.hashOf(5) });
   t.equal(verdict(part([elsewhere, fx.certificate(elsewhere)])), 'chain-mismatch');
-  // A certificate proves one block, and not the height: forged history would come with the certificate of the real block.
+  // A certificate proves one block, and not the height:
+  // forged history would come with the certificate of the real block.
   const forged = fx.block(b1.bundles, { time: 5 });
   t.equal(forged.header.height, b1.header.height);
   t.equal(verdict(part([forged, fx.certificate(b1)])), 'certificate-position', 'of another block of this height');

@@ -1,5 +1,6 @@
-// Small-scope mutation (adversary's book, A10, A26): each field of each kind of message off by one, one bit, one entry; and older messages again.
-// A kind that is added to protocol/wire/kinds.ts and has no sample, or one whose fields are not all changed, fails here.
+// Small-scope mutation (adversary's book, A10, A26): each field of each kind of message off by one, one bit, one entry;
+// and older messages again. A kind that is added to protocol/wire/kinds.ts and has no sample,
+// or one whose fields are not all changed, fails here.
 
 import t from 'tap';
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
@@ -62,7 +63,8 @@ t.test('WIRE-4, A26: a minimal change to any field of any kind is refused, or gi
       // [VER-2] A hello with one more field is read as the hello without it.
       const meant = message.kind === 'hello' && field === '' && what === 'its last twice' ? frame.payload : payload;
       if (!equalBytes(encodePayload(decoded), meant)) t.fail(`${name}: read as something else than what was written`);
-      // [BODY-7] An outline's references and its choice of bodies are not signed. The header's body hash binds the rebuilt block.
+      // [BODY-7] An outline's references and its choice of bodies are not signed.
+      // The header's body hash binds the rebuilt block.
       if (message.kind === 'outline' && /^(0\.2(\.|$)|1$)/.test(field)) continue;
       // A third replica's changes do not affect what two replicas signed.
       if (isReplicaKind(message.kind) && !isRefusal(verifyFrame(received, fx.verifyContext)))

@@ -1,5 +1,5 @@
-// Checks for every number of members that the largest honest messages, the vote guard's file and the queues fit their limits. Also checks
-// that the numbers of protocol/base/bounds.ts agree with each other.
+// Checks for every number of members that the largest honest messages, the vote guard's file and the queues fit their
+// limits. Also checks that the numbers of protocol/base/bounds.ts agree with each other.
 // Suite: long, background, 5 s.
 
 import t from 'tap';

@@ -1,5 +1,5 @@
-// Tests the wire format: the MessagePack subset, frames and payloads. Values survive a round trip, invalid input is refused with a code,
-// and no input causes an exception.
+// Tests the wire format: the MessagePack subset, frames and payloads. Values survive a round trip, invalid input is
+// refused with a code, and no input causes an exception.
 // Suite: every Node, no build.
 
 import { readFileSync } from 'node:fs';
@@ -66,7 +66,7 @@ const bytesOf = (hex: string): Bytes => fromHex(hex.replaceAll(/[-\s]/g, ''))!;
 const limits = { bytesMax: 1 << 20, depthMax: 8, valuesMax: 10_000 };
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 
-// ---- MessagePack ------------------------------------------------------------------------------------------------------
+// ---- MessagePack ----------------------------------------------------------------------------------------------------
 
 /** An independent encoder to compare the codec with. Returns the canonical encoding, or undefined if there is none. */
 function reference(value: unknown): string | undefined {
@@ -325,7 +325,7 @@ function same(a: unknown, b: unknown): boolean {
   return keys.every((key) => same(Reflect.get(a, key), Reflect.get(b, key)));
 }
 
-// ---- frames -----------------------------------------------------------------------------------------------------------
+// ---- frames ---------------------------------------------------------------------------------------------------------
 
 const frame = fx.frameOf({ kind: 'query-bundle', question: 7, digest: fx.hashOf(3) });
 
@@ -529,7 +529,7 @@ t.test('WIRE-6: the fast readers accept exactly what the scan accepts', async (t
   t.ok(counts.accepted > 300 && counts.refused > 300, JSON.stringify(counts));
 });
 
-// ---- payloads ---------------------------------------------------------------------------------------------------------
+// ---- payloads -------------------------------------------------------------------------------------------------------
 
 t.test('WIRE-8 WIRE-12: every kind survives a round trip, in the canonical subset', async (t) => {
   t.strictSame(
@@ -915,7 +915,7 @@ t.test('WIRE-8: lists have limits', async (t) => {
   t.equal(decode('receipts', change(6, many(107, bin(32)))), 'field-out-of-range receipts.proof');
 });
 
-// ---- bundles and blocks -----------------------------------------------------------------------------------------------
+// ---- bundles and blocks ---------------------------------------------------------------------------------------------
 
 t.test('WIRE-9: bundles', async (t) => {
   const good = fx.bundle(1, [fx.text('one'), fx.text('two')]);
@@ -1249,7 +1249,7 @@ t.test('WIRE-4: a frame of a megabyte never takes much more memory than its size
   }
 });
 
-// ---- the page ---------------------------------------------------------------------------------------------------------
+// ---- the page -------------------------------------------------------------------------------------------------------
 
 /** The genesis document of the worked example, without any optional field. */
 const exampleGenesis = JSON.stringify({

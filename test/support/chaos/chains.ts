@@ -29,8 +29,8 @@ function isStuck(error: unknown): null {
 }
 
 /**
- * Reads from the oldest stored block. Begins again if the node prunes meanwhile, as it does when a hold has ended (LOG-20). A node may
- * still fill a gap (LOG-18), so only a reading that gets no further fails.
+ * Reads from the oldest stored block. Begins again if the node prunes meanwhile, as it does when a hold has ended
+ * (LOG-20). A node may still fill a gap (LOG-18), so only a reading that gets no further fails.
  */
 export async function readChain(network: Network, name: string, to: number): Promise<ReadChain> {
   const client = await connectTo(network, name);

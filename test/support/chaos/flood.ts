@@ -1,5 +1,5 @@
-// A client that floods all gateways, and ignores answers and refusals. It sends valid bundles of many tiny transactions, each in its own
-// session, and also oversized frames.
+// A client that floods all gateways, and ignores answers and refusals. It sends valid bundles of many tiny
+// transactions, each in its own session, and also oversized frames.
 
 import { randomBytes } from 'node:crypto';
 import WebSocket from 'ws';

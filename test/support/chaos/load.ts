@@ -1,5 +1,5 @@
-// Clients that submit continuously. Each transaction is `client.session.number` plus padding, so tests can find it in the chain and check
-// the order of its session.
+// Clients that submit continuously. Each transaction is `client.session.number` plus padding, so tests can find it in
+// the chain and check the order of its session.
 
 import type { Network } from '../../../cli/shared/network.ts';
 import { type Client, ClientError, type ClientOptions, connect, type Receipt } from '../../../client/index.ts';
@@ -16,7 +16,10 @@ export interface Acknowledged {
 const receiptsKeptMax = 400;
 const bytesMax = 3_000;
 
-/** `bundles`: explicit sessions, whole bundles. `stream`: one by one, bundled by the SDK. `restless`: leaves in the middle of it all. */
+/**
+ * `bundles`: explicit sessions, whole bundles. `stream`: one by one, bundled by the SDK. `restless`:
+ * leaves in the middle of it all.
+ */
 export type Habit = 'bundles' | 'stream' | 'restless';
 
 /** How hard a client presses. */

@@ -1,10 +1,12 @@
-// A seeded series of faults against replicas under load. After some faults the schedule waits a bounded time for client progress, sometimes
-// while the replica is still down. After the others the next fault follows at once.
+// A seeded series of faults against replicas under load. After some faults the schedule waits a bounded time for client
+// progress, sometimes while the replica is still down. After the others the next fault follows at once.
 
 import type { Submitter } from './load.ts';
 import { type ChaosStage, pause } from './stage.ts';
 
-/** View changes, restarts and catching up, on a machine with two busy cores. Idle, all of it takes about two seconds. */
+/**
+ * View changes, restarts and catching up, on a machine with two busy cores. Idle, all of it takes about two seconds.
+ */
 const progressMsMax = 45_000;
 
 export interface Tally {

@@ -11,7 +11,10 @@ export interface Settling {
   readonly submitters: readonly Submitter[];
 }
 
-/** Checks that all is acknowledged, nothing is lost or duplicated, and honest replicas agree. Returns their chains, ordered by name. */
+/**
+ * Checks that all is acknowledged, nothing is lost or duplicated, and honest replicas agree.
+ * Returns their chains, ordered by name.
+ */
 export async function settle({ t, stage, submitters }: Settling): Promise<readonly ReadChain[]> {
   await stage.allUp();
   await Promise.all(submitters.map((submitter) => submitter.finish()));

@@ -1,5 +1,5 @@
-// A network of real replicas for the chaos test, with fault injection. No process outlives the test: replicas end with their parent, and a
-// separate process resumes a frozen replica.
+// A network of real replicas for the chaos test, with fault injection. No process outlives the test: replicas end with
+// their parent, and a separate process resumes a frozen replica.
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -184,8 +184,8 @@ export class ChaosStage {
   }
 
   /**
-   * Waits until every replica answers and a quorum is ready. A replica that started first or was frozen may be alone in a view change.
-   * Until the others follow, that replica only learns decisions.
+   * Waits until every replica answers and a quorum is ready. A replica that started first or was frozen may be alone in
+   * a view change. Until the others follow, that replica only learns decisions.
    */
   async allUp(): Promise<void> {
     await this.until('all replicas running', async () => {

@@ -86,7 +86,10 @@ export function entry(bucket: number, number: number, expires: number): [string,
   return [sessionKey(session), { bucket, session }];
 }
 
-/** A chain whose checkpoint interval is 4. The chain state checks no signatures, so tests change the fields of bundles freely. */
+/**
+ * A chain whose checkpoint interval is 4.
+ * The chain state checks no signatures, so tests change the fields of bundles freely.
+ */
 export class World extends EpochWorld {
   constructor() {
     super(undefined, { parameters: small });
@@ -100,7 +103,10 @@ export class World extends EpochWorld {
     return controlFor(this.epoch, { changes: [{ change: 'set-parameter', parameter: 'window', value: 1 }], by });
   }
 
-  /** True if this bundle would open its session in its own bucket at `height`. Undecided blocks fill the heights between. */
+  /**
+   * True if this bundle would open its session in its own bucket at `height`.
+   * Undecided blocks fill the heights between.
+   */
   isAtHome(bundle: SignedBundle, height: number, chain: Extension[] = []): boolean {
     while (this.chainState.height + chain.length + 1 < height)
       chain.push(this.build([this.bundle('in another bucket')], chain)!);

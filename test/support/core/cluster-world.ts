@@ -25,7 +25,7 @@ export function clientOf({ genesis }: Cluster, name: string, { realSignatures = 
   return new SimClient(genesis, name, 1, (realSignatures ? keyPair : standInKey)(name));
 }
 
-// ---- bounds ---------------------------------------------------------------------------------------------------------------
+// ---- bounds ---------------------------------------------------------------------------------------------------------
 
 /** The times of docs/explain/adversary.md, in milliseconds, from the chain's parameters and the network delays. */
 export interface Bounds {
@@ -36,7 +36,10 @@ export interface Bounds {
   readonly heartbeat: number;
   /** VC(f): the worst wait behind f faulty primaries in a row, once the first of them was given up. */
   VC(f: number): number;
-  /** [REQ-6] [PBFT-VC-1] The time until all suspect a primary that proposes nothing, if one member has a bundle and no round trip is measured yet. */
+  /**
+   * [REQ-6] [PBFT-VC-1] The time until all suspect a primary that proposes nothing,
+   * if one member has a bundle and no round trip is measured yet.
+   */
   readonly idle: number;
   /** [PACE-2] The time until all suspect a primary that is always late, such as one whose block stays undecided. */
   readonly late: number;

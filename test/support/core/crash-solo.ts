@@ -1,4 +1,5 @@
-// One crash-fault core, driven by hand. The test supplies the peers' messages, and reads the answers as short lines of text.
+// One crash-fault core, driven by hand.
+// The test supplies the peers' messages, and reads the answers as short lines of text.
 
 import { leafHash } from '../../../crypto/merkle.ts';
 import { MerkleTree } from '../../../crypto/tree.ts';
@@ -81,7 +82,10 @@ const messagesOf = ({ pledges, send, resend }: Ready) => [
   ...resend.map(({ to, signed }) => ({ to, message: signed.message })),
 ];
 
-/** Methods that take steps return the sent messages, as lines like "0: vote in term 2". A line begins with its receivers. */
+/**
+ * Methods that take steps return the sent messages, as lines like "0: vote in term 2".
+ * A line begins with its receivers.
+ */
 export class CrashSolo {
   readonly options: CoreOptions;
   readonly disk = new SimDisk();

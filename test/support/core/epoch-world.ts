@@ -1,4 +1,5 @@
-// A chain with operators, for the tests of epochs: its keys, its control transactions, and blocks that its members certify.
+// A chain with operators, for the tests of epochs:
+// its keys, its control transactions, and blocks that its members certify.
 
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { inclusionProof, leafHash } from '../../../crypto/merkle.ts';

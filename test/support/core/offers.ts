@@ -62,7 +62,10 @@ export function traffic({ send }: Out): string[] {
   });
 }
 
-/** Advances time in steps of 50 ms, with `each` in every step. Returns `traffic`, with the ms since the call before each line. */
+/**
+ * Advances time in steps of 50 ms, with `each` in every step.
+ * Returns `traffic`, with the ms since the call before each line.
+ */
 export function timeline(solo: Solo, ms: number, each: () => Step[] = () => []): string[] {
   const lines: string[] = [];
   for (let at = 50; at <= ms; at += 50) {

@@ -1,4 +1,5 @@
-// A simulated network with default parameters and limited uplinks, under the load of users that each wait for one transaction.
+// A simulated network with default parameters and limited uplinks,
+// under the load of users that each wait for one transaction.
 
 import { toHex } from '../../../crypto/bytes.ts';
 import { isByzantine, type Protocol } from '../../../protocol/base/modes.ts';

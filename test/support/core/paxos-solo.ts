@@ -1,8 +1,9 @@
-// One Paxos core, driven by hand. The test writes what the peers send, and reads what the replica does, in one short notation:
+// One Paxos core, driven by hand.
+// The test writes what the peers send, and reads what the replica does, in one short notation:
 //
-//   accept 4 a1                  in ballot 4, the value with transaction "a" in slot 1; "_1" is a no-op, and "end1" ends the epoch
-//   promise 7 decided=1 b2@4     b2 was accepted under number 4; "set=4/1/0,2" adds a working set: ballot, floor, members
-//   reject 7 to 1                a message without "to" goes to all
+//   accept 4 a1                  in ballot 4, the value with transaction "a" in slot 1; "_1" is a no-op, and "end1"
+//   ends the epoch promise 7 decided=1 b2@4     b2 was accepted under number 4; "set=4/1/0,2" adds a working set:
+//   ballot, floor, members reject 7 to 1                a message without "to" goes to all
 //   again accepted 4 a1          a pledge is retransmitted
 
 import { toHex } from '../../../crypto/bytes.ts';
@@ -59,7 +60,10 @@ function workingSetOf(words: string): WorkingSet {
   return { ballot: asView(Number(ballot)), floor: asHeight(Number(floor)), members: idsOf(members) };
 }
 
-/** By default replica 0 of 3, with a window of 4, connected to all. Each action returns what the replica does, without statuses and checkpoints. */
+/**
+ * By default replica 0 of 3, with a window of 4, connected to all.
+ * Each action returns what the replica does, without statuses and checkpoints.
+ */
 export class PaxosSolo {
   core: Core;
   now = start;
@@ -163,7 +167,10 @@ export class PaxosSolo {
     return [...this.#ticks(ms)].filter(Boolean).join('; ');
   }
 
-  /** Returns the milliseconds until the replica does this, or until the condition holds; infinity if `msMax` passes first. */
+  /**
+   * Returns the milliseconds until the replica does this, or until the condition holds;
+   * infinity if `msMax` passes first.
+   */
   until(what: RegExp | (() => boolean), msMax = 6 * T): number {
     const since = this.now;
     for (const done of this.#ticks(msMax))

@@ -117,7 +117,10 @@ export const statusOf = (solo: Solo): Status | undefined =>
     .send.map(({ message }) => message)
     .find((message) => message.kind === 'status');
 
-/** Lets time pass in steps of 50 ms. Returns when the replica left its view, in ms from now; null if it stayed for `most` ms. */
+/**
+ * Lets time pass in steps of 50 ms. Returns when the replica left its view, in ms from now;
+ * null if it stayed for `most` ms.
+ */
 export function leftAfter(solo: Solo, most: number, peers: Parameters<Solo['wait']>[1] = {}): number | null {
   const status = solo.status(peers.ahead);
   for (let ms = 50; ms <= most; ms += 50) {
@@ -132,7 +135,10 @@ export function leftAfter(solo: Solo, most: number, peers: Parameters<Solo['wait
 export const saysSuspects = ({ send }: Out): boolean =>
   send.some(({ message }) => message.kind === 'status' && message.suspects);
 
-/** Lets time pass in steps of 50 ms. Returns when the replica said that it suspects, in ms from now; null if it did not within `most` ms. */
+/**
+ * Lets time pass in steps of 50 ms. Returns when the replica said that it suspects, in ms from now;
+ * null if it did not within `most` ms.
+ */
 export function suspectedAfter(solo: Solo, most: number, peers: Parameters<Solo['wait']>[1] = {}): number | null {
   const status = solo.status(peers.ahead);
   for (let ms = 50; ms <= most; ms += 50) {
@@ -147,7 +153,10 @@ export function suspectedAfter(solo: Solo, most: number, peers: Parameters<Solo[
 export const suspicions = (solo: Solo, by = [1, 2]): Step[] =>
   by.map((id) => heard(id, solo.status({ suspects: true })));
 
-/** The primary is silent for longer than the timeout, and these peers suspect it too. So the replica asks for the next view. */
+/**
+ * The primary is silent for longer than the timeout, and these peers suspect it too.
+ * So the replica asks for the next view.
+ */
 export function depose(solo: Solo, by = [1, 2]): Out {
   solo.wait(solo.core.explain().timeoutMs + 50, { alive: by });
   return solo.all(...suspicions(solo, by));
@@ -160,7 +169,10 @@ export function near(options: Options = {}): Solo {
   return solo;
 }
 
-/** The replica asks for decided blocks and gets these, the last one with a certificate of `view`. `more` comes in the same step. */
+/**
+ * The replica asks for decided blocks and gets these, the last one with a certificate of `view`.
+ * `more` comes in the same step.
+ */
 export function catchUp(solo: Solo, blocks: readonly Block[], view = 0, more: readonly Step[] = []): Out {
   solo.hear(1, solo.status({ height: asHeight(100) }));
   const certified = blocks.map((block) => ({

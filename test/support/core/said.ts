@@ -107,7 +107,10 @@ export class VotesAboveEnds {
       this.#blocks.set(toHex(message.block.hash), message.block);
   }
 
-  /** Counts the blocks voted for above their epoch's end. `guilty` lists the votes that extend the end, and must be empty. */
+  /**
+   * Counts the blocks voted for above their epoch's end.
+   * `guilty` lists the votes that extend the end, and must be empty.
+   */
   end(): { readonly inFlight: number; readonly guilty: readonly Vote[] } {
     const ends = new Map<number, number>();
     for (const { header } of this.#blocks.values()) {

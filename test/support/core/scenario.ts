@@ -1,5 +1,5 @@
-// Scenarios as text: a command, `----`, and exactly what it prints (test/scenarios/*.txt). Each command drives a simulated cluster by hand; the
-// same text always prints the same. docs/explain/simulator.md lists the commands.
+// Scenarios as text: a command, `----`, and exactly what it prints (test/scenarios/*.txt). Each command drives a
+// simulated cluster by hand; the same text always prints the same. docs/explain/simulator.md lists the commands.
 
 import { toHex } from '../../../crypto/bytes.ts';
 import { asHeight } from '../../../protocol/base/types.ts';

@@ -1,4 +1,5 @@
-// Seeded transient faults and retrying clients, for tests that drive a cluster themselves. For whole runs, see sim/run.ts.
+// Seeded transient faults and retrying clients, for tests that drive a cluster themselves.
+// For whole runs, see sim/run.ts.
 
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { SimClient } from '../../../sim/users/clients.ts';
@@ -36,7 +37,10 @@ export function load(cluster: Cluster, drive: Load): SignedBundle[] {
   return sent;
 }
 
-/** Injects random crashes, restarts, partitions and loss. At most f replicas are down at once, unless `blackouts` is set. */
+/**
+ * Injects random crashes, restarts, partitions and loss.
+ * At most f replicas are down at once, unless `blackouts` is set.
+ */
 export function torment(cluster: Cluster, { untilMs, blackouts }: { untilMs: number; blackouts: boolean }): void {
   const n = cluster.nodes.length;
   const f = Math.floor((n - 1) / 3);

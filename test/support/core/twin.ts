@@ -1,5 +1,5 @@
-// Runs a twin beside each simulated core. The twin is restored from a snapshot at random moments, and gets the inputs that the flight
-// recorder would store. If snapshots omit some state, the twin eventually diverges.
+// Runs a twin beside each simulated core. The twin is restored from a snapshot at random moments, and gets the inputs
+// that the flight recorder would store. If snapshots omit some state, the twin eventually diverges.
 
 import { concat, equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';

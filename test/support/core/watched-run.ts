@@ -1,4 +1,5 @@
-// A simulated cluster with clients and one drawn trouble. A run records what the clients got, and the report of each member at each look.
+// A simulated cluster with clients and one drawn trouble.
+// A run records what the clients got, and the report of each member at each look.
 
 import type { Bytes } from '../../../crypto/bytes.ts';
 import { toHex } from '../../../crypto/bytes.ts';

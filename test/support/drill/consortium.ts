@@ -150,7 +150,9 @@ export class Consortium {
     });
   }
 
-  /** Waits until `synod why` names such a cause at a member, or none. The cheaper `/v1/health-status` is asked first. */
+  /**
+   * Waits until `synod why` names such a cause at a member, or none. The cheaper `/v1/health-status` is asked first.
+   */
   async hearsWhy(at: Party, cause: RegExp | 'healthy'): Promise<void> {
     const look = async () => {
       const verdict = `${await at.get('/v1/health-status')}`;

@@ -77,7 +77,9 @@ export async function age(net: Consortium): Promise<void> {
     await until(`${member.name} has pruned its log`, async () => (await member.isReady()).lowest > 1);
 }
 
-/** Before a bad day some members make a backup, and all that lack one of their key. The logs may then move beyond it. */
+/**
+ * Before a bad day some members make a backup, and all that lack one of their key. The logs may then move beyond it.
+ */
 export async function quietDays(net: Consortium): Promise<void> {
   const { random, shop } = net;
   const due = net.members.filter(({ backedUpTo }) => backedUpTo === null || random.chance(0.15));

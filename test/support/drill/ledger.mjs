@@ -1,4 +1,5 @@
-// The drill's application. A payment counts only if it has the payer's next nonce, so one lost payment voids all later ones.
+// The drill's application. A payment counts only if it has the payer's next nonce,
+// so one lost payment voids all later ones.
 
 import { Ledger } from 'synod/ledger';
 

@@ -1,4 +1,5 @@
-// The machines of the drill. A host has its own network, files, users and systemd. A laptop has a folder, and no network.
+// The machines of the drill. A host has its own network, files, users and systemd.
+// A laptop has a folder, and no network.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'node:child_process';
@@ -135,7 +136,10 @@ export class Shell {
     assert(said.ok, said.text);
   }
 
-  /** Carries a file or a folder to another machine. There it replaces `as`, and belongs to the owner of the shell's folder. */
+  /**
+   * Carries a file or a folder to another machine.
+   * There it replaces `as`, and belongs to the owner of the shell's folder.
+   */
   send(file: string, to: Shell, as = basename(file)): void {
     if (to === this) return;
     const { uid, gid } = fs.statSync(to.path('.'));

@@ -1,6 +1,6 @@
-// The drill types only commands that the documents or the tool give. So it quotes each command, option and path from its
-// page, and fails if the page no longer has it. Only the code of a page can be quoted, so that its sentences are free to
-// change.
+// The drill types only commands that the documents or the tool give. So it quotes each command, option and path from
+// its page, and fails if the page no longer has it. Only the code of a page can be quoted, so that its sentences are
+// free to change.
 
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';

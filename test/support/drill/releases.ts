@@ -34,7 +34,9 @@ export function firstRelease(site: string): Release {
   return { version: JSON.parse(readFileSync(join(folder, 'lib/package.json'), 'utf8')).version, folder };
 }
 
-/** Returns the same code under the next version number. `e2e/install/release` mixes builds that know different formats. */
+/**
+ * Returns the same code under the next version number. `e2e/install/release` mixes builds that know different formats.
+ */
 export function laterRelease(before: Release): Release {
   const version = before.version.replace(/\d+(?=\D*$)/, (last) => String(Number(last) + 1));
   const folder = join(before.folder, '..', basename(before.folder).replace(before.version, version));

@@ -22,7 +22,10 @@ export async function diskFull(net: Consortium): Promise<void> {
   }
 }
 
-/** One clock is two hours wrong, and then all are fast. Afterwards a grant for one hour is refused, with a remedy that works. */
+/**
+ * One clock is two hours wrong, and then all are fast.
+ * Afterwards a grant for one hour is refused, with a remedy that works.
+ */
 export async function wrongClocks(net: Consortium): Promise<void> {
   const first = net.anyone();
   first.host.setClockError(net.random.pick([-2, 2]) * HOUR_MS);

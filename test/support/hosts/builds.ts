@@ -53,7 +53,10 @@ export class MixedNet extends EpochNet {
     return node;
   }
 
-  /** Waits until these members are ready at this height, and connected to each other. Throws if one has exited, or at a penalty. */
+  /**
+   * Waits until these members are ready at this height, and connected to each other.
+   * Throws if one has exited, or at a penalty.
+   */
   together(height: number, names = this.names): Promise<void> {
     return this.eventually(`${names} at height ${height}`, async () => {
       if (this.penalties.length > 0) throw new Error(this.penalties[0]);

@@ -115,8 +115,8 @@ export class EpochNet {
     });
 
   /**
-   * Prepares a change of this replica's proven epoch, and returns the file. Each operator signs a copy, the copies are combined, and the
-   * joining replica signs last.
+   * Prepares a change of this replica's proven epoch, and returns the file. Each operator signs a copy, the copies are
+   * combined, and the joining replica signs last.
    */
   change = async (by: string, operators: readonly string[], args: readonly string[], joining?: readonly string[]) => {
     const known = await this.known(by);

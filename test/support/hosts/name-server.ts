@@ -3,7 +3,9 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 
-/** `silent`: no answer at all. `ipv4-only`: 127.0.0.4, and no answer for IPv6. A name without an entry does not exist. */
+/**
+ * `silent`: no answer at all. `ipv4-only`: 127.0.0.4, and no answer for IPv6. A name without an entry does not exist.
+ */
 export type Zone = Map<string, '::1' | `127.${string}` | 'silent' | 'ipv4-only'>;
 
 const A = 1;

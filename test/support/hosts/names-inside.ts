@@ -1,4 +1,5 @@
-// The part of client/lookup.test.ts that runs in namespaces of its own, with a name server and files in /etc that it controls.
+// The part of client/lookup.test.ts that runs in namespaces of its own,
+// with a name server and files in /etc that it controls.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

@@ -1,4 +1,5 @@
-// Runs the node of the given config with a retention of four blocks, which no config allows, and by default with the exporting counter.
+// Runs the node of the given config with a retention of four blocks, which no config allows,
+// and by default with the exporting counter.
 
 import { orComplain } from '../../../cli/shared/errors.ts';
 import { native } from '../../../crypto/native.ts';

@@ -1,4 +1,5 @@
-// Clients that submit continuously while a test changes the network. At the end their receipts are compared with the chain.
+// Clients that submit continuously while a test changes the network.
+// At the end their receipts are compared with the chain.
 
 import type { Client, Receipt } from '../../../client/index.ts';
 
@@ -25,7 +26,10 @@ export class SteadyLoad {
     this.#ended.catch(() => undefined);
   }
 
-  /** Keeps only one loop running until `work` ends. Use it for offline commands: full load would only take their processor time. */
+  /**
+   * Keeps only one loop running until `work` ends. Use it for offline commands:
+   * full load would only take their processor time.
+   */
   lightDuring<T>(work: Promise<T>): Promise<T> {
     this.#lull = work.catch(() => undefined);
     return work;
@@ -54,7 +58,10 @@ export class SteadyLoad {
     await this.#ended;
   }
 
-  /** Call after `end`. Returns the faults up to the last receipt: transactions that are lost, duplicated, or not at their receipt's position. */
+  /**
+   * Call after `end`. Returns the faults up to the last receipt:
+   * transactions that are lost, duplicated, or not at their receipt's position.
+   */
   async wrongs(reader: Client): Promise<string[]> {
     const wrongs: string[] = [];
     const found = new Map<string, number>();

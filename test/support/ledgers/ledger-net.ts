@@ -159,7 +159,10 @@ export class LedgerNet extends EpochNet {
     await Promise.all(kinds.map((kind) => (kind === 'replica' || kind === 'supervisor') && own[kind]?.ended));
   }
 
-  /** Kills one process of each kind, at random moments, and then all at once. `goesOn` waits until users are served again. */
+  /**
+   * Kills one process of each kind, at random moments, and then all at once.
+   * `goesOn` waits until users are served again.
+   */
   async torment(goesOn: () => Promise<void>): Promise<void> {
     for (const kind of [...KINDS, this.random.pick(KINDS)]) {
       const victim = this.random.pick(MEMBERS);

@@ -1,4 +1,5 @@
-// Bugs in Paxos, planted one at a time as in pbft.ts: the mistakes that the papers warn of, and those of published implementations.
+// Bugs in Paxos, planted one at a time as in pbft.ts:
+// the mistakes that the papers warn of, and those of published implementations.
 
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { asEpoch, asView } from '../../../protocol/base/types.ts';

@@ -1,5 +1,6 @@
-// Bugs, planted one at a time, to test the simulator's checks. Each overrides one rule of an honest replica from outside: by a subclass, a
-// changed input or Ready, or a replaced collaborator. Production code has no hooks for these bugs.
+// Bugs, planted one at a time, to test the simulator's checks. Each overrides one rule of an honest replica from
+// outside: by a subclass, a changed input or Ready, or a replaced collaborator.
+// Production code has no hooks for these bugs.
 
 import { native } from '../../../crypto/native.ts';
 import { VoteGuard } from '../../../keys/guard/rules.ts';
@@ -51,7 +52,10 @@ export interface PlantedBug {
   readonly by: readonly CheckName[];
 }
 
-/** Simulates a run with the bug in every replica. The bugs that need faults around the core are in test/sim/promises.test.ts. */
+/**
+ * Simulates a run with the bug in every replica.
+ * The bugs that need faults around the core are in test/sim/promises.test.ts.
+ */
 export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, 'Replica'>): RunResult {
   const takeOut = bug.plant?.();
   try {
@@ -61,7 +65,10 @@ export function simulateWith(bug: PlantedBug, options: Omit<SimulationOptions, '
   }
 }
 
-/** Corrupts the state of the current core. Hooks into catch-up, the only collaborator that gets the whole state in each step. */
+/**
+ * Corrupts the state of the current core.
+ * Hooks into catch-up, the only collaborator that gets the whole state in each step.
+ */
 let spoilNow: ((s: PbftState) => void) | null = null;
 const { tick } = CatchUp.prototype;
 CatchUp.prototype.tick = function (host, ...rest) {
@@ -515,7 +522,8 @@ const setSession = SessionTable.prototype.set;
 const { written } = VoteGuard.prototype;
 
 export const PLANTED: readonly PlantedBug[] = [
-  // These two run 900 simulated seconds longer before they are caught. They come first, so that they do not delay the end.
+  // These two run 900 simulated seconds longer before they are caught.
+  // They come first, so that they do not delay the end.
   {
     name: 'nothing is ever asked for',
     Replica: NeverAsks,

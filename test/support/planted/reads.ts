@@ -1,4 +1,5 @@
-// Bugs in reads, planted one at a time as in pbft.ts: what the papers warn of (Ongaro's dissertation, section 6.4; Paxos Made Live, section 5.2).
+// Bugs in reads, planted one at a time as in pbft.ts: what the papers warn of (Ongaro's dissertation, section 6.4;
+// Paxos Made Live, section 5.2).
 
 import type { Core, ReadAnswer, Ready } from '../../../protocol/core.ts';
 import { Lease } from '../../../protocol/crash/lease.ts';
@@ -26,7 +27,10 @@ class Unconfirmed extends SimReplica {
   }
 }
 
-/** Too rare for seeded runs: an acceptor restarts while cut off from its leader, and a third replica waits to lead (reads.test.ts). */
+/**
+ * Too rare for seeded runs: an acceptor restarts while cut off from its leader,
+ * and a third replica waits to lead (reads.test.ts).
+ */
 export const PLANTED_LEASES = {
   'a restarted acceptor does not wait out what it may have granted': patched(Lease, { restarted: () => undefined }),
   'an acceptor promises to others while its grant lasts': patched(Lease, { binds: () => false }),

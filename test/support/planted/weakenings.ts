@@ -1,4 +1,5 @@
-// Weakenings of the rules of progress, planted one at a time. They test the search (sim/search), as the bugs of pbft.ts test the checks.
+// Weakenings of the rules of progress, planted one at a time.
+// They test the search (sim/search), as the bugs of pbft.ts test the checks.
 
 import type { PbftState } from '../../../protocol/pbft/state.ts';
 import { suspecting } from '../../../protocol/pbft/suspicion.ts';

@@ -1,5 +1,5 @@
-// Nodes that serve one history of several epochs over real sockets. The test chooses each node's key and lag. Answers are valid unless the
-// test replaces them.
+// Nodes that serve one history of several epochs over real sockets. The test chooses each node's key and lag. Answers
+// are valid unless the test replaces them.
 
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
@@ -63,7 +63,10 @@ export class EpochNode {
     return this;
   }
 
-  /** [EPO-23] Proves another key on the open connections. By default, then sends the epoch proofs that name the key's owner. */
+  /**
+   * [EPO-23] Proves another key on the open connections.
+   * By default, then sends the epoch proofs that name the key's owner.
+   */
   prove(key: SimulationKey, tells: 'links' | 'nothing' = 'links'): void {
     this.key = key;
     for (const each of this.#apis) each.prove(tells === 'links');

@@ -1,5 +1,5 @@
-// Fixtures for the client API: a scripted replica, a client that sends raw frames, and the gateway and HTTP API on real sockets. No fixed
-// sleeps: every wait is for an event, with a deadline.
+// Fixtures for the client API: a scripted replica, a client that sends raw frames, and the gateway and HTTP API on real
+// sockets. No fixed sleeps: every wait is for an event, with a deadline.
 
 import { randomBytes } from 'node:crypto';
 import { WebSocket } from 'ws';
@@ -111,7 +111,7 @@ export class Gate {
 
 export const turn = () => new Promise<void>((resolve) => setImmediate(resolve));
 
-// ---- a replica that decides what it is told ---------------------------------------------------------------------------------
+// ---- a replica that decides what it is told -------------------------------------------------------------------------
 
 export class FakeReplica implements ReplicaPort {
   readonly genesis: Genesis;
@@ -211,7 +211,10 @@ export class FakeReplica implements ReplicaPort {
     await this.#writes;
   }
 
-  /** Decides a block for each list; only the indexes in `certified` get a certificate. As in the loop, blocks are announced before they are durable. */
+  /**
+   * Decides a block for each list; only the indexes in `certified` get a certificate. As in the loop, blocks are
+   * announced before they are durable.
+   */
   decide(
     lists: readonly (readonly SignedBundle[])[],
     certified: (index: number) => boolean = () => true,
@@ -272,7 +275,7 @@ export function bundleOf(
   return fixture.bundle(sequences, list, key);
 }
 
-// ---- a client of bare frames -------------------------------------------------------------------------------------------
+// ---- a client of bare frames ----------------------------------------------------------------------------------------
 
 export class GatewayClient {
   readonly messages: GatewayMessage[] = [];
@@ -400,7 +403,7 @@ export class GatewayClient {
   }
 }
 
-// ---- all of it together ----------------------------------------------------------------------------------------------------
+// ---- all of it together ---------------------------------------------------------------------------------------------
 
 export interface World {
   readonly replica: FakeReplica;
@@ -534,7 +537,10 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
   };
 }
 
-/** Consecutive heights from `from`, each naming the one before, with the bodies that were decided; certificates cover the tail. */
+/**
+ * Consecutive heights from `from`, each naming the one before, with the bodies that were decided;
+ * certificates cover the tail.
+ */
 export function checkStream(
   blocks: readonly StreamedBlock[],
   decided: readonly Decided[],

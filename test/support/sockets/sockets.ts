@@ -1,4 +1,5 @@
-// Sockets for tests of the client API: a server that speaks TLS as a node does, a browser's socket, and a host that relays calls.
+// Sockets for tests of the client API:
+// a server that speaks TLS as a node does, a browser's socket, and a host that relays calls.
 
 import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';

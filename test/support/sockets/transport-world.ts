@@ -1,5 +1,5 @@
-// Transports on real sockets that record all they receive, and strangers that send them raw frames. No fixed sleeps: every wait is for an
-// event, with a deadline.
+// Transports on real sockets that record all they receive, and strangers that send them raw frames. No fixed sleeps:
+// every wait is for an event, with a deadline.
 
 import { createHash, createPrivateKey, createPublicKey, type KeyObject, randomBytes, sign } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -20,7 +20,7 @@ import {
   type RemoteEnd,
 } from '../../../protocol/wire/handshake.ts';
 
-// ---- a world of four members --------------------------------------------------------------------------------------------
+// ---- a world of four members ----------------------------------------------------------------------------------------
 
 export interface Key {
   readonly secret: KeyObject;
@@ -82,7 +82,10 @@ export class Node {
       readonly chain?: Hash;
       readonly key?: Key;
       readonly tls?: { readonly key: string; readonly cert: string };
-      /** Peers are dialled over wss://, and their certificates checked against this; empty: against the system's authorities. */
+      /**
+       * Peers are dialled over wss://, and their certificates checked against this; empty:
+       * against the system's authorities.
+       */
       readonly ca?: string;
     } = {},
   ): Promise<Node> {

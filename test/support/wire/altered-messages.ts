@@ -1,6 +1,6 @@
-// Small-scope mutation: minimal changes to one field of a message, including nested headers and view-changes. Examples: off by one, one
-// bit, one entry more or less, a missing certificate. Unlike random bytes, nearly all results are well formed. The changes apply to wire
-// fields, so no kind of message needs its own code.
+// Small-scope mutation: minimal changes to one field of a message, including nested headers and view-changes. Examples:
+// off by one, one bit, one entry more or less, a missing certificate. Unlike random bytes, nearly all results are well
+// formed. The changes apply to wire fields, so no kind of message needs its own code.
 
 import { native } from '../../../crypto/native.ts';
 import { decodeMsgpack, encodeMsgpack, type WireValue } from '../../../protocol/base/msgpack.ts';
