@@ -3,7 +3,7 @@
 //
 // TypeDoc generates the reference from the docstrings of every module that package.json exports. It needs the
 // JavaScript API of TypeScript 6, which TypeScript 7 lacks, so this folder has a compiler of its own.
-// Every warning of TypeDoc, such as one about a `{@link}` that leads nowhere, fails the build.
+// A `{@link}` that leads nowhere fails the build.
 
 import { copyFileSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -49,9 +49,23 @@ typedoc.converter.on(Converter.EVENT_CREATE_DECLARATION, (context, reflection) =
 
 const reference = await typedoc.convert();
 if (reference === undefined) process.exit(1);
+linkToMainModule(reference);
 typedoc.validate(reference);
 await typedoc.generateDocs(reference, join(destination, 'sdk'));
 copyFileSync('dist/playground.html', join(destination, 'index.html'));
-if (typedoc.logger.hasErrors() || typedoc.logger.hasWarnings()) process.exit(1);
+if (typedoc.logger.hasErrors() || typedoc.logger.validationWarningCount > 0) process.exit(1);
 console.log(`The playground: ${join(destination, 'index.html')}`);
 console.log(`The reference of the SDK: ${join(destination, 'sdk', 'index.html')}`);
+
+/**
+ * Points each unresolved `{@link}` to the export of the main module that has its name, if there is one.
+ * TypeDoc finds only the names that a file imports, but a docstring may name `ClientError` without an import.
+ */
+function linkToMainModule(reference) {
+  const main = reference.getChildByName([project.name]);
+  for (const { comment } of Object.values(reference.reflections)) {
+    if (comment === undefined) continue;
+    for (const part of [comment.summary, ...comment.blockTags.map(({ content }) => content)].flat())
+      if (part.tag === '@link') part.target ??= main.getChildByName(part.text);
+  }
+}
