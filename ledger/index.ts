@@ -6,7 +6,8 @@
  * Write an application (a ledger) that runs on synod.
  * Extend {@link Ledger}, or implement {@link Application} for full control.
  *
- * @example A counter for each user; save it as counter.ts, and run `synod dev --app counter.ts`
+ * @example A counter for each user
+ * Save it as counter.ts, and run `synod dev --app counter.ts`.
  * ```ts
  * import type { Signed } from 'synod';
  * import { type Effect, Ledger } from 'synod/ledger';
