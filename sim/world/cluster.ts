@@ -38,6 +38,7 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { Crypto } from '../../crypto/provider.ts';
+import { encodeUtf8 } from '../../crypto/utf8.ts';
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import { InvariantViolation } from '../../protocol/base/assert.ts';
 import type { Protocol } from '../../protocol/base/modes.ts';
@@ -427,7 +428,7 @@ export class Cluster {
     const peer = memberIn(to.epoch, about.id);
     if (to.core === null || peer === null) return;
     // No simulated liar reads the secret, so it need only differ from earlier ones.
-    const secret = native.sha256(Buffer.from(`${to.id} ${this.now}`));
+    const secret = native.sha256(encodeUtf8(`${to.id} ${this.now}`));
     to.input(type === 'connected' ? { type, peer, secret } : { type, peer });
   }
 
