@@ -1,4 +1,4 @@
-// What the client needs from its JavaScript engine: randomness, and a callback at the end of the event loop's turn.
+// The client needs two things from its JavaScript engine: randomness, and a callback at the end of a turn of the loop.
 // Both work in Node and in browsers. Random numbers have 53 bits, so that they are exact in a JavaScript number.
 
 import type { Bytes } from '../crypto/bytes.ts';

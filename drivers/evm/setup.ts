@@ -1,4 +1,4 @@
-// What the commands need to know about the EVM driver: its port, the checks of its settings and of geth, and the
+// Tells the commands about the EVM driver: its port, the checks of its settings and of geth, and the
 // settings and greeting of `synod dev --app evm`.
 // That network funds the well-known test accounts of Hardhat and Foundry.
 

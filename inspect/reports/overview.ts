@@ -15,7 +15,7 @@
 //   4. network-snapshot.ts adds the plain facts: members, heights, warnings and waiting changes.
 //
 // Invariants: the head of a snapshot is a proven block, and never a member's claim. A member counts as faulty only by a
-// proof, or if more than f members contradict it. What the health checker has learnt lasts for one epoch, but a
+// proof, or if more than f members contradict it. The health checker's findings last for one epoch, but a
 // convicted key stays on record. This class does no I/O.
 //
 // Example: of four members, node-3 reports height 900 without a certificate, and the other three are at height 12. The

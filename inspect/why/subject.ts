@@ -49,7 +49,7 @@ export interface BundleFacts {
    */
   readonly height: Height | null;
   readonly index: number | null;
-  /** What the application has made of a decided transaction, if it says so. */
+  /** The application's result for a decided transaction, if the application gives one. */
   readonly result?: 'applied' | { readonly refused: string } | undefined;
   readonly pool: Pooled | null;
   /** The last answer to its submission at this replica, and when. */
