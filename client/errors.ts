@@ -19,13 +19,15 @@ export const clientSentences = {
   'recovery-unknown':
     'operators have recovered this network after a loss of state; ask them for the hash of the recovery, and give it as one of `recoveries`',
   'value-unproven': 'the proof does not show this value for this key; check the key, or ask another replica',
+  'list-unproven': 'the proof does not show the first entries of this range; check the range, or ask another node',
   'sqlite-missing': 'this Node has no SQLite; run `npm install libsql`, or use Node 22.13 or later',
   'state-damaged':
     'the stored entries do not match their hash; stop the replica and move the directory of this file aside',
   'state-format':
     'another release wrote this state; run that release, or use `synod app set-aside` to build the state again',
   'state-misused': 'the application has called its State in a wrong way',
-  'value-invalid': 'a ledger may store and report only plain JSON within its limits; check the value before that',
+  'value-invalid': 'a ledger may store and report only plain JSON; check the value before that',
+  'limit-passed': 'the ledger has passed a limit of LEDGER_LIMITS; check sizes first, and scan a long range in parts',
   'outcome-unproven': 'the proof does not show this outcome; check the transaction, or ask another node',
   'no-outcome':
     'no node has proved an outcome, and `details.because` has only their claims; the transaction may have one later, so never sign it again with another nonce',

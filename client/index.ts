@@ -46,8 +46,10 @@ export {
   verifyState,
 } from './ledger/certified-state.ts';
 export { LedgerClient, type LedgerRequest, type WithProof } from './ledger/ledger-client.ts';
-export { MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';
+export { type KeyRange, LIST_LIMITS, type ListPage, type ListRange } from './ledger/list-page.ts';
+export { compareKeys, MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';
 export type { LedgerOutcome } from './ledger/outcome-log.ts';
+export { type ProvenList, verifyListProof } from './ledger/proven-list.ts';
 export {
   fetchOutcomeProof,
   type OutcomeRequest,

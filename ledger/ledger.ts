@@ -152,7 +152,7 @@ export abstract class Ledger<Value = unknown> implements Application {
 
   /** Returns the keys of the earliest timers. */
   #timers(limit: number): string[] {
-    return this.timer === undefined ? [] : this.#store.parts.map.keys(TIMERS, undefined, limit);
+    return this.timer === undefined ? [] : this.#store.parts.map.scan({ prefix: TIMERS }, limit).map(([key]) => key);
   }
 
   /** Notes when the next timer is due, for `keepTime`. */

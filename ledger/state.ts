@@ -106,7 +106,7 @@ export class State<Value = unknown> {
     )
       throw misused(`scan with strings, and with a limit from 1 to ${LEDGER_LIMITS.scanEntries}`);
     try {
-      return this.#store.parts.map.keys(prefix, after ?? undefined, limit).map((key) => [key, this.get(key)!]);
+      return this.#store.parts.map.scan({ prefix, after }, limit).map(([key, text]) => [key, JSON.parse(text)]);
     } catch (error) {
       this.#store.fault ??= error;
       throw error;

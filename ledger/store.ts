@@ -17,7 +17,9 @@
 
 import { join } from 'node:path';
 import { ClientError } from '../client/errors.ts';
+import { listRangeSchema } from '../client/ledger/list-page.ts';
 import { encodeRangeProof, frontierIn, LOG_KEY, OWN_PATHS } from '../client/ledger/outcome-log.ts';
+import { parseAs } from '../client/ledger/state-statement.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import type {
   Answer,
@@ -42,7 +44,7 @@ export type StateContext = ChainFacts & Partial<AppContext>;
 
 const ROWS_AT_ONCE = 8_192;
 /** The `user_version` of the database. Raise it if a table or a stored value changes its form. */
-const FORMAT = 1;
+const FORMAT = 2;
 const SYNC = { ms: 1_000, blocks: 64 };
 
 // Only a few commits wait for the disk.
@@ -103,6 +105,7 @@ export class Store {
     if (head === undefined) {
       this.#atomically(() => {
         map.clear();
+        map.create();
         init();
         this.#hash = map.commit();
       });
@@ -192,6 +195,10 @@ export class Store {
     switch (path) {
       case 'state':
         return { ...answer(map.get(text)), proof: map.prove(text) };
+      case OWN_PATHS.list: {
+        const range = parseAs(listRangeSchema, text);
+        return range === null ? { refused: 'malformed' } : map.list(range);
+      }
       case OWN_PATHS.results:
         return answer(archive.results(Number(text) || 0));
       case OWN_PATHS.position:

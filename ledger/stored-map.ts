@@ -3,7 +3,7 @@
 // once.
 //
 // On disk:
-//   items     the keys and their values, as of the last flush; a scan writes some newer ones early
+//   items     the keys and their values, as of the last flush; but a new or removed key is written at once
 //   pages     the pages of the Merkle tree, as of the last flush
 //   journal   one row for each block since the last flush, with the keys that it changed and their new values
 //   loaded    the leaves of a snapshot that is being restored; otherwise empty
@@ -13,17 +13,34 @@
 // or not at all. `reopen` applies the journal to the stored tree, and gets the hash of the last stored block.
 // A journal row has whole values, so applying it over an item that was written early is harmless.
 //
-// An entry that is read from `items` is compared with its leaf in the tree. A damaged value thus stops the application,
-// instead of changing a result.
+// Each leaf names the next key (merkle-map.ts), and `items` is the index that finds a key's neighbours. A write only
+// notes that its key is new or removed. `#link` repairs the chain later, before a scan and before the block's hash.
+// So a write that was undone costs nothing, and a change of a value needs no neighbour.
+//
+// An entry that is read from `items` is compared with its leaf in the tree, and so is each pair of neighbours.
+// A damaged value or a lost row thus stops the application, instead of changing a result.
 
 import { ClientError } from '../client/errors.ts';
+import {
+  encodeListProof,
+  isInside,
+  type KeyRange,
+  LIST_LIMITS,
+  type ListRange,
+  startOf,
+} from '../client/ledger/list-page.ts';
 import {
   leafAt,
   leafOf,
   leavesIn,
   type MapKey,
+  NO_HASH,
+  nextIn,
   pathOf,
+  proveLeaves,
   provePath,
+  SENTINEL,
+  SENTINEL_TEXT,
   type TreePages,
   updateTree,
 } from '../client/ledger/merkle-map.ts';
@@ -35,7 +52,7 @@ import { bytesIn, type Database, statementsOf } from './sqlite.ts';
 const JOURNAL = { rows: 1_024, chars: 4 << 20, entriesAndPages: 16_384 };
 const CACHE_BYTES_MAX = 20 << 20;
 /** The memory of an entry or a page, without its content. */
-const OVERHEAD_BYTES = 500;
+const OVERHEAD_BYTES = 600;
 /** A load sorts the leaves by the first byte of their paths. Each part has this many row numbers. */
 const PART_ROWS = 2 ** 32;
 
@@ -50,7 +67,8 @@ const queries = {
   put: 'INSERT OR REPLACE INTO items VALUES (?, ?)',
   add: 'INSERT INTO items VALUES (?, ?)',
   remove: 'DELETE FROM items WHERE key = ?',
-  scan: 'SELECT key FROM items WHERE key >= ? AND key > ? ORDER BY key LIMIT ?',
+  before: 'SELECT key, value FROM items WHERE key < ? ORDER BY key DESC LIMIT 1',
+  after: 'SELECT key FROM items WHERE key > ? ORDER BY key LIMIT 1',
   getPage: 'SELECT page FROM pages WHERE id = ?',
   putPage: 'INSERT OR REPLACE INTO pages VALUES (?, ?)',
   removePage: 'DELETE FROM pages WHERE id = ?',
@@ -68,6 +86,8 @@ interface Entry {
   text: string | undefined;
   /** The text that the tree has. Null if that is not known. */
   hashed: string | undefined | null;
+  /** The path of the next key. Undefined while the key is not in the chain. */
+  next: Bytes | undefined;
 }
 
 /** The drivers change text with a NUL or an unpaired surrogate. These escapes keep the order of the code points. */
@@ -76,9 +96,18 @@ const ESCAPED = /[\0\x01\ud7ff-\udfff]/gu;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: as above
 const ESCAPES = /[\x01\ud7ff](.{4})/g;
 const escaped = (char: string) => (char < ' ' ? '\x01' : '\ud7ff') + char.charCodeAt(0).toString(16).padStart(4, '0');
-const columnOf = (key: MapKey): string => (typeof key === 'string' ? `s${key.replace(ESCAPED, escaped)}` : 'log');
-export const keyIn = (column: string): MapKey =>
-  column === 'log' ? LOG_KEY : column.slice(1).replace(ESCAPES, (_, hex) => String.fromCharCode(Number(`0x${hex}`)));
+/** The columns of synod's own keys. They sort before those of strings, and the sentinel's is the last of them. */
+const OWN_COLUMNS = new Map<MapKey, string>([
+  [LOG_KEY, 'log'],
+  [SENTINEL, 'root'],
+]);
+const columnOf = (key: MapKey): string =>
+  typeof key === 'string' ? `s${key.replace(ESCAPED, escaped)}` : OWN_COLUMNS.get(key)!;
+
+export function keyIn(column: string): MapKey {
+  if (!column.startsWith('s')) return column === OWN_COLUMNS.get(SENTINEL) ? SENTINEL : LOG_KEY;
+  return column.slice(1).replace(ESCAPES, (_, hex) => String.fromCharCode(Number(`0x${hex}`)));
+}
 
 /**
  * A line of a snapshot or of the journal: the key as JSON, a tab, and the value.
@@ -86,7 +115,8 @@ export const keyIn = (column: string): MapKey =>
  */
 export function parseLine(line: string): [key: MapKey, text: string] {
   const [name = '', text = ''] = line.split('\t', 2);
-  return [name.startsWith('[') ? LOG_KEY : String(JSON.parse(name)), text];
+  if (!name.startsWith('[')) return [String(JSON.parse(name)), text];
+  return [name === JSON.stringify(SENTINEL) ? SENTINEL : LOG_KEY, text];
 }
 
 const lineBytes = (name: string, text: string | undefined | null): number =>
@@ -103,11 +133,17 @@ export class StoredMap {
   readonly #pages = new Map<number, Bytes>();
   /** Since the last `commit`. */
   readonly #changed = new Set<Entry>();
+  /** The keys that were added or removed since the last `#link`. */
+  readonly #unlinked = new Set<Entry>();
+  /** The entries whose `next` has changed since the last `commit`. */
+  readonly #relinked = new Set<Entry>();
   readonly #unwritten = new Set<Entry>();
   readonly #unwrittenPages = new Set<number>();
-  #journal = { rows: 0, chars: 0 };
+  #journal = { rows: 0, chars: 0, links: 0 };
   #cacheBytes = 0;
   #loads = 0;
+  /** The last loaded entry. Its leaf waits for the next key. */
+  #lastLoaded: readonly [path: Bytes, text: string] | undefined;
   readonly #tree: TreePages = {
     get: (id) => this.#pages.get(id) ?? this.#cachePage(id, bytesIn(this.#sql.getPage.all(id)[0]?.page)),
     set: (id, page) => {
@@ -130,6 +166,7 @@ export class StoredMap {
       for (const [key, text] of lines.split('\n').map(parseLine))
         this.#change(this.#entries.get(key) ?? this.#cache(key, undefined, null), text || undefined);
     }
+    this.#link({ isWritten: true });
     const hash = this.#hash();
     this.bytes = bytes;
     return hash;
@@ -147,12 +184,21 @@ export class StoredMap {
     return before;
   }
 
-  /** Returns the first keys that have the prefix and come after `after`, in the order of their code points. */
-  keys(prefix: string, after: string | undefined, limit: number): string[] {
-    for (const entry of this.#unwritten) if (String(entry.key).startsWith(prefix)) this.#write(entry);
-    const start = columnOf(prefix);
-    const columns = this.#sql.scan.all(start, after === undefined ? '' : columnOf(after), limit).map(({ key }) => key);
-    return columns.flatMap((column) => (String(column).startsWith(start) ? String(keyIn(String(column))) : []));
+  /** Returns the first entries of the range, with the writes since the last `commit`. */
+  scan(range: KeyRange, limit: number): [key: string, text: string][] {
+    const [, ...entries] = this.#walk(range, limit, Number.POSITIVE_INFINITY).entries;
+    return entries.map(({ key, text }) => [String(key), text!]);
+  }
+
+  /** [MAP-9] Returns a page of the range with its proof (list-page.ts), as of the last `commit`. */
+  list(range: ListRange): { readonly value: Bytes; readonly proof: Bytes } {
+    const { entries, following } = this.#walk(range, range.limit ?? LIST_LIMITS.entriesByDefault, LIST_LIMITS.bytes);
+    const lines = entries.map(({ name, text }, at) => (at === 0 ? name : `${name}\t${text}`));
+    const paths = entries.map(({ path }) => path);
+    return {
+      value: new TextEncoder().encode([...lines, JSON.stringify(following ?? null)].join('\n')),
+      proof: encodeListProof(entries[0]!.text!, proveLeaves(this.#tree, paths)),
+    };
   }
 
   /** Proves the key's value as of the last `commit`. */
@@ -165,8 +211,8 @@ export class StoredMap {
     const lines = Array.from(this.#changed, ({ name, text = '' }) => `${name}\t${text}`).join('\n');
     const hash = this.#hash();
     if (lines !== '') this.#count(lines);
-    const { rows, chars } = this.#journal;
-    const unwritten = this.#unwritten.size + this.#unwrittenPages.size;
+    const { rows, chars, links } = this.#journal;
+    const unwritten = this.#unwritten.size + links + this.#unwrittenPages.size;
     if (this.isFull || rows > JOURNAL.rows || chars > JOURNAL.chars || unwritten > JOURNAL.entriesAndPages)
       this.flush();
     else if (lines !== '') this.#sql.note.run(lines);
@@ -188,30 +234,43 @@ export class StoredMap {
     }
     this.#unwrittenPages.clear();
     this.#database.exec('DELETE FROM journal');
-    this.#journal = { rows: 0, chars: 0 };
+    this.#journal = { rows: 0, chars: 0, links: 0 };
     if (this.isFull) this.#forget();
   }
 
+  /** Leaves not even the sentinel. Call `create` or `load` next. */
   clear(): void {
     this.#database.exec('DELETE FROM items; DELETE FROM pages; DELETE FROM journal; DELETE FROM loaded');
-    for (const set of [this.#changed, this.#unwritten, this.#unwrittenPages]) set.clear();
+    for (const set of [this.#changed, this.#unlinked, this.#relinked, this.#unwritten, this.#unwrittenPages])
+      set.clear();
     this.#forget();
     this.bytes = 0;
+    this.#lastLoaded = undefined;
   }
 
-  /** Adds entries to a cleared map. Throws if a key repeats. The map is usable again after `hashLoaded`. */
+  /** Makes a cleared map an empty one. */
+  create(): void {
+    this.load([[SENTINEL, SENTINEL_TEXT]]);
+    this.hashLoaded(255);
+  }
+
+  /**
+   * [MAP-8] Adds entries to a cleared map. Throws if a key repeats. The map is usable again after `hashLoaded`.
+   * Each leaf names the key that is loaded after it. So entries in a wrong order give a wrong hash.
+   */
   load(entries: readonly (readonly [MapKey, string])[]): void {
-    const parts = Array.from({ length: 256 }, (): Bytes[] => []);
+    const leaves: Bytes[] = [];
     for (const [key, text] of entries) {
-      const leaf = leafOf(pathOf(key), text);
-      parts[leaf[0]!]!.push(leaf);
+      const path = pathOf(key);
+      if (key === LOG_KEY) leaves.push(leafOf(path, text));
+      else {
+        if (this.#lastLoaded) leaves.push(leafOf(...this.#lastLoaded, path));
+        this.#lastLoaded = [path, text];
+      }
       this.#sql.add.run(columnOf(key), text);
       this.bytes += lineBytes(JSON.stringify(key), text);
     }
-    this.#loads += 1;
-    parts.forEach((leaves, part) => {
-      this.#sql.putLeaves.run(part * PART_ROWS + this.#loads, concat(...leaves));
-    });
+    this.#putLeaves(leaves);
   }
 
   /**
@@ -219,6 +278,8 @@ export class StoredMap {
    * In any other order, each page would be written many times.
    */
   hashLoaded(part: number): Bytes {
+    if (this.#lastLoaded) this.#putLeaves([leafOf(...this.#lastLoaded)]);
+    this.#lastLoaded = undefined;
     const rows = this.#sql.takeLeaves.all((part + 1) * PART_ROWS);
     const leaves = rows.flatMap((row) => leavesIn(bytesIn(row.leaves)));
     const hash = updateTree(this.#tree, leaves);
@@ -226,22 +287,105 @@ export class StoredMap {
     return hash;
   }
 
-  /**
-   * [MAP-4] Returns the key's entry, from the cache or from the disk. Throws `state-damaged` if a stored value does not
-   * match its leaf in the tree.
-   */
-  #entry(key: MapKey): Entry {
-    const known = this.#entries.get(key);
-    if (known !== undefined) return known;
-    const text = this.#sql.get.all(columnOf(key))[0]?.value as string | undefined;
-    const entry = this.#cache(key, text, text);
-    if (equalBytes(leafOf(entry.path, text), leafAt(this.#tree, entry.path))) return entry;
-    this.#entries.delete(key);
-    throw new ClientError('state-damaged', { path: this.#file });
+  #putLeaves(leaves: readonly Bytes[]): void {
+    const parts: Bytes[][] = [];
+    for (const leaf of leaves) (parts[leaf[0]!] ??= []).push(leaf);
+    this.#loads += 1;
+    parts.forEach((own, part) => {
+      this.#sql.putLeaves.run(part * PART_ROWS + this.#loads, concat(...own));
+    });
   }
 
-  #cache(key: MapKey, text: string | undefined, hashed: Entry['hashed']): Entry {
-    const entry = { key, name: JSON.stringify(key), path: pathOf(key), text, hashed };
+  #entry(key: MapKey): Entry {
+    return (
+      this.#entries.get(key) ?? this.#checked(key, this.#sql.get.all(columnOf(key))[0]?.value as string | undefined)
+    );
+  }
+
+  /** [MAP-4] Returns the entry for a stored text. Throws `state-damaged` if the text does not match its leaf. */
+  #checked(key: MapKey, text: string | undefined): Entry {
+    const path = pathOf(key);
+    const leaf = leafAt(this.#tree, path);
+    this.#check(equalBytes(leafOf(path, text, nextIn(leaf)), leaf));
+    return this.#cache(key, text, text, path, leaf);
+  }
+
+  #check(isSound: boolean): asserts isSound {
+    if (!isSound) throw new ClientError('state-damaged', { path: this.#file });
+  }
+
+  /** Returns the last entry of `items` before this string, which may be the sentinel. */
+  #before(start: string): Entry {
+    const [row] = this.#sql.before.all(columnOf(start));
+    const key = keyIn(String(row?.key));
+    this.#check(row !== undefined && key !== LOG_KEY);
+    return this.#entries.get(key) ?? this.#checked(key, String(row.value));
+  }
+
+  /** Returns the first key of `items` after this one, and its path. */
+  #after(key: MapKey): [key: string | undefined, path: Bytes] {
+    const [row] = this.#sql.after.all(columnOf(key));
+    const next = row && String(keyIn(String(row.key)));
+    return [next, next === undefined ? NO_HASH : pathOf(next)];
+  }
+
+  /** [MAP-4] Returns the entry before the range and the first ones inside it, and the key that follows them. */
+  #walk(range: KeyRange, limit: number, bytesMax: number) {
+    this.#link();
+    const entries = [this.#before(startOf(range))];
+    for (let bytes = 0; ; ) {
+      const last = entries.at(-1)!;
+      const [following, path] = this.#after(last.key);
+      this.#check(last.next !== undefined && equalBytes(last.next, path));
+      if (following === undefined || entries.length > limit || !isInside(range, following))
+        return { entries, following };
+      const entry = this.#entry(following);
+      bytes += lineBytes(entry.name, entry.text);
+      if (bytes > bytesMax && entries.length > 1) return { entries, following };
+      entries.push(entry);
+    }
+  }
+
+  /**
+   * [MAP-8] Writes the new and the removed keys to `items`, and repairs the chain around each of them.
+   *
+   * [MAP-4] The chain names each key exactly once. So the names that the leaves gain and lose must be those of the new
+   * and the removed keys, and `balance`, the XOR of all of them, must be zero. A lost or a stray row upsets it.
+   */
+  #link({ isWritten = false } = {}): void {
+    if (this.#unlinked.size === 0) return;
+    const moved = [...this.#unlinked].filter(({ text, next }) => (text === undefined) !== (next === undefined));
+    this.#unlinked.clear();
+    const balance = NO_HASH.slice();
+    const count = (path = NO_HASH) => {
+      for (let at = 0; at < path.length; at++) balance[at]! ^= path[at]!;
+    };
+    const point = (entry: Entry, next: Bytes | undefined) => {
+      count(entry.next);
+      count(next);
+      entry.next = next;
+      this.#relinked.add(entry);
+    };
+    this.#journal.links += moved.length;
+    if (!isWritten) for (const entry of moved) this.#write(entry);
+    for (const entry of moved) {
+      const [, following] = this.#after(entry.key);
+      const isPresent = entry.text !== undefined;
+      point(this.#before(String(entry.key)), isPresent ? entry.path : following);
+      point(entry, isPresent ? following : undefined);
+      count(entry.path);
+    }
+    this.#check(equalBytes(balance, NO_HASH));
+  }
+
+  #cache(
+    key: MapKey,
+    text: string | undefined,
+    hashed: Entry['hashed'],
+    path = pathOf(key),
+    leaf = leafAt(this.#tree, path),
+  ): Entry {
+    const entry = { key, name: JSON.stringify(key), path, text, hashed, next: nextIn(leaf) };
     this.#entries.set(key, entry);
     this.#cacheBytes += OVERHEAD_BYTES + 2 * entry.name.length + (text?.length ?? 0);
     return entry;
@@ -262,6 +406,7 @@ export class StoredMap {
   #change(entry: Entry, text: string | undefined): void {
     this.#cacheBytes += (text?.length ?? 0) - (entry.text?.length ?? 0);
     entry.text = text;
+    if (typeof entry.key === 'string' && (text === undefined) !== (entry.next === undefined)) this.#unlinked.add(entry);
     this.#changed.add(entry);
     this.#unwritten.add(entry);
   }
@@ -278,15 +423,18 @@ export class StoredMap {
   }
 
   #hash(): Bytes {
-    const changes: Bytes[] = [];
+    this.#link();
+    const dirty = this.#relinked;
     for (const entry of this.#changed) {
-      const { name, path, text, hashed } = entry;
+      const { name, text, hashed } = entry;
       if (text === hashed) continue;
-      changes.push(leafOf(path, text));
+      dirty.add(entry);
       this.bytes += lineBytes(name, text) - lineBytes(name, hashed);
       entry.hashed = text;
     }
+    const changes = Array.from(dirty, ({ path, text, next }) => leafOf(path, text, next));
     this.#changed.clear();
+    dirty.clear();
     return updateTree(this.#tree, changes);
   }
 }

@@ -11,7 +11,9 @@ import { ClientError } from '../errors.ts';
 import { refuseUnknown } from '../options.ts';
 import { callHttp, type NodeAddress, NodeUnavailable } from './ask-node.ts';
 import { ANSWER_MS, askCertified, chainOf, type KnownHistory } from './certified-state.ts';
+import type { ListRange } from './list-page.ts';
 import { OWN_PATHS } from './outcome-log.ts';
+import { listIn, listQuestion, type ProvenList } from './proven-list.ts';
 import { hashOfTransaction, outcomeOf, outcomesIn, type ProvenOutcome } from './proven-outcome.ts';
 import { type ProvenValue, valueIn } from './proven-value.ts';
 import { parseAs } from './state-statement.ts';
@@ -155,6 +157,37 @@ export class LedgerClient {
   }
 
   /**
+   * [MAP-9] Returns the first entries of a prefix or a range, with the proof that none is missing.
+   * Unless `next` is null, the range has more entries: ask again with `after: next`, or use {@link LedgerClient.pages}.
+   * A page may have fewer entries than `limit`, although the range has more.
+   *
+   * @throws {@link ClientError} `list-unproven` if the node's answer omits, adds or changes an entry.
+   * @throws {@link ClientError} `option-invalid` for a malformed range, or a code of {@link LedgerClient.value}.
+   */
+  async list<Value = unknown>(range: ListRange = {}, { height = 0 } = {}): Promise<WithProof<ProvenList<Value>>> {
+    const data = listQuestion(range);
+    const ask = (signal: AbortSignal) => this.#ask(OWN_PATHS.list, data, height, signal);
+    const { state, file } = await this.#patiently('state-uncertified', ask);
+    const list = listIn<Value>(state, range);
+    return { ...list, proof: JSON.stringify({ entries: list.entries, next: list.next, ...file }) };
+  }
+
+  /**
+   * Yields every page of a range, in the order of the keys. No key appears twice.
+   * An entry that exists from the call to the last page appears for certain.
+   * Each page is complete at its own `height`, which never falls. If the heights differ, the pages are no snapshot.
+   *
+   * @throws {@link ClientError} with a code of {@link LedgerClient.list}.
+   */
+  async *pages<Value = unknown>(range: ListRange = {}, options: { readonly height?: number } = {}) {
+    for (let after: string | undefined | null = range.after; after !== null; ) {
+      const page: WithProof<ProvenList<Value>> = await this.list<Value>({ ...range, after }, options);
+      after = page.next;
+      yield page;
+    }
+  }
+
+  /**
    * Returns the nonce of this signer's next transaction.
    *
    * @throws {@link ClientError} with a code of {@link LedgerClient.value}.
@@ -167,7 +200,9 @@ export class LedgerClient {
     const question = { path, data, height: Math.max(height, this.height) };
     const found = await askCertified(this.#node, question, this.epochs, signal);
     if ('refused' in found)
-      throw new ClientError(path === 'state' ? 'state-uncertified' : 'no-outcome', { because: found.refused });
+      throw new ClientError(path === 'state' || path === OWN_PATHS.list ? 'state-uncertified' : 'no-outcome', {
+        because: found.refused,
+      });
     this.height = Math.max(this.height, found.state.height);
     return found;
   }

@@ -1,9 +1,13 @@
 // A map with one hash for its whole content, and with proofs of presence and absence. That hash is the application hash
 // of a `Ledger`. docs/reference/ledger.md defines the format.
 //
-// The map is a crit-bit tree (a binary Patricia trie). A key's path is the SHA-256 of the key. A leaf holds the path
-// and the hash of the value. A branch holds the first bit in which the paths below it differ, and the hashes of both
-// sides. So the shape depends only on the keys, and not on the order of changes: equal contents have equal hashes.
+// The map is a crit-bit tree (a binary Patricia trie). A key's path is the SHA-256 of the key. A leaf holds the path,
+// the hash of the value, and the path of the next key. A branch holds the first bit in which the paths below it differ,
+// and the hashes of both sides. So the shape depends only on the keys, and not on the order of changes: equal contents
+// have equal hashes. Paths are hashes, so chosen keys cannot make the tree deep.
+//
+// The leaves form a chain in the order of their keys, which begins at a sentinel that every map has. The chain proves
+// that a list is complete (list-page.ts). A new or removed key changes the leaf of the key before it too.
 //
 // A proof is the leaf that a search for the key finds, and the bit and the sibling of each branch on the way up.
 // The verifier takes each side from the key's own path, so only that one leaf can lead to the root. If the leaf has
@@ -22,6 +26,10 @@ import { native } from '../../crypto/native.ts';
 /** A ledger's own keys are strings. synod's keys are lists, so no string can stand for one. */
 export type MapKey = string | readonly [string];
 
+/** The entry that names the first key. */
+export const SENTINEL = ['first'] as const;
+export const SENTINEL_TEXT = 'null';
+
 /**
  * The pages of a tree. The top page has the number 1, and the pages below page n have the numbers 16n to 16n + 15.
  * A bucket holds leaves, in the order of their paths. An inner page holds the hashes of 31 nodes, of which the last 16
@@ -34,19 +42,21 @@ export interface TreePages {
 }
 
 const HASH_BYTES = 32;
-/** The hashes of the key and of the value. */
-const LEAF_BYTES = 64;
+/** The hashes of the key, of the value and of the next key. */
+const LEAF_BYTES = 96;
 const STEP_BYTES = 33;
+const TAG = { leaf: 0, branch: 1 };
 /** No bucket has this size. */
 const INNER_BYTES = 31 * HASH_BYTES;
 const BUCKET_LEAVES_MAX = 16;
 /** The number of a page below this bit would be no safe integer. */
 const PAGE_BIT_MAX = 48;
 const NOTHING: Bytes = new Uint8Array(0);
-const NO_HASH = new Uint8Array(HASH_BYTES);
+/** Stands for a node without leaves, and for the key after the last one. */
+export const NO_HASH: Bytes = new Uint8Array(HASH_BYTES);
 const { sha256 } = native;
 const encoder = new TextEncoder();
-const leafInput = new Uint8Array(65);
+const leafInput = new Uint8Array(1 + LEAF_BYTES);
 const branchInput = new Uint8Array(66).fill(1);
 const textInput = new Uint8Array(3_072);
 
@@ -66,7 +76,9 @@ const textInput = new Uint8Array(3_072);
  */
 export class MerkleMap {
   readonly #texts = new Map<string, string>();
-  readonly #changed = new Set<string>();
+  /** In order. */
+  readonly #keys: string[] = [];
+  readonly #changed = new Set<MapKey>([SENTINEL]);
   readonly #pages = new Map<number, Bytes>();
 
   get(key: string): string | undefined {
@@ -74,18 +86,23 @@ export class MerkleMap {
   }
 
   set(key: string, value: string): void {
+    if (!this.#texts.has(key)) this.#keys.splice(this.#relink(key), 0, key);
     this.#texts.set(key, value);
     this.#changed.add(key);
   }
 
   delete(key: string): void {
-    this.#texts.delete(key);
+    if (this.#texts.delete(key)) this.#keys.splice(this.#relink(key), 1);
     this.#changed.add(key);
   }
 
   /** Returns the hash of the content. Only hashes the paths that have changed since the last call. */
   root(): Bytes {
-    const changes = Array.from(this.#changed, (key) => leafOf(pathOf(key), this.get(key)));
+    const changes = Array.from(this.#changed, (key) => {
+      const [text, at] = typeof key === 'string' ? [this.get(key), this.#rank(key) + 1] : [SENTINEL_TEXT, 0];
+      const next = this.#keys[at];
+      return leafOf(pathOf(key), text, next === undefined ? undefined : pathOf(next));
+    });
     this.#changed.clear();
     return updateTree(this.#pages, changes);
   }
@@ -96,18 +113,55 @@ export class MerkleMap {
     return provePath(this.#pages, pathOf(key));
   }
 
-  /** Yields all entries, in an order that depends only on the keys. */
+  /** Yields all entries, in the order of their keys' code points. */
   *entries(): Generator<[key: string, value: string]> {
-    yield* [...this.#texts].sort(([a], [b]) => (a < b ? -1 : 1));
+    for (const key of [...this.#keys]) yield [key, this.get(key)!];
   }
+
+  /** Marks the leaf before the key as changed, and returns the key's rank. */
+  #relink(key: string): number {
+    const rank = this.#rank(key);
+    this.#changed.add(this.#keys[rank - 1] ?? SENTINEL);
+    return rank;
+  }
+
+  /** Returns the number of keys before this one. */
+  #rank(key: string): number {
+    let [low, high] = [0, this.#keys.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (compareKeys(this.#keys[middle]!, key) < 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+}
+
+/**
+ * [MAP-8] Compares keys by their code points, which is the order of their bytes in UTF-8.
+ * An unpaired surrogate counts as its own number. JavaScript's `<` differs: it puts U+10000 before U+FFFF.
+ */
+export function compareKeys(a: string, b: string): number {
+  for (let at = 0; at < a.length && at < b.length; at++) {
+    const difference = a.codePointAt(at)! - b.codePointAt(at)!;
+    if (difference !== 0) return difference;
+  }
+  return a.length - b.length;
 }
 
 /** JSON escapes unpaired surrogates. In plain UTF-8, two such keys would have the same bytes. */
 export const pathOf = (key: MapKey): Bytes => textHash(JSON.stringify(key));
 
-/** Returns a leaf. Without a text, returns only the path, which as a change removes the leaf. */
-export const leafOf = (path: Bytes, text: string | undefined): Bytes =>
-  text === undefined ? path : concat(path, valueHash(text));
+/**
+ * Returns a leaf. Without a text, returns only the path, which as a change removes the leaf.
+ * @param next the path of the next key
+ */
+export const leafOf = (path: Bytes, text: string | undefined, next = NO_HASH): Bytes =>
+  text === undefined ? path : concat(path, valueHash(text), next);
+
+/** Returns the path of the key after a leaf. Undefined if the argument is only a path. */
+export const nextIn = (leaf: Bytes): Bytes | undefined =>
+  leaf.length === LEAF_BYTES ? leaf.slice(2 * HASH_BYTES) : undefined;
 
 /** Nonces and other small numbers repeat. */
 const shortHashes = new BoundedCache<Bytes>(4_096);
@@ -133,13 +187,11 @@ export function updateTree(pages: TreePages, changes: readonly Bytes[], id = 1, 
   if (page.length !== INNER_BYTES) page = changes.reduce(withChange, page);
   const updateNode = (node: number, at: number, own: readonly Bytes[]): Bytes => {
     if (own.length === 0) return nodeIn(page, node);
-    const side = (to: 0 | 1) =>
-      updateNode(
-        2 * node + to,
-        at + 1,
-        own.filter((change) => bitOf(change, at) === to),
-      );
-    const hash = node < 16 ? joined(at, side(0), side(1)) : updateTree(pages, own, 16 * id + node - 16, at);
+    let hash: Bytes;
+    if (node < 16) {
+      const [left, right] = sidesOf(own, at);
+      hash = joined(at, updateNode(2 * node, at + 1, left), updateNode(2 * node + 1, at + 1, right));
+    } else hash = updateTree(pages, own, 16 * id + node - 16, at);
     page.set(hash, HASH_BYTES * (node - 1));
     return hash;
   };
@@ -188,13 +240,12 @@ export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes
  * The key's own bits choose each side, so a proof can only end at the one leaf that a search for the key finds.
  */
 export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, proof: Bytes): boolean {
-  if (proof.length === 0) return value === null && equalBytes(root, NO_HASH);
   const steps = (proof.length - LEAF_BYTES) / STEP_BYTES;
   if (!Number.isInteger(steps) || steps < 0 || steps > 256) return false;
   const path = pathOf(key);
   const leaf = proof.subarray(0, LEAF_BYTES);
   if ((comparePaths(path, leaf, 0) === 0) !== (value !== null)) return false;
-  if (value !== null && !equalBytes(leaf.subarray(HASH_BYTES), sha256(value))) return false;
+  if (value !== null && !equalBytes(leaf.subarray(HASH_BYTES, 2 * HASH_BYTES), sha256(value))) return false;
   let hash = leafHash(leaf);
   for (let at = LEAF_BYTES; at < proof.length; at += STEP_BYTES) {
     const bit = proof[at]!;
@@ -202,6 +253,59 @@ export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, pr
     hash = bitOf(path, bit) === 0 ? branchHash(bit, hash, sibling) : branchHash(bit, sibling, hash);
   }
   return equalBytes(hash, root);
+}
+
+/**
+ * Returns one proof for the leaves with these paths, which must be in the tree. The leaves share their siblings.
+ * The proof lists the nodes from the root down, left before right, with a tag for each.
+ */
+export function proveLeaves(pages: TreePages, paths: readonly Bytes[]): Bytes {
+  const parts: Bytes[] = [];
+  // A single proof ends with the step at the root, so the steps are read from its end.
+  const visit = (group: readonly Bytes[], depth: number): void => {
+    const at = group[0]!.length - STEP_BYTES * depth;
+    if (at < LEAF_BYTES) return void parts.push(Uint8Array.of(TAG.leaf));
+    const bit = group[0]![at]!;
+    parts.push(Uint8Array.of(TAG.branch, bit));
+    for (const side of sidesOf(group, bit)) {
+      if (side.length > 0) visit(side, depth + 1);
+      else parts.push(group[0]!.subarray(at + 1, at + STEP_BYTES));
+    }
+  };
+  visit(
+    paths.map((path) => provePath(pages, path)),
+    1,
+  );
+  return concat(...parts);
+}
+
+/**
+ * True if the tree with this root has all these leaves, of which there must be at least one. Never throws.
+ * The bits must grow on the way down, so the work is at most 256 hashes for each leaf.
+ */
+export function verifyLeaves(root: Bytes, leaves: readonly Bytes[], proof: Bytes): boolean {
+  let at = 0;
+  const hashOf = (group: readonly Bytes[], fromBit: number): Bytes | null => {
+    if (group.length === 0) {
+      at += HASH_BYTES;
+      return proof.subarray(at - HASH_BYTES, at);
+    }
+    const tag = proof[at++];
+    if (tag === TAG.leaf) return group.length === 1 ? leafHash(group[0]!) : null;
+    const bit = proof[at++] ?? -1;
+    if (tag !== TAG.branch || bit < fromBit) return null;
+    const [left, right] = sidesOf(group, bit).map((side) => hashOf(side, bit + 1));
+    return left && right ? branchHash(bit, left, right) : null;
+  };
+  const hash = hashOf(leaves, 0);
+  return hash !== null && at === proof.length && equalBytes(hash, root);
+}
+
+/** Splits leaves, or anything else that begins with a path, by one bit. */
+function sidesOf(group: readonly Bytes[], bit: number): [Bytes[], Bytes[]] {
+  const sides: [Bytes[], Bytes[]] = [[], []];
+  for (const each of group) sides[bitOf(each, bit)].push(each);
+  return sides;
 }
 
 const bitOf = (bytes: Bytes, bit: number, at = 0): 0 | 1 => (bytes[at + (bit >> 3)]! & (0x80 >> (bit & 7)) ? 1 : 0);

@@ -14,6 +14,8 @@ export const LOG_KEY = ['outcomes'] as const;
 
 /** The queries that `synod/ledger` answers for synod itself. */
 export const OWN_PATHS = {
+  /** The data is a `ListRange` as JSON. The value is a page of that range (list-page.ts). */
+  list: 'synod/list',
   /** The data is a transaction's SHA-256. The value is its outcome. */
   outcome: 'synod/outcome',
   /** The data is a number in decimal. The value has a line for each outcome from that number on, up to a limit. */

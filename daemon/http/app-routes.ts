@@ -6,6 +6,7 @@
 //
 // A query and a list of results are only this node's claim. Proofs and outcomes come with the statements of a quorum.
 
+import { pageIn } from '../../client/ledger/list-page.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
@@ -60,6 +61,32 @@ export const appProof = (app: AppService | undefined, exchange: Exchange, epochs
     if (found === null) return unavailable;
     if ('refused' in found) return problem('app-refused', found.refused);
     return json(200, { ...found, epochs: epochs.proofs.slice(known).map(hex) });
+  });
+
+/** [MAP-9] Answers with the file that proves a page of a list. The file repeats the page for people to read. */
+export const appList = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
+  atHeight(app, exchange, async (app, height) => {
+    const { query, account } = exchange;
+    const limit = integer(query.get('limit'), parameters.entries);
+    const known = integer(query.get('epoch'), parameters.epoch);
+    if (isFault(limit)) return limit;
+    if (isFault(known)) return known;
+    const [prefix, from, to, after] = ['prefix', 'from', 'to', 'after'].map((name) => query.get(name));
+    const range = { prefix, from, to, after, limit };
+    const found = await app.prove({ path: OWN_PATHS.list, data: Buffer.from(JSON.stringify(range)), height }, account);
+    if (found === null) return unavailable;
+    if ('refused' in found) return problem('app-refused', found.refused);
+    try {
+      const page = pageIn(
+        range,
+        Buffer.from(found.value ?? '', 'hex')
+          .toString()
+          .split('\n'),
+      );
+      return json(200, { ...page, ...found, epochs: epochs.proofs.slice(known).map(hex) });
+    } catch {
+      return problem('app-refused', 'the application has no lists');
+    }
   });
 
 /** Answers for the transaction in the path, or else with the outcomes from the number `from` on. */

@@ -3,6 +3,7 @@
 //
 // A parser returns a `Problem` that names the field, and never throws.
 
+import { LIST_LIMITS } from '../../client/ledger/list-page.ts';
 import { type Problem, problem } from './problem.ts';
 
 /** A parameter is in the path if the route's path names it, and else in the query. */
@@ -64,6 +65,20 @@ export const parameters = {
   evidence: { name: 'id', pattern: /^([0-9a-f]{32}|new-view-[0-9]{1,16})$/, about: 'An id from the list.' },
   transaction: { name: 'hash', pattern: /^[0-9a-f]{64}$/, about: 'SHA-256 of the transaction.' },
   number: { name: 'from', min: 0, about: 'The number of the first outcome. The first of the ledger has 0.' },
+  prefix: { name: 'prefix', about: 'Only keys that begin with this.' },
+  fromKey: { name: 'from', about: 'Only this key and later ones, in the order of UTF-8.' },
+  toKey: { name: 'to', about: 'Only keys before this one.' },
+  afterKey: {
+    name: 'after',
+    about: 'Only keys after this one. For the next page, give the `next` of the last answer.',
+  },
+  entries: {
+    name: 'limit',
+    min: 1,
+    max: LIST_LIMITS.entries,
+    fallback: LIST_LIMITS.entriesByDefault,
+    about: 'The most entries of the page. Large values make a page shorter; only `next` says whether the list ends.',
+  },
   queryPath: { name: 'path', about: 'May contain slashes.' },
   data: { name: 'data', pattern: /^([0-9a-f]{2})*$/, about: 'Bytes for the application, in hex.' },
   atLeast: { name: 'height', min: 0, about: 'The node waits up to ten seconds for at least this height.' },

@@ -18,7 +18,7 @@ import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
-import { appOutcomes, appProof, appQuery, appResults, appStatement } from './app-routes.ts';
+import { appList, appOutcomes, appProof, appQuery, appResults, appStatement } from './app-routes.ts';
 import type { Events } from './events.ts';
 import { type Exchange, json, type Route, type RouteResult } from './exchange.ts';
 import { evidenceForm, grantsForm } from './forms.ts';
@@ -202,6 +202,21 @@ const replica = [
     problems: [...appProblems, 'app-refused'],
     handle: ({ app, epochs }, exchange) => appProof(app, exchange, epochs),
   }),
+  route('getList', 'read', '/v1/list', {
+    summary: "A page of a ledger's keys and values, with the proof that none is missing, as a file for `synod verify`.",
+    parameters: [
+      parameters.prefix,
+      parameters.fromKey,
+      parameters.toKey,
+      parameters.afterKey,
+      parameters.entries,
+      parameters.atLeast,
+      parameters.epoch,
+    ],
+    answer: schemas.list,
+    problems: [...appProblems, 'app-refused'],
+    handle: ({ app, epochs }, exchange) => appList(app, exchange, epochs),
+  }),
   route('getOutcome', 'read', '/v1/outcomes/{hash}', {
     summary: "A transaction's outcome with its proof, as a file for `synod verify`.",
     parameters: [parameters.transaction, parameters.atLeast, parameters.epoch],
@@ -211,7 +226,7 @@ const replica = [
   }),
   route('getOutcomes', 'read', '/v1/outcomes', {
     summary:
-      'Consecutive outcomes with their proof. To wait for new ones, ask for the height after that of the last answer.',
+      'A page of consecutive outcomes with their proof. Ask on from the next number. After an empty page, ask for the next height to wait for new ones.',
     parameters: [parameters.number, parameters.atLeast, parameters.epoch],
     answer: schemas.outcomes,
     problems: [...appProblems, 'no-outcome'],

@@ -59,6 +59,11 @@ export const outcomes = certifiedAnswerSchema.extend({
     .describe('What `value` holds, for people to read: docs/reference/ledger.md, "Outcomes".'),
 });
 
+export const list = certifiedAnswerSchema.extend({
+  entries: z.array(z.array(z.unknown()).length(2)).describe('What `value` holds: pairs of a key and its value.'),
+  next: text.nullable().describe('Null if the list ends here. Otherwise ask again, with this key as `after`.'),
+});
+
 export const committed = z.object({
   status: z.literal('committed'),
   ...slice,

@@ -80,8 +80,11 @@ function rootOf(entries: Iterable<[string, string]>): string {
     if (sides.some(({ length }) => length === 0)) return hashOf(leaves, bit + 1);
     return sha(Uint8Array.of(1, bit), ...sides.map((side) => hashOf(side, bit + 1)));
   };
-  const leaves = Array.from(entries, ([key, text]) => [sha(JSON.stringify(key)), sha(text)]);
-  return leaves.length === 0 ? '00'.repeat(32) : toHex(hashOf(leaves, 0));
+  const order = (key: string) => Array.from(key, (char) => char.codePointAt(0)!.toString(16).padStart(6, '0')).join('');
+  const sorted = [...entries].sort(([a], [b]) => (order(a) < order(b) ? -1 : 1));
+  const chain = [[['first'], 'null'] as const, ...sorted].map(([key, text]) => [sha(JSON.stringify(key)), sha(text)]);
+  const leaves = chain.map((leaf, at) => [...leaf, chain[at + 1]?.[0] ?? Buffer.alloc(32)]);
+  return toHex(hashOf(leaves, 0));
 }
 
 t.test(
@@ -316,7 +319,7 @@ t.test('[VER-5] a state of another format is refused, and its file does not chan
   for (const [found, table] of [
     [0, 'position'],
     [0, 'head'],
-    [2, 'head'],
+    [1, 'head'],
   ] as const) {
     const chain = newChain();
     const path = join(chain.directory, 'state.sqlite');

@@ -48,6 +48,8 @@ const answers = (bundle: string): Record<string, number> => ({
   '/v1/query/count?height=1': 200,
   '/v1/query/count?data=x': 400,
   '/v1/query/throw': 422,
+  '/v1/list?prefix=a': 422,
+  '/v1/list?limit=257': 400,
   '/v1/results/1': 200,
   '/v1/results/0': 404,
   '/v1/statements/latest': 200,

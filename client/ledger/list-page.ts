@@ -1,0 +1,106 @@
+// A page of a list, with the proof that no entry is missing. docs/reference/ledger.md, "Formats", defines the bytes.
+//
+// The tree of merkle-map.ts is ordered by hashes, so the keys of a range lie all over it. But each leaf names the next
+// key, and a sentinel names the first one. A page is a piece of that chain:
+//   - It begins at the last key before the range, or at the sentinel.
+//   - It has one or more entries, unless the range has no more.
+//   - It ends with the key that follows its last entry, if the map has one.
+// The verifier builds each leaf from a line and from the key of the next line. If a line is missing, a leaf names the
+// wrong key, and the root differs. The node never says whether the list goes on: the verifier reads that from the key
+// that follows. A node may send a short page, but each page advances.
+//
+// Example: the map has a/1, b/1, b/2 and c/1. The page of the prefix b/ has the lines a/1, b/1, b/2 and c/1, with the
+// leaves of the first three. a/1 lies before the range and c/1 beyond it, so b/1 and b/2 are the whole list.
+
+import * as z from 'zod';
+import { type Bytes, concat } from '../../crypto/bytes.ts';
+import { compareKeys, leafOf, SENTINEL, textHash, verifyLeaves } from './merkle-map.ts';
+import { parseAs } from './state-statement.ts';
+
+/** A page ends after `limit` entries, or earlier if its entries would pass `bytes`. Its first entry may be larger. */
+export const LIST_LIMITS = { entries: 256, entriesByDefault: 100, bytes: 48 << 10 } as const;
+
+/** The keys that meet all given conditions. Keys are ordered by their code points, which is the order of UTF-8. */
+export interface KeyRange {
+  /** Keys that begin with this. */
+  readonly prefix?: string | undefined;
+  /** This key and later ones. */
+  readonly from?: string | undefined;
+  /** Keys before this one. */
+  readonly to?: string | undefined;
+  /** Keys after this one. To continue a list, give the last key that you have. */
+  readonly after?: string | undefined;
+}
+
+export interface ListRange extends KeyRange {
+  /** The most entries of a page: 1 to 256. Default: 100. */
+  readonly limit?: number | undefined;
+}
+
+export interface ListPage<Value = unknown> {
+  readonly entries: [key: string, value: Value][];
+  /** Null if the list ends with this page. Otherwise the range has more entries: give this as `after`. */
+  readonly next: string | null;
+}
+
+const HASH_BYTES = 32;
+const bound = z.string().optional();
+export const keyRangeSchema = z.strictObject({
+  // JavaScript and other languages disagree on whether half of a character begins that character.
+  prefix: bound.refine((prefix) => !/[\ud800-\udbff]$/.test(prefix ?? ''), 'ends with half of a character'),
+  from: bound,
+  to: bound,
+  after: bound,
+});
+/** The data of the query `synod/list`, as JSON. */
+export const listRangeSchema = keyRangeSchema.extend({ limit: z.int().min(1).max(LIST_LIMITS.entries).optional() });
+
+/** Returns the least string that is not before the range. */
+export const startOf = ({ prefix = '', from = '', after }: KeyRange): string =>
+  [prefix, from, after === undefined ? '' : `${after}\0`].sort(compareKeys)[2]!;
+
+/** True if a key that is not before the range lies inside it. */
+export const isInside = ({ prefix = '', to }: KeyRange, key: string): boolean =>
+  key.startsWith(prefix) && (to === undefined || compareKeys(key, to) < 0);
+
+/** Returns the page that the lines claim, without any check of a proof. @throws SyntaxError */
+export function pageIn<Value>(range: KeyRange, lines: readonly string[]): ListPage<Value> {
+  const entries = lines.slice(1, -1).map((line): [string, Value] => JSON.parse(`[${line.replace('\t', ',')}]`));
+  const following: string | null = JSON.parse(lines.at(-1)!);
+  const hasMore = following !== null && isInside(range, following);
+  return { entries, next: hasMore ? (entries.at(-1)?.[0] ?? null) : null };
+}
+
+/** Returns the proof of a page, given the value of its first line's key, and the proof of its leaves. */
+export const encodeListProof = (firstText: string, leavesProof: Bytes): Bytes =>
+  concat(textHash(firstText), leavesProof);
+
+/**
+ * [MAP-9] Returns the page, if the answer proves the first entries of the range in the map with this root.
+ * Otherwise returns null. Never throws.
+ */
+export function verifyListPage<Value>(
+  root: Bytes,
+  range: ListRange,
+  value: Bytes,
+  proof: Bytes,
+): ListPage<Value> | null {
+  const { limit = LIST_LIMITS.entriesByDefault } = range;
+  const lines = new TextDecoder().decode(value).split('\n', limit + 3);
+  if (lines.length < 2 || lines.length > limit + 2) return null;
+  const rows = lines.map((line) => line.split('\t', 3));
+  if (rows.some((row, at) => row.length !== (at === 0 || at === rows.length - 1 ? 1 : 2))) return null;
+  const paths = rows.map(([name]) => (name === 'null' ? undefined : textHash(name!)));
+  const leaves = rows.slice(0, -1).map(([name, text], at) => leafOf(textHash(name!), text ?? '', paths[at + 1]));
+  leaves[0]!.set(proof.subarray(0, HASH_BYTES), HASH_BYTES);
+  if (!verifyLeaves(root, leaves, proof.subarray(HASH_BYTES))) return null;
+
+  // The lines are now known to be neighbours in the map, so only the ends are left to check.
+  const [before, ...keys] = rows.map(([name]) => parseAs(z.string(), name!));
+  const start = startOf(range);
+  const isBefore = (key: string | null | undefined) => typeof key === 'string' && compareKeys(key, start) < 0;
+  if (!(isBefore(before) || lines[0] === JSON.stringify(SENTINEL)) || isBefore(keys[0])) return null;
+  const inside = keys.filter((key) => key !== null && isInside(range, key)).length;
+  const count = lines.length - 2;
+  return inside < count || (inside > 0 && count === 0) ? null : pageIn(range, lines);
+}

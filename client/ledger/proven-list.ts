@@ -1,0 +1,59 @@
+// Verifies a page of a list in a certified answer, or in a saved file.
+// A quorum certifies the application hash (certified-state.ts), and list-page.ts leads from the page to that hash.
+// The verifier names the range itself, and never takes it from the file. So a page of another range does not pass.
+
+import type { Bytes } from '../../crypto/bytes.ts';
+import { ClientError } from '../errors.ts';
+import { type CertifiedState, type KnownHistory, verifyState } from './certified-state.ts';
+import { type ListPage, type ListRange, listRangeSchema, verifyListPage } from './list-page.ts';
+
+export interface ProvenList<Value = unknown> extends ListPage<Value>, Omit<CertifiedState, 'unverified'> {}
+
+const NOTHING = new Uint8Array(0);
+
+/** Returns the data of the query for a page. @throws ClientError `option-invalid` */
+export function listQuestion(range: ListRange): Bytes {
+  const { data, error } = listRangeSchema.safeParse(range);
+  if (error === undefined) return new TextEncoder().encode(JSON.stringify(data));
+  const { path, message } = error.issues[0]!;
+  throw new ClientError('option-invalid', { option: String(path[0] ?? 'range'), need: message });
+}
+
+/**
+ * [MAP-9] Verifies the proof of a page offline. Returns the first entries of the range at the proof's height.
+ * Unless `next` is null, the range has more entries.
+ *
+ * @throws {@link ClientError} `list-unproven` if the proof does not show the first entries of this range.
+ * @throws {@link ClientError} `option-invalid` for a malformed range, or a code of {@link verifyState}.
+ *
+ * @example
+ * ```ts
+ * import { readFileSync } from 'node:fs';
+ * import { LedgerClient, verifyListProof } from 'synod-client';
+ *
+ * const genesis = readFileSync('net/genesis.json');
+ * const { proof } = await new LedgerClient({ genesis, url: 'http://127.0.0.1:8000' }).list({ prefix: 'lot/' });
+ * const { entries, next } = verifyListProof(proof, genesis, { prefix: 'lot/' }); // needs no network
+ * console.log(entries, next === null ? 'and no others' : 'and more');
+ * ```
+ */
+export function verifyListProof<Value = unknown>(
+  text: string,
+  genesis: Uint8Array,
+  range: ListRange,
+  known: KnownHistory = {},
+): ProvenList<Value> {
+  listQuestion(range);
+  const list = listIn<Value>(verifyState(text, genesis, known), range);
+  // A file may repeat the page for people to read.
+  const { entries = list.entries, next = list.next } = JSON.parse(text);
+  if (JSON.stringify([entries, next]) === JSON.stringify([list.entries, list.next])) return list;
+  throw new ClientError('list-unproven', { because: 'the file shows other entries than it proves' });
+}
+
+/** Returns the page in a certified answer. @throws ClientError `list-unproven` */
+export function listIn<Value>({ unverified, ...facts }: CertifiedState, range: ListRange): ProvenList<Value> {
+  const page = verifyListPage<Value>(facts.hash, range, unverified.value ?? NOTHING, unverified.proof ?? NOTHING);
+  if (page === null) throw new ClientError('list-unproven', { range: JSON.stringify(range) });
+  return { ...facts, ...page };
+}
