@@ -54,11 +54,11 @@ function outcomeFacts({ text, document, known }: Answer): AnswerFacts {
 }
 
 function valueFacts(key: string, { text, document, known }: Answer): AnswerFacts {
-  const { value, height, epoch, trust } = verifyValueProof(text, document, key, known);
+  const { value, height, time, epoch, trust } = verifyValueProof(text, document, key, known);
   const holds = value === undefined ? 'is absent' : `holds ${safeJson(value)}`;
   return {
-    lines: [`the key ${safeJson(key)} ${holds} after block ${height},`],
-    fields: { kind: 'value', epoch, trust, height, key, value },
+    lines: [`the key ${safeJson(key)} ${holds} after block ${height} of ${new Date(time).toISOString()},`],
+    fields: { kind: 'value', epoch, trust, height, time, key, value },
   };
 }
 

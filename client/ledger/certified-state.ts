@@ -36,6 +36,8 @@ export const ANSWER_MS = 20_000;
 
 export interface CertifiedState {
   readonly height: number;
+  /** The time of the block at `height`, in ms since 1970. On a quiet chain, even the newest state has an old time. */
+  readonly time: number;
   readonly blockHash: Bytes;
   /** The application hash. */
   readonly hash: Bytes;
@@ -101,10 +103,11 @@ function stateIn(answer: CertifiedAnswer, chain: EpochChain): CertifiedState {
   const have = confirming(native, chain.last, answer, answer.statements).length;
   const need = quorumsOf(chain.last).quorum;
   if (have < need) throw new ClientError('state-uncertified', { epoch, have, need });
-  const { height, blockHash, hash, value, proof } = answer;
+  const { height, time, blockHash, hash, value, proof } = answer;
   const unverified = { value: value === null ? null : bytesOf(value), proof: proof === null ? null : bytesOf(proof) };
   return {
     height,
+    time,
     blockHash: bytesOf(blockHash),
     hash: bytesOf(hash),
     epoch,

@@ -19,6 +19,8 @@ export interface ProvenOutcome extends LedgerOutcome {
   readonly status: 'applied' | 'refused';
   /** The position in the ledger's log of outcomes, from 0. */
   readonly number: number;
+  /** The time of the certified state that proves this outcome, in ms since 1970: that of its block, or a later one. */
+  readonly time: number;
   /** The epoch whose members have signed. */
   readonly epoch: number;
   readonly trust: Trust;
@@ -37,12 +39,12 @@ export function hashOfTransaction(transaction: Bytes | string): Bytes {
 }
 
 /** [OUT-2] Returns the outcomes in an answer, and the number of the first. @throws ClientError outcome-unproven */
-export function outcomesIn({ hash, epoch, trust, unverified: { value, proof } }: CertifiedState) {
+export function outcomesIn({ hash, time, epoch, trust, unverified: { value, proof } }: CertifiedState) {
   const found = value && proof && verifyOutcomes(hash, value, proof);
   if (!found) throw new ClientError('outcome-unproven');
   const proven = found.outcomes.map((outcome, offset): ProvenOutcome => {
     const status = outcome.refused === undefined ? 'applied' : 'refused';
-    return { status, ...outcome, number: found.first + offset, epoch, trust };
+    return { status, ...outcome, number: found.first + offset, time, epoch, trust };
   });
   return { ...found, proven };
 }

@@ -1,12 +1,12 @@
 // A statement is a member's signature on the application hash after one block (docs/reference/wire.md, "Certified
 // state"). This file has the JSON forms of statements and answers, and the check of the signatures, for nodes and
-// clients. A signature covers the chain id, the epoch, the height, the block's hash and the application hash. So it
-// cannot be reused for another chain, epoch or history. `confirming` counts each member once, however often it appears.
+// clients. A signature covers the chain id, the epoch, the block's height, time and hash, and the application hash. So
+// it cannot be reused for another chain, epoch or history. `confirming` counts each member once.
 
 import * as z from 'zod';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
-import { asEpoch, asHash, asHeight } from '../../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, asWallTime } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { encodePayload, frameSigningBytes } from '../../protocol/wire/codec.ts';
 
@@ -16,6 +16,8 @@ export const hexSchema = z
   .meta({ pattern: '^([0-9a-f]{2})*$' });
 export const stateSchema = z.object({
   height: z.int().min(0),
+  /** The block's time, in ms since 1970. */
+  time: z.int().min(0),
   blockHash: hexSchema.length(64),
   hash: hexSchema.length(64),
 });
@@ -53,11 +55,12 @@ export function parseAs<Value>(schema: z.ZodType<Value>, text: string): Value | 
   }
 }
 
-export const statementPayload = (epoch: number, { height, blockHash, hash }: StateAtHeight): Bytes =>
+export const statementPayload = (epoch: number, { height, time, blockHash, hash }: StateAtHeight): Bytes =>
   encodePayload({
     kind: 'app-statement',
     epoch: asEpoch(epoch),
     height: asHeight(height),
+    time: asWallTime(time),
     blockHash: asHash(bytesOf(blockHash)),
     hash: asHash(bytesOf(hash)),
   });

@@ -156,12 +156,15 @@ export class Agreement {
     const signed = new Map(mine ? [[self, mine]] : []);
     const certifying = () => {
       const all = [...signed.values()];
-      return all.map(({ hash }) => all.filter((each) => each.hash === hash)).find(({ length }) => length >= quorum);
+      return all
+        .map(({ hash, time }) => all.filter((each) => each.hash === hash && each.time === time))
+        .find(({ length }) => length >= quorum);
     };
     const enough = deferred<void>();
     const answers = peers.urls.map(async (url) => {
       const found = await peers.statement(url, height, document);
       if (found?.blockHash !== blockHash || found.replica === self) return;
+      if (own !== undefined && found.time !== own.time) return;
       const { replica: id, ...statement } = found;
       hashes.set(id, statement.hash);
       signed.set(id, statement);

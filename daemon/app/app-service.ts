@@ -355,7 +355,7 @@ export class AppService implements AppGate {
       await pause(CATCH_UP_MS / LOG_LOOKS_MAX);
     const state = executor.states.get(offer.height);
     if (state === undefined || replica.log.head < offer.height) return null;
-    const statements = answers.flatMap((each) => (each?.hash === state.hash ? each : []));
+    const statements = answers.flatMap((each) => (each?.hash === state.hash && each.time === state.time ? each : []));
     return { ...offer, ...state, epoch: document.epoch, statements };
   }
 

@@ -19,7 +19,7 @@ import { writeWhole } from '../../storage/files.ts';
 
 export const CERTIFIED_FILE = 'app-certified.json';
 
-const highWaterMarkSchema = stateSchema.extend({ epoch: z.int().min(0) });
+const highWaterMarkSchema = stateSchema.omit({ time: true }).extend({ epoch: z.int().min(0) });
 export const certifiedSchema = highWaterMarkSchema.extend({ statements: z.array(statementSchema).max(128) });
 const fileSchema = z.object({ certified: certifiedSchema.nullable(), signed: highWaterMarkSchema.nullable() });
 
@@ -39,9 +39,9 @@ export const readCertified = (dataDir: string): Certified | null => read(dataDir
 /** True if the statements are valid, and those of a quorum. */
 export function isCertified(state: Certified, { documents }: Pick<EpochChain, 'documents'>): boolean {
   const document = documents[state.epoch];
-  return (
-    document !== undefined && confirming(native, document, state, state.statements).length >= quorumsOf(document).quorum
-  );
+  if (document === undefined) return false;
+  const time = state.statements[0]?.time ?? 0;
+  return confirming(native, document, { ...state, time }, state.statements).length >= quorumsOf(document).quorum;
 }
 
 /** True if a recovery has dropped the state's block. */

@@ -13,6 +13,7 @@ import { decodeAs } from './peers.ts';
 const NOTE = 'synod-chain';
 const hash = hexSchema.length(64).optional();
 const bindingSchema = z.object({ chainId: hash, height: z.int().min(0), blockHash: hash });
+type Executed = Pick<StateAtHeight, 'height' | 'blockHash'>;
 type ChainBinding = z.output<typeof bindingSchema>;
 
 export class ForeignState extends Error {
@@ -23,7 +24,7 @@ export class ForeignState extends Error {
   }
 }
 
-export const noteChainBinding = (host: AppHost, chainId: Bytes, { height, blockHash }: StateAtHeight, slot?: Slot) =>
+export const noteChainBinding = (host: AppHost, chainId: Bytes, { height, blockHash }: Executed, slot?: Slot) =>
   host.writeNote(NOTE, Buffer.from(JSON.stringify({ chainId: toHex(chainId), height, blockHash })), slot);
 
 /**

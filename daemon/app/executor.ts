@@ -313,12 +313,14 @@ export class Executor {
       if (block === undefined && next < contiguousFrom(replica.log)) return;
       if (this.process === null) {
         const hash = await this.#hashAt(opened.height);
-        if (hash !== undefined) {
+        const time = await this.#timeAt(opened.height);
+        // The log gets its last block in a moment. A block below the log never comes, but the next one is there.
+        if (hash !== undefined && (time !== undefined || opened.height < contiguousFrom(replica.log))) {
           // The log may have got the state's last block only now.
           await checkChainBinding(host, app, chain);
           this.process = app;
           this.mismatch = undefined;
-          this.#reached(opened, hash, Math.min(app.durable, opened.height));
+          this.#reached(opened, { hash, time }, Math.min(app.durable, opened.height));
           if (opened.height >= replica.head().height) this.trouble = null;
           await this.#note();
           await dropPending(this.#parts.config.dataDir);
@@ -337,7 +339,7 @@ export class Executor {
       }
       this.#waiting.delete(next++);
       const ordered = orderedBlock(block, epochs.documents);
-      const { height, hash } = ordered;
+      const { height, hash, time } = ordered;
       const { header } = block;
       const bill = (micros: number) => {
         meter.count('synod_app_execute_seconds_total', {}, micros / 1e6);
@@ -353,7 +355,7 @@ export class Executor {
             this.trouble = null;
             this.#restartMs = RESTART_MS.min;
           }
-          this.#reached(position, hash, Math.max(durable, this.#durable));
+          this.#reached(position, { hash, time }, Math.max(durable, this.#durable));
         },
         () => undefined, // `ended` reports the failure
       );
@@ -368,21 +370,34 @@ export class Executor {
   async #note(): Promise<void> {
     const { host, replica, logger } = this.#parts;
     this.#noted = { height: this.height, at: performance.now() };
-    const state = this.states.get(this.height)!; // set by #reached
+    const state = this.states.get(this.height);
+    if (state === undefined) return;
     await noteChainBinding(host, replica.genesis.chainId, state).catch((error) =>
       logger.warn({ error: reasonOf(error) }, "the note of the state's chain is not updated"),
     );
   }
 
-  #reached({ height, hash }: Position, block: Bytes, durable: number): void {
+  /** A state whose block's time is unknown is neither signed nor served. */
+  #reached({ height, hash }: Position, block: { hash: Bytes; time: number | undefined }, durable: number): void {
     this.height = height;
-    const state = { height, blockHash: hex(block), hash: hex(hash) };
-    this.states.set(height, state);
-    this.#parts.reached(state);
+    if (block.time !== undefined) {
+      const state = { height, time: block.time, blockHash: hex(block.hash), hash: hex(hash) };
+      this.states.set(height, state);
+      this.#parts.reached(state);
+    }
     this.#keepFrom(durable);
     this.#parts.meter.gauge('synod_app_height', height);
     for (const look of this.#watchers) look();
     this.#wake();
+  }
+
+  /** Returns the time of a block. Undefined if the log has neither the block nor a checkpoint at its height. */
+  async #timeAt(height: number): Promise<number | undefined> {
+    const { log, genesis } = this.#parts.replica;
+    if (height === 0) return genesis.createdAt;
+    const at = asHeight(height);
+    const header = (await log.readDecided(at))?.bytes.header ?? (await log.readCheckpoint(at))?.header;
+    return header ? decodeHeader(header)?.time : undefined;
   }
 
   /** Returns the hash of a block. Undefined while the application is ahead of the replica. */

@@ -163,7 +163,7 @@ export class AppPauses {
     const { height, states } = executor();
     const isInRange =
       state.height >= highWaterMarks.floor && state.height <= height && state.height < this.#changedSince(epoch);
-    const descends = (mark: StateAtHeight) => {
+    const descends = (mark: Omit<StateAtHeight, 'time'>) => {
       const own = mark.height <= height ? states.get(mark.height) : undefined;
       return own === undefined ? state.height > mark.height : own.hash === mark.hash;
     };

@@ -120,8 +120,8 @@ class Line {
   #take(message: GatewayMessage, { sender, signature }: Frame): void {
     if (message.kind === 'app-here') this.questions.shift()?.resolve(message.found);
     if (message.kind !== 'app-statement') return;
-    const { epoch, height } = message;
-    const state = { height, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
+    const { epoch, height, time } = message;
+    const state = { height, time, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
     this.pushes.get(height)?.resolve({ ...state, epoch, key: toHex(sender), signature: toHex(signature) });
   }
 

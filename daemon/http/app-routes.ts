@@ -33,7 +33,8 @@ export const appResults = (app: AppService | undefined, exchange: Exchange, trac
     if (!own) return notKept;
     let position = 0;
     const results = all.map((transaction) => (isForApp(transaction) ? own[position++]! : null));
-    return json(200, { ...app.executor.states.get(height), height, blockHash: hex(block.hash), results });
+    const { time } = block.header;
+    return json(200, { ...app.executor.states.get(height), height, time, blockHash: hex(block.hash), results });
   });
 
 export const appStatement = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>

@@ -7,7 +7,7 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Certificate } from '../base/certificate.ts';
-import type { Epoch, Hash, Height, ReplicaId, View } from '../base/types.ts';
+import type { Epoch, Hash, Height, ReplicaId, View, WallTime } from '../base/types.ts';
 import type { EpochInclusion } from '../chain/block.ts';
 import type { AdmissionCode, SignedBundle } from '../chain/bundle.ts';
 import type { CheckpointProof, StateChunk } from './replica-messages.ts';
@@ -281,6 +281,7 @@ export interface AppStatement {
   readonly kind: 'app-statement';
   readonly epoch: Epoch;
   readonly height: Height;
+  readonly time: WallTime;
   readonly blockHash: Hash;
   readonly hash: Hash;
 }

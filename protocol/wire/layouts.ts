@@ -104,6 +104,7 @@ const hashes = (max: number) => list(bytes(32), { max });
 // A Hex is valid.
 const reference: Field<Hex> = { read: (f, name) => hexOf(f.hash(name)), write: (hex) => fromHex(hex)! };
 export const references = (max = limit.REFERENCES_MAX) => list(reference, { max });
+const time = scalar((f, name) => asWallTime(f.uint(name)));
 const ballot = { epoch: epoch(), ballot: view(1) };
 const term = { epoch: epoch(), term: view(1) };
 const vote = { epoch: epoch(), view: view(), height: height(1), hash };
@@ -163,7 +164,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
     hash,
     stable: height(),
     lowest: height(),
-    time: scalar((f, name) => asWallTime(f.uint(name))),
+    time,
     voting: flag,
     diskLow: flag,
     suspects: flag,
@@ -291,7 +292,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   'state-here': { ...chunkAt, found: nullable(new Tuple(chunk)) },
   'explain-here': { nonce, report: bytes(0, REPORT_BYTES_MAX) },
   'app-here': { found: nullable(bytes(0, APP_PART_BYTES)) },
-  'app-statement': { epoch: epoch(), height: height(), blockHash: hash, hash },
+  'app-statement': { epoch: epoch(), height: height(), time, blockHash: hash, hash },
 };
 
 /** Only the frame's size limits such a message. A signature is three values in 68 bytes, and a bundle three in 70. */
@@ -340,9 +341,10 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'query-detail':
     case 'query-app':
     case 'follow-app':
-    case 'app-statement':
     case 'follow-end':
       return { bytesMax: 128, depthMax: 1, valuesMax: 5 };
+    case 'app-statement':
+      return { bytesMax: 128, depthMax: 1, valuesMax: 6 };
     case 'query-proof':
       return { bytesMax: 1536, depthMax: 1, valuesMax: 4 };
     case 'admissions':

@@ -76,11 +76,13 @@ async function node(dataDir: string) {
   const mayExecute = (height: number) => pauses.mayExecute({ header: { height, epoch: 0 }, bundles: [] } as never);
   const run = async (to: number, hash = at(0).hash) => {
     while (executor.height < to && (await mayExecute(executor.height + 1)))
-      executor.states.set(++executor.height, { ...at(executor.height), hash });
+      executor.states.set(++executor.height, { ...at(executor.height), time: 0, hash });
     return executor.height;
   };
   const signable = () =>
-    [4, 5, 6, 7].filter((height) => pauses.maySign(executor.states.get(height) ?? at(height), documents.length - 1));
+    [4, 5, 6, 7].filter((height) =>
+      pauses.maySign(executor.states.get(height) ?? { ...at(height), time: 0 }, documents.length - 1),
+    );
   const repair = (from: number) =>
     documents.push({ epoch: documents.length, app: { name: 'app', version: 2, code: 'code', settings: '{}', from } });
   return { highWaterMarks, pauses, opened, mayExecute, run, signable, repair };

@@ -25,7 +25,12 @@ t.setTimeout(120_000);
 
 const waits = new Waits();
 const until = (what: string, holds: () => unknown) => waits.until(what, () => holds() || undefined);
-const stateAt = (height: number) => ({ height, blockHash: toHex(fx.hashOf(height % 256)), hash: toHex(fx.hashOf(7)) });
+const stateAt = (height: number) => ({
+  height,
+  time: 5,
+  blockHash: toHex(fx.hashOf(height % 256)),
+  hash: toHex(fx.hashOf(7)),
+});
 const signAs = (id: number) => (kind: string, payload: Bytes) =>
   fx.replicas[id]!.sign(frameSigningBytes(fx.chainId, kind as Kind, payload));
 

@@ -76,7 +76,7 @@ t.test('APP-8: a forged snapshot never replaces the state', async (t) => {
       logger,
       peers: {
         urls: ['peer'],
-        stateAt: async (height) => ({ height, blockHash: '', hash: hashOf(7).toString('hex') }),
+        stateAt: async (height) => ({ height, time: 0, blockHash: '', hash: hashOf(7).toString('hex') }),
         talk: (_url, _ms, use) =>
           use(async (what) => Buffer.from(what === 'part' ? `${count}` : '{"height":9,"chunks":1}')),
       },
@@ -153,8 +153,7 @@ t.test('APP-20 APP-21: a state is tied to its chain and to its last block, and s
     t.match(await first.executeCompact(block), { durable: 1 });
     await first.kill();
     // The counter stores no tie, so it depends on the note.
-    if (path === module)
-      await noteChainBinding(host, chain.chainId, { height: 1, blockHash: toHex(block.hash), hash: '' });
+    if (path === module) await noteChainBinding(host, chain.chainId, { height: 1, blockHash: toHex(block.hash) });
     const app = await host.start('state', { chain });
     await app.kill();
     await checkChainBinding(host, app, own);
@@ -222,7 +221,13 @@ t.test('a network with an application', async (t) => {
   const proof = JSON.parse(text);
   const [a, b] = proof.statements;
   const uncertified = { code: 'state-uncertified' };
-  for (const forged of [{ hash: proof.blockHash }, { blockHash: proof.hash }, { height: 3 }, { statements: [a, b, a] }])
+  for (const forged of [
+    { hash: proof.blockHash },
+    { blockHash: proof.hash },
+    { height: 3 },
+    { time: 1 },
+    { statements: [a, b, a] },
+  ])
     t.throws(() => verifyState(JSON.stringify({ ...proof, ...forged }), genesis), uncertified, 'APP-6');
 
   writeFileSync(file('node-3/data/app/forget'), '');
