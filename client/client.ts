@@ -54,6 +54,7 @@ import {
   ReplicaConnection,
   type ReplicaStatus,
 } from './net/replica-connection.ts';
+import { setupFaultOf } from './net/setup-fault.ts';
 import { checkSubmitOptions, refuseUnknown, type Settings } from './options.ts';
 import { BlockTrust } from './submit/committed.ts';
 import { type OrderStatus, type Prepared, Sender, search, type Validity } from './submit/find.ts';
@@ -243,7 +244,15 @@ export class Client {
     const replicas = [...this.#connections, ...this.#sources].map(
       ({ name, state, lastCode }) => `${name} ${state}${lastCode === null ? '' : ` (${lastCode})`}`,
     );
-    return new ClientError('connect-timeout', { needed: oneHonest, replicas });
+    return new ClientError(this.#setupFault() ?? 'connect-timeout', { needed: oneHonest, replicas });
+  }
+
+  /** [SDK-2] Returns the fault if so many of the given addresses have one that the rest cannot be enough. */
+  #setupFault() {
+    const given = this.#isFollower ? this.#sources : this.#connections;
+    const faults = given.flatMap(({ lastCode }) => setupFaultOf(lastCode) ?? []);
+    const needed = this.#isFollower ? 1 : this.#chain.quorums.oneHonest;
+    return given.length - faults.length < needed ? faults[0] : undefined;
   }
 
   /** The public key under which this client submits, 32 bytes. */
@@ -659,6 +668,7 @@ export class Client {
 
   /** Lets every part check its deadlines. */
   #tick(): void {
+    if (this.#ready !== null && this.#setupFault()) this.#ready.reject(this.#unreachable());
     const now = performance.now();
     this.#checkReady();
     const { headIntervalMs } = this.#settings;

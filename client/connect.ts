@@ -79,6 +79,7 @@ export interface ConnectRequest {
  * @throws {@link ClientError} for a wrong request: `option-unknown`, `option-invalid`, `key-invalid`,
  *   `genesis-invalid`, `genesis-older`, `unknown-replica` or `too-few-replicas`.
  * @throws {@link ClientError} `connect-timeout` if too few replicas answer in time.
+ * @throws {@link ClientError} `genesis-mismatch` or `not-a-node` at once, if too many addresses serve something else.
  * @throws {@link ClientError} `epoch-fork`, `recovery-unknown` or `rules-unknown` if the client cannot follow the
  *   network's epochs.
  *
@@ -112,7 +113,7 @@ export async function connect(request: ConnectRequest): Promise<Client> {
   if (sources.some(({ publicKey }) => publicKey !== undefined && fromHex(publicKey)?.length !== 32))
     throw new ClientError('option-invalid', { option: 'sources.publicKey' });
   const genesis = accepting(
-    request.genesis instanceof Uint8Array ? readGenesis(crypto, request.genesis) : request.genesis,
+    isParsed(request.genesis) ? request.genesis : readGenesis(crypto, request.genesis),
     request.recoveries,
   );
   const epochs = request.epochs ?? new EpochChain({ genesis, crypto });
@@ -136,6 +137,8 @@ export async function connect(request: ConnectRequest): Promise<Client> {
   }
   return client;
 }
+
+const isParsed = (genesis: Genesis | Bytes): genesis is Genesis => 'chainId' in Object(genesis);
 
 async function keyOf({ key, passphrase }: ConnectRequest): Promise<SecretKey | undefined> {
   if (key === undefined || key instanceof SecretKey) return key;

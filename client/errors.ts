@@ -1,79 +1,124 @@
-// The SDK's errors. There is one class, `ClientError`, and callers tell the cases apart by its stable `code`.
-// Each code has a sentence that says what happened and, if possible, what to do. For a submission, the sentence also
-// says whether the transaction may still be ordered. docs/reference/errors.md is generated from this table.
+// The SDK's errors. There is one class, `ClientError`. Its stable `code` says what happened, and its `action` says what
+// the caller must do. [SDK-1] Each code belongs to exactly one action, by its position in the table below.
+// Each code also has a sentence for people. For a submission, the sentence says whether the transaction may still be
+// ordered. docs/reference/errors.md is generated from this table.
 
-export const clientSentences = {
-  'option-invalid': 'an option is out of its range',
-  'option-unknown': 'there is no such option; use one of the known names',
-  'key-invalid':
-    'give a seed of 32 bytes or the content of a key file; an encrypted file needs Node and its passphrase',
-  'genesis-invalid': 'the genesis document is not valid',
-  'genesis-older': 'the genesis document names earlier rules, or none; use the release that founded the network',
-  'unknown-replica': 'a given replica is not a member of any known epoch',
-  'too-few-replicas': 'fewer than f+1 replicas were given, so a single faulty one could deceive this client',
-  'connect-timeout': 'not enough replicas could be reached in time; `details.replicas` says why for each',
-  'epoch-fork':
-    'replicas prove two histories with keys of an epoch that has ended; give the epochs of a replica that you trust',
-  'rules-unknown':
-    'the network has switched to rules that this version does not know; install a later version; pending submissions may still be ordered',
-  'recovery-unknown':
-    'operators have recovered this network after a loss of state; ask them for the hash of the recovery, and give it as one of `recoveries`',
-  'value-unproven': 'the proof does not show this value for this key; check the key, or ask another replica',
-  'list-unproven': 'the proof does not show the first entries of this range; check the range, or ask another node',
-  'sqlite-missing': 'this Node has no SQLite; run `npm install libsql`, or use Node 22.13 or later',
-  'state-damaged':
-    'the stored entries do not match their hash; stop the replica and move the directory of this file aside',
-  'state-format':
-    'another release wrote this state; run that release, or use `synod app set-aside` to build the state again',
-  'state-misused': 'the application has called its State in a wrong way',
-  'value-invalid': 'a ledger may store and report only plain JSON; check the value before that',
-  'limit-passed': 'the ledger has passed a limit of LEDGER_LIMITS; check sizes first, and scan a long range in parts',
-  'outcome-unproven': 'the proof does not show this outcome; check the transaction, or ask another node',
-  'no-outcome':
-    'no node has proved an outcome, and `details.because` has only their claims; the transaction may have one later, so never sign it again with another nonce',
-  'submit-refused':
-    'the node has not taken the transaction, or has not answered; a faulty node may order it anyway, and submitting the same bytes again is safe',
-  'no-key': 'this client was made without a key, so it can read but not submit',
-  'client-queue-full': 'too many transactions wait in this client, and nothing was sent; await drained()',
-  'transaction-empty': 'a transaction has at least one byte',
-  'transaction-too-large': 'the transaction is larger than transactionBytesMax; nothing was sent',
-  'bundle-empty': 'a bundle has at least one transaction',
-  'bundle-too-large': 'the bundle is larger than bundleBytesMax or bundleTransactionsMax; nothing was sent',
-  'control-refused':
-    'a transaction that begins with synod-v1:control must be a valid change of the current epoch, and this one is not; nothing was sent',
-  expired: 'the bundle was not ordered by its last valid height; it can never be ordered, so submit again',
-  'session-ended':
-    'an earlier bundle of the same session was refused permanently, so this one can never be ordered; submit again',
-  'sequence-passed':
-    'another bundle has used this sequence number, so this one cannot be ordered while the replicas remember the session; use each session once',
-  'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle; look into an archive',
-  'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed; check the genesis document',
-  'app-refused':
-    'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction; a faulty replica may still order these bundles',
-  'not-granted':
-    "the chain is closed, and this client key has no grant, or one that has ended by the chain's time, which can be ahead of the clocks; ask an issuer to run `synod grant add`",
-  'grant-refused':
-    'the grant transaction is invalid or outdated, or its issuer has a full list; sign a new one, with a --serial above the one in `synod grant list`',
-  'state-uncertified': 'no quorum of the latest known epoch confirms this state; ask again, or ask another node',
-  'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',
-  'outbox-id-reused': 'the id belongs to other bytes or to another chain; use a new id',
-  'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',
-  'read-refused':
-    'reading is closed to this key; use a key with a grant, or ask the operators to add the key to `clients` in their config files; a source may need its `publicKey`',
-  pruned: 'no reachable replica has the block any more; follow from `details.lowest`',
-  'history-fork':
-    'a block that was verified earlier is not in the certified chain: it is from another network, or somebody has signed two histories',
-  closed: 'the client was closed; a transaction in flight may still be ordered',
+export const clientErrors = {
+  retry: {
+    'node-unreachable': 'no node answers at this address; try again, or use another node',
+    'node-unavailable': 'the node says that it cannot answer now; try again, or use another node',
+    'no-quorum': 'the node says that too few members answer it; try again, or use another node',
+    'connect-timeout': 'not enough replicas could be reached in time; `details.replicas` says why for each',
+    'client-queue-full': 'too many transactions wait in this client, and nothing was sent; await drained()',
+    'no-outcome':
+      'no node has proved an outcome, and `details.because` has only their claims; the transaction may have one later, so never sign it again with another nonce',
+    expired: 'the bundle was not ordered by its last valid height; it can never be ordered, so submit again',
+    'session-ended':
+      'an earlier bundle of the same session was refused permanently, so this one can never be ordered; submit again',
+  },
+  'fix-credential': {
+    'token-missing': 'the node needs a token; ask its operator for one, and give it as `token`',
+    'token-unknown': 'the node does not know this token; ask its operator for a new one',
+    'role-missing': 'the token lacks the role for this call; ask the operator for a token with `read` and `submit`',
+    'key-invalid':
+      'give a seed of 32 bytes or the content of a key file; an encrypted file needs Node and its passphrase',
+    'no-key': 'this client was made without a key, so it can read but not submit',
+    'read-refused':
+      'reading is closed to this key; use a key with a grant, or ask the operators to add the key to `clients` in their config files; a source may need its `publicKey`',
+    'not-granted':
+      "the chain is closed, and this client key has no grant, or one that has ended by the chain's time, which can be ahead of the clocks; ask an issuer to run `synod grant add`",
+  },
+  'fix-config': {
+    'genesis-invalid': 'the genesis document is not valid',
+    'genesis-older': 'the genesis document names earlier rules, or none; use the release that founded the network',
+    'genesis-mismatch':
+      "the node serves another chain than that of your genesis document; check the address, and use the operators' file byte for byte, because reformatting changes the chain id; never take the document from a node that you do not trust",
+    'not-a-node': 'the server at this address does not answer as a synod node; check the scheme, the port and the path',
+    'app-absent': 'the node runs no application; use a node that does',
+    'origin-refused':
+      "the node refuses pages of this site; ask its operator to add the page's host name to `http.names`",
+    'host-unknown': 'the node does not answer under this host name; ask its operator to add the name to `http.names`',
+    'role-not-served': 'the node does not serve this call at this port; ask its operator for the right address',
+    'submissions-disabled': 'the node takes no transactions; use a member that does',
+    'unknown-replica': 'a given replica is not a member of any known epoch',
+    'too-few-replicas': 'fewer than f+1 replicas were given, so a single faulty one could deceive this client',
+    'rules-unknown':
+      'the network has switched to rules that this version does not know; install a later version; pending submissions may still be ordered',
+    'recovery-unknown':
+      'operators have recovered this network after a loss of state; ask them for the hash of the recovery, and give it as one of `recoveries`',
+    'sqlite-missing': 'this Node has no SQLite; run `npm install libsql`, or use Node 22.13 or later',
+    'state-damaged':
+      'the stored entries do not match their hash; stop the replica and move the directory of this file aside',
+    'state-format':
+      'another release wrote this state; run that release, or use `synod app set-aside` to build the state again',
+    'outbox-storage': 'the outbox file cannot be used; fix the cause and open it again, but do not delete it',
+  },
+  'fix-call': {
+    'option-invalid': 'an option is out of its range',
+    'option-unknown': 'there is no such option; use one of the known names',
+    'query-refused':
+      'the node says that the application refuses the question, for the reason in `details.because`; check the path and the data',
+    'submit-refused':
+      'the node has not taken the transaction, or has not answered; a faulty node may order it anyway, and submitting the same bytes again is safe',
+    'state-misused': 'the application has called its State in a wrong way',
+    'value-invalid': 'a ledger may store and report only plain JSON; check the value before that',
+    'limit-passed': 'the ledger has passed a limit of LEDGER_LIMITS; check sizes first, and scan a long range in parts',
+    'transaction-empty': 'a transaction has at least one byte',
+    'transaction-too-large': 'the transaction is larger than transactionBytesMax; nothing was sent',
+    'bundle-empty': 'a bundle has at least one transaction',
+    'bundle-too-large': 'the bundle is larger than bundleBytesMax or bundleTransactionsMax; nothing was sent',
+    'bundle-invalid': 'the replicas refuse the bundle as malformed or wrongly signed; check the genesis document',
+    'control-refused':
+      'a transaction that begins with synod-v1:control must be a valid change of the current epoch, and this one is not; nothing was sent',
+    'sequence-passed':
+      'another bundle has used this sequence number, so this one cannot be ordered while the replicas remember the session; use each session once',
+    'app-refused':
+      'the application refuses a transaction of this bundle, or of an earlier one in flight; correct that transaction; a faulty replica may still order these bundles',
+    'grant-refused':
+      'the grant transaction is invalid or outdated, or its issuer has a full list; sign a new one, with a --serial above the one in `synod grant list`',
+    'outbox-id-reused': 'the id belongs to other bytes or to another chain; use a new id',
+    closed: 'the client was closed; a transaction in flight may still be ordered',
+  },
+  'use-archive': {
+    pruned: 'no reachable replica has the block any more; follow from `details.lowest`',
+    'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle; look into an archive',
+  },
+  distrust: {
+    'state-uncertified':
+      'the answer is not signed by a quorum of the latest known epoch; do not believe it, and ask another node',
+    'value-unproven': 'the proof does not show this value for this key; check the key, or ask another replica',
+    'list-unproven': 'the proof does not show the first entries of this range; check the range, or ask another node',
+    'outcome-unproven': 'the proof does not show this outcome; check the transaction, or ask another node',
+    'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',
+    'epoch-fork':
+      'replicas prove two histories with keys of an epoch that has ended; give the epochs of a replica that you trust',
+    'history-fork':
+      'a block that was verified earlier is not in the certified chain: it is from another network, or somebody has signed two histories',
+  },
 };
 
+/**
+ * The caller's next step after an error. Only after `retry` can the same call succeed without a change.
+ *
+ * - `retry`: try again later, or at another node.
+ * - `fix-credential`: get a token, a key or a grant.
+ * - `fix-config`: correct the address, the genesis document or the installation, or have the node's config changed.
+ * - `fix-call`: correct the arguments or the program.
+ * - `use-archive`: ask a node that keeps more history.
+ * - `distrust`: the node or the file has failed a check, so use another source.
+ */
+export type ErrorAction = keyof typeof clientErrors;
+
+const ACTIONS = Object.keys(clientErrors) as ErrorAction[];
+
 /** Codes never change their meaning; new ones may be added. */
-export type ClientErrorCode = keyof typeof clientSentences;
+export type ClientErrorCode = { [Action in ErrorAction]: keyof (typeof clientErrors)[Action] }[ErrorAction];
 
 /** Plain values only, so that an error can be logged as JSON. */
 export type ErrorDetails = Readonly<Record<string, string | number | readonly string[]>>;
 
 /**
- * The error of this SDK. Tell the cases apart by `code`; docs/reference/errors.md explains each one.
+ * The error of this SDK. `action` says what to do, and `code` says why; docs/reference/errors.md explains each code.
  *
  * @example
  * ```ts
@@ -93,12 +138,16 @@ export type ErrorDetails = Readonly<Record<string, string | number | readonly st
 export class ClientError extends Error {
   override readonly name = 'ClientError';
   readonly code: ClientErrorCode;
+  readonly action: ErrorAction;
   readonly details: ErrorDetails;
 
   constructor(code: ClientErrorCode, details: ErrorDetails = {}) {
     const facts = Object.entries(details).map(([key, value]) => `${key}: ${String(value)}`);
-    super(`${code}: ${clientSentences[code]}${facts.length === 0 ? '' : ` (${facts.join(', ')})`}`);
+    const action = ACTIONS.find((each) => code in clientErrors[each])!; // the type of `code` comes from this table
+    const sentences: Readonly<Record<string, string>> = clientErrors[action];
+    super(`${code}: ${sentences[code]}${facts.length === 0 ? '' : ` (${facts.join(', ')})`}`);
     this.code = code;
+    this.action = action;
     this.details = details;
   }
 }

@@ -23,6 +23,10 @@ export function accepting(genesis: Genesis, recoveries: readonly string[] = []):
 
 /** Returns the parsed genesis document. @throws ClientError `genesis-invalid` or `genesis-older`. */
 export function readGenesis(crypto: Crypto, document: Bytes): Genesis {
+  if (!ArrayBuffer.isView(document))
+    throw new ClientError('genesis-invalid', {
+      problem: 'give the bytes of the file, not its text or its parsed JSON',
+    });
   const genesis = parseGenesis(crypto, document, new TextDecoder().decode(document));
   if ('refused' in genesis) throw new ClientError(genesis.refused, { field: genesis.field, problem: genesis.problem });
   return genesis;

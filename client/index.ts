@@ -6,7 +6,7 @@
  * The client SDK: submit transactions, get proofs, and follow the decided blocks. It trusts no single replica.
  *
  * Use {@link connect} to have bytes ordered, and {@link LedgerClient} to use a ledger through one node.
- * Failures are a {@link ClientError} with a stable `code`, unless a function names another error.
+ * Failures are a {@link ClientError} with a stable `code` and an `action`, unless a function names another error.
  *
  * @example Submit a transaction, and verify its receipt offline
  * ```ts
@@ -32,7 +32,7 @@ export { isFiller } from '../protocol/engine/filler.ts';
 export type { ProvenTransaction, TransactionReceipt } from '../protocol/verify/verify.ts';
 export { type Accepted, Client, type ClientHead } from './client.ts';
 export { type ConnectRequest, connect, type ReplicaAddress, type SourceAddress } from './connect.ts';
-export { ClientError, type ClientErrorCode, type ErrorDetails } from './errors.ts';
+export { ClientError, type ClientErrorCode, type ErrorAction, type ErrorDetails } from './errors.ts';
 export type { ClientEventName, ClientEvents, Listener } from './events.ts';
 export type { FollowRequest, FollowStream } from './follow/follow.ts';
 export type { FollowedBlock } from './follow/follow-chain.ts';

@@ -289,6 +289,11 @@ const transientCodes: readonly string[] = ['guard-locked', 'guard-poisoned', 'ke
 const clientExits: Readonly<Partial<Record<ClientErrorCode, number>>> = {
   // Nobody answered, or not in time.
   'connect-timeout': EXIT.unreachable,
+  'node-unreachable': EXIT.unreachable,
+  'node-unavailable': EXIT.unreachable,
+  'no-quorum': EXIT.unreachable,
+  'genesis-mismatch': EXIT.usage,
+  'not-a-node': EXIT.usage,
   'history-fork': EXIT.notProved,
   'receipt-invalid': EXIT.notProved,
 };

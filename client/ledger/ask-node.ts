@@ -1,18 +1,26 @@
 // Asks one node for a certified answer, over its HTTP API or over a member's WebSocket address.
 // Only the form of the answer and its epoch proofs are checked here; certified-state.ts checks the signatures.
-// Failures are of two kinds: `NodeUnavailable` if a retry may help, and `ClientError` if it cannot.
+//
+// [SDK-2] Every failure becomes a `ClientError` here, with the code of its true cause. A `NodeUnavailable` is the only
+// kind that the SDK retries, so every other kind ends a call at once. Two causes do not show in the failed request:
+//   - A wrong genesis document makes an honest node's signatures look forged.
+//   - A browser hides a refusal of the page's origin, so the node looks dead.
+// So after such a failure the client asks for the node's genesis document, which needs no token and no preflight.
+// That answer is only the node's claim. It chooses between two errors, and never makes the client accept anything.
 
 import * as z from 'zod';
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { asHeight } from '../../protocol/base/types.ts';
+import { parseGenesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { Conversation, type ConversationRequest } from '../net/conversation.ts';
 import { learnEpochs, learnProofs } from '../net/epochs.ts';
 import { fetchBounded } from '../net/fetch-bounded.ts';
+import { setupFaultOf } from '../net/setup-fault.ts';
 import { openWebSocket } from '../net/socket.ts';
 import type { Refusal } from './refusal.ts';
 import { bytesOf, type CertifiedAnswer, certifiedAnswerSchema, hexSchema, parseAs } from './state-statement.ts';
@@ -34,15 +42,29 @@ export interface Question {
 }
 
 /** The node has not answered, or says that it cannot answer now. A retry may help. */
-export class NodeUnavailable extends Error {
-  override readonly name = 'NodeUnavailable';
+export class NodeUnavailable extends ClientError {
+  constructor(because: string, code: 'node-unavailable' | 'node-unreachable' | 'no-quorum' = 'node-unavailable') {
+    super(code, { because });
+  }
 }
 
+/** These problems of the HTTP API are errors of the SDK under the same name. A node can cause no other code by name. */
+const SETUP_PROBLEMS = [
+  ...(['token-missing', 'token-unknown', 'role-missing', 'not-granted', 'origin-refused', 'host-unknown'] as const),
+  ...(['role-not-served', 'submissions-disabled', 'app-absent'] as const),
+];
+/** Node's errors for a server that speaks another protocol, redirects, or has no valid certificate. */
+const OTHER_SERVER = /^(EPROTO|HPE_|ERR_TLS_|ERR_SSL_)|CERT|unexpected status/;
 const ANSWER_BYTES_MAX = 64 << 20;
 const refusalSchema = z.object({ refused: z.string() });
 const problemSchema = z.object({ error: z.object({ code: z.string(), message: z.string() }) });
 const isSocket = ({ url }: NodeAddress): boolean => /^wss?:/.test(url);
 const plain = (text: string): string => text.slice(0, 200).replace(/[^ -~]/g, '');
+
+/** @throws ClientError `option-invalid` unless the URL is that of an HTTP API or of a member. */
+export function checkAddress({ url }: NodeAddress): void {
+  if (!/^(http|ws)s?:\/\//.test(url) || !URL.canParse(url)) throw new ClientError('option-invalid', { option: 'url' });
+}
 
 /**
  * Returns the answer or the application's refusal, and adds the node's epochs to `epochs`.
@@ -50,17 +72,14 @@ const plain = (text: string): string => text.slice(0, 200).replace(/[^ -~]/g, ''
  */
 export async function askNode(node: NodeAddress, question: Question, epochs: EpochChain, signal: AbortSignal) {
   const { path, data, height } = question;
+  checkAddress(node);
   const route = `/v1/proofs/${path.split('/').map(encodeURIComponent).join('/')}?data=${toHex(data)}&height=${height}`;
   const text = isSocket(node)
     ? await askMember(node, question, epochs, signal)
     : await callHttp(node, `${route}&epoch=${epochs.last.epoch}`, signal);
-  const answer: CertifiedAnswer | Refusal | null =
-    typeof text === 'string' ? parseAs(z.union([certifiedAnswerSchema, refusalSchema]), text) : null;
-  if (typeof text !== 'string' && text.code === 'app-refused') return { refused: text.message };
-  if (answer === null)
-    throw new ClientError('state-uncertified', {
-      because: typeof text === 'string' ? 'malformed' : `${text.code}: ${text.message}`,
-    });
+  if (typeof text !== 'string') return { refused: text.code === 'app-refused' ? text.message : text.code };
+  const answer: CertifiedAnswer | Refusal | null = parseAs(z.union([certifiedAnswerSchema, refusalSchema]), text);
+  if (answer === null) throw new ClientError('state-uncertified', { because: 'malformed' });
   if ('refused' in answer) return { refused: plain(answer.refused) };
   addProofs(epochs, answer.epochs.map(bytesOf));
   if (isSocket(node) && answer.statements.some(({ epoch }) => epoch > epochs.last.epoch))
@@ -84,23 +103,59 @@ function refuseEpochs(code: string | null): void {
   if (code !== null) throw new ClientError('state-uncertified', { because: code });
 }
 
-/** Returns the body of a success, or the problem if no retry can help. @throws NodeUnavailable */
+/**
+ * Returns the body of a success, or the node's objection to this particular request.
+ * @throws NodeUnavailable, or ClientError if the address or the token is wrong for every request
+ */
 export async function callHttp({ url, token }: NodeAddress, route: string, signal: AbortSignal, body?: Bytes) {
+  if (token && /[^!-~]/.test(token.trim())) throw new ClientError('token-unknown', { because: 'malformed' });
   const headers = {
     ...(token && { authorization: `Bearer ${token.trim()}` }),
     ...(body && { 'content-type': 'application/octet-stream' }),
   };
   const request = { headers, signal, ...(body && { method: 'POST' as const, body }) };
-  const answer = await fetchBounded(url.replace(/\/$/, '') + route, request, ANSWER_BYTES_MAX).catch((error) => {
-    throw new NodeUnavailable(`${error}; a page of another site also needs its host in the node's http.names`);
+  const answer = await fetchBounded(url.replace(/\/$/, '') + route, request, ANSWER_BYTES_MAX).catch(async (error) => {
+    const because = plain(signal.aborted ? 'no answer in time' : error.message || error.code);
+    if (OTHER_SERVER.test(`${error.code} ${because}`)) throw new ClientError('not-a-node', { url, because });
+    // A browser's `fetch` rejects with a TypeError, whatever the cause.
+    if (error instanceof TypeError && (await askGenesis(url, signal))?.includes('"origin-refused"'))
+      throw new ClientError('origin-refused');
+    throw new NodeUnavailable(because, 'node-unreachable');
   });
   const { status } = answer;
   // An answer that is too large counts as empty, and so as malformed.
   const text = new TextDecoder().decode(answer.body ?? undefined);
   if (status < 400) return text;
-  const { code, message } = parseAs(problemSchema, text)?.error ?? { code: `status ${status}`, message: text };
-  if (status === 429 || status > 501) throw new NodeUnavailable(plain(`${code}: ${message}`));
-  return { code: plain(code), message: plain(message) };
+  const problem = parseAs(problemSchema, text)?.error;
+  const isPassing = status === 408 || status === 429 || status >= 500;
+  // A balancer answers like this if it has no node.
+  if (problem === undefined && isPassing) throw new NodeUnavailable(`status ${status}`, 'node-unreachable');
+  if (problem === undefined || problem.code === 'not-found') throw new ClientError('not-a-node', { url, status });
+  const setup = SETUP_PROBLEMS.find((code) => code === problem.code);
+  if (setup !== undefined) throw new ClientError(setup, { url });
+  const code = plain(problem.code);
+  const message = plain(problem.message);
+  if (isPassing) throw new NodeUnavailable(`${code}: ${message}`, code === 'no-quorum' ? code : undefined);
+  return { code, message };
+}
+
+/** Returns the text at the node's route for its genesis document, whatever the status. Null if nothing answers. */
+async function askGenesis(url: string, signal: AbortSignal): Promise<string | null> {
+  const route = `${url.replace(/\/$/, '')}/v1/genesis`;
+  const answer = await fetchBounded(route, { signal }, ANSWER_BYTES_MAX).catch(() => null);
+  if (!answer?.body || answer.status >= 500 || answer.status === 429) return null;
+  return new TextDecoder('utf-8', { ignoreBOM: true }).decode(answer.body);
+}
+
+/** Throws `genesis-mismatch` or `not-a-node` if that explains a failure at this node. Otherwise throws `error`. */
+export async function blame(error: unknown, node: NodeAddress, chainId: Bytes, signal: AbortSignal): Promise<never> {
+  const text = isSocket(node) ? null : await askGenesis(node.url, signal);
+  if (text === null || parseAs(problemSchema, text) !== null) throw error;
+  const theirs = parseGenesis(native, new TextEncoder().encode(text), text);
+  if ('refused' in theirs && theirs.refused === 'genesis-invalid')
+    throw new ClientError('not-a-node', { url: node.url });
+  if ('chainId' in theirs && equalBytes(theirs.chainId, chainId)) throw error;
+  throw new ClientError('genesis-mismatch', { url: node.url, yours: toHex(chainId) });
 }
 
 function talkTo({ url, key }: NodeAddress, epochs: EpochChain): ConversationRequest {
@@ -120,6 +175,7 @@ async function askMember(node: NodeAddress, { path, data, height }: Question, ep
   signal.removeEventListener('abort', abort);
   talk.end();
   if (answer?.message.found) return new TextDecoder().decode(answer.message.found);
-  const code = answer === null ? talk.code : 'app-unavailable';
-  throw code === 'read-refused' ? new ClientError(code) : new NodeUnavailable(plain(code));
+  if (answer !== null) throw new NodeUnavailable('app-unavailable');
+  const code = talk.code === 'read-refused' ? talk.code : setupFaultOf(talk.code);
+  throw code ? new ClientError(code, { url: node.url }) : new NodeUnavailable(plain(talk.code), 'node-unreachable');
 }

@@ -25,7 +25,7 @@ import { asHash } from '../../protocol/base/types.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { readGenesis } from '../genesis.ts';
-import { addProofs, askEpochs, askNode, type NodeAddress, NodeUnavailable, type Question } from './ask-node.ts';
+import { addProofs, askEpochs, askNode, blame, type NodeAddress, NodeUnavailable, type Question } from './ask-node.ts';
 import type { Refusal } from './refusal.ts';
 import { bytesOf, type CertifiedAnswer, certifiedAnswerSchema, confirming, parseAs } from './state-statement.ts';
 
@@ -117,7 +117,12 @@ function stateIn(answer: CertifiedAnswer, chain: EpochChain): CertifiedState {
 }
 
 /** [APP-43] Returns one node's answer, verified and as a file; or the refusal that the node claims. */
-export async function askCertified(
+export const askCertified: typeof askAndVerify = (node, question, chain, signal, ...rest) =>
+  askAndVerify(node, question, chain, signal, ...rest).catch((error) =>
+    error.action === 'distrust' ? blame(error, node, chain.last.chainId, signal) : Promise.reject(error),
+  );
+
+async function askAndVerify(
   node: NodeAddress,
   question: Question,
   chain: EpochChain,
@@ -140,8 +145,9 @@ const endsQuery = (error: unknown): boolean =>
 /**
  * Asks one node after another, and returns the first certified answer as JSON text, for {@link verifyState}.
  *
- * @throws {@link ClientError} `state-uncertified` if no node gives such an answer; `details.because` has each node's
- *   reason.
+ * @throws {@link ClientError} if no node gives such an answer, with the code of the first node that is worth a retry, or
+ *   else of the first node. `details.because` has each node's reason. A refusal by the application is `query-refused`,
+ *   and a failed `check` is `value-unproven`.
  * @throws {@link ClientError} `genesis-invalid` or `genesis-older` for the genesis document.
  * @throws {@link ClientError} `epoch-fork`, `recovery-unknown` or `rules-unknown` if the epoch proofs cannot be
  *   followed.
@@ -173,7 +179,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
     ),
   );
   const epochsKnown = () => Promise.race([learnt, new Promise((resolve) => setTimeout(resolve, GRACE_MS))]);
-  const because: string[] = [];
+  const failures: ClientError[] = [];
   for (const node of nodes) {
     try {
       const found = await askCertified(
@@ -184,18 +190,19 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
         epochsKnown,
       );
       if (fatal !== undefined) break;
-      if ('refused' in found) because.push(`${node.url}: app-refused: ${found.refused}`);
-      else if ((await check?.(found.state)) === false) because.push(`${node.url}: the check failed`);
-      else {
-        ending.abort();
-        return JSON.stringify(found.file);
-      }
+      if ('refused' in found) throw new ClientError('query-refused', { because: found.refused });
+      if ((await check?.(found.state)) === false) throw new ClientError('value-unproven');
+      ending.abort();
+      return JSON.stringify(found.file);
     } catch (error) {
       if (endsQuery(error)) fatal = error;
-      because.push(`${node.url}: ${String(error)}`);
+      failures.push(error instanceof ClientError ? error : new ClientError('value-unproven', { because: `${error}` }));
     }
     if (fatal !== undefined) break;
   }
   ending.abort();
-  throw fatal ?? new ClientError('state-uncertified', { because });
+  // [SDK-3] One node that may answer later makes a retry worthwhile, whatever the others have said.
+  const { code } = failures.find(({ action }) => action === 'retry') ?? failures[0] ?? { code: 'option-invalid' };
+  const because = failures.map(({ code, details }, at) => `${nodes[at]?.url}: ${details.because ?? code}`);
+  throw fatal ?? new ClientError(code, nodes.length === 0 ? { option: 'urls' } : { because });
 }

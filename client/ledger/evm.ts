@@ -66,14 +66,13 @@ const numberOf = (bytes: Bytes = NOTHING): bigint => BigInt(`0x0${toHex(bytes)}`
  * Fetches the proof of an account, as JSON text for {@link verifyAccountProof}. Skips nodes whose answers are not
  * proved.
  *
- * @throws {@link ClientError} `value-unproven` if the address or a slot is malformed.
- * @throws {@link ClientError} `state-uncertified` if no node proves the account, or another code of {@link
- *   certifiedQuery}.
+ * @throws {@link ClientError} `option-invalid` if the address or a slot is malformed.
+ * @throws {@link ClientError} with a code of {@link certifiedQuery} if no node proves the account.
  */
 export async function fetchAccountProof({ address, slots = [], ...request }: AccountRequest): Promise<string> {
   const words = slots.map((slot) => slot.toString(16).padStart(64, '0'));
   const data = fromHex((address.replace(/^0x/, '') + words.join('')).toLowerCase());
-  if (data?.length !== 20 + 32 * slots.length) throw new ClientError('value-unproven', { key: address });
+  if (data?.length !== 20 + 32 * slots.length) throw new ClientError('option-invalid', { option: 'address or slots' });
   const check = async (state: CertifiedState) =>
     equalBytes(state.unverified.value ?? NOTHING, data) && (await accountIn(state));
   return certifiedQuery({ ...request, path: 'account', data, check });

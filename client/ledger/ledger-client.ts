@@ -9,7 +9,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { refuseUnknown } from '../options.ts';
-import { callHttp, type NodeAddress, NodeUnavailable } from './ask-node.ts';
+import { blame, callHttp, checkAddress, type NodeAddress, NodeUnavailable } from './ask-node.ts';
 import { ANSWER_MS, askCertified, chainOf, type KnownHistory } from './certified-state.ts';
 import type { ListRange } from './list-page.ts';
 import { OWN_PATHS } from './outcome-log.ts';
@@ -69,7 +69,7 @@ export class LedgerClient {
   constructor(request: LedgerRequest) {
     const known = { epochs: true, recoveries: true } as const;
     refuseUnknown(request, { genesis: true, url: true, token: true, key: true, timeoutMs: true, ...known });
-    if (!/^(http|ws)s?:\/\//.test(request.url)) throw new ClientError('option-invalid', { option: 'url' });
+    checkAddress(request);
     this.epochs = chainOf(request.genesis, request);
     this.chainId = this.epochs.last.chainId;
     this.#node = request;
@@ -87,10 +87,12 @@ export class LedgerClient {
    */
   async submit(transaction: Bytes): Promise<WithProof<ProvenOutcome>> {
     if (!this.#node.url.startsWith('http')) throw new ClientError('option-invalid', { option: 'url', need: 'http' });
-    const { height } = await this.#patiently('submit-refused', async (signal) => {
+    const { height } = await this.#patiently(async (signal) => {
       const answer = await callHttp(this.#node, '/v1/transactions?receipts=none&timeout=15000', signal, transaction);
-      if (typeof answer !== 'string')
-        throw new ClientError('submit-refused', { because: `${answer.code}: ${answer.message}` });
+      if (typeof answer !== 'string') {
+        const refused = new ClientError('submit-refused', { because: `${answer.code}: ${answer.message}` });
+        return blame(refused, this.#node, this.chainId, signal);
+      }
       const committed = parseAs(committedSchema, answer);
       if (committed === null) throw new NodeUnavailable('not ordered so far');
       return committed;
@@ -111,9 +113,7 @@ export class LedgerClient {
    */
   async outcome(transaction: Bytes | string, { height = 0 } = {}): Promise<WithProof<ProvenOutcome>> {
     const hash = hashOfTransaction(transaction);
-    const { state, file } = await this.#patiently('no-outcome', (signal) =>
-      this.#ask(OWN_PATHS.outcome, hash, height, signal),
-    );
+    const { state, file } = await this.#patiently((signal) => this.#ask(OWN_PATHS.outcome, hash, height, signal));
     const { outcomes, proven } = outcomesIn(state);
     return { ...outcomeOf(proven, hash), proof: JSON.stringify({ outcomes, ...file }) };
   }
@@ -152,7 +152,7 @@ export class LedgerClient {
    */
   async value<Value = unknown>(key: string, { height = 0 } = {}): Promise<WithProof<ProvenValue<Value>>> {
     const ask = (signal: AbortSignal) => this.#ask('state', encoder.encode(key), height, signal);
-    const { state, file } = await this.#patiently('state-uncertified', ask);
+    const { state, file } = await this.#patiently(ask);
     return { ...valueIn<Value>(state, key), proof: JSON.stringify(file) };
   }
 
@@ -167,7 +167,7 @@ export class LedgerClient {
   async list<Value = unknown>(range: ListRange = {}, { height = 0 } = {}): Promise<WithProof<ProvenList<Value>>> {
     const data = listQuestion(range);
     const ask = (signal: AbortSignal) => this.#ask(OWN_PATHS.list, data, height, signal);
-    const { state, file } = await this.#patiently('state-uncertified', ask);
+    const { state, file } = await this.#patiently(ask);
     const list = listIn<Value>(state, range);
     return { ...list, proof: JSON.stringify({ entries: list.entries, next: list.next, ...file }) };
   }
@@ -200,22 +200,22 @@ export class LedgerClient {
     const question = { path, data, height: Math.max(height, this.height) };
     const found = await askCertified(this.#node, question, this.epochs, signal);
     if ('refused' in found)
-      throw new ClientError(path === 'state' || path === OWN_PATHS.list ? 'state-uncertified' : 'no-outcome', {
+      throw new ClientError(path === 'state' || path === OWN_PATHS.list ? 'query-refused' : 'no-outcome', {
         because: found.refused,
       });
     this.height = Math.max(this.height, found.state.height);
     return found;
   }
 
-  /** Repeats the attempt while the node is unavailable. After the client's timeout, throws an error with this code. */
-  async #patiently<Value>(code: ClientError['code'], attempt: (signal: AbortSignal) => Promise<Value>): Promise<Value> {
+  /** Repeats the attempt while the node is unavailable. After the client's timeout, throws the node's last failure. */
+  async #patiently<Value>(attempt: (signal: AbortSignal) => Promise<Value>): Promise<Value> {
     const deadline = performance.now() + this.#timeoutMs;
-    for (let because: string | undefined; ; ) {
+    for (let last: Error | undefined; ; ) {
       const found = await tried(attempt, Math.min(ANSWER_MS, deadline - performance.now()));
       if (!(found instanceof Error)) return found;
       // The attempt that the deadline has cut off says least.
-      if (performance.now() >= deadline) throw new ClientError(code, { because: because ?? found.message });
-      because = found.message;
+      if (performance.now() >= deadline) throw last ?? found;
+      last = found;
     }
   }
 }

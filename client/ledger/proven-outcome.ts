@@ -60,10 +60,9 @@ export function outcomeOf(outcomes: readonly ProvenOutcome[], hash: Bytes): Prov
  * Fetches the proof of a transaction's outcome, as JSON text for {@link verifyOutcomeProof}. Skips nodes whose answers
  * are not proved.
  *
- * @throws {@link ClientError} `no-outcome` if no node proves an outcome. The transaction may still get one later.
+ * @throws {@link ClientError} `no-outcome` if the nodes know no outcome. The transaction may still get one later.
  * @throws {@link ClientError} `option-invalid` if `transaction` is a string but no SHA-256 in hex.
- * @throws {@link ClientError} `genesis-invalid`, `genesis-older`, `epoch-fork`, `recovery-unknown` or `rules-unknown`,
- *   as {@link certifiedQuery} does.
+ * @throws {@link ClientError} with another code of {@link certifiedQuery}.
  */
 export async function fetchOutcomeProof({ transaction, ...request }: OutcomeRequest): Promise<string> {
   const data = hashOfTransaction(transaction);
@@ -74,7 +73,7 @@ export async function fetchOutcomeProof({ transaction, ...request }: OutcomeRequ
     return outcomeOf(found.proven, data);
   };
   const text = await certifiedQuery({ ...request, path: OWN_PATHS.outcome, data, check }).catch((error) => {
-    throw error.code === 'state-uncertified' ? new ClientError('no-outcome', error.details) : error;
+    throw error.code === 'query-refused' ? new ClientError('no-outcome', error.details) : error;
   });
   return JSON.stringify({ outcomes, ...JSON.parse(text) });
 }

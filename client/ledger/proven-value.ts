@@ -25,8 +25,7 @@ export interface ProvenValue<Value> extends Omit<CertifiedState, 'unverified'> {
  * Fetches the proof of a key's value or absence, as JSON text for {@link verifyValueProof}. Skips nodes whose answers
  * are not proved.
  *
- * @throws {@link ClientError} `state-uncertified` if no node proves the value, or another code of {@link
- *   certifiedQuery}.
+ * @throws {@link ClientError} with a code of {@link certifiedQuery} if no node proves the value.
  *
  * @example
  * ```ts

@@ -2,6 +2,7 @@
 // A browser gives no access to TLS, so this socket reports no channel binding, sends no key hint, and sees no pings.
 
 import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
+import { NODE_REASONS } from './setup-fault.ts';
 import type { OpenSocket } from './socket.ts';
 
 const handshakeTimeoutMs = 5_000;
@@ -34,8 +35,7 @@ export const openWebSocket: OpenSocket = (url, events) => {
     if (data instanceof ArrayBuffer && data.byteLength <= FRAME_BYTES_MAX) events.message(new Uint8Array(data));
     else end('the message is no frame');
   };
-  // [AUTH-7] Take no other reason from the node, or it could pass one off as a finding of this client.
-  socket.onclose = ({ reason }) => end(reason === 'read-refused' ? reason : 'closed');
+  socket.onclose = ({ reason }) => end(NODE_REASONS.includes(reason) ? reason : 'closed');
   return {
     send(bytes) {
       if (socket.readyState === WebSocket.OPEN) socket.send(bytes);

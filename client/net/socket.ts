@@ -7,6 +7,7 @@ import WebSocket from 'ws';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
 import { lookupUntil } from './lookup.ts';
+import { NODE_REASONS } from './setup-fault.ts';
 import { bindingOf, directTls, isProxied, tlsUrl } from './tls.ts';
 
 export interface SocketEvents {
@@ -92,8 +93,7 @@ export const openWebSocket: OpenSocket = (url, events, keyHint) => {
   socket.on('error', ({ message, code = '' }: NodeJS.ErrnoException) => {
     reason = message || code;
   });
-  // [AUTH-7] Take no other reason from the node, or it could pass one off as a finding of this client.
-  socket.on('close', (_, said) => end(String(said) === 'read-refused' ? 'read-refused' : reason));
+  socket.on('close', (_, said) => end(NODE_REASONS.includes(String(said)) ? String(said) : reason));
   // Frames that are sent in the same task share one write.
   let corked = false;
   return {

@@ -43,9 +43,12 @@ export class HostNames {
   /**
    * [HTTP-2] Returns the headers that let a page of a named site read the answer.
    * No cookie counts here, so none is allowed.
+   * Any other page may read only its refusal at /v1/genesis. Without that, the page cannot tell a refusal from an outage.
    */
-  corsHeaders({ host = '', origin }: IncomingHttpHeaders): [name: string, value: string][] {
-    if (origin === undefined || !this.#isOwnPage(origin, host)) return [];
+  corsHeaders({ method, url, headers: { host = '', origin } }: IncomingMessage): [name: string, value: string][] {
+    if (origin === undefined) return [];
+    if (!this.#isOwnPage(origin, host))
+      return method === 'GET' && url === '/v1/genesis' ? [['access-control-allow-origin', '*']] : [];
     return [
       ['access-control-allow-origin', origin],
       ['access-control-expose-headers', 'location, retry-after'],

@@ -343,7 +343,7 @@ export class HttpApi {
       this.#options.onError?.(error, name);
       reply = problemReply(problem('internal'));
     }
-    for (const [name, value] of this.#names.corsHeaders(request.headers)) response.setHeader(name, value);
+    for (const [name, value] of this.#names.corsHeaders(request)) response.setHeader(name, value);
     if (request.method === 'POST' ? reply.status >= 400 : reply.status === 401)
       await this.#payRefusal(request, account);
     const status = this.#send(response, reply, 'route' in matched ? matched.route.role : 'public', gone);

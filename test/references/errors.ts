@@ -2,7 +2,7 @@
 // prints the few descriptions in this file, and their types make the compiler ask for a missing one.
 
 import { complaints, EXIT, explainError } from '../../cli/shared/errors.ts';
-import { clientSentences } from '../../client/errors.ts';
+import { clientErrors } from '../../client/errors.ts';
 import { problems } from '../../daemon/http/problem.ts';
 import { HistoryError } from '../../daemon/node/history-error.ts';
 import { GuardError, guardSentences, KeyError, keySentences } from '../../keys/errors.ts';
@@ -134,6 +134,11 @@ export const errorsPage = (): string =>
     '## HTTP',
     table(['code', 'status', 'meaning'], numbered(problems)),
     '## SDK',
-    'A `ClientError` has a `code`, and `details` with plain values.',
-    described(clientSentences),
+    'A `ClientError` has a `code`, an [`action`](sdk.md#errors-and-options) that says what to do, and `details` with plain values.',
+    table(
+      ['code', 'action', 'meaning'],
+      Object.entries(clientErrors).flatMap(([action, sentences]) =>
+        Object.entries(sentences).map(([name, words]) => [code(name), code(action), words]),
+      ),
+    ),
   ]);

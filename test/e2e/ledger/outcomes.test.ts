@@ -96,7 +96,7 @@ t.test('outcomes', async (t) => {
         `new sdk.LedgerClient(${request}).submit(Uint8Array.from([${paid}])).catch(({ code }) => code)`,
       );
     };
-    t.equal(await submitFrom('127.0.0.1', 500), 'submit-refused');
+    t.equal(await submitFrom('127.0.0.1', 120_000), 'origin-refused');
     t.match(await submitFrom('localhost', 120_000), { status: 'applied', value: { left: 999_995 } });
     await t.rejects(new LedgerClient({ genesis, url }).value('a'), /token-missing/);
   });
