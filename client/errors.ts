@@ -46,6 +46,7 @@ export const clientErrors = {
       'the network has switched to rules that this version does not know; install a later version; pending submissions may still be ordered',
     'recovery-unknown':
       'operators have recovered this network after a loss of state; ask them for the hash of the recovery, and give it as one of `recoveries`',
+    'evm-missing': 'proofs of the EVM need two more packages; run `npm install @ethereumjs/mpt @ethereumjs/rlp`',
     'sqlite-missing': 'this Node has no SQLite; run `npm install libsql`, or use Node 22.13 or later',
     'state-damaged':
       'the stored entries do not match their hash; stop the replica and move the directory of this file aside',
@@ -89,6 +90,7 @@ export const clientErrors = {
     'value-unproven': 'the proof does not show this value for this key; check the key, or ask another replica',
     'list-unproven': 'the proof does not show the first entries of this range; check the range, or ask another node',
     'outcome-unproven': 'the proof does not show this outcome; check the transaction, or ask another node',
+    'proof-invalid': 'the file proves nothing in this chain',
     'receipt-invalid': 'the receipt proves nothing in this chain; check the file and the genesis',
     'epoch-fork':
       'replicas prove two histories with keys of an epoch that has ended; give the epochs of a replica that you trust',

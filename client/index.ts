@@ -63,6 +63,7 @@ export { readSigned, type Signed } from './ledger/user-transaction.ts';
 export type { ReplicaStatus } from './net/replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './net/socket.ts';
 export type { ClientOptions } from './options.ts';
+export { type ProvenFacts, verifyProof } from './proofs/verify-proof.ts';
 export type { Ordered, OrderStatus, Prepared, Validity } from './submit/find.ts';
 export { Outbox, type OutboxStorage } from './submit/outbox.ts';
 export { BundleReceipt, Receipt, verifyReceiptFile } from './submit/receipt.ts';

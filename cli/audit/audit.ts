@@ -21,8 +21,6 @@
 // were of a later view, the audit would also need the new-view messages in between.
 
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
 import {
   EVIDENCE_FILE_BYTES_MAX,
   type EvidenceFile,
@@ -30,8 +28,10 @@ import {
   encodeProvenEvidenceFile,
   isEvidenceFile,
   readEvidenceFile,
-} from '../../inspect/proofs/evidence-file.ts';
-import { describeOffence } from '../../inspect/proofs/offences.ts';
+} from '../../client/proofs/evidence-file.ts';
+import { describeOffence } from '../../client/proofs/offences.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';

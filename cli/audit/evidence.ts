@@ -6,9 +6,6 @@
 // saves the new-view messages that replicas keep, which `synod audit` needs for a fork across views.
 
 import { writeFileSync } from 'node:fs';
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import { collectEvidenceFile } from '../../daemon/replica/evidence-book.ts';
 import {
   decodeEvidenceFile,
   type EvidenceFile,
@@ -16,9 +13,12 @@ import {
   encodeEvidenceFile,
   encodeProvenEvidenceFile,
   readEvidenceFile,
-} from '../../inspect/proofs/evidence-file.ts';
-import { LeadingProofs } from '../../inspect/proofs/file-proofs.ts';
-import { describeOffence } from '../../inspect/proofs/offences.ts';
+} from '../../client/proofs/evidence-file.ts';
+import { LeadingProofs } from '../../client/proofs/file-proofs.ts';
+import { describeOffence } from '../../client/proofs/offences.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { collectEvidenceFile } from '../../daemon/replica/evidence-book.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts';
 import { latestEpochs } from '../shared/clients.ts';

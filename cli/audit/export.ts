@@ -8,10 +8,10 @@
 // So the file may end a few blocks above `--to`. If a block in the range is missing, no file is written.
 
 import { existsSync } from 'node:fs';
+import { proofsTo } from '../../client/proofs/file-proofs.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
-import { proofsTo } from '../../inspect/proofs/file-proofs.ts';
 import { asEpoch, asHeight } from '../../protocol/base/types.ts';
 import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
 import { describeLack, lacks } from '../../protocol/chain/gaps.ts';

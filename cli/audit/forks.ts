@@ -19,10 +19,10 @@
 // both read together. If their hashes differ at 80, both read on for a bounded number of blocks, to collect the
 // certificates that cover block 80.
 
+import type { EvidenceFileProblem } from '../../client/proofs/evidence-file.ts';
+import { Runs, Testimony } from '../../client/proofs/testimony.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import type { EvidenceFileProblem } from '../../inspect/proofs/evidence-file.ts';
-import { Runs, Testimony } from '../../inspect/proofs/testimony.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';

@@ -25,6 +25,7 @@ import {
   type Receipt,
   verifyOutcomeProof,
 } from '../../client/index.ts';
+import { describeOutcome } from '../../client/proofs/words.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
@@ -35,7 +36,7 @@ import { Complaint, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefault, findNetwork, type Network, networkCommand } from '../shared/network.ts';
 import { collected, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
-import { describeOutcome, note, writeLine } from '../shared/output.ts';
+import { note, writeLine } from '../shared/output.ts';
 
 /** The limit of unanswered transactions, which bounds memory on endless input. */
 const unansweredMax = 8192;

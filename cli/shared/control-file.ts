@@ -8,10 +8,10 @@
 
 import { writeFile } from 'node:fs/promises';
 import { z } from 'zod';
+import { EPOCHS_FILE_BYTES_MAX } from '../../client/proofs/epochs-file.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { STATE_BYTES_MAX } from '../../daemon/node/recovery-state.ts';
-import { EPOCHS_FILE_BYTES_MAX } from '../../inspect/proofs/epochs-file.ts';
 import { describeChange } from '../../inspect/why/change.ts';
 import { type Control, decodeControl, encodeControl } from '../../protocol/verify/verify.ts';
 import { replaceText } from '../../storage/files.ts';

@@ -6,12 +6,12 @@
 // that recovery's hash.
 
 import { existsSync, readFileSync, statSync } from 'node:fs';
+import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../../client/proofs/epochs-file.ts';
+import { LeadingProofs } from '../../client/proofs/file-proofs.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { unknownRules } from '../../daemon/node/history-error.ts';
-import { decodeEpochsFile, EPOCHS_FILE_BYTES_MAX } from '../../inspect/proofs/epochs-file.ts';
-import { LeadingProofs } from '../../inspect/proofs/file-proofs.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { Complaint } from './errors.ts';

@@ -8,7 +8,6 @@
 
 import { once } from 'node:events';
 import { fstatSync, ftruncateSync, writeSync } from 'node:fs';
-import type { LedgerOutcome } from '../../client/ledger/outcome-log.ts';
 import { Complaint } from './errors.ts';
 
 /** Thrown when the reader of standard output has closed it (`synod follow | head`): not a failure. */
@@ -91,18 +90,4 @@ export function table(rows: readonly (readonly string[])[]): string[] {
       .join('  ')
       .trimEnd(),
   );
-}
-
-/** Returns JSON that is safe for a terminal, though strangers have chosen its strings. */
-export const safeJson = (value: unknown): string =>
-  JSON.stringify(value).replace(
-    /[\p{Cc}\p{Cf}]/gu,
-    (char) => `\\u${char.codePointAt(0)!.toString(16).padStart(4, '0')}`,
-  );
-
-export function describeOutcome({ refused, value, events }: LedgerOutcome): string {
-  if (refused !== undefined) return `refused ${safeJson(refused)}`;
-  return ['applied', value === undefined ? [] : `value ${safeJson(value)}`, events ? `events ${safeJson(events)}` : []]
-    .flat()
-    .join(', ');
 }

@@ -21,8 +21,6 @@
  * @module
  */
 
-import { verifyMerkleProof } from '@ethereumjs/mpt';
-import { RLP } from '@ethereumjs/rlp';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { ClientError } from '../errors.ts';
@@ -59,7 +57,7 @@ export interface ProvenAccount extends Omit<CertifiedState, 'unverified'> {
 /** The positions of fields in a header (Yellow Paper, section 4.4). */
 const HEADER = { stateRoot: 3, number: 8, timestamp: 11 } as const;
 const NOTHING = new Uint8Array(0);
-const EMPTY_TRIE = keccak_256(RLP.encode(NOTHING));
+const EMPTY_TRIE = keccak_256(Uint8Array.of(0x80)); // the RLP of no bytes
 const numberOf = (bytes: Bytes = NOTHING): bigint => BigInt(`0x0${toHex(bytes)}`);
 
 /**
@@ -97,8 +95,15 @@ export async function verifyAccountProof(
   throw new ClientError('value-unproven', { key: address ?? '' });
 }
 
+function missing(): never {
+  throw new ClientError('evm-missing');
+}
+
 /** Returns the account that the answer's Merkle proofs show, or false if they do not lead to the certified hash. */
 async function accountIn({ unverified, ...facts }: CertifiedState): Promise<ProvenAccount | false> {
+  // `verifyProof` leads here from the main entry point. With `catch`, a bundler accepts that the packages are absent.
+  const { verifyMerkleProof } = await import('@ethereumjs/mpt').catch(missing);
+  const { RLP } = await import('@ethereumjs/rlp').catch(missing);
   const keys = unverified.value ?? NOTHING;
   if (keys.length % 32 !== 20) return false;
   const leafOf = async (root: Bytes, key: Bytes, nodes: Bytes[] = []) =>

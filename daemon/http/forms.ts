@@ -5,9 +5,9 @@
 // depends on no detail of JSON. Each receipt is a complete file for `synod verify`, and therefore repeats the
 // certificate and the epoch proofs.
 
+import { describeOffence } from '../../client/proofs/offences.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { describeOffence } from '../../inspect/proofs/offences.ts';
 import { asMillis, type Epoch, type Hash } from '../../protocol/base/types.ts';
 import type { Block, BlockHeader } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';

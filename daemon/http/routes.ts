@@ -7,8 +7,8 @@
 // handler returns.
 
 import { z } from 'zod';
+import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
-import { encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
 import { tellIncidents, toldIncidentsSchema } from '../../inspect/reports/incidents.ts';
 import { notReadyCodes, type Report } from '../../inspect/why/diagnosis.ts';
 import type { JsonOf } from '../../protocol/base/types.ts';

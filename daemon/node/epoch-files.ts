@@ -7,9 +7,9 @@
 // from others. If the file and the log disagree about the last block of an epoch, the node refuses to start.
 
 import { readFile } from 'node:fs/promises';
+import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { decodeEpochsFile, encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { asHeight, type Epoch, type Height } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';

@@ -20,17 +20,17 @@
 
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { native } from '../../crypto/native.ts';
-import type { Crypto } from '../../crypto/provider.ts';
 import {
   decodeEvidenceFile,
   EVIDENCE_FILE_BYTES_MAX,
   encodeEvidenceFile,
   encodeProvenEvidenceFile,
   readEvidenceFile,
-} from '../../inspect/proofs/evidence-file.ts';
-import { describeOffence } from '../../inspect/proofs/offences.ts';
+} from '../../client/proofs/evidence-file.ts';
+import { describeOffence } from '../../client/proofs/offences.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import type { Crypto } from '../../crypto/provider.ts';
 import { REPORTED_EVIDENCE_BYTES_MAX } from '../../inspect/reports/self-report.ts';
 import type { Epoch, ReplicaId, View } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';

@@ -1,4 +1,4 @@
-// The console's card that takes a receipt, and optionally the visitor's own genesis document, and shows the result of
+// The console's card that takes a proof, and optionally the visitor's own genesis document, and shows the result of
 // verifier.ts. No file leaves the browser.
 //
 // The verifier loads on first use, which keeps it out of the page's first download. If the visitor chooses another file
@@ -31,10 +31,10 @@ export function Receipt() {
     };
   }, [receipt, genesis]);
   return (
-    <Card title="Check a receipt">
+    <Card title="Check a proof">
       <div class="drops">
         <Drop
-          title="Receipt"
+          title="Receipt or other proof"
           hint="Drop or choose a file. It stays in this browser."
           file={receipt}
           take={setReceipt}

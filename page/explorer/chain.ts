@@ -9,21 +9,20 @@
 
 import * as z from 'zod';
 import { LedgerClient } from '../../client/ledger/ledger-client.ts';
-import { bytesOf, hexSchema } from '../../client/ledger/state-statement.ts';
+import { bytesOf } from '../../client/ledger/state-statement.ts';
+import { blockRecord, CHAIN_TAG, proofRecord } from '../../client/proofs/chain-records.ts';
+import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
+import { readEvidenceFile } from '../../client/proofs/evidence-file.ts';
+import { blockSchema, headedSchema, verifyServedBlock, verifyServedHeader } from '../../client/proofs/served-block.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, concat, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native as crypto } from '../../crypto/native.ts';
-import { blockRecord, CHAIN_TAG, proofRecord } from '../../inspect/proofs/chain-records.ts';
-import { decodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
-import { readEvidenceFile } from '../../inspect/proofs/evidence-file.ts';
-import { asEpoch, asHash, asHeight } from '../../protocol/base/types.ts';
+import { asHash } from '../../protocol/base/types.ts';
 import { type BlockHeader, blockHash, decodeHeader } from '../../protocol/chain/block.ts';
-import { type Genesis, parseGenesis, storedParameters } from '../../protocol/chain/genesis.ts';
-import { bodyMarks, transactionTree } from '../../protocol/chain/transaction-tree.ts';
-import { certificateOf, EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
-import { epochNeeded, inclusionOf, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
-import { decodeBundle } from '../../protocol/wire/codec.ts';
-import { encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
+import { type Genesis, parseGenesis } from '../../protocol/chain/genesis.ts';
+import { transactionTree } from '../../protocol/chain/transaction-tree.ts';
+import { EpochChain } from '../../protocol/verify/verify.ts';
+import { epochNeeded, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { ask, currentToken } from '../console/source.ts';
 
 /** An answer that no honest server gives. */
@@ -41,21 +40,10 @@ function proved<Value extends object>(value: Value): Exclude<Value, { readonly r
   return value as Exclude<Value, { readonly refused: unknown }>;
 }
 
-const { links, certificate, inclusion } = receiptSchema.shape;
-const headedSchema = z.object({ headerBytes: hexSchema, links: links.default([]), certificate, inclusion });
+const { certificate } = receiptSchema.shape;
 const headersSchema = z.object({
   blocks: z.array(headedSchema.extend({ certificate: certificate.nullable() })).max(256),
 });
-const count = z.int().min(0);
-const bundleSchema = z.object({
-  client: hexSchema.length(64),
-  session: count,
-  sequence: count.min(1),
-  validUntil: count,
-  signature: hexSchema.length(128),
-  transactions: z.array(hexSchema.min(2)).min(1),
-});
-const blockSchema = headedSchema.extend({ bundles: z.array(bundleSchema) });
 
 const bytesAt = async (path: string): Promise<Bytes> => new Uint8Array(await (await ask(path)).arrayBuffer());
 
@@ -114,29 +102,17 @@ export class ExploredChain {
         throw new NotProved('chain-broken');
       if (child !== undefined)
         headers.push(decodeHeader(bytes)!); // its hash is proved
-      else if (certificate !== null) headers.push(this.#decided({ ...block, certificate }).header);
+      else if (certificate !== null)
+        headers.push(proved(verifyServedHeader({ ...block, certificate }, this.genesis, this.epochs)).header);
     }
     return headers;
   }
 
   async block(height: number) {
     const form = await jsonAt(`v1/blocks/${height}`, blockSchema);
-    const decided = this.#decided(form);
-    const context = { sha256: crypto.sha256, parameters: storedParameters };
-    const bundles = form.bundles.map(({ client, validUntil, signature, transactions, ...numbers }) => {
-      const parts = {
-        client: bytesOf(client),
-        validUntil: asHeight(validUntil),
-        transactions: transactions.map(bytesOf),
-      };
-      const payload = encodeBundlePayload({ ...numbers, ...parts });
-      return proved(decodeBundle({ payload, signature: bytesOf(signature) }, context));
-    });
+    const { bundles, ...decided } = proved(verifyServedBlock(form, this.genesis, this.epochs));
     const { header } = decided;
-    const { bodyHash, transactionRoot } = bodyMarks(crypto.sha256, bundles);
     if (header.height !== height) throw new NotProved('another-block');
-    if (!equalBytes(bodyHash, header.bodyHash) || !equalBytes(transactionRoot, header.transactionRoot))
-      throw new NotProved('block-body');
     const transactions = bundles.flatMap((bundle) => bundle.transactions.map((bytes) => ({ bytes, bundle })));
     // Its members have signed.
     return { ...decided, form, bundles, transactions, document: this.epochs.at(header.epoch)! };
@@ -171,16 +147,5 @@ export class ExploredChain {
   async evidence(id: string) {
     const file = await bytesAt(`v1/evidence/${encodeURIComponent(id)}`);
     return { file, ...proved(readEvidenceFile(file, this.genesis, crypto, this.epochs)) };
-  }
-
-  #decided(form: z.output<typeof headedSchema>) {
-    const { genesis, epochs } = this;
-    const streamed = {
-      headerBytes: bytesOf(form.headerBytes),
-      links: form.links.map(bytesOf),
-      certificate: certificateOf(form, epochs.at(asEpoch(form.certificate.epoch)) ?? genesis.initial),
-      inclusion: form.inclusion === undefined ? null : inclusionOf(form.inclusion),
-    };
-    return { streamed, ...proved(verifyDecided(streamed, { genesis, crypto, epochs })) };
   }
 }

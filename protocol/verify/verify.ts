@@ -1,5 +1,5 @@
-// The entry point `synod/verify`: checks of receipts, blocks, certificates, messages and evidence. Clients, auditors
-// and the daemon all use this code. It is portable and pure, and needs none of a core's state.
+// Checks of receipts, blocks, certificates, messages and evidence. Clients, auditors and the daemon all use this code,
+// and `synod/verify` exports it. It is portable and pure, and needs none of a core's state.
 //
 // The problem. Any single replica may lie, so a reader must be able to check what it is told. The only thing that it
 // trusts is the genesis document. Each link of the proof has its file:
@@ -17,39 +17,6 @@
 // Untrusted bytes never cause an exception. A refusal is a value with a stable code in its field `refused`, so the
 // caller must look at every result. docs/reference/wire.md lists the codes and their rules. Functions named `decode...`
 // and `parse...` check only the form, and prove nothing.
-
-/**
- * Verifies receipts, blocks, certificates, epoch proofs, checkpoints and evidence, without trusting any replica.
- *
- * Untrusted input never makes a verifier throw. A failed check returns a refusal, whose field `refused` has a stable
- * code. To check only a receipt file, `verifyReceipt` of the main entry point is simpler.
- *
- * @example
- * A connected client supplies the parsed genesis document, the proved epochs and the cryptography.
- * ```ts
- * import { readFileSync } from 'node:fs';
- * import { connect } from 'synod-client';
- * import { verifyTransactionReceipt } from 'synod-client/verify';
- *
- * const document = readFileSync('net/genesis.json'); // from `synod init`
- * const members: { name: string; address: string }[] = JSON.parse(`${document}`).members;
- * const client = await connect({
- *   genesis: document,
- *   replicas: members.map(({ name, address }) => ({ name, url: address })),
- *   key: readFileSync('net/client.key'),
- * });
- * const text = JSON.stringify(await client.submit(new TextEncoder().encode('pay bob 5')));
- *
- * const { genesis, epochs } = client;
- * const { crypto } = epochs.signersOf(epochs.last.epoch)!;
- * const result = verifyTransactionReceipt(text, { genesis, crypto, epochs });
- * if ('refused' in result) console.error(`not proven: ${result.refused} at ${result.field}`);
- * else console.log(`"${new TextDecoder().decode(result.transaction)}" is in block ${result.height}`);
- * await client.close();
- * ```
- *
- * @module
- */
 
 export { mainMembers, type Trust } from '../base/modes.ts';
 export { type Seen, SeenSignatures, verifyOnce } from '../base/seen.ts';

@@ -11,20 +11,20 @@ import t, { type Test } from 'tap';
 import { describePlan, planOf } from '../../cli/reconfigure/epoch-plan.ts';
 import { ChainFileWriter } from '../../cli/shared/chain-file.ts';
 import { combineControls, inOrder, writeControlFile } from '../../cli/shared/control-file.ts';
-import { concat, toHex } from '../../crypto/bytes.ts';
-import { inclusionProof } from '../../crypto/merkle.ts';
-import { native } from '../../crypto/native.ts';
-import { keepEpochs } from '../../daemon/node/epoch-files.ts';
-import { addressesOf } from '../../daemon/node/observer.ts';
-import { formats } from '../../daemon/version.ts';
-import { decodeEpochsFile, encodeEpochsFile } from '../../inspect/proofs/epochs-file.ts';
+import { decodeEpochsFile, encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import {
   decodeEvidenceFile,
   type EvidenceRecord,
   encodeEvidenceFile,
   encodeProvenEvidenceFile,
   readEvidenceFile,
-} from '../../inspect/proofs/evidence-file.ts';
+} from '../../client/proofs/evidence-file.ts';
+import { concat, toHex } from '../../crypto/bytes.ts';
+import { inclusionProof } from '../../crypto/merkle.ts';
+import { native } from '../../crypto/native.ts';
+import { keepEpochs } from '../../daemon/node/epoch-files.ts';
+import { addressesOf } from '../../daemon/node/observer.ts';
+import { formats } from '../../daemon/version.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { operatorSigner, signJoin } from '../../keys/operator-key.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView } from '../../protocol/base/types.ts';

@@ -29,8 +29,8 @@ const folders: Readonly<Record<string, string>> = {
 const parts: Readonly<Record<string, string>> = {
   protocol: 'base chain wire epoch verify explanation.ts engine recording shell.ts pbft crash paxos raft cores.ts',
   keys: 'guard',
-  inspect: 'why reports replay proofs',
-  client: 'net submit follow ledger',
+  inspect: 'why reports replay',
+  client: 'net submit follow ledger proofs',
   sim: 'checks world users faults trials search play',
   daemon: 'access replica telemetry transport gateway app http node',
   drivers: 'shared evm abci',

@@ -25,7 +25,7 @@ t.test('every code that a reader of files refuses with is described', async (t) 
   const patterns = [...errorsPage().matchAll(/(?<=^\| |`, )`([a-z*-]+)`/gm)].map(
     ([, pattern = '']) => new RegExp(`^${pattern.replace('*', '.+')}$`),
   );
-  const readers = ['cli/audit', 'inspect/proofs'].flatMap((folder) =>
+  const readers = ['cli/audit', 'client/proofs'].flatMap((folder) =>
     readdirSync(projectPath(folder)).map((file) => `${folder}/${file}`),
   );
   const codes = [...readers, 'cli/shared/chain-file.ts'].flatMap(

@@ -94,18 +94,18 @@ t.test('the console of a network', async (t) => {
   await page.keyboard.press('Space');
   const chooser = await choosing;
   await chooser.setFiles(file(JSON.stringify(receipts[0])));
-  await shows('Check a receipt', /Proved: .*the server's genesis/);
+  await shows('Check a proof', /Proved: .*the server's genesis/);
   t.ok(downloads.length > firstFiles, 'the verifier loads on first use');
   await inspect('light');
 
   step(t, 'a wrong genesis document or a changed receipt proves nothing');
   const genesis = readFileSync(join(net.dir, 'net/genesis.json'), 'utf8');
   await page.getByLabel('Your genesis').setInputFiles(file(genesis.replace('node-3', 'node-9')));
-  await shows('Check a receipt', /Not proved.*against your genesis/);
+  await shows('Check a proof', /Not proved.*against your genesis/);
   await page.getByLabel('Your genesis').setInputFiles(file(genesis));
-  await shows('Check a receipt', /Proved: .*against your genesis/);
+  await shows('Check a proof', /Proved: .*against your genesis/);
   await chooser.setFiles(file(JSON.stringify({ ...receipts[0], transaction: btoa('pay 9 to bob') })));
-  await shows('Check a receipt', 'Not proved [receipt-range]');
+  await shows('Check a proof', 'Not proved [receipt-range]');
 
   step(t, 'two members die, and one returns');
   signal('node-3', 'SIGKILL');

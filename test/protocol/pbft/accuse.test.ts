@@ -5,12 +5,12 @@
 import { mkdirSync, readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { decodeEvidenceFile, readEvidenceFile } from '../../../client/proofs/evidence-file.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { CurrentReplica } from '../../../daemon/node/current-replica.ts';
 import { collectEvidenceFile, EVIDENCE_LIMITS, EvidenceBook } from '../../../daemon/replica/evidence-book.ts';
 import type { Replica } from '../../../daemon/replica/replica.ts';
-import { decodeEvidenceFile, readEvidenceFile } from '../../../inspect/proofs/evidence-file.ts';
 import { type Certificate, voteSigningBytes } from '../../../protocol/base/certificate.ts';
 import { asHeight, asReplicaId, asView, asWallTime } from '../../../protocol/base/types.ts';
 import type { Block } from '../../../protocol/chain/block.ts';

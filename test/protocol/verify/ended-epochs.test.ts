@@ -13,13 +13,13 @@ import { FollowChain } from '../../../client/follow/follow-chain.ts';
 import { type Client, ClientError, connect } from '../../../client/index.ts';
 import { fetchCheckpoint } from '../../../client/net/checkpoint.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
+import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
+import { Testimony } from '../../../client/proofs/testimony.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import { loadConfig } from '../../../daemon/config.ts';
 import { keepEpochs } from '../../../daemon/node/epoch-files.ts';
 import { observe } from '../../../daemon/node/observer.ts';
-import { encodeEpochsFile } from '../../../inspect/proofs/epochs-file.ts';
-import { Testimony } from '../../../inspect/proofs/testimony.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { saveKey } from '../../../keys/keystore.ts';
@@ -673,7 +673,7 @@ function synod(...args: readonly string[]) {
 }
 
 t.test(
-  '[WIRE-42] `synod verify`: old keys prove nothing with --epochs, and --complete adds missing proofs',
+  '[WIRE-42] [PRF-1] `synod verify`: old keys prove nothing with --epochs, and --complete adds missing proofs',
   async (t) => {
     const world = worldWith();
     const rival = rivalOf(world);

@@ -1,9 +1,9 @@
 // Which messages prove a key guilty (docs/reference/wire.md, "Evidence"). pbft/accuse.test.ts has their detection.
 
 import t from 'tap';
+import { encodeEvidenceFile, readEvidenceFile } from '../../../client/proofs/evidence-file.ts';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { encodeEvidenceFile, readEvidenceFile } from '../../../inspect/proofs/evidence-file.ts';
 import type { Certificate } from '../../../protocol/base/certificate.ts';
 import { encodeMsgpack, type WireValue } from '../../../protocol/base/msgpack.ts';
 import { asEpoch, asHeight, asMillis, asView } from '../../../protocol/base/types.ts';

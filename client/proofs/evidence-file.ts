@@ -1,5 +1,4 @@
-// An evidence file holds signed messages for `synod verify` and `synod audit`. This is the main file of proofs/, whose
-// files let a third party check a chain, or a member's guilt, with only the genesis document and no running node.
+// An evidence file holds signed messages for `synod verify` and `synod audit`.
 //
 // The file has a 16-byte tag, the chain id, and then records (docs/reference/wire.md, "Evidence files"). A record is a
 // type byte, a 4-byte big-endian length, and one of these:
@@ -14,13 +13,6 @@
 // Example: in epoch 2, a member signs two prepares for one view and height. The file holds the proofs of epochs 1 and
 // 2, and then one piece with both prepares. The reader goes from the genesis document to the members of epoch 2, and
 // then checks the two signatures.
-//
-// The other files of this folder:
-//   epochs-file.ts    a file with epoch proofs alone
-//   file-proofs.ts    the epoch proofs at the start of a chain file or an evidence file
-//   chain-records.ts  the records of a chain file
-//   testimony.ts      reads a chain file for an audit
-//   offences.ts       a sentence for each offence
 
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';

@@ -20,6 +20,9 @@ const PREFIX_BYTES = 16 + 32;
 /** Enough for a few thousand epochs of a large network. */
 export const EPOCHS_FILE_BYTES_MAX = 64 << 20;
 
+/** True if these bytes start with the tag of a file of epoch proofs. */
+export const isEpochsFile = (start: Bytes): boolean => equalBytes(start.subarray(0, tag.length), tag);
+
 export function encodeEpochsFile(chainId: Bytes, proofs: readonly Bytes[]): Bytes {
   return concat(tag, chainId, ...proofs.flatMap((proof) => [new LayoutWriter(4).u32(proof.length).done(), proof]));
 }
@@ -36,7 +39,7 @@ export function decodeEpochsFile(
   chain = new EpochChain({ genesis, crypto: native }),
 ): EpochChain | EpochsFileProblem {
   const malformed = (problem: string): EpochsFileProblem => ({ refused: 'epochs-file-malformed', problem });
-  if (bytes.length < PREFIX_BYTES || !equalBytes(bytes.subarray(0, 16), tag)) return malformed('not a file of epochs');
+  if (bytes.length < PREFIX_BYTES || !isEpochsFile(bytes)) return malformed('not a file of epochs');
   if (!equalBytes(bytes.subarray(16, PREFIX_BYTES), genesis.chainId))
     return { refused: 'epochs-file-other-chain', problem: 'of another chain than the genesis document' };
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);

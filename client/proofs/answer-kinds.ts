@@ -1,0 +1,103 @@
+// The part of `verifyProof` for proofs about an application's state, such as the outcomes of transactions, the value of
+// a key, or an account of the EVM.
+//
+// Such a proof has a state hash that a quorum has signed, and a Merkle path from that hash to the answer. The files in
+// client/ledger/ verify both; this file chooses the verifier and words the result. The file's own description of its
+// question is untrusted, and only selects the verifier. The result is made from the values that the verifier returns.
+//
+// To add a kind, write a function like `valueFacts`, and give it a line in `answerFacts`. Every tool then accepts it.
+
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { ClientError } from '../errors.ts';
+import { type KnownHistory, verifyState } from '../ledger/certified-state.ts';
+import { OWN_PATHS } from '../ledger/outcome-log.ts';
+import { type ProvenOutcome, verifyOutcomesProof } from '../ledger/proven-outcome.ts';
+import { verifyValueProof } from '../ledger/proven-value.ts';
+import { bytesOf, type CertifiedAnswer } from '../ledger/state-statement.ts';
+import { describeOutcome, safeJson } from './words.ts';
+
+interface Answer {
+  readonly text: string;
+  readonly document: Bytes;
+  readonly known: KnownHistory;
+}
+
+/**
+ * Verifies the answer, and returns what it proves: `lines` for people, and `fields` for programs.
+ * @throws ClientError
+ */
+export async function answerFacts({ path, data }: CertifiedAnswer, genesis: Genesis, answer: Answer) {
+  // A file that shows outcomes must prove them.
+  if ('outcomes' in JSON.parse(answer.text)) return outcomeFacts(answer);
+  if (genesis.initial.app?.name === 'evm') return accountFacts(answer);
+  if (path === OWN_PATHS.outcome || path === OWN_PATHS.outcomes) return outcomeFacts(answer);
+  if (path === 'state') return valueFacts(new TextDecoder().decode(bytesOf(data)), answer);
+  return stateFacts(answer);
+}
+
+/** The answer of any other application proves only the application hash. */
+function stateFacts({ text, document, known }: Answer) {
+  const { height, hash, epoch, trust } = verifyState(text, document, known);
+  return {
+    lines: [
+      `only the application hash ${toHex(hash)} after block ${height},`,
+      "NOT the value in this file, which only the application's own verifier can check against that hash,",
+    ],
+    fields: { kind: 'state' as const, epoch, trust, height, hash: toHex(hash) },
+  };
+}
+
+function subjectOf({ transaction, timer }: ProvenOutcome): string {
+  if (transaction) return `the transaction with SHA-256 ${transaction}`;
+  return timer ? `the timer ${safeJson(timer)}` : 'the hook';
+}
+
+function outcomeFacts({ text, document, known }: Answer) {
+  const outcomes = verifyOutcomesProof(text, document, known);
+  if (outcomes[0] === undefined) throw new ClientError('outcome-unproven', { because: 'it holds no outcome' });
+
+  const lines = outcomes.map((each) => `${subjectOf(each)} in block ${each.height}: ${describeOutcome(each)},`);
+  return { lines, fields: { kind: 'outcomes' as const, epoch: outcomes[0].epoch, trust: outcomes[0].trust, outcomes } };
+}
+
+function valueFacts(key: string, { text, document, known }: Answer) {
+  const { value, height, time, epoch, trust } = verifyValueProof(text, document, key, known);
+  const holds = value === undefined ? 'is absent' : `holds ${safeJson(value)}`;
+  return {
+    lines: [`the key ${safeJson(key)} ${holds} after block ${height} of ${new Date(time).toISOString()},`],
+    fields: { kind: 'value' as const, epoch, trust, height, time, key, value },
+  };
+}
+
+/** [DRV-8] Verifies the proof of an EVM account and its storage slots, and describes them. */
+async function accountFacts({ text, document, known }: Answer) {
+  const { verifyAccountProof } = await import('../ledger/evm.ts');
+  const proven = await verifyAccountProof(text, document, null, known);
+  const { address, balance, nonce, blockNumber, timestamp, height, epoch, trust } = proven;
+  const word = (value: bigint) => `0x${value.toString(16)}`;
+  const slots = [...proven.storage].map(([slot, value]) => [word(slot), word(value)]);
+  const blockHash = `0x${toHex(proven.hash)}`;
+  const codeHash = `0x${toHex(proven.codeHash)}`;
+  return {
+    lines: [
+      `the account ${address} has ${balance} wei and the nonce ${nonce},`,
+      ...slots.map(([slot, value]) => `its slot ${slot} holds ${value},`),
+      `in EVM block ${blockNumber} ${blockHash} of ${new Date(1_000 * timestamp).toISOString()},`,
+    ],
+    fields: {
+      kind: 'account' as const,
+      height,
+      epoch,
+      trust,
+      blockNumber,
+      blockHash,
+      timestamp,
+      address,
+      balance: String(balance),
+      nonce: String(nonce),
+      codeHash,
+      storage: Object.fromEntries(slots),
+    },
+  };
+}

@@ -1,0 +1,160 @@
+// Reads a chain file: a range of decided blocks that proves itself against the genesis document. `synod
+// export` writes the file. `verify`, `audit`, `recover draft` and `app check` read it.
+//
+// The format is a stream, so memory does not grow with the number of blocks:
+//   prefix   a tag of 16 bytes, then the chain id (32 bytes)
+//   records  each has one byte for its type, three bytes for its length, and its content:
+//            first the epoch proofs that the first block needs, then one record for each block
+//
+// The reader trusts nothing in the file:
+//   - A block is yielded only after a quorum's certificate covers it, directly or through the hashes of later blocks.
+//   - Every block must have its body. Headers alone would verify, and an archive without transactions would pass.
+//   - If the last block's epoch is known to have ended, the file must show that this block lies below that end. The
+//     keys of an ended epoch may have leaked, so their signatures alone prove nothing (WIRE-41).
+// The last rule is checked at the end of the file. So a caller must read to the end before it trusts any block.
+//
+// Example: a file has the blocks 1,000 to 2,000, and block 1,000 is in epoch 2. The file begins with the proofs that
+// ended the epochs 0 and 1, from which the reader computes the members of epoch 2. If block 1,500 ends epoch 2, the
+// reader learns the next members from that block.
+
+import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import { asEpoch, asHeight } from '../../protocol/base/types.ts';
+import { type BlockHeader, decodeHeader } from '../../protocol/chain/block.ts';
+import { FRAME_BYTES_MAX, type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import { ChainVerifier, EpochChain, type ProvenBlock } from '../../protocol/verify/verify.ts';
+import { decodePayload, isRefusal, LINKS_MAX } from '../../protocol/wire/codec.ts';
+import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
+import { CHAIN_TAG, SORTS } from './chain-records.ts';
+import { LeadingProofs } from './file-proofs.ts';
+
+const CHAIN_ID_BYTES = 32;
+const PREFIX_BYTES = CHAIN_TAG.length + CHAIN_ID_BYTES;
+/** One byte for the type of a record, and three for its length. */
+const RECORD_HEAD_BYTES = 4;
+const RECORD_BYTES_MAX = { block: FRAME_BYTES_MAX, proof: EPOCH_PROOF_BYTES_MAX } as const;
+
+/** The bytes of a file, in order. */
+export type Chunks = AsyncIterable<Bytes> | Iterable<Bytes>;
+
+/** True if a file with these first bytes claims to be a chain file. */
+export const isChainFile = (start: Bytes): boolean => equalBytes(start.subarray(0, CHAIN_TAG.length), CHAIN_TAG);
+
+/** Codes: `chain-file-malformed`, `chain-file-other-chain`, and those of epoch proofs and of following. */
+export interface ChainFileProblem {
+  readonly refused: string;
+  readonly problem: string;
+}
+
+/** Creates the verifier for a file when its first block is read. */
+export type OpenVerifier = (
+  epochs: EpochChain,
+  first: BlockHeader,
+) => Pick<ChainVerifier, 'feed' | 'pending' | 'lacksInclusion'>;
+
+/**
+ * Yields the blocks in order, and a final problem if it stops early. [WIRE-41] Nothing is proven until the file ends
+ * without a problem. In an ended epoch, the last blocks may show that the first ones are forged.
+ * @param epochs receives the epochs that the file proves
+ */
+export async function* readChain(
+  chunks: Chunks,
+  genesis: Genesis,
+  epochs: EpochChain = new EpochChain({ genesis, crypto: native }),
+  open: OpenVerifier = verifierFrom,
+): AsyncGenerator<ProvenBlock | ChainFileProblem> {
+  const malformed = (problem: string): ChainFileProblem => ({ refused: 'chain-file-malformed', problem });
+  // The epoch is not known yet. The verifier enforces its limits.
+  const context = { sha256: native.sha256, parameters: storedParameters };
+  const proofs = new LeadingProofs(epochs);
+  let verifier: ReturnType<OpenVerifier> | undefined;
+  let height = 0;
+  for await (const record of records(chunks)) {
+    if ('problem' in record) return yield malformed(`${record.problem} after block ${height}`);
+    if (record.first) {
+      if (!isChainFile(record.bytes)) return yield malformed('not a chain file');
+      if (equalBytes(record.bytes.subarray(CHAIN_TAG.length), genesis.chainId)) continue;
+      return yield {
+        refused: 'chain-file-other-chain',
+        problem: 'the file and the genesis document belong to different chains',
+      };
+    }
+    if (record.sort === 'proof') {
+      if (verifier !== undefined) return yield malformed(`an epoch proof after block ${height}`);
+      const problem = proofs.take(record.bytes);
+      if (problem !== null) return yield problem;
+      continue;
+    }
+    const message = decodePayload('follow-blocks', record.bytes, context);
+    if (isRefusal(message)) return yield malformed(`${message.refused} ${message.field} after block ${height}`);
+    const block = message.kind === 'follow-blocks' && message.blocks.length === 1 ? message.blocks[0] : undefined;
+    const header = block === undefined ? undefined : decodeHeader(block.headerBytes);
+    if (block === undefined || header === undefined) return yield malformed(`not one block after block ${height}`);
+    // Headers alone would verify, so an archive without its transactions would pass.
+    if (block.bundles === null) return yield malformed(`a block without its body after block ${height}`);
+    // An audit also reads forged files that begin with genuine epoch proofs.
+    const isNeeded =
+      proofs.count === 0 ||
+      proofs.count === header.epoch ||
+      (proofs.count > header.epoch && isRecovered(epochs, proofs));
+    if (verifier === undefined && open === verifierFrom && !isNeeded)
+      return yield malformed(`${proofs.count} epoch proofs before a block of epoch ${header.epoch}`);
+    verifier ??= open(epochs, header);
+    const proven = verifier.feed(block);
+    if ('refused' in proven) return yield { ...proven, problem: `${proven.field} at block ${header.height}` };
+    height = header.height;
+    yield* proven;
+  }
+  if (verifier === undefined) yield malformed('no block in it');
+  else if (verifier.pending > 0) yield malformed(`the last ${verifier.pending} blocks have no certificate`);
+  else if (verifier.lacksInclusion)
+    yield { refused: 'inclusion-unproven', problem: `block ${height} is of an epoch that has ended since` };
+}
+
+/** [WIRE-37] True if the last epoch proof is a recovery, which no block proves. */
+const isRecovered = (epochs: EpochChain, { count }: LeadingProofs): boolean =>
+  epochs.endOf(asEpoch(count - 1))?.recovery !== undefined;
+
+/**
+ * Returns the verifier for a file that begins with this header. From height 1 on, the chain must extend the genesis
+ * block. A file that begins later is trusted by its first certificate, whose epoch must be known.
+ */
+function verifierFrom(epochs: EpochChain, header: BlockHeader): ChainVerifier {
+  const initial = epochs.at(asEpoch(0))!; // always known
+  const { parameters } = epochs.at(header.epoch) ?? initial;
+  const trusted = header.height <= 1 ? initial.start : { height: asHeight(header.height - 1), hash: header.parent };
+  const signers = epochs.signersOf(header.epoch) ?? epochs.signersOf(asEpoch(0))!; // as above
+  return new ChainVerifier({ ...signers, parameters, trusted, pendingMax: LINKS_MAX, epochs, inclusionLater: true });
+}
+
+type Record =
+  | { readonly first: boolean; readonly sort: keyof typeof SORTS; readonly bytes: Bytes }
+  | { readonly problem: string };
+
+function sortOf(byte: number): keyof typeof SORTS | undefined {
+  if (byte === SORTS.block) return 'block';
+  return byte === SORTS.proof ? 'proof' : undefined;
+}
+
+async function* records(chunks: Chunks): AsyncGenerator<Record> {
+  let held: Bytes = new Uint8Array(0);
+  let first = true;
+  for await (const chunk of chunks) {
+    held = concat(held, chunk);
+    for (;;) {
+      if (first && held.length < PREFIX_BYTES) break;
+      if (!first && held.length < RECORD_HEAD_BYTES) break;
+      const start = first ? 0 : RECORD_HEAD_BYTES;
+      const sort = first ? 'block' : sortOf(held[0]!); // four bytes are here
+      const length = first ? PREFIX_BYTES : new DataView(held.buffer, held.byteOffset).getUint32(0) % 2 ** 24;
+      if (sort === undefined) return yield { problem: 'a record of an unknown type' };
+      if (length > RECORD_BYTES_MAX[sort]) return yield { problem: `a record of ${length} bytes` };
+      if (held.length < start + length) break;
+      // A copy: proven blocks must not pin the chunk.
+      yield { first, sort, bytes: Uint8Array.from(held.subarray(start, start + length)) };
+      held = held.subarray(start + length);
+      first = false;
+    }
+  }
+  if (held.length > 0) yield { problem: 'it ends in the middle of a record' };
+}

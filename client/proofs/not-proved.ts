@@ -1,0 +1,28 @@
+// The error of a proof that fails, with what its holder should do. Every tool shows the same remedy for a reason.
+
+import { ClientError } from '../errors.ts';
+
+const unknownEpoch =
+  'It is of an epoch that it does not prove: give --epochs (GET /v1/epochs at the HTTP API of a replica).';
+const otherHistory =
+  'Do not trust it. It was signed with keys of an epoch that has ended, and is not in the history that ended it.';
+
+const remedies: Readonly<Record<string, string>> = {
+  'certificate-epoch': unknownEpoch,
+  'evidence-epoch': unknownEpoch,
+  'state-uncertified':
+    'Do not trust it. If it lacks its epoch proofs, give --epochs. If its epoch has ended, fetch the proof again.',
+  'certificate-span': otherHistory,
+  'epoch-fork': otherHistory,
+  'rules-unknown': 'The chain has switched to rules that this version does not know. Verify with a later version.',
+  'recovery-unknown':
+    'A quorum of this network had lost its memory, and its operators have recovered it. Ask them for the hash of the recovery, and give it with --recovery.',
+  'inclusion-unproven':
+    'Its epoch has ended since it was made, and old signatures alone prove nothing. Complete a receipt with --complete --network DIR; export a chain file again.',
+};
+
+/** Returns the error `proof-invalid`. `reason` is a stable code, and `at` names the part of the file that failed. */
+export function notProved(reason: string, at = ''): ClientError {
+  const remedy = remedies[reason] ?? 'Do not trust it. Is this the genesis document of the right network?';
+  return new ClientError('proof-invalid', { reason, at, remedy });
+}

@@ -1,0 +1,67 @@
+// Verifies a block in the JSON form of `GET /v1/blocks/{height}`, for the explorer and for a saved answer.
+// The certificate proves the header's bytes, and the header's hashes prove the bundles. The answer also repeats the
+// header as an object for people to read. That object is ignored, and the result comes from the proved bytes alone.
+
+import * as z from 'zod';
+import { fromBase64 } from '../../crypto/base64.ts';
+import { equalBytes, fromHex } from '../../crypto/bytes.ts';
+import { native as crypto } from '../../crypto/native.ts';
+import { asEpoch, asHeight } from '../../protocol/base/types.ts';
+import type { SignedBundle } from '../../protocol/chain/bundle.ts';
+import { type Genesis, storedParameters } from '../../protocol/chain/genesis.ts';
+import { bodyMarks } from '../../protocol/chain/transaction-tree.ts';
+import { certificateOf, type EpochChain, verifyDecided } from '../../protocol/verify/verify.ts';
+import { inclusionOf, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
+import { decodeBundle } from '../../protocol/wire/codec.ts';
+import { encodeBundlePayload } from '../../protocol/wire/encode-bundle.ts';
+import { bytesOf, hexSchema } from '../ledger/state-statement.ts';
+
+const { links, certificate, inclusion } = receiptSchema.shape;
+export const headedSchema = z.object({ headerBytes: hexSchema, links: links.default([]), certificate, inclusion });
+const count = z.int().min(0);
+const bundleSchema = z.object({
+  client: hexSchema.length(64),
+  session: count,
+  sequence: count.min(1),
+  validUntil: count,
+  signature: hexSchema.length(128),
+  transactions: z.array(z.string().min(2)).min(1),
+});
+export const blockSchema = headedSchema.extend({
+  encoding: z.enum(['hex', 'base64']).default('hex'),
+  bundles: z.array(bundleSchema),
+});
+
+/** Returns the header if it is decided, or a refusal of `verifyDecided`. */
+export function verifyServedHeader(form: z.output<typeof headedSchema>, genesis: Genesis, epochs: EpochChain) {
+  const streamed = {
+    headerBytes: bytesOf(form.headerBytes),
+    links: form.links.map(bytesOf),
+    certificate: certificateOf(form, epochs.at(asEpoch(form.certificate.epoch)) ?? genesis.initial),
+    inclusion: form.inclusion === undefined ? null : inclusionOf(form.inclusion),
+  };
+  const decided = verifyDecided(streamed, { genesis, crypto, epochs });
+  return 'refused' in decided ? decided : { streamed, ...decided };
+}
+
+/** Returns the header and the bundles if the block is decided. Otherwise returns a refusal. */
+export function verifyServedBlock(form: z.output<typeof blockSchema>, genesis: Genesis, epochs: EpochChain) {
+  const decided = verifyServedHeader(form, genesis, epochs);
+  if ('refused' in decided) return decided;
+  const mismatch = { refused: 'block-body-mismatch', field: 'bundles' } as const;
+  const context = { sha256: crypto.sha256, parameters: storedParameters };
+  const bundles: SignedBundle[] = [];
+  for (const { client, validUntil, signature, transactions: texts, ...numbers } of form.bundles) {
+    const transactions = texts.map(form.encoding === 'hex' ? fromHex : fromBase64);
+    if (!transactions.every((bytes) => bytes !== undefined)) return mismatch;
+    const parts = { client: bytesOf(client), validUntil: asHeight(validUntil), transactions };
+    const payload = encodeBundlePayload({ ...numbers, ...parts });
+    const bundle = decodeBundle({ payload, signature: bytesOf(signature) }, context);
+    if ('refused' in bundle) return bundle;
+    bundles.push(bundle);
+  }
+  const { bodyHash, transactionRoot } = bodyMarks(crypto.sha256, bundles);
+  const { header } = decided;
+  const isItsBody = equalBytes(bodyHash, header.bodyHash) && equalBytes(transactionRoot, header.transactionRoot);
+  return isItsBody ? { ...decided, bundles } : mismatch;
+}
