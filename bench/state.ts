@@ -20,15 +20,18 @@ import { median } from './harness/histogram.ts';
 const [script = '', count = '1000000', part, folder = ''] = process.argv.slice(1);
 const keys = Number(count);
 const chainId = new Uint8Array(32);
+const BLOCKS = 200;
 const FILL_KEYS = 200_000;
 
 /** Writes its accounts in `begin`, so that no signature or outcome counts in the times. */
 class Accounts extends Ledger {
   ids: readonly number[] = [];
+  /** With a suffix, each write adds a key next to its account. */
+  suffix = '';
 
   override begin({ height }: OrderedBlock): void {
     for (const id of this.ids)
-      this.state.set(`account/${id.toString(16).padStart(64, '0')}`, { balance: height, nonce: id });
+      this.state.set(`account/${id.toString(16).padStart(64, '0')}${this.suffix}`, { balance: height, nonce: id });
   }
 
   apply(): void {}
@@ -56,8 +59,21 @@ const peak = () => (process.resourceUsage().maxRSS / 1024).toFixed(0);
 async function measure(): Promise<string[][]> {
   const { state, writeAny } = opened('state');
   const rows = [['start, with that of Node, ms', performance.now().toFixed(0)]];
-  for (const size of [1, 500])
-    rows.push([`block of ${size} writes, ms`, summary(Array.from({ length: 200 }, () => writeAny(size)))]);
+  for (const [size, kind] of [
+    [1, 'updates'],
+    [500, 'updates'],
+    [500, 'inserts'],
+  ] as const) {
+    const before = process.cpuUsage();
+    const times = Array.from({ length: BLOCKS }, (_, block) => {
+      state.suffix = kind === 'inserts' ? `/${block}` : '';
+      return writeAny(size);
+    });
+    const { user, system } = process.cpuUsage(before);
+    const processor = ((user + system) / 1000 / BLOCKS).toFixed(2);
+    rows.push([`block of ${size} ${kind}, ms`, `${summary(times)}, processor ${processor}`]);
+  }
+  state.suffix = '';
   let began = performance.now();
   const snapshot = await state.snapshots.take();
   rows.push(['taking a snapshot, ms', (performance.now() - began).toFixed(0)]);
