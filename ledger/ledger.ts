@@ -10,6 +10,7 @@
 // Invariants:
 //   - A signed transaction has at most one outcome, because only the copy that uses the nonce gets one.
 //   - An exception that every member gets alike becomes the refusal `app-threw`, so no transaction can halt the chain.
+//   - Nothing is cut short. A transaction that passes a limit is refused with a code that names the limit.
 //   - An error that another host might not have, such as a full disk or stack, stops the application instead.
 //     Treating that error as a refusal would give this member another hash than the others.
 //
@@ -27,7 +28,7 @@ import { type OutcomeLine, transactionHash } from './archive.ts';
 import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
 import { checkedText, NONCES, State, TIMERS } from './state.ts';
 import { misused, type StateContext, Store } from './store.ts';
-import { flawOf, isLocalFault, LEDGER_LIMITS } from './values.ts';
+import { flawOf, isLocalFault, LEDGER_LIMITS, refusalFor, TOO_DEEP } from './values.ts';
 
 /** Nothing, or `applied`, means applied without a value. A refusal's code has 1 to 64 characters of printable ASCII. */
 // biome-ignore lint/suspicious/noConfusingVoidType: a method may end without `return`
@@ -95,13 +96,15 @@ export abstract class Ledger<Value = unknown> implements Application {
    * [OUT-5] Sets a timer for a time in milliseconds since 1970. Timers run by time, then by name. A repeated call
    * changes nothing.
    *
-   * @throws {@link ClientError} `state-misused` if the name is too long, the time is no whole number from 0 on, the
-   *   class has no method `timer`, or no block and no `init` is running.
+   * @throws {@link ClientError} `limit-passed` if the name has more than 233 characters.
+   * @throws {@link ClientError} `state-misused` if the time is no whole number from 0 on, the class has no method
+   *   `timer`, or no block and no `init` is running.
    */
   schedule(name: string, time: number): void {
     const key = `${TIMERS}${String(time).padStart(TIME_DIGITS, '0')}/${name}`;
-    if (typeof name !== 'string' || key.length > LEDGER_LIMITS.keyChars || !Number.isSafeInteger(time) || time < 0)
-      throw misused('schedule a short name for a whole number of milliseconds');
+    if (typeof name !== 'string' || !Number.isSafeInteger(time) || time < 0)
+      throw misused('schedule a name for a whole number of milliseconds');
+    if (key.length > LEDGER_LIMITS.keyChars) throw this.#store.pass('keyChars');
     if (this.timer === undefined) throw misused('write the method timer');
     this.#store.write(key, 'true');
   }
@@ -194,10 +197,11 @@ export abstract class Ledger<Value = unknown> implements Application {
     const next = Number(store.parts.map.get(key) ?? 0);
     if (nonce !== next) return { refused: typeof nonce === 'number' && nonce < next ? 'nonce-used' : 'nonce-wrong' };
     store.write(key, String(next + 1));
-    const isValid = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY) === null;
-    const judged = isValid
-      ? this.#guarded(block, traced, () => this.#judged(this.apply(signed, block)))
-      : { refused: 'malformed' };
+    const flaw = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY);
+    const judged =
+      flaw === null
+        ? this.#guarded(block, traced, () => this.#judged(this.apply(signed, block)))
+        : { refused: flaw === TOO_DEEP ? refusalFor('bodyDepth') : 'malformed' };
     const hash = transactionHash(transaction);
     const line = this.#settle(`{"height":${block.height},"transaction":"${hash}"`, judged, 1, traced);
     outcomes.push({ line, position, hash });
@@ -213,15 +217,20 @@ export abstract class Ledger<Value = unknown> implements Application {
   }
 
   /**
-   * [MAP-7] Returns the result of `work`, or the refusal `app-threw`. Rethrows an error that another host might not
-   * have.
-   * The message of an error may differ between versions of Node, so every error has the same code.
+   * [MAP-7] Returns the result of `work`, or the refusal for a passed limit, or the refusal `app-threw`.
+   * Rethrows an error that another host might not have.
+   * The message of an error may differ between versions of Node, so every other error has the same code.
    */
   #guarded<Value>(block: OrderedBlock, traced: TracedStep, work: () => Value): Value | Refusal {
     try {
-      return work();
+      const value = work();
+      this.#store.throwCaught();
+      return value;
     } catch (error) {
       if (isLocalFault(error) || this.#store.fault !== undefined) throw this.#store.fault ?? error;
+      const { passed } = this.#store;
+      this.#store.passed = undefined;
+      if (passed !== undefined) return { refused: passed.refused };
       traced.error = error instanceof Error ? String(error.stack) : 'a value that is no Error';
       // One line for each block, because strangers choose how often this happens.
       if (this.#loggedHeight < block.height && this.#store.parts.chain.trace === undefined)
@@ -236,10 +245,12 @@ export abstract class Ledger<Value = unknown> implements Application {
     if (effect === undefined || effect === 'applied') return '{}';
     if (effect instanceof Promise) this.#store.fault ??= misused('no method of a Ledger may be async');
     const { refused, value, events } = Object(effect);
-    if (typeof refused === 'string' && /^[ -~]{1,64}$/.test(refused)) return { refused };
+    if (typeof refused === 'string' && refused.length > LEDGER_LIMITS.refusalChars)
+      throw this.#store.pass('refusalChars');
+    if (typeof refused === 'string' && /^[ -~]+$/.test(refused)) return { refused };
     const isKnown =
       typeof effect === 'object' && Object.keys(effect ?? [0]).every((name) => name === 'value' || name === 'events');
     if (!isKnown || !Array.isArray(events ?? [])) throw misused('return nothing, { refused } or { value, events }');
-    return checkedText(this.#store, { value, events }, LEDGER_LIMITS.outcomeChars);
+    return checkedText(this.#store, { value, events }, 'outcomeChars');
   }
 }

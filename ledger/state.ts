@@ -2,23 +2,20 @@
 // See docs/reference/ledger.md. This class checks keys and values, and store.ts keeps them.
 // Values are stored as text, and `get` returns a copy. So changing an object changes nothing until `set` is called.
 // A failure of the database is also recorded in the store, so that the block fails even if the ledger catches the
-// error.
+// error. A passed limit is recorded too, so that the transaction is refused.
 
 import { ClientError } from '../client/errors.ts';
+import { type KeyRange, keyRangeSchema } from '../client/ledger/list-page.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import { misused, type Store } from './store.ts';
-import { flawOf, isLocalFault, LEDGER_LIMITS } from './values.ts';
+import { flawOf, isLocalFault, LEDGER_LIMITS, TOO_DEEP, TOO_LARGE } from './values.ts';
 
 export const NONCES = 'nonce/';
 export const TIMERS = 'timer/';
 
-export interface ScanRange {
-  /** Default: every key. */
-  readonly prefix?: string;
-  /** Only keys after this one. Give the last key of one scan to get the next entries. */
-  readonly after?: string;
-  /** 1 to 1,000 entries. Default: 100. */
-  readonly limit?: number;
+export interface ScanRange extends KeyRange {
+  /** Only the first 1 to 1,000 entries. Default: all entries, of which there must be no more than 1,000. */
+  readonly limit?: number | undefined;
 }
 
 /**
@@ -71,20 +68,21 @@ export class State<Value = unknown> {
   /**
    * Stores a copy of the value.
    *
-   * @throws {@link ClientError} `value-invalid` if the value is not plain JSON, or the key or the value is beyond
-   *   {@link LEDGER_LIMITS}. Only `init` and `begin` may write keys that begin with `nonce/` or `timer/`.
+   * @throws {@link ClientError} `limit-passed` if the key or the value is beyond {@link LEDGER_LIMITS}.
+   * @throws {@link ClientError} `value-invalid` if the value is not plain JSON. Only `init` and `begin` may write keys
+   *   that begin with `nonce/` or `timer/`.
    * @throws {@link ClientError} `state-misused` if the key is no string, or no block and no `init` is running; or
    *   `state-damaged`.
    */
   set(key: string, value: Value): void {
     this.#checkKey(key);
-    this.#store.write(key, checkedText(this.#store, value, LEDGER_LIMITS.valueChars));
+    this.#store.write(key, checkedText(this.#store, value, 'valueChars'));
   }
 
   /**
    * Removes the key, if it is present.
    *
-   * @throws {@link ClientError} `value-invalid`, `state-misused` or `state-damaged`, as {@link State.set} does.
+   * @throws {@link ClientError} with a code of {@link State.set}.
    */
   delete(key: string): void {
     this.#checkKey(key);
@@ -92,21 +90,26 @@ export class State<Value = unknown> {
   }
 
   /**
-   * Returns entries in the order of their keys' code points, with the writes of the current block.
+   * [MAP-6] Returns the entries of a range in the order of their keys' code points, with the writes of the current
+   * block. The result lacks an entry of the range only if you have given a `limit`.
    *
+   * @throws {@link ClientError} `limit-passed` if `limit`, or without it the range, has more than 1,000 entries.
    * @throws {@link ClientError} `state-misused` if the range is malformed, or `state-damaged`.
    */
-  scan({ prefix = '', after, limit = 100 }: ScanRange = {}): [key: string, value: Value][] {
-    const isCounted = Number.isInteger(limit) && limit >= 1 && limit <= LEDGER_LIMITS.scanEntries;
-    if (
-      !isCounted ||
-      typeof prefix !== 'string' ||
-      /[\ud800-\udbff]$/.test(prefix) ||
-      typeof (after ?? '') !== 'string'
-    )
-      throw misused(`scan with strings, and with a limit from 1 to ${LEDGER_LIMITS.scanEntries}`);
+  scan({ limit, ...range }: ScanRange = {}): [key: string, value: Value][] {
+    const { scanEntries } = LEDGER_LIMITS;
+    if (!keyRangeSchema.safeParse(range).success || (limit !== undefined && !(Number.isInteger(limit) && limit >= 1)))
+      throw misused('scan with the strings prefix, from, to and after, and with a limit of 1 or more');
+    if ((limit ?? 0) > scanEntries) throw this.#store.pass('scanEntries');
+    const entries = this.#entries(range, limit ?? scanEntries + 1);
+    if (entries.length > scanEntries) throw this.#store.pass('scanEntries');
+    return entries;
+  }
+
+  #entries(range: KeyRange, limit: number): [key: string, value: Value][] {
     try {
-      return this.#store.parts.map.scan({ prefix, after }, limit).map(([key, text]) => [key, JSON.parse(text)]);
+      this.#store.trim();
+      return this.#store.parts.map.scan(range, limit).map(([key, text]) => [key, JSON.parse(text)]);
     } catch (error) {
       this.#store.fault ??= error;
       throw error;
@@ -115,22 +118,23 @@ export class State<Value = unknown> {
 
   #checkKey(key: string): void {
     if (typeof key !== 'string') throw misused('write only string keys');
-    if (key.length > LEDGER_LIMITS.keyChars)
-      throw new ClientError('value-invalid', { problem: `a key of more than ${LEDGER_LIMITS.keyChars} characters` });
+    if (key.length > LEDGER_LIMITS.keyChars) throw this.#store.pass('keyChars');
     // [OUT-1] A transaction that could reset a nonce could get two outcomes.
     if (!this.#store.isInHook && (key.startsWith(NONCES) || key.startsWith(TIMERS)))
       throw new ClientError('value-invalid', { problem: `only init and begin may write ${NONCES} and ${TIMERS}` });
   }
 }
 
-/** [MAP-6] Returns the value as JSON. @throws ClientError value-invalid */
-export function checkedText(store: Store, value: unknown, charsMax: number): string {
+/** [MAP-6] Returns the value as JSON. @throws ClientError value-invalid, limit-passed */
+export function checkedText(store: Store, value: unknown, limit: 'valueChars' | 'outcomeChars'): string {
+  const charsMax = LEDGER_LIMITS[limit];
   if (Number.isSafeInteger(value)) return String(value);
   try {
     const problem = flawOf(value, LEDGER_LIMITS.valueDepth, charsMax);
     const text = problem === null ? JSON.stringify(value) : '';
     if (problem === null && text.length <= charsMax) return text;
-    throw new ClientError('value-invalid', { problem: problem ?? `more than ${charsMax} characters` });
+    if (problem === null || problem === TOO_LARGE) throw store.pass(limit);
+    throw problem === TOO_DEEP ? store.pass('valueDepth') : new ClientError('value-invalid', { problem });
   } catch (error) {
     // If the stack is full, even the call below throws, and the fault stays.
     const before = store.fault;

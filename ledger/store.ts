@@ -39,6 +39,7 @@ import { Archive, type OutcomeLine } from './archive.ts';
 import { StateCopy } from './copy.ts';
 import { type Database, openSqlite, statementsOf } from './sqlite.ts';
 import { parseLine, StoredMap } from './stored-map.ts';
+import { LEDGER_LIMITS, type Limit, refusalFor } from './values.ts';
 
 export type StateContext = ChainFacts & Partial<AppContext>;
 
@@ -74,6 +75,8 @@ export class Store {
    * It ends the step, even if the ledger has caught it.
    */
   fault: unknown;
+  /** [MAP-6] The first limit that the current step has passed. It decides the step, even if the ledger catches it. */
+  passed: { readonly refused: string; readonly error: ClientError } | undefined;
   height = 0;
   #opened: ReturnType<typeof openParts> | undefined;
   #hash: Bytes = new Uint8Array(32);
@@ -135,6 +138,13 @@ export class Store {
     }
   }
 
+  /** Notes that the step has passed the limit, and returns the error to throw. */
+  pass(limit: Limit): ClientError {
+    const error = new ClientError('limit-passed', { limit, max: LEDGER_LIMITS[limit] });
+    this.passed ??= { refused: refusalFor(limit), error };
+    return error;
+  }
+
   /** Runs one transaction, named by its position, or one hook or timer. */
   step<Value>(name: number | string, work: (traced: TracedStep) => Value): Value {
     const { chain, map } = this.parts;
@@ -142,11 +152,18 @@ export class Store {
     const traced: TracedStep = { name };
     this.#undo = [];
     this.fault = undefined;
+    this.passed = undefined;
     const value = work(traced);
-    if (this.fault !== undefined) throw this.fault;
+    this.throwCaught();
     this.#traced?.push({ ...traced, writes: this.#undo.map(([key]) => [key, map.get(key) ?? null]) });
     this.#undo = null;
     return value;
+  }
+
+  /** Throws the fault or the passed limit that the ledger has caught, if there is one. */
+  throwCaught(): void {
+    if (this.fault !== undefined) throw this.fault;
+    if (this.passed !== undefined) throw this.passed.error;
   }
 
   /** Takes back the writes of this step, except the first few. */

@@ -250,8 +250,11 @@ export class StoredMap {
 
   /** Makes a cleared map an empty one. */
   create(): void {
-    this.load([[SENTINEL, SENTINEL_TEXT]]);
-    this.hashLoaded(255);
+    const sentinel = this.#cache(SENTINEL, undefined, undefined);
+    sentinel.next = NO_HASH;
+    this.#change(sentinel, SENTINEL_TEXT);
+    this.#hash();
+    this.flush();
   }
 
   /**
@@ -288,8 +291,8 @@ export class StoredMap {
   }
 
   #putLeaves(leaves: readonly Bytes[]): void {
-    const parts: Bytes[][] = [];
-    for (const leaf of leaves) (parts[leaf[0]!] ??= []).push(leaf);
+    const parts = Array.from({ length: 256 }, (): Bytes[] => []);
+    for (const leaf of leaves) parts[leaf[0]!]!.push(leaf);
     this.#loads += 1;
     parts.forEach((own, part) => {
       this.#sql.putLeaves.run(part * PART_ROWS + this.#loads, concat(...own));

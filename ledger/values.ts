@@ -3,7 +3,11 @@
 // would overflow the stack at a depth that differs between hosts. So each check here has a fixed limit, far below any
 // stack. `isLocalFault` recognises the errors that still depend on the host, which must never become a refusal.
 
-/** Sizes count UTF-16 units, like `length`. A value's size is that of its JSON. */
+/**
+ * Sizes count UTF-16 units, like `length`. A value's size is that of its JSON.
+ * A transaction or timer that passes a limit is refused with a code that names it: `keyChars` gives `limit-key-chars`.
+ * Catching the error does not change that.
+ */
 export const LEDGER_LIMITS = {
   keyChars: 256,
   valueChars: 65_536,
@@ -12,15 +16,25 @@ export const LEDGER_LIMITS = {
   bodyDepth: 32,
   /** For the `value` and the `events` of one outcome, together. */
   outcomeChars: 4_096,
+  /** For the code of a refusal. */
+  refusalChars: 64,
   scanEntries: 1_000,
+  /** This one refuses nothing: the other timers that are due run in the next blocks. */
   timersPerBlock: 100,
 } as const;
+
+export type Limit = keyof typeof LEDGER_LIMITS;
+
+export const refusalFor = (limit: Limit): string => `limit-${limit.replace(/[A-Z]/g, '-$&').toLowerCase()}`;
+
+export const TOO_LARGE = 'too large';
+export const TOO_DEEP = 'too deep';
 
 const isPlain = (value: object): boolean =>
   Array.isArray(value) || (Object.getPrototypeOf(value) ?? Object.prototype) === Object.prototype;
 
 /**
- * Returns why JSON would change the value, or why it is too large. Null if it is valid.
+ * Returns why JSON would change the value, or `TOO_LARGE` or `TOO_DEEP`. Null if it is valid.
  * A field that is undefined counts as absent.
  */
 export function flawOf(value: unknown, depthMax: number, charsMax: number): string | null {
@@ -28,12 +42,12 @@ export function flawOf(value: unknown, depthMax: number, charsMax: number): stri
   let chars = 0;
   const visit = (part: unknown, depth: number): string | null => {
     chars += typeof part === 'string' ? 1 + part.length : 1;
-    if (chars > charsMax) return `more than ${charsMax} characters`;
+    if (chars > charsMax) return TOO_LARGE;
     if (part === null || typeof part === 'string' || typeof part === 'boolean') return null;
     if (typeof part === 'number') return Number.isFinite(part) ? null : `${part} is not JSON`;
     if (typeof part !== 'object' || !isPlain(part))
       return `${Object.prototype.toString.call(part).slice(8, -1)} is not JSON`;
-    if (depth === depthMax) return `deeper than ${depthMax} levels`;
+    if (depth === depthMax) return TOO_DEEP;
     const isList = Array.isArray(part);
     if (!isList) for (const name in part) chars += name.length;
     for (const child of isList ? part : Object.values(part)) {

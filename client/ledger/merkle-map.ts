@@ -127,7 +127,8 @@ export class MerkleMap {
 
   /** Returns the number of keys before this one. */
   #rank(key: string): number {
-    let [low, high] = [0, this.#keys.length];
+    let low = 0;
+    let high = this.#keys.length;
     while (low < high) {
       const middle = (low + high) >> 1;
       if (compareKeys(this.#keys[middle]!, key) < 0) low = middle + 1;

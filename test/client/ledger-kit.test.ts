@@ -11,6 +11,7 @@ import Accounts from '../../examples/accounts/ledger.ts';
 import { users } from '../../examples/accounts/users.ts';
 import Auctions, { demoUsers } from '../../examples/auction/ledger.ts';
 import AuditLog from '../../examples/audit-log/ledger.ts';
+import Tickets from '../../examples/tickets/ledger.ts';
 import { openSqlite } from '../../ledger/sqlite.ts';
 import { TestChain } from '../../ledger/test-chain.ts';
 import { BareState } from '../support/bare-state.ts';
@@ -153,4 +154,18 @@ t.test('auction: the house holds the highest bid, and pays the seller at the dea
     demoUsers.map(({ id }) => house.state.get(`money/${id}`)),
     [15, 10, 5],
   );
+});
+
+t.test("tickets: each owner's list follows the seats, and a long list is returned in parts", async (t) => {
+  const sale = new Tickets();
+  const chain = new TestChain(sale);
+  const seatsOf = ({ id }: typeof bob) => sale.state.scan({ prefix: `owner/${id}/` }).map(([key]) => key.slice(-4));
+  for (let seat = 100; seat < 202; seat++) chain.submit(alice, { op: 'take', seat: `A${seat}` });
+  for (const op of ['take', 'give'])
+    t.has(chain.submit(bob, { op, seat: 'A100', to: bob.id }), { refused: 'not-yours' });
+  chain.submit(alice, { op: 'give', seat: 'A150', to: bob.id });
+  t.same([seatsOf(alice).length, seatsOf(bob)], [101, ['A150']]);
+  t.same(chain.submit(alice, { op: 'return-all' })?.value, { returned: 100, hasMore: true });
+  t.same(chain.submit(alice, { op: 'return-all' })?.value, { returned: 1, hasMore: false });
+  t.same(sale.state.scan({ prefix: 'seat/' }), [['seat/A150', bob.id]]);
 });

@@ -273,34 +273,21 @@ t.test('[OUT-3] a transaction is found in an earlier run, before later copies, u
 t.test('[MAP-6] [MAP-7] odd values and exceptions refuse one transaction, and use up its nonce', async (t) => {
   const { ledger } = opener(t).open();
   t.capture(process.stderr, 'write');
-  const shared = Array.from({ length: 60 }).reduce((part) => [part, part], 0);
-  const values = [
-    Number.NaN,
-    new Map(),
-    new Date(0),
-    1n,
-    undefined,
-    [undefined],
-    () => 1,
-    shared,
-    'x'.repeat(65_536),
-    JSON.parse(nested(65)),
-  ];
+  const values = [Number.NaN, new Map(), new Date(0), 1n, undefined, [undefined], () => 1];
   const scripts: Script[] = [
     ...values.map(
       (value): Script =>
         ({ state }) =>
           state.set('a', value),
     ),
-    ({ state }) => state.set('k'.repeat(257), 1),
+    ({ state }) => state.scan({ start: 'a' } as never),
+    ({ state }) => state.scan({ limit: 0 }),
     (_, { name }) => (name as string).toLowerCase(),
     () => new Array(-1),
     () => inflateSync(chainId),
-    ({ state }) => state.set('a', Array(20_000).fill('x'.repeat(40_000))),
     () => 'no-funds',
     () => ({ refuse: 'misspelt' }),
     () => ({ refused: undefined }),
-    () => ({ events: [{ large: 'x'.repeat(4_096) }] }),
   ];
   for (const [nonce, script] of scripts.entries()) {
     ledger.script = (...given) => {
@@ -310,8 +297,77 @@ t.test('[MAP-6] [MAP-7] odd values and exceptions refuse one transaction, and us
     t.same(ledger.execute(blockOf(nonce + 1, [json({ nonce })])).results, [{ refused: 'app-threw' }], String(nonce));
   }
   const deep = Buffer.from(`{"nonce":${scripts.length},"a":${nested(10_000)}}`);
-  t.same(ledger.execute(blockOf(scripts.length + 1, [deep])).results, [{ refused: 'malformed' }]);
+  t.same(ledger.execute(blockOf(scripts.length + 1, [deep])).results, [{ refused: 'limit-body-depth' }]);
   t.same(ledger.state.scan(), [['nonce/user', scripts.length + 1]]);
+});
+
+t.test('[MAP-6] a passed limit is a refusal that names it, even if the ledger catches the error', async (t) => {
+  class Limited extends Ledger {
+    script = (): unknown => undefined;
+    hook = (): unknown => undefined;
+    override init() {
+      for (let i = 0; i <= 1_000; i++) this.state.set(`k/${String(i).padStart(4, '0')}`, i);
+    }
+    override begin() {
+      this.hook();
+    }
+    override timer() {
+      return this.apply();
+    }
+    apply() {
+      this.state.set('before', 1);
+      return this.script() as Effect;
+    }
+  }
+  const ledger = new Limited();
+  const { state } = ledger;
+  const chain = new TestChain(ledger);
+  const shared = Array.from({ length: 60 }).reduce((part) => [part, part], 0);
+  const cases: [string, () => unknown][] = [
+    ['limit-key-chars', () => state.set('k'.repeat(257), 1)],
+    ['limit-key-chars', () => state.delete('k'.repeat(257))],
+    ['limit-key-chars', () => ledger.schedule('k'.repeat(234), 1)],
+    ['limit-value-chars', () => state.set('a', 'x'.repeat(65_535))],
+    ['limit-value-chars', () => state.set('a', shared)],
+    ['limit-value-chars', () => state.set('a', Array(20_000).fill('x'.repeat(40_000)))],
+    ['limit-value-depth', () => state.set('a', JSON.parse(nested(65)))],
+    ['limit-scan-entries', () => state.scan({ prefix: 'k/' })],
+    ['limit-scan-entries', () => state.scan({ prefix: 'none', limit: 1_001 })],
+    ['limit-outcome-chars', () => ({ events: ['x'.repeat(4_096)] })],
+    ['limit-refusal-chars', () => ({ refused: 'x'.repeat(65) })],
+  ];
+  const catching = (work: () => unknown, instead: () => unknown) => () => {
+    try {
+      return work();
+    } catch {
+      return instead();
+    }
+  };
+  for (const [refused, script] of cases)
+    for (const each of [
+      script,
+      ...[() => 'applied', () => ({ refused: 'own' }), overrun].map((then) => catching(script, then)),
+    ]) {
+      ledger.script = each;
+      t.has(chain.submit(users.alice, {}), { refused }, String(script));
+      t.equal(state.get('before'), undefined);
+    }
+  function overrun() {
+    state.set('other'.repeat(99), 1);
+  }
+
+  ledger.script = () => {
+    ledger.schedule('k'.repeat(233), 1);
+    state.set('k'.repeat(256), 'x'.repeat(65_534));
+    return {
+      value: [state.scan({ prefix: 'k/', after: 'k/0000' }).length, state.scan({ to: 'k/0150', from: 'k/' }).length],
+    };
+  };
+  t.same(chain.submit(users.alice, {})?.value, [1_000, 150], 'at the limits, nothing is refused or cut');
+  ledger.script = () => state.scan();
+  t.match(chain.block(), [{ timer: String, refused: 'limit-scan-entries' }]);
+  ledger.hook = catching(ledger.script, () => {});
+  t.throws(() => chain.block(), { code: 'limit-passed', details: { limit: 'scanEntries' } }, 'begin stops');
 });
 
 t.test('[VER-5] a state of another format is refused, and its file does not change', async (t) => {

@@ -145,6 +145,13 @@ const withLedger: readonly Example[] = [
     command: ({ height }) =>
       `curl -s "$API/v1/proofs/state?height=${height}&data=${Buffer.from(users.alice.id).toString('hex')}"`,
   },
+  {
+    title: "List keys of a ledger's state",
+    about:
+      'The answer is [a page of a list](ledger.md#lists), and a file for `synod verify`. ' +
+      'If `next` is not null, ask again with that key as `after`.',
+    command: ({ height }) => `curl -sG "$API/v1/list?height=${height}&limit=1" --data-urlencode from=0`,
+  },
 ];
 
 /** The examples of each network, in the order in which they run. */

@@ -17,6 +17,7 @@ import {
   chainIdOf,
   connect,
   fetchValueProof,
+  LedgerClient,
   UserKey,
   verifyValueProof,
 } from '../../../client/index.ts';
@@ -113,6 +114,34 @@ try {
   );
   t.throws(() => verifyValueProof(proof, genesis, 'score/bob'), { code: 'value-unproven' }, "another key's value");
 
+  t.equal((await node('scores.js', urls[1]!)).stdout, 'score/alice 17\n');
+  await t.rejects(new LedgerClient({ genesis, url: urls[0]! }).list(), { code: 'list-unproven' }, '[MAP-9] the liar');
+  const reader = new LedgerClient({ genesis, url: urls[2]! });
+  const all = await reader.list({}, { height });
+  t.same([all.entries.at(-1), all.next], [[key, 17], null]);
+  for (const url of [urls[3]!, replicas[1]!.address]) {
+    const paged = [];
+    for await (const { entries } of new LedgerClient({ genesis, url }).pages({ limit: 1 }, { height }))
+      paged.push(entries);
+    t.same(
+      paged,
+      all.entries.map((entry) => [entry]),
+      url,
+    );
+  }
+  const long = '\ud800'.repeat(255);
+  const far = { prefix: `${long}a`, from: long, to: long, after: long };
+  for (const url of [urls[3]!, replicas[1]!.address])
+    t.has(await new LedgerClient({ genesis, url }).list(far), { entries: [], next: null }, 'the longest question');
+  await t.rejects(reader.list({ limit: 257 }), { code: 'option-invalid', details: { option: 'limit' } });
+  const served = await (await fetch(`${urls[2]}/v1/list?limit=1&height=${height}`)).text();
+  const first = { entries: all.entries.slice(0, 1), next: all.entries[0]![0] };
+  t.has(JSON.parse(served), first);
+  t.equal((await fetch(`${urls[2]}/v1/list?after=%ED%A0%80`)).status, 400, 'no key changes on its way in');
+  writeFileSync(join(cwd, 'page.json'), served);
+  for (const [name, forged] of Object.entries({ ended: { next: null }, emptied: { entries: [] } }))
+    writeFileSync(join(cwd, `${name}.json`), JSON.stringify({ ...JSON.parse(served), ...forged }));
+
   t.match(await synod(['export', '--out', 'net.chain', '--network', 'net', '--to', String(height)], { cwd }), {
     code: 0,
   });
@@ -120,6 +149,10 @@ try {
   t.match((await node('verify.js')).stdout, /^alice has 5 at height \d+/);
   for (const [file, words] of Object.entries({ 'award.json': /applied, value 5/, 'alice.json': /holds 5 after/ }))
     t.match(await synod(['verify', file, '--network', 'net/genesis.json'], { cwd }), { code: 0, stdout: words });
+  const verify = (file: string) => synod(['verify', file, '--network', 'net/genesis.json'], { cwd });
+  t.match(await verify('scores.json'), { code: 0, stdout: /"score\/alice" holds 17.*no other/s });
+  t.match(await verify('page.json'), { code: 0, stdout: /goes on/ });
+  for (const file of ['ended.json', 'emptied.json']) t.match(await verify(file), { code: 1, stderr: /list-unproven/ });
   const replay = ['--replay', 'net.chain', '--network', 'net/genesis.json', '--blocks', '8'];
   t.match(await synod(['app', 'check', 'ledger.js', ...replay], { cwd }), {
     code: 0,
