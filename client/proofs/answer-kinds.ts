@@ -11,10 +11,12 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { ClientError } from '../errors.ts';
 import { type KnownHistory, verifyState } from '../ledger/certified-state.ts';
+import { listRangeSchema } from '../ledger/list-page.ts';
 import { OWN_PATHS } from '../ledger/outcome-log.ts';
+import { verifyListProof } from '../ledger/proven-list.ts';
 import { type ProvenOutcome, verifyOutcomesProof } from '../ledger/proven-outcome.ts';
 import { verifyValueProof } from '../ledger/proven-value.ts';
-import { bytesOf, type CertifiedAnswer } from '../ledger/state-statement.ts';
+import { bytesOf, type CertifiedAnswer, parseAs } from '../ledger/state-statement.ts';
 import { describeOutcome, safeJson } from './words.ts';
 
 interface Answer {
@@ -28,8 +30,9 @@ interface Answer {
  * @throws ClientError
  */
 export async function answerFacts({ path, data }: CertifiedAnswer, genesis: Genesis, answer: Answer) {
-  // A file that shows outcomes must prove them.
+  // A file that shows outcomes or entries must prove them.
   if ('outcomes' in JSON.parse(answer.text)) return outcomeFacts(answer);
+  if (path === OWN_PATHS.list || 'entries' in JSON.parse(answer.text)) return listFacts(data, answer);
   if (genesis.initial.app?.name === 'evm') return accountFacts(answer);
   if (path === OWN_PATHS.outcome || path === OWN_PATHS.outcomes) return outcomeFacts(answer);
   if (path === 'state') return valueFacts(new TextDecoder().decode(bytesOf(data)), answer);
@@ -67,6 +70,22 @@ function valueFacts(key: string, { text, document, known }: Answer) {
   return {
     lines: [`the key ${safeJson(key)} ${holds} after block ${height} of ${new Date(time).toISOString()},`],
     fields: { kind: 'value' as const, epoch, trust, height, time, key, value },
+  };
+}
+
+/** [MAP-9] Verifies a page for the range that the file names, and says which range that is. */
+function listFacts(data: string, { text, document, known }: Answer) {
+  const range = parseAs(listRangeSchema, new TextDecoder().decode(bytesOf(data)));
+  if (range === null) throw new ClientError('list-unproven', { because: 'the file names no range' });
+  const { entries, next, height, time, epoch, trust } = verifyListProof(text, document, range, known);
+  const end = next === null ? 'has no other key' : `has no other key up to ${safeJson(next)}, and goes on from there,`;
+  return {
+    lines: [
+      ...entries.map(([key, value]) => `the key ${safeJson(key)} holds ${safeJson(value)},`),
+      `the range ${safeJson({ ...range, limit: undefined })} ${entries.length === 0 ? 'has no key' : end}`,
+      `after block ${height} of ${new Date(time).toISOString()},`,
+    ],
+    fields: { kind: 'list' as const, epoch, trust, height, time, range, entries, next },
   };
 }
 

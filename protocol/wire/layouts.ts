@@ -257,7 +257,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   'query-state': chunkAt,
   'query-explain': { nonce },
   'query-detail': { nonce, topic: bytes(1, 64) },
-  'query-proof': { path: bytes(0, 256), data: bytes(0, 1024), height: height() },
+  'query-proof': { path: bytes(0, 256), data: bytes(0, 8192), height: height() },
   'query-app': { what: word(['statement', 'snapshot', 'part']), height: height(), part: uint() },
   'follow-app': { from: height(), count: uint(STATEMENTS_DUE_MAX, 1) },
 
@@ -346,7 +346,7 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'app-statement':
       return { bytesMax: 128, depthMax: 1, valuesMax: 6 };
     case 'query-proof':
-      return { bytesMax: 1536, depthMax: 1, valuesMax: 4 };
+      return { bytesMax: 8704, depthMax: 1, valuesMax: 4 };
     case 'admissions':
       return { bytesMax: 8 + limit.ADMISSIONS_MAX * 72, depthMax: 3, valuesMax: 2 + limit.ADMISSIONS_MAX * 4 };
     case 'checkpoint-here':

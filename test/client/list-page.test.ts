@@ -6,7 +6,7 @@ import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { seeded } from '../../cli/app/blocks.ts';
-import { encodeListProof, LIST_LIMITS, type ListRange, verifyListPage } from '../../client/ledger/list-page.ts';
+import { encodeListProof, LIST_LIMITS, type ListPage, type ListRange, verifyListPage } from '../../client/ledger/list-page.ts';
 import {
   compareKeys,
   leafOf,
@@ -113,7 +113,7 @@ t.test('[MAP-8] [MAP-9] the pages of any range are its entries, through writes, 
       const expected = keysIn(keys, range).map((key) => [key, Number(map.get(key))]);
       const found = [];
       for (let after: string | null | undefined = range.after; after !== null; ) {
-        const page = chain.page({ ...range, after })!;
+        const page: ListPage = chain.page({ ...range, after })!;
         assert.deepEqual(page.entries, expected.slice(found.length, found.length + range.limit!));
         found.push(...page.entries);
         after = page.next;

@@ -119,7 +119,7 @@ try {
   const reader = new LedgerClient({ genesis, url: urls[2]! });
   const all = await reader.list({}, { height });
   t.same([all.entries.at(-1), all.next], [[key, 17], null]);
-  for (const url of [urls[3]!, replicas[1]!.address]) {
+  for (const url of [urls[3]!, replicas[1]!.url]) {
     const paged = [];
     for await (const { entries } of new LedgerClient({ genesis, url }).pages({ limit: 1 }, { height }))
       paged.push(entries);
@@ -131,7 +131,7 @@ try {
   }
   const long = '\ud800'.repeat(255);
   const far = { prefix: `${long}a`, from: long, to: long, after: long };
-  for (const url of [urls[3]!, replicas[1]!.address])
+  for (const url of [urls[3]!, replicas[1]!.url])
     t.has(await new LedgerClient({ genesis, url }).list(far), { entries: [], next: null }, 'the longest question');
   await t.rejects(reader.list({ limit: 257 }), { code: 'option-invalid', details: { option: 'limit' } });
   const served = await (await fetch(`${urls[2]}/v1/list?limit=1&height=${height}`)).text();
