@@ -10,6 +10,7 @@ import { findNetwork } from '../cli/shared/network.ts';
 import { table } from '../cli/shared/output.ts';
 import { connect } from '../client/index.ts';
 import { modulePath } from '../daemon/own-files.ts';
+import { BODY_AT, ENVELOPE_AT } from '../keys/user-key.ts';
 import { BenchCluster } from './harness/cluster.ts';
 import { median } from './harness/histogram.ts';
 import { pause } from './harness/task.ts';
@@ -44,15 +45,20 @@ async function measure(seconds: number, withApplication: boolean): Promise<{ rat
     const { genesis, replicas } = findNetwork({ network: cluster.directory });
     const options = { connectTimeoutMs: 60_000, queueTransactionsMax: 1_000_000 };
     const client = await connect({ genesis, replicas, key: randomBytes(32), options });
-    // Each has the layout of a signed transfer, up to its nonce.
-    const starts = Array.from(
-      { length: ACCOUNTS },
-      (_, i) =>
-        `${Buffer.from(idOf(i), 'hex').toString('latin1').padEnd(96)}{"to":"${idOf(7 * i + 1)}","amount":1,"nonce":`,
-    );
+    // Each has the layout of a signed transfer, without a signature and a nonce.
+    const unsigned = Array.from({ length: ACCOUNTS }, (_, i) => {
+      const bytes = Buffer.concat([Buffer.alloc(BODY_AT), Buffer.from(`{"to":"${idOf(7 * i + 1)}","amount":1}`)]);
+      bytes.write(idOf(i), 'hex');
+      bytes.writeBigUInt64BE(BigInt(Number.MAX_SAFE_INTEGER), ENVELOPE_AT + 8);
+      return bytes;
+    });
     let sent = 0;
     let height = 0;
-    const transfer = () => Buffer.from(`${starts[sent % ACCOUNTS]}${Math.floor(sent++ / ACCOUNTS)}}`, 'latin1');
+    const transfer = () => {
+      const bytes = Buffer.from(unsigned[sent % ACCOUNTS]!);
+      bytes.writeUInt32BE(Math.floor(sent++ / ACCOUNTS), ENVELOPE_AT + 4);
+      return bytes;
+    };
     const phase = async (bundle: number, outstanding: number, ms: number) => {
       const started = performance.now();
       const latencies: number[] = [];

@@ -95,7 +95,7 @@ async function measureSynod(hosts: readonly Host[], { seconds, warmupSeconds }: 
   // Its proved outcome is that the sender has no money.
   const transfer = () => {
     const user = new UserKey(randomBytes(32));
-    return user.sign(cluster.genesis.chainId, { to: user.id, amount: 1, nonce: 0 });
+    return user.sign(cluster.genesis.chainId, { to: user.id, amount: 1 }, { nonce: 0 });
   };
   const receipt: Ask = async (member) => {
     const text = await post(member, '/v1/transactions', transfer());

@@ -5,6 +5,7 @@
 // bench.
 
 import Accounts from '../examples/accounts/ledger.ts';
+import { BODY_AT, ENVELOPE_AT } from '../keys/user-key.ts';
 
 export const ACCOUNTS = 1_000;
 export const idOf = (index: number) => (index % ACCOUNTS).toString(16).padStart(64, '0');
@@ -16,6 +17,8 @@ export default class UnsignedAccounts extends Accounts {
 
   override read({ buffer, byteOffset, length }: Uint8Array) {
     const bytes = Buffer.from(buffer, byteOffset, length);
-    return { signer: bytes.toString('hex', 0, 32), body: JSON.parse(bytes.toString('utf8', 96)) };
+    const nonce = bytes.readUInt32BE(ENVELOPE_AT + 4);
+    const expires = Number.MAX_SAFE_INTEGER;
+    return { signer: bytes.toString('hex', 0, 32), nonce, expires, body: JSON.parse(bytes.toString('utf8', BODY_AT)) };
   }
 }

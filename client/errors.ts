@@ -11,7 +11,7 @@ export const clientErrors = {
     'connect-timeout': 'not enough replicas could be reached in time; `details.replicas` says why for each',
     'client-queue-full': 'too many transactions wait in this client, and nothing was sent; await drained()',
     'no-outcome':
-      'no node has proved an outcome, and `details.because` has only their claims; the transaction may have one later, so never sign it again with another nonce',
+      'no node has proved an outcome, and `details.because` has only their claims; the transaction may have one later, so ask `ledger.fate` before you sign it again',
     expired: 'the bundle was not ordered by its last valid height; it can never be ordered, so submit again',
     'session-ended':
       'an earlier bundle of the same session was refused permanently, so this one can never be ordered; submit again',
@@ -60,7 +60,10 @@ export const clientErrors = {
     'query-refused':
       'the node says that the application refuses the question, for the reason in `details.because`; check the path and the data',
     'submit-refused':
-      'the node has not taken the transaction, or has not answered; a faulty node may order it anyway, and submitting the same bytes again is safe',
+      'the node says that it refuses the transaction; a faulty node may order it anyway, and submitting the same bytes again is safe',
+    'transaction-invalid':
+      "the bytes are no transaction that a user has signed for this chain, and nothing was sent; check the genesis document, or give the ledger's own `read`",
+    'id-reused': 'this id belongs to a transaction with another body, and nothing was sent; use a new id',
     'state-misused': 'the application has called its State in a wrong way',
     'value-invalid': 'a ledger may store and report only plain JSON; check the value before that',
     'limit-passed': 'the ledger has passed a limit of LEDGER_LIMITS; check sizes first, and scan a long range in parts',

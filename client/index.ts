@@ -26,7 +26,7 @@
  * @module
  */
 
-export { UserKey } from '../keys/user-key.ts';
+export { type Envelope, UserKey } from '../keys/user-key.ts';
 export { isGrant } from '../protocol/chain/grant.ts';
 export { isFiller } from '../protocol/engine/filler.ts';
 export type { ProvenTransaction, TransactionReceipt } from '../protocol/verify/verify.ts';
@@ -45,6 +45,15 @@ export {
   type KnownHistory,
   verifyState,
 } from './ledger/certified-state.ts';
+export {
+  type ExecutedFate,
+  type Fate,
+  type NeverFate,
+  type ProvenFate,
+  type PrunedFate,
+  type UnknownFate,
+  verifyFateProof,
+} from './ledger/fate.ts';
 export { LedgerClient, type LedgerRequest, type WithProof } from './ledger/ledger-client.ts';
 export { type KeyRange, LIST_LIMITS, type ListPage, type ListRange } from './ledger/list-page.ts';
 export { compareKeys, MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';
@@ -59,7 +68,8 @@ export {
 } from './ledger/proven-outcome.ts';
 export { fetchValueProof, type ProvenValue, type ValueRequest, verifyValueProof } from './ledger/proven-value.ts';
 export type { Refusal } from './ledger/refusal.ts';
-export { readSigned, type Signed } from './ledger/user-transaction.ts';
+export type { JournalStorage, Sender, SendOptions, SentFate, Signer } from './ledger/sender.ts';
+export { readSigned, type Signed, type TransactionReader } from './ledger/user-transaction.ts';
 export type { ReplicaStatus } from './net/replica-connection.ts';
 export { type MessageSocket, type OpenSocket, openWebSocket, type SocketEvents } from './net/socket.ts';
 export type { ClientOptions } from './options.ts';

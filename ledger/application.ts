@@ -21,6 +21,7 @@
 // which does the second and third duty for them.
 
 import type { Refusal } from '../client/ledger/refusal.ts';
+import type { UserKey } from '../keys/user-key.ts';
 
 export type { Refusal };
 
@@ -245,4 +246,6 @@ export interface SampleContext {
   readonly chainId: Uint8Array;
   /** Returns a whole number from 0 up to, but without, `below`. The check's seed decides it. */
   random(below: number): number;
+  /** Signs the body with this user's next nonce, and with an expiry that no block of the check reaches. */
+  sign(user: UserKey, body: Readonly<Record<string, unknown>>): Uint8Array;
 }

@@ -37,11 +37,18 @@ const queries = {
 
 export const transactionHash = (transaction: Bytes): string => hash('sha256', transaction);
 
-/** An outcome as JSON. If it is that of a transaction, also the position and the hash of that transaction. */
+/**
+ * Returns the name under which the index finds the transaction that has used this nonce.
+ * The index keeps the start of a name, and this one is the end of a hash. So no bytes can be chosen to have this name.
+ */
+export const nonceHash = (signer: string, nonce: number): string => hash('sha256', `${nonce} ${signer}`).slice(32);
+
+/** An outcome as JSON. If it is that of a transaction, also its position, its hash, and its `nonceHash`. */
 export interface OutcomeLine {
   readonly line: string;
   readonly position?: number;
   readonly hash?: string;
+  readonly nonce?: string;
 }
 
 export class Archive {
@@ -83,6 +90,9 @@ export class Archive {
     });
     results.forEach((result, position) => {
       entries[position] ??= entryOf(transactionHash(transactions[position]!), result === 'applied', height, position);
+    });
+    outcomes.forEach(({ position, nonce }, offset) => {
+      if (position !== undefined) entries.push(entryOf(nonce!, true, height, position, first + offset));
     });
     this.#index.add(height, entries, lowest);
     this.#sql.putResults.run(

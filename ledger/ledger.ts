@@ -2,13 +2,15 @@
 // `apply`, and gets nonces, timers, storage, snapshots, and outcomes that users can prove. See docs/learn/ledger.md.
 //
 // A block runs the hook `begin`, then the timers that are due, and then each transaction in these steps:
-//   1. Check the signature and the nonce. If either is wrong, nothing changes, and there is no outcome.
+//   1. Check the signature, the nonce and the expiry. If one is wrong, nothing changes, and there is no outcome.
 //   2. Use up the nonce.
 //   3. Call `apply`. If it refuses or throws, undo its writes, but keep the nonce used.
 //   4. Append the outcome, applied or refused, to the log of outcomes, which the application hash covers.
 //
 // Invariants:
 //   - A signed transaction has at most one outcome, because only the copy that uses the nonce gets one.
+//   - Only a transaction moves a nonce, and its outcome names the signer and the nonce. Proofs that a transaction will
+//     never be applied rest on this (client/ledger/fate.ts).
 //   - An exception that every member gets alike becomes the refusal `app-threw`, so no transaction can halt the chain.
 //   - Nothing is cut short. A transaction that passes a limit is refused with a code that names the limit.
 //   - An error that another host might not have, such as a full disk or stack, stops the application instead.
@@ -21,12 +23,13 @@
 // database transaction of each block, over stored-map.ts (the Merkle map) and archive.ts (old outcomes).
 // copy.ts writes snapshots, keep-time.ts makes blocks for timers, and test-chain.ts runs a ledger in a unit test.
 
-import { readSigned, type Signed } from '../client/ledger/user-transaction.ts';
+import { NONCES } from '../client/ledger/outcome-log.ts';
+import { envelopeIn, readSigned, type Signed } from '../client/ledger/user-transaction.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import type { Application, Executed, OrderedBlock, Refusal, Result, TracedStep } from './application.ts';
-import { type OutcomeLine, transactionHash } from './archive.ts';
+import { nonceHash, type OutcomeLine, transactionHash } from './archive.ts';
 import { IDLE_LAG_MS, keepTime } from './keep-time.ts';
-import { checkedText, NONCES, State, TIMERS } from './state.ts';
+import { checkedText, State, TIMERS } from './state.ts';
 import { misused, type StateContext, Store } from './store.ts';
 import { flawOf, isLocalFault, LEDGER_LIMITS, refusalFor, TOO_DEEP } from './values.ts';
 
@@ -68,7 +71,7 @@ export abstract class Ledger<Value = unknown> implements Application {
   #loggedHeight = 0;
 
   /**
-   * Judges a transaction whose signature and nonce are right.
+   * Judges a transaction whose signature and nonce are right, and which has not expired.
    * A refusal or an exception undoes its writes, but uses up its nonce.
    */
   abstract apply(signed: Signed, block: OrderedBlock): Effect;
@@ -85,8 +88,10 @@ export abstract class Ledger<Value = unknown> implements Application {
   timer?(name: string, block: OrderedBlock): Effect;
 
   /**
-   * Override this for other signatures.
+   * Override this for other signatures, and give the same function to the `LedgerClient` as `read`.
    * The result must depend only on the bytes, and each signer needs a short name of its own.
+   * Accept only one encoding of each signed transaction. If a stranger can make a second one, and have that applied,
+   * then the first is proved to be never applied, and its user pays again.
    */
   read(transaction: Bytes): Signed | Refusal {
     return readSigned(transaction, this.state.chainId);
@@ -116,7 +121,7 @@ export abstract class Ledger<Value = unknown> implements Application {
    */
   open(chain: StateContext) {
     const store = this.#store;
-    store.isInHook = true;
+    store.hook = 'init';
     const opened = store.open(chain, () => store.step('init', () => this.init?.(JSON.parse(chain.settings ?? '{}'))));
     this.#lookAhead();
     if (chain.node !== undefined && this.timer !== undefined)
@@ -133,7 +138,7 @@ export abstract class Ledger<Value = unknown> implements Application {
   execute(block: OrderedBlock): Executed {
     const executed = this.#store.execute(block, (outcomes) => {
       this.#begin(block, outcomes);
-      this.#store.isInHook = false;
+      this.#store.hook = null;
       for (const key of this.#timers(LEDGER_LIMITS.timersPerBlock))
         if (timeIn(key) <= block.time) this.#runTimer(key, block, outcomes);
       return block.transactions.map((_, position) =>
@@ -165,7 +170,7 @@ export abstract class Ledger<Value = unknown> implements Application {
 
   #begin(block: OrderedBlock, outcomes: OutcomeLine[]): void {
     if (this.begin === undefined) return;
-    this.#store.isInHook = true;
+    this.#store.hook = 'begin';
     this.#store.step('begin', (traced) => {
       const judged = this.#judged(this.begin?.(block));
       if (judged !== '{}') outcomes.push({ line: this.#settle(`{"height":${block.height}`, judged, 0, traced) });
@@ -192,10 +197,13 @@ export abstract class Ledger<Value = unknown> implements Application {
     const signed = this.#guarded(block, traced, () => this.read(transaction));
     store.undo(0);
     if ('refused' in signed) return signed;
-    const key = NONCES + signed.signer;
-    const nonce = signed.body.nonce;
+    if (!this.#isWellRead(transaction, signed)) return { refused: 'malformed' };
+    const { signer, nonce, expires } = signed;
+    const key = NONCES + signer;
     const next = Number(store.parts.map.get(key) ?? 0);
-    if (nonce !== next) return { refused: typeof nonce === 'number' && nonce < next ? 'nonce-used' : 'nonce-wrong' };
+    if (nonce !== next) return { refused: nonce < next ? 'nonce-used' : 'nonce-wrong' };
+    // [FATE-1]
+    if (block.time > expires) return { refused: 'expired' };
     store.write(key, String(next + 1));
     const flaw = flawOf(signed.body, LEDGER_LIMITS.bodyDepth, Number.POSITIVE_INFINITY);
     const judged =
@@ -203,9 +211,21 @@ export abstract class Ledger<Value = unknown> implements Application {
         ? this.#guarded(block, traced, () => this.#judged(this.apply(signed, block)))
         : { refused: flaw === TOO_DEEP ? refusalFor('bodyDepth') : 'malformed' };
     const hash = transactionHash(transaction);
-    const line = this.#settle(`{"height":${block.height},"transaction":"${hash}"`, judged, 1, traced);
-    outcomes.push({ line, position, hash });
+    const start = `{"height":${block.height},"transaction":"${hash}","signer":${JSON.stringify(signer)},"nonce":${nonce}`;
+    outcomes.push({ line: this.#settle(start, judged, 1, traced), position, hash, nonce: nonceHash(signer, nonce) });
     return typeof judged === 'string' ? 'applied' : judged;
+  }
+
+  /**
+   * [FATE-3] False if the ledger's own `read` has returned no envelope, or another one than a `UserKey` has signed.
+   * A verifier reads such bytes with `readSigned`, so it would look for their fate under the wrong nonce.
+   */
+  #isWellRead(transaction: Bytes, { signer, nonce, expires }: Signed): boolean {
+    if (this.read === Ledger.prototype.read) return true;
+    if (typeof signer !== 'string' || !Number.isSafeInteger(nonce) || !Number.isSafeInteger(expires)) return false;
+    const usual = envelopeIn(transaction);
+    if (usual === null || (usual.signer === signer && usual.nonce === nonce && usual.expires === expires)) return true;
+    return 'refused' in readSigned(transaction, this.state.chainId);
   }
 
   /** Returns the outcome as JSON, given its start. For a refusal, undoes all but the first few writes. */

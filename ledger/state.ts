@@ -6,11 +6,11 @@
 
 import { ClientError } from '../client/errors.ts';
 import { type KeyRange, keyRangeSchema } from '../client/ledger/list-page.ts';
+import { NONCES } from '../client/ledger/outcome-log.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import { misused, type Store } from './store.ts';
 import { flawOf, isLocalFault, LEDGER_LIMITS, TOO_DEEP, TOO_LARGE } from './values.ts';
 
-export const NONCES = 'nonce/';
 export const TIMERS = 'timer/';
 
 export interface ScanRange extends KeyRange {
@@ -69,8 +69,8 @@ export class State<Value = unknown> {
    * Stores a copy of the value.
    *
    * @throws {@link ClientError} `limit-passed` if the key or the value is beyond {@link LEDGER_LIMITS}.
-   * @throws {@link ClientError} `value-invalid` if the value is not plain JSON. Only `init` and `begin` may write keys
-   *   that begin with `nonce/` or `timer/`.
+   * @throws {@link ClientError} `value-invalid` if the value is not plain JSON. Only `init` may write keys under `nonce/`,
+   *   and only `init` and `begin` those under `timer/`.
    * @throws {@link ClientError} `state-misused` if the key is no string, or no block and no `init` is running; or
    *   `state-damaged`.
    */
@@ -119,9 +119,12 @@ export class State<Value = unknown> {
   #checkKey(key: string): void {
     if (typeof key !== 'string') throw misused('write only string keys');
     if (key.length > LEDGER_LIMITS.keyChars) throw this.#store.pass('keyChars');
-    // [OUT-1] A transaction that could reset a nonce could get two outcomes.
-    if (!this.#store.isInHook && (key.startsWith(NONCES) || key.startsWith(TIMERS)))
-      throw new ClientError('value-invalid', { problem: `only init and begin may write ${NONCES} and ${TIMERS}` });
+    // [FATE-2] A nonce that moves without an outcome would make a proved fate false.
+    const { hook } = this.#store;
+    if (key.startsWith(NONCES) && hook !== 'init')
+      throw new ClientError('value-invalid', { problem: `only init may write ${NONCES}` });
+    if (key.startsWith(TIMERS) && hook === null)
+      throw new ClientError('value-invalid', { problem: `only init and begin may write ${TIMERS}` });
   }
 }
 

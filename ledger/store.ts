@@ -18,7 +18,7 @@
 import { join } from 'node:path';
 import { ClientError } from '../client/errors.ts';
 import { listRangeSchema } from '../client/ledger/list-page.ts';
-import { encodeRangeProof, frontierIn, LOG_KEY, OWN_PATHS } from '../client/ledger/outcome-log.ts';
+import { encodeRangeProof, frontierIn, LOG_KEY, NONCES, OWN_PATHS } from '../client/ledger/outcome-log.ts';
 import { parseAs } from '../client/ledger/state-statement.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import type {
@@ -35,7 +35,7 @@ import type {
   Snapshots,
   TracedStep,
 } from './application.ts';
-import { Archive, type OutcomeLine } from './archive.ts';
+import { Archive, nonceHash, type OutcomeLine } from './archive.ts';
 import { StateCopy } from './copy.ts';
 import { type Database, openSqlite, statementsOf } from './sqlite.ts';
 import { parseLine, StoredMap } from './stored-map.ts';
@@ -68,8 +68,8 @@ export const misused = (remedy: string) => new ClientError('state-misused', { re
 const encoder = new TextEncoder();
 
 export class Store {
-  /** True while `init` or `begin` runs. Only those may write the keys of nonces and timers. */
-  isInHook = false;
+  /** The hook that runs. Only hooks may write the keys of nonces or timers. */
+  hook: 'init' | 'begin' | null = null;
   /**
    * [MAP-7] An error of the disk, the stack or the memory inside this store.
    * It ends the step, even if the ledger has caught it.
@@ -216,6 +216,10 @@ export class Store {
         const range = parseAs(listRangeSchema, text);
         return range === null ? { refused: 'malformed' } : map.list(range);
       }
+      case OWN_PATHS.nonce:
+        return this.query('state', encoder.encode(NONCES + text));
+      case OWN_PATHS.fate:
+        return this.#fate(text);
       case OWN_PATHS.results:
         return answer(archive.results(Number(text) || 0));
       case OWN_PATHS.position:
@@ -232,6 +236,15 @@ export class Store {
       default:
         return { refused: 'unknown-path' };
     }
+  }
+
+  /** [FATE-4] Answers with the outcome that has used a nonce, or else with the signer's next nonce. */
+  async #fate(question: string): Promise<Answer | Refusal> {
+    const [, nonce, signer] = /^\d{1,16} (\d{1,16}) (.*)$/s.exec(question) ?? [];
+    if (signer === undefined) return { refused: 'malformed' };
+    const number = this.parts.archive.find(nonceHash(signer, Number(nonce)))?.number;
+    const outcome = number === undefined ? undefined : await this.#outcomes(number, 1);
+    return outcome && 'value' in outcome ? outcome : this.query(OWN_PATHS.nonce, encoder.encode(signer));
   }
 
   async #outcomes(first: number, count: number): Promise<Answer | Refusal> {

@@ -1,18 +1,21 @@
 // Runs a ledger in a unit test, without a network. The test makes the blocks, and sets their time and version.
 // The ledger uses its real storage, in a temporary folder. One thing differs from a real chain on purpose: if the
 // ledger throws, the test gets the exception, where a node would only record the refusal `app-threw`.
+// Fates and outcomes have the shapes that a `LedgerClient` returns. Nobody signs the state, so each `proof` is empty.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { LedgerOutcome } from '../client/ledger/outcome-log.ts';
+import { type ExecutedFate, type Fate, fateOf, readTransaction } from '../client/ledger/fate.ts';
+import { type LedgerOutcome, NONCES } from '../client/ledger/outcome-log.ts';
+import { type ProvenOutcome, provenOutcome } from '../client/ledger/proven-outcome.ts';
 import type { Bytes } from '../crypto/bytes.ts';
-import type { UserKey } from '../keys/user-key.ts';
+import { LIFETIME_MS, type UserKey } from '../keys/user-key.ts';
 import type { TracedStep } from './application.ts';
 import type { Ledger } from './ledger.ts';
-import { NONCES } from './state.ts';
 
 let folder: string | undefined;
+const SIGNED_BY = { epoch: 0, trust: 'byzantine' } as const;
 
 /**
  * Runs a ledger in a unit test, without a network.
@@ -29,18 +32,24 @@ let folder: string | undefined;
  * }
  *
  * const chain = new TestChain(new Echo());
- * console.log(chain.submit(new UserKey(new Uint8Array(32)), { text: 'hello' })?.value); // hello
+ * const fate = chain.as(new UserKey(new Uint8Array(32))).send({ text: 'hello' });
+ * console.log(fate.status, fate.value); // applied hello
  * ```
  */
 export class TestChain {
   readonly chainId = new Uint8Array(32).fill(1);
-  /** The time and the version of the next block. Set them as you need. */
+  /** The time and the version of the next block. Set them as you need, but time never goes back. */
   time = Date.UTC(2030, 0);
   version = 1;
   readonly #ledger: Ledger<unknown>;
   readonly #settings: string;
   #steps: readonly TracedStep[] = [];
   #height = 0;
+  /** The time of the last block. */
+  #reached = 0;
+  #outcomeCount = 0;
+  /** The outcomes of transactions, by nonce and signer. They last as long as the test. */
+  readonly #outcomes = new Map<string, ProvenOutcome>();
 
   /**
    * Opens the ledger on a new state, which is deleted when the process ends.
@@ -57,13 +66,42 @@ export class TestChain {
   }
 
   /**
-   * Signs the body with the user's next nonce, executes it in a block of its own, and returns its outcome.
-   *
-   * @throws Error if a method of the ledger has thrown.
+   * Returns an object whose `send` signs a body with the user's next nonce, executes it in a block of its own, and
+   * returns its fate. `send` throws if a method of the ledger has thrown, or its `read` refuses the transaction.
    */
-  submit(user: UserKey, body: Readonly<Record<string, unknown>>): LedgerOutcome | undefined {
-    const nonce = this.#ledger.state.get(NONCES + user.id) ?? 0;
-    return this.block([user.sign(this.chainId, { nonce, ...body })]).find(({ transaction }) => transaction);
+  as(user: Pick<UserKey, 'id' | 'sign'>) {
+    const send = (body: Readonly<Record<string, unknown>>): ExecutedFate => {
+      const envelope = { nonce: this.#nonceOf(user.id), expires: this.time + LIFETIME_MS };
+      const fate = this.submit(user.sign(this.chainId, body, envelope));
+      if ('number' in fate) return fate;
+      throw new Error("the ledger's method `read` does not return the signer, the nonce and the expiry as signed");
+    };
+    return { send };
+  }
+
+  /**
+   * Executes a signed transaction in a block of its own, and returns its fate.
+   *
+   * @throws Error if a method of the ledger has thrown; {@link ClientError} `transaction-invalid`.
+   */
+  submit(transaction: Bytes): Fate {
+    this.block([transaction]);
+    return this.fate(transaction);
+  }
+
+  /**
+   * Returns the fate of a signed transaction, as of the last block.
+   *
+   * @throws {@link ClientError} `transaction-invalid` if the ledger's `read` refuses the bytes.
+   */
+  fate(transaction: Bytes): Fate {
+    const sent = readTransaction(transaction, this.chainId, (bytes) => this.#ledger.read(bytes));
+    const found = this.#outcomes.get(`${sent.nonce} ${sent.signer}`) ?? this.#nonceOf(sent.signer);
+    return fateOf(sent, { found, time: this.#reached, ...SIGNED_BY }, () => '');
+  }
+
+  #nonceOf(signer: string): number {
+    return Number(this.#ledger.state.get(NONCES + signer) ?? 0);
   }
 
   /**
@@ -71,12 +109,17 @@ export class TestChain {
    *
    * @throws Error if a method of the ledger has thrown.
    */
-  block(transactions: readonly Bytes[] = []): LedgerOutcome[] {
+  block(transactions: readonly Bytes[] = []): ProvenOutcome[] {
     const { chainId, time, version } = this;
+    if (time < this.#reached) throw new Error('the time of a chain never goes back');
+    this.#reached = time;
     const facts = { height: ++this.#height, hash: chainId, time, version, settings: this.#settings };
     this.#ledger.execute({ ...facts, transactions, submitters: transactions.map(() => chainId) });
     const error = this.#steps.find((step) => step.error !== undefined)?.error;
     if (error !== undefined) throw new Error(`the ledger has thrown: ${error}`);
-    return this.#steps.flatMap(({ outcome }) => (outcome === undefined ? [] : JSON.parse(outcome)));
+    const outcomes: LedgerOutcome[] = this.#steps.flatMap(({ outcome }) => (outcome ? JSON.parse(outcome) : []));
+    const proven = outcomes.map((outcome) => provenOutcome(outcome, this.#outcomeCount++, { time, ...SIGNED_BY }));
+    for (const outcome of proven) this.#outcomes.set(`${outcome.nonce} ${outcome.signer}`, outcome);
+    return proven;
   }
 }

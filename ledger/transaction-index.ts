@@ -1,14 +1,26 @@
-// [OUT-3] The transaction index: finds a transaction's block, position and outcome by its hash.
-// Hashes are random, so a plain index would write a page of the disk for each transaction. New entries therefore wait
-// in memory, and are then written together as one run of 1,024 buckets. A search reads one bucket of every run.
+// [OUT-3] The transaction index: finds a transaction's block, position and outcome by a name. The name is the
+// transaction's hash, or that of its signer and nonce (archive.ts).
 //
-// On disk: `new_places` has one row for each block whose entries still wait. `places` has the buckets, and `runs` names
-// the runs. Runs whose blocks the log has dropped are deleted.
+// The problem: every transaction adds two names, and few are ever searched for. Names are random, so in SQLite's own
+// index each one changes another page, and the block's commit writes all of those pages. With two million entries,
+// that took 18 µs of processor time for each entry, and this file took 1 µs (bench/transaction-index.ts).
+// The price is a slower search: 135 µs instead of 11 µs, and more with each further million entries.
 //
-// In a crash: every write here is a part of the block's database transaction (store.ts), so the index and the state are
-// always at the same block. At a start, the waiting entries are read back from `new_places`.
-// No hash covers the index, and it keeps only 64 bits of each hash. A user's proof names the whole hash, so a wrong
-// entry cannot deceive a verifier.
+// So entries are written in the order of their arrival. An entry is one line of text, and is in one of two states:
+//   waiting   It is in memory, in one of 1,024 buckets, chosen by its name. `new_positions` has a row with each block's
+//             entries, from which a start fills the buckets again.
+//   in a run  When 131,072 entries wait, all buckets are written to `places` as adjacent rows, and `runs` names the run.
+// A search looks into its bucket in memory, and then into the same bucket of each run, the newest first.
+//
+// Invariants:
+//   - Every write is a part of the block's database transaction (store.ts), so index and state are at the same block.
+//   - A run never changes. It is deleted as a whole, once the log has dropped its last block.
+//   - An occurrence that had an effect is found before any copy, so that copies cannot hide an outcome.
+//   - No hash covers the index, and it keeps 64 bits of each name. A proof has the whole hash, the signer and the
+//     nonce, so a wrong entry cannot deceive a verifier.
+//
+// Example: the entry `3fa9…+120 7 5031` says that transaction 7 of block 120 had an effect, and has outcome 5,031.
+// It waits in bucket 0x3fa. If block 150 ends the run, the bucket becomes the row 150 × 1,024 + 0x3fa.
 
 import { type Database, statementsOf } from './sqlite.ts';
 

@@ -41,7 +41,7 @@ import { readJsonFile } from '../shared/input-files.ts';
 import { findGenesis, offlineCommand } from '../shared/network.ts';
 import { type OptionsOf, wholeNumber } from '../shared/options.ts';
 import { note, writeLine } from '../shared/output.ts';
-import { blocksOf, seeded } from './blocks.ts';
+import { blocksOf, sampleContext, seeded } from './blocks.ts';
 import { serveCommand } from './serve.ts';
 import { setAsideCommand } from './set-aside.ts';
 import { addSwitchCommand } from './switch.ts';
@@ -126,7 +126,7 @@ async function check(file: string, local: string[], options: OptionsOf<typeof de
   const module = appModule(file);
   if (driverOf(module) !== undefined)
     throw usageError(`${file} is a driver`, 'To try another version of its program, run `synod backup --check`.');
-  const samples = await samplesOf(module, { chainId: facts.chainId, random: seeded(`samples ${seed}`) });
+  const samples = await samplesOf(module, sampleContext(facts.chainId, seeded(`samples ${seed}`)));
   const code = await codeOf(module, facts.settings, local);
   await writeLine(`application ${code.name}, versions ${code.versions.join(', ')}, code ${code.hash}`);
   if (backup !== undefined && genesis !== null) {

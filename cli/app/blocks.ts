@@ -9,7 +9,7 @@ import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { UserKey } from '../../keys/user-key.ts';
-import type { OrderedBlock } from '../../ledger/application.ts';
+import type { OrderedBlock, SampleContext } from '../../ledger/application.ts';
 import { UNNAMED } from '../../protocol/chain/app.ts';
 
 export type DrawBelow = (below: number) => number;
@@ -20,6 +20,17 @@ export type CheckedBlock = OrderedBlock & { readonly samples?: readonly number[]
 export function seeded(seed: string): DrawBelow {
   let count = 0;
   return (below) => Buffer.from(native.sha256(Buffer.from(`${seed}/${count++}`))).readUIntBE(0, 6) % below;
+}
+
+/** Returns the argument of a module's `samples`. The salt is fixed, so that a seed repeats the same bytes. */
+export function sampleContext(chainId: Bytes, random: DrawBelow): SampleContext {
+  const nonces = new Map<string, number>();
+  const sign: SampleContext['sign'] = (user, body) => {
+    const nonce = nonces.get(user.id) ?? 0;
+    nonces.set(user.id, nonce + 1);
+    return user.sign(chainId, body, { nonce, expires: Number.MAX_SAFE_INTEGER, salt: new Uint8Array(16) });
+  };
+  return { chainId, random, sign };
 }
 
 /** The most transactions in one generated block. */
@@ -100,11 +111,7 @@ function signedNonsense(transaction: Bytes, chainId: Bytes, random: DrawBelow): 
   if ('refused' in signed || transaction.length > 2_000) return null;
   const names = Object.keys(signed.body);
   const odd = { [names[random(names.length)] ?? '']: random(6) === 0 ? undefined : JSON.parse(oddValue(random)) };
-  return new UserKey(noise(32, random)).sign(chainId, {
-    ...signed.body,
-    ...odd,
-    ...('nonce' in signed.body && { nonce: 0 }),
-  });
+  return sampleContext(chainId, random).sign(new UserKey(noise(32, random)), { ...signed.body, ...odd });
 }
 
 function mutated(bytes: Bytes, random: DrawBelow): Bytes {

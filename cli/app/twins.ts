@@ -45,7 +45,8 @@ const remedies = {
   'app-check-history':
     'Put each change behind `block.version`, so that blocks of older versions are executed as before.',
   'app-check-fails': 'Check every field, and return { refused } for an invalid transaction instead of throwing.',
-  'app-check-refused': 'Let `samples` yield transactions that the ledger applies: check their nonces, funds and times.',
+  'app-check-refused':
+    'Let `samples` yield transactions that the ledger applies: sign them with `sign`, and check their funds and times.',
 };
 
 /** [APP-44] One clock is before every block, and the other after. The twin has about half of the stack. */

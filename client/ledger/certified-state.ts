@@ -103,6 +103,12 @@ function stateIn(answer: CertifiedAnswer, chain: EpochChain): CertifiedState {
   const have = confirming(native, chain.last, answer, answer.statements).length;
   const need = quorumsOf(chain.last).quorum;
   if (have < need) throw new ClientError('state-uncertified', { epoch, have, need });
+  return factsIn(answer, chain);
+}
+
+/** Returns what an answer says, without a check of its statements. Only the node that has collected them may skip it. */
+export function factsIn(answer: CertifiedAnswer, chain: EpochChain): CertifiedState {
+  const { epoch } = chain.last;
   const { height, time, blockHash, hash, value, proof } = answer;
   const unverified = { value: value === null ? null : bytesOf(value), proof: proof === null ? null : bytesOf(proof) };
   return {

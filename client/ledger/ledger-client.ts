@@ -4,25 +4,31 @@
 // seen her payment applied never reads a balance from before it.
 // The node can still refuse to answer, or stay at that height.
 
-import * as z from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { refuseUnknown } from '../options.ts';
-import { blame, callHttp, checkAddress, type NodeAddress, NodeUnavailable } from './ask-node.ts';
+import { checkAddress, type NodeAddress, NodeUnavailable } from './ask-node.ts';
+import { awaitFate, type FateSource } from './await-fate.ts';
 import { ANSWER_MS, askCertified, chainOf, type KnownHistory } from './certified-state.ts';
+import { type Fate, fateIn, fateQuestion, type ReadTransaction, readTransaction } from './fate.ts';
 import type { ListRange } from './list-page.ts';
-import { OWN_PATHS } from './outcome-log.ts';
+import { NONCES, OWN_PATHS } from './outcome-log.ts';
 import { listIn, listQuestion, type ProvenList } from './proven-list.ts';
 import { hashOfTransaction, outcomeOf, outcomesIn, type ProvenOutcome } from './proven-outcome.ts';
 import { type ProvenValue, valueIn } from './proven-value.ts';
-import { parseAs } from './state-statement.ts';
+import { Journal, type JournalStorage, Sender, type SenderParts, type Signer } from './sender.ts';
+import type { TransactionReader } from './user-transaction.ts';
 
 export interface LedgerRequest extends NodeAddress, KnownHistory {
   /** The genesis document, from a source that the user trusts. */
   readonly genesis: Bytes;
   /** Each call retries for this long while the node is unavailable. Default: 60 seconds. */
   readonly timeoutMs?: number;
+  /** Keeps the transactions of `as(user).send` across reloads and tabs: give `localStorage`. Default: memory. */
+  readonly storage?: JournalStorage;
+  /** For a ledger that overrides `read`: the same function. Default: `readSigned`. */
+  readonly read?: TransactionReader;
 }
 
 /** `proof` is a file for `synod verify`, `verifyOutcomeProof` or `verifyValueProof`. */
@@ -30,7 +36,6 @@ export type WithProof<Facts> = Facts & { readonly proof: string };
 
 const RETRY_MS = 500;
 const encoder = new TextEncoder();
-const committedSchema = z.object({ height: z.int().min(0) });
 
 /**
  * Uses a `Ledger` through one node, and verifies every answer.
@@ -44,9 +49,8 @@ const committedSchema = z.object({ height: z.int().min(0) });
  * const bank = new UserKey(new Uint8Array(32).fill(1)); // the demo keys of examples/accounts
  * const alice = new UserKey(new Uint8Array(32).fill(2));
  *
- * const body = { to: alice.id, amount: 5, nonce: await ledger.nonce(bank.id) };
- * const outcome = await ledger.submit(bank.sign(ledger.chainId, body));
- * console.log(outcome.status, (await ledger.value<number>(alice.id)).value);
+ * const fate = await ledger.as(bank).send({ to: alice.id, amount: 5 });
+ * console.log(fate.status, (await ledger.value<number>(alice.id)).value);
  * ```
  */
 export class LedgerClient {
@@ -56,7 +60,9 @@ export class LedgerClient {
   readonly epochs: EpochChain;
   /** The highest height that was proved so far. No later answer is older. */
   height = 0;
-  readonly #node: NodeAddress;
+  readonly #node: LedgerRequest;
+  readonly #sending: SenderParts;
+  readonly #journal: Journal;
   readonly #timeoutMs: number;
 
   /**
@@ -67,37 +73,53 @@ export class LedgerClient {
    *   `epochs` cannot be followed.
    */
   constructor(request: LedgerRequest) {
-    const known = { epochs: true, recoveries: true } as const;
+    const known = { epochs: true, recoveries: true, storage: true, read: true } as const;
     refuseUnknown(request, { genesis: true, url: true, token: true, key: true, timeoutMs: true, ...known });
     checkAddress(request);
     this.epochs = chainOf(request.genesis, request);
     this.chainId = this.epochs.last.chainId;
     this.#node = request;
     this.#timeoutMs = request.timeoutMs ?? 60_000;
+    this.#sending = {
+      chainId: this.chainId,
+      storage: request.storage,
+      check: (bytes) => this.#check(bytes),
+      next: (signer) => this.#next(signer),
+      submit: (bytes) => this.#awaitFate(readTransaction(bytes, this.chainId, request.read), { submitTo: request }),
+    };
+    this.#journal = new Journal(this.#sending);
   }
 
   /**
-   * Submits a transaction through the HTTP API, and returns its outcome. Repeating the call is safe, and returns the
-   * same outcome.
-   * A refusal by the ledger is an outcome with the status `refused`, and no error.
+   * Returns the sender of this user's transactions: `ledger.as(user).send(body)` signs, submits and returns a fate.
    *
-   * @throws {@link ClientError} `submit-refused` if the node refuses the transaction, or does not order it in time.
-   * @throws {@link ClientError} `option-invalid` if the client's URL is no HTTP address, or a code of {@link
-   *   LedgerClient.outcome}.
+   * @throws {@link ClientError} `option-invalid` if the client's URL is no HTTP address.
    */
-  async submit(transaction: Bytes): Promise<WithProof<ProvenOutcome>> {
-    if (!this.#node.url.startsWith('http')) throw new ClientError('option-invalid', { option: 'url', need: 'http' });
-    const { height } = await this.#patiently(async (signal) => {
-      const answer = await callHttp(this.#node, '/v1/transactions?receipts=none&timeout=15000', signal, transaction);
-      if (typeof answer !== 'string') {
-        const refused = new ClientError('submit-refused', { because: `${answer.code}: ${answer.message}` });
-        return blame(refused, this.#node, this.chainId, signal);
-      }
-      const committed = parseAs(committedSchema, answer);
-      if (committed === null) throw new NodeUnavailable('not ordered so far');
-      return committed;
-    });
-    return this.outcome(transaction, { height });
+  as(user: Signer): Sender {
+    this.#demandHttp();
+    return new Sender(user, this.#sending, this.#journal);
+  }
+
+  /**
+   * Submits signed bytes through the HTTP API, until their fate is proved or `timeoutMs` has passed.
+   * Repeating the call is safe. A timeout, or a node's refusal, gives the status `unknown`, and no exception.
+   *
+   * @throws {@link ClientError} only if this call has sent nothing: `transaction-invalid`, `transaction-too-large`, or
+   *   `option-invalid` if the client's URL is no HTTP address.
+   */
+  async submit(transaction: Bytes): Promise<Fate> {
+    this.#demandHttp();
+    return await this.#awaitFate(this.#check(transaction), { submitTo: this.#node });
+  }
+
+  /**
+   * Returns the fate of signed bytes, and does not submit them. If no node answers within `timeoutMs`, the status is
+   * `unknown`, with an `error`.
+   *
+   * @throws {@link ClientError} `transaction-invalid`
+   */
+  async fate(transaction: Bytes): Promise<Fate> {
+    return await this.#awaitFate(readTransaction(transaction, this.chainId, this.#node.read));
   }
 
   /**
@@ -188,19 +210,46 @@ export class LedgerClient {
   }
 
   /**
-   * Returns the nonce of this signer's next transaction.
+   * Returns the nonce of this signer's next transaction. {@link LedgerClient.as} handles nonces for you.
    *
    * @throws {@link ClientError} with a code of {@link LedgerClient.value}.
    */
   async nonce(signer: string): Promise<number> {
-    return (await this.value<number>(`nonce/${signer}`)).value ?? 0;
+    return (await this.value<number>(NONCES + signer)).value ?? 0;
+  }
+
+  /** Returns the signer's next nonce, and a recent block time. */
+  async #next(signer: string) {
+    const ask = (signal: AbortSignal) => this.#ask(OWN_PATHS.nonce, encoder.encode(signer), 0, signal);
+    const { state } = await this.#patiently(ask);
+    return { nonce: valueIn<number>(state, NONCES + signer).value ?? 0, time: state.time };
+  }
+
+  #awaitFate(sent: ReadTransaction, more: Pick<FateSource, 'submitTo'> = {}): Promise<Fate> {
+    const ask = async (height: number, signal: AbortSignal) => {
+      const { state, file } = await this.#ask(OWN_PATHS.fate, fateQuestion(sent), height, signal);
+      return fateIn(sent, state, file);
+    };
+    return awaitFate(sent, { ...more, ask, timeoutMs: this.#timeoutMs });
+  }
+
+  /** Reads a transaction, and throws if no node could order it. */
+  #check(transaction: Bytes): ReadTransaction {
+    const sent = readTransaction(transaction, this.chainId, this.#node.read);
+    const max = this.epochs.last.parameters.transactionBytesMax;
+    if (transaction.length > max) throw new ClientError('transaction-too-large', { bytes: transaction.length, max });
+    return sent;
+  }
+
+  #demandHttp(): void {
+    if (!this.#node.url.startsWith('http')) throw new ClientError('option-invalid', { option: 'url', need: 'http' });
   }
 
   async #ask(path: string, data: Bytes, height: number, signal: AbortSignal) {
     const question = { path, data, height: Math.max(height, this.height) };
     const found = await askCertified(this.#node, question, this.epochs, signal);
     if ('refused' in found)
-      throw new ClientError(path === 'state' || path === OWN_PATHS.list ? 'query-refused' : 'no-outcome', {
+      throw new ClientError(path.startsWith(OWN_PATHS.outcome) ? 'no-outcome' : 'query-refused', {
         because: found.refused,
       });
     this.height = Math.max(this.height, found.state.height);

@@ -11,6 +11,8 @@ import { LayoutReader, LayoutWriter } from '../../protocol/base/layout.ts';
 import { textHash, verifyMapProof } from './merkle-map.ts';
 
 export const LOG_KEY = ['outcomes'] as const;
+/** The key of a signer's next nonce is this and the signer. */
+export const NONCES = 'nonce/';
 
 /** The queries that `synod/ledger` answers for synod itself. */
 export const OWN_PATHS = {
@@ -20,6 +22,13 @@ export const OWN_PATHS = {
   outcome: 'synod/outcome',
   /** The data is a number in decimal. The value has a line for each outcome from that number on, up to a limit. */
   outcomes: 'synod/outcomes',
+  /**
+   * The data is a transaction's expiry, nonce and signer, with a space between them.
+   * The value is the outcome that has used this nonce, if the node has it; and else the signer's next nonce.
+   */
+  fate: 'synod/fate',
+  /** The data is a signer. The value is its next nonce, in a block whose time is recent. */
+  nonce: 'synod/nonce',
   /** The data is a height in decimal. The value is a JSON list, with 0 or a refusal's code for each transaction. */
   results: 'synod/results',
   /**
@@ -34,6 +43,9 @@ export interface LedgerOutcome {
   readonly height: number;
   /** SHA-256 of the transaction, in hex. */
   readonly transaction?: string | undefined;
+  /** The transaction's signer, and the nonce that it has used. */
+  readonly signer?: string | undefined;
+  readonly nonce?: number | undefined;
   readonly timer?: string | undefined;
   /** The code of the refusal. Absent if the transaction was applied. */
   readonly refused?: string | undefined;

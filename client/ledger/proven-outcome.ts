@@ -1,6 +1,6 @@
 // Fetches and verifies the proof of a transaction's outcome: whether a ledger has applied or refused it.
 // A quorum certifies the application hash (certified-state.ts), which covers the log of outcomes (outcome-log.ts).
-// Only an existing outcome can be proved. If no node proves one, the transaction may still get one later.
+// If no node proves an outcome, the transaction may still get one later. fate.ts proves that it never will.
 
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -38,14 +38,22 @@ export function hashOfTransaction(transaction: Bytes | string): Bytes {
   return hash;
 }
 
+/** Returns the outcome with its status, its number in the log, and the facts about its signers. */
+export function provenOutcome(
+  outcome: LedgerOutcome,
+  number: number,
+  signedBy: Omit<ProvenOutcome, keyof LedgerOutcome | 'status' | 'number'>,
+): ProvenOutcome {
+  return { status: outcome.refused === undefined ? 'applied' : 'refused', ...outcome, number, ...signedBy };
+}
+
 /** [OUT-2] Returns the outcomes in an answer, and the number of the first. @throws ClientError outcome-unproven */
 export function outcomesIn({ hash, time, epoch, trust, unverified: { value, proof } }: CertifiedState) {
   const found = value && proof && verifyOutcomes(hash, value, proof);
   if (!found) throw new ClientError('outcome-unproven');
-  const proven = found.outcomes.map((outcome, offset): ProvenOutcome => {
-    const status = outcome.refused === undefined ? 'applied' : 'refused';
-    return { status, ...outcome, number: found.first + offset, time, epoch, trust };
-  });
+  const proven = found.outcomes.map((each, offset) =>
+    provenOutcome(each, found.first + offset, { time, epoch, trust }),
+  );
   return { ...found, proven };
 }
 

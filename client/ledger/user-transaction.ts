@@ -1,35 +1,51 @@
-// Reads the transactions that a `UserKey` signs: 32 bytes of public key, 64 bytes of signature, and a JSON object.
-// The signature covers the chain id, so a transaction is valid on one chain only.
+// Reads the transactions that a `UserKey` signs: a public key, a signature, an envelope and a JSON object
+// (keys/user-key.ts). The signature covers the chain id, so a transaction is valid on one chain only.
 // Ed25519 libraries disagree about some signatures, and that would split a ledger. So this file uses the rule of
 // crypto/rule.ts, which gives the same answer on every platform.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { userSigningBytes } from '../../keys/user-key.ts';
+import { BODY_AT, ENVELOPE_AT, userSigningBytes } from '../../keys/user-key.ts';
+import { LayoutReader } from '../../protocol/base/layout.ts';
 import type { Refusal } from './refusal.ts';
 
 export interface Signed {
   /** The user's public key in hex. */
   readonly signer: string;
+  /** The number of this signer's earlier transactions that have an outcome. */
+  readonly nonce: number;
+  /** The last block time that may apply the transaction, in milliseconds since 1970. */
+  readonly expires: number;
   /** Untrusted: check the type of every field. */
   readonly body: Readonly<Record<string, unknown>>;
 }
 
+/** Returns what a transaction says, or a refusal. `readSigned` is the reader of a `UserKey`'s transactions. */
+export type TransactionReader = (transaction: Bytes, chainId: Bytes) => Signed | Refusal;
+
 const decoder = new TextDecoder('utf-8', { fatal: true });
 
+/** Returns the signer, the nonce and the expiry, without a check of the signature. Null for another layout. */
+export function envelopeIn(transaction: Bytes): Omit<Signed, 'body'> | null {
+  // Only an object begins with a brace.
+  if (transaction[BODY_AT] !== 0x7b) return null;
+  const reader = new LayoutReader(transaction.subarray(ENVELOPE_AT, BODY_AT));
+  const envelope = { signer: toHex(transaction.subarray(0, 32)), nonce: reader.u64(), expires: reader.u64() };
+  return Number.isNaN(envelope.nonce + envelope.expires) ? null : envelope;
+}
+
 /**
- * [MAP-3] Returns the signer and the body, or the refusal `bad-signature` or `malformed`. Never throws.
- * Anybody can submit a transaction again, so the ledger must refuse repeats.
+ * [MAP-3] Returns the signer, the nonce, the expiry and the body; or the refusal `bad-signature` or `malformed`.
+ * Never throws. Anybody can submit a transaction again, so the ledger must refuse repeats.
  */
 export function readSigned(transaction: Bytes, chainId: Bytes): Signed | Refusal {
-  const key = transaction.subarray(0, 32);
-  const signature = transaction.subarray(32, 96);
-  const bytes = transaction.subarray(96);
-  if (!native.verify(key, userSigningBytes(chainId, bytes), signature)) return { refused: 'bad-signature' };
-  // Only an object begins with a brace.
-  if (bytes[0] !== 0x7b) return { refused: 'malformed' };
+  const envelope = envelopeIn(transaction);
+  if (envelope === null) return { refused: 'malformed' };
+  const signed = userSigningBytes(chainId, transaction.subarray(ENVELOPE_AT));
+  if (!native.verify(transaction.subarray(0, 32), signed, transaction.subarray(32, ENVELOPE_AT)))
+    return { refused: 'bad-signature' };
   try {
-    return { signer: toHex(key), body: JSON.parse(decoder.decode(bytes)) };
+    return { ...envelope, body: JSON.parse(decoder.decode(transaction.subarray(BODY_AT))) };
   } catch {
     return { refused: 'malformed' };
   }

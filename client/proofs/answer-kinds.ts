@@ -8,15 +8,18 @@
 // To add a kind, write a function like `valueFacts`, and give it a line in `answerFacts`. Every tool then accepts it.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { BODY_AT } from '../../keys/user-key.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { ClientError } from '../errors.ts';
 import { type KnownHistory, verifyState } from '../ledger/certified-state.ts';
+import { verifyFateProof } from '../ledger/fate.ts';
 import { listRangeSchema } from '../ledger/list-page.ts';
 import { OWN_PATHS } from '../ledger/outcome-log.ts';
 import { verifyListProof } from '../ledger/proven-list.ts';
 import { type ProvenOutcome, verifyOutcomesProof } from '../ledger/proven-outcome.ts';
 import { verifyValueProof } from '../ledger/proven-value.ts';
 import { bytesOf, type CertifiedAnswer, parseAs } from '../ledger/state-statement.ts';
+import { envelopeIn } from '../ledger/user-transaction.ts';
 import { describeOutcome, safeJson } from './words.ts';
 
 interface Answer {
@@ -30,7 +33,8 @@ interface Answer {
  * @throws ClientError
  */
 export async function answerFacts({ path, data }: CertifiedAnswer, genesis: Genesis, answer: Answer) {
-  // A file that shows outcomes or entries must prove them.
+  // A file that shows a fate, outcomes or entries must prove them.
+  if ('fate' in JSON.parse(answer.text)) return fateFacts(answer);
   if ('outcomes' in JSON.parse(answer.text)) return outcomeFacts(answer);
   if (path === OWN_PATHS.list || 'entries' in JSON.parse(answer.text)) return listFacts(data, answer);
   if (genesis.initial.app?.name === 'evm') return accountFacts(answer);
@@ -62,6 +66,30 @@ function outcomeFacts({ text, document, known }: Answer) {
 
   const lines = outcomes.map((each) => `${subjectOf(each)} in block ${each.height}: ${describeOutcome(each)},`);
   return { lines, fields: { kind: 'outcomes' as const, epoch: outcomes[0].epoch, trust: outcomes[0].trust, outcomes } };
+}
+
+const NEVER_WORDS = {
+  'nonce-taken': 'another transaction has used its nonce',
+  expired: 'it has expired with its nonce unused',
+};
+
+/** [FATE-4] Verifies the fate of the transaction in the file, and says which transaction that is. */
+function fateFacts({ text, document, known }: Answer) {
+  const { bytes, proof, ...fate } = verifyFateProof(text, document, undefined, known);
+  const { signer, nonce, expires } = envelopeIn(bytes)!;
+  // As text, because parsing could round a number.
+  const body = new TextDecoder().decode(bytes.subarray(BODY_AT));
+  const verdict =
+    fate.status === 'never'
+      ? `was not applied, and never will be: ${NEVER_WORDS[fate.reason]},`
+      : `in block ${fate.height}: ${describeOutcome(fate)},`;
+  return {
+    lines: [
+      `the transaction with SHA-256 ${fate.transaction} ${verdict}`,
+      `with the body ${safeJson(body)} and the nonce ${nonce} of the signer ${signer},`,
+    ],
+    fields: { kind: 'fate' as const, ...fate, signer, nonce, expires, body },
+  };
 }
 
 function valueFacts(key: string, { text, document, known }: Answer) {

@@ -9,6 +9,7 @@
 //   certified.ts         stores the highest certified state and the highest signed state
 //   agreement.ts         compares this node's hash with the hashes of the members
 //   peers.ts             gets statements and snapshots from other nodes
+//   chain-time.ts        makes a block on a quiet chain, if a user's question depends on the time
 //   snapshots.ts         offers and restores snapshots; saved-state.ts keeps a snapshot in a backup
 //   host.ts              owns the state's folder; supervisor.ts does the same under another user
 //   app-process.ts       is the node's end of the application's process, and child.ts is the other end
@@ -51,6 +52,7 @@ import type { ReplicaPort } from '../ports.ts';
 import { Agreement } from './agreement.ts';
 import { type AppProcess, type Bill, resultsOf } from './app-process.ts';
 import { CERTIFIED_FILE, HighWaterMarks } from './certified.ts';
+import { ChainTime } from './chain-time.ts';
 import { Executor, type ExecutorParts, hex, isForApp } from './executor.ts';
 import { FairQueue } from './fair-queue.ts';
 import { OWN_READER, type OwnOffer } from './own-reader.ts';
@@ -78,6 +80,8 @@ type Parts = Omit<ExecutorParts, 'peers' | 'pauses' | 'signal' | 'opened' | 'rea
   Pick<GatewayOptions, 'publicKey' | 'signStatement'> & {
     readonly submitter: { readonly ungranted: string | undefined };
     readonly readingKey: () => SecretKey;
+    /** Submits a filler. Undefined at an observer. */
+    readonly fill?: (() => void) | undefined;
     /** Called for each submission that the application cannot judge. */
     readonly refused: () => void;
   };
@@ -92,6 +96,7 @@ export class AppService implements AppGate {
   readonly #pauses: AppPauses;
   readonly #peers: Peers;
   readonly #certifier: Certifier;
+  readonly #time: ChainTime;
   readonly #closing = new AbortController();
   readonly #ticking = setInterval(() => this.#tick(), TICK_MS).unref();
   #offers: Offers | null = null;
@@ -129,6 +134,7 @@ export class AppService implements AppGate {
       opened: () => this.#agreement.readMark(),
       reached: (state) => this.#reached(state),
     });
+    this.#time = new ChainTime(this.executor, parts.fill ?? (() => peers.askForTime()));
     const isLate = () => this.#isBehind || parts.replica.explain().phase === 'catching-up';
     this.#agreement = new Agreement({
       ...parts,
@@ -236,6 +242,7 @@ export class AppService implements AppGate {
   /** [APP-43] Like `read`, with the statements of a quorum. */
   async prove(question: Question, account: Account): Promise<CertifiedAnswer | Refusal | null> {
     this.expectProof();
+    if (!(await this.#time.prepare(question))) return null;
     for (let tries = 1, until = performance.now() + PROVE_MS_MAX; ; tries++) {
       const found = await this.read(question, account);
       if (found === null || 'refused' in found) return found;

@@ -15,6 +15,7 @@
 import { randomBytes } from 'node:crypto';
 import type { z } from 'zod';
 import type { ReplicaAddress } from '../../client/connect.ts';
+import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import {
   confirming,
   parseAs,
@@ -85,13 +86,16 @@ class Line {
 
   readonly end = (): void => this.#talk.end();
 
-  readonly ask: Ask = async (what, height, part = 0) => {
+  readonly ask: Ask = (what, height, part = 0) =>
+    this.query({ kind: 'query-app', what, height: asHeight(height), part });
+
+  async query(query: Query): Promise<Bytes | null> {
     if (!this.isOpen) return null;
     const answer = deferred<Bytes | null>();
     this.questions.push(answer);
-    await this.#send({ kind: 'query-app', what, height: asHeight(height), part });
+    await this.#send(query);
     return await this.#inTime(answer.promise);
-  };
+  }
 
   /** Sends nothing if the subscription reaches far enough. */
   subscribe(height: number): void {
@@ -186,6 +190,12 @@ export class Peers {
       line.end();
       this.#lines.delete(url);
     }
+  }
+
+  /** [FATE-5] Asks every node a question that needs a recent block, and ignores the answers. */
+  askForTime(): void {
+    const question = { path: Buffer.from(OWN_PATHS.nonce), data: new Uint8Array(), height: asHeight(0) };
+    for (const url of this.urls) void this.#line(url)?.query({ kind: 'query-proof', ...question });
   }
 
   /** [APP-45] Subscribes to the statements of all nodes, from this height on. */

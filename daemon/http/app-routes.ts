@@ -6,8 +6,11 @@
 //
 // A query and a list of results are only this node's claim. Proofs and outcomes come with the statements of a quorum.
 
+import { factsIn } from '../../client/ledger/certified-state.ts';
+import { fateIn, fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
 import { pageIn } from '../../client/ledger/list-page.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
+import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -104,6 +107,34 @@ export const appOutcomes = (app: AppService | undefined, exchange: Exchange, epo
     const found = await outcomesForm(app, hash?.length ? hash : from, height, account, epochs.proofs.slice(known));
     if (found === null) return unavailable;
     return 'refused' in found ? problem('no-outcome', found.refused) : json(200, found);
+  });
+
+/** [FATE-4] Answers with the proved fate of the transaction in the path, or with the time until which it is open. */
+export const appFate = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
+  atHeight(app, exchange, async (app, height) => {
+    const { path, query, account } = exchange;
+    const known = integer(query.get('epoch'), parameters.epoch);
+    if (isFault(known)) return known;
+    const bytes = fromHex(path.get('transaction') ?? '') ?? new Uint8Array();
+    account.surcharge(account.prices.frame);
+    const signed = readSigned(bytes, epochs.last.chainId);
+    if ('refused' in signed)
+      return problem('path-invalid', `give a user's transaction in hex: ${signed.refused}`, { field: 'transaction' });
+    const found = await app.prove({ path: OWN_PATHS.fate, data: fateQuestion(signed), height }, account);
+    if (found === null) return unavailable;
+    if ('refused' in found) return problem('app-refused', found.refused);
+    const file = { ...found, epochs: epochs.proofs.slice(known).map(hex) };
+    try {
+      const fate = fateIn(
+        readTransaction(bytes, epochs.last.chainId, () => signed),
+        factsIn(found, epochs),
+        file,
+      );
+      if (fate.status === 'unknown') return json(202, { status: fate.status, until: fate.until });
+      return fate.status === 'pruned' ? problem('fate-pruned') : json(200, JSON.parse(fate.proof));
+    } catch {
+      return problem('app-refused', 'the application has no fates');
+    }
   });
 
 /** Returns the file that proves the outcome of the transaction with this hash, or the outcomes from this number on. */

@@ -64,6 +64,11 @@ export const parameters = {
   },
   evidence: { name: 'id', pattern: /^([0-9a-f]{32}|new-view-[0-9]{1,16})$/, about: 'An id from the list.' },
   transaction: { name: 'hash', pattern: /^[0-9a-f]{64}$/, about: 'SHA-256 of the transaction.' },
+  signed: {
+    name: 'transaction',
+    pattern: /^([0-9a-f]{2})+$/,
+    about: 'The signed transaction in hex, of up to about 3,500 bytes.',
+  },
   number: { name: 'from', min: 0, about: 'The number of the first outcome. The first of the ledger has 0.' },
   prefix: { name: 'prefix', about: 'Only keys that begin with this.' },
   fromKey: { name: 'from', about: 'Only this key and later ones, in the order of UTF-8.' },

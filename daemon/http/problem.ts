@@ -58,6 +58,10 @@ export const problems = {
   'app-absent': [501, 'this node runs no application; set appSocket in its config'],
   'app-not-kept': [404, 'this node does not have that; ask a member for a recent height'],
   'no-outcome': [404, 'this node has no certified outcome for that; the message is its claim of the reason'],
+  'fate-pruned': [
+    410,
+    "the transaction's nonce is used, but this node no longer has the outcome; ask one that keeps more",
+  ],
   'app-refused': [422, "the application refuses; the message is the application's own code"],
   'app-unavailable': [503, 'the application cannot answer for this height now; see /v1/why, or ask another replica'],
   'not-ordered': [503, 'the transactions were not ordered and never will be, so they may be sent again'],

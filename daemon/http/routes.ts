@@ -18,7 +18,7 @@ import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { EvidenceSource } from '../replica/evidence-book.ts';
 import type { Reporter } from '../telemetry/reporter.ts';
-import { appList, appOutcomes, appProof, appQuery, appResults, appStatement } from './app-routes.ts';
+import { appFate, appList, appOutcomes, appProof, appQuery, appResults, appStatement } from './app-routes.ts';
 import type { Events } from './events.ts';
 import { type Exchange, json, type Route, type RouteResult } from './exchange.ts';
 import { evidenceForm, grantsForm } from './forms.ts';
@@ -216,6 +216,16 @@ const replica = [
     answer: schemas.list,
     problems: [...appProblems, 'app-refused'],
     handle: ({ app, epochs }, exchange) => appList(app, exchange, epochs),
+  }),
+  route('getFate', 'read', '/v1/fates/{transaction}', {
+    summary:
+      "The proof that a ledger's transaction is applied, refused or never to be applied, as a file for `synod verify`.",
+    description: 'After 202 the transaction may still be applied, so do not sign the same payment again.',
+    parameters: [parameters.signed, parameters.atLeast, parameters.epoch],
+    answer: schemas.fate,
+    accepted: schemas.openFate,
+    problems: [...appProblems, 'app-refused', 'fate-pruned'],
+    handle: ({ app, epochs }, exchange) => appFate(app, exchange, epochs),
   }),
   route('getOutcome', 'read', '/v1/outcomes/{hash}', {
     summary: "A transaction's outcome with its proof, as a file for `synod verify`.",

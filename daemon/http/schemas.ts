@@ -64,6 +64,20 @@ export const list = certifiedAnswerSchema.extend({
   next: text.nullable().describe('Null if the list ends here. Otherwise ask again, with this key as `after`.'),
 });
 
+export const fate = certifiedAnswerSchema.extend({
+  fate: z
+    .object({
+      status: z.enum(['applied', 'refused', 'never']),
+      reason: z.enum(['nonce-taken', 'expired']).optional(),
+      bytes: text,
+    })
+    .describe('What the answer proves about these bytes: docs/reference/ledger.md, "Fates".'),
+});
+export const openFate = z.object({
+  status: z.literal('unknown'),
+  until: count.describe('The expiry, in milliseconds since 1970. Ask again after that time at the latest.'),
+});
+
 export const committed = z.object({
   status: z.literal('committed'),
   ...slice,

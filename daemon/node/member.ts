@@ -47,7 +47,7 @@ import type { NodeConfig } from '../config.ts';
 import type { Logger, PeerTransport, ReplicaPort } from '../ports.ts';
 import { Clock } from '../replica/clock.ts';
 import { EvidenceBook } from '../replica/evidence-book.ts';
-import { submitFillers } from '../replica/filler.ts';
+import { fillerBundle, submitFillers } from '../replica/filler.ts';
 import type { Replica } from '../replica/replica.ts';
 import type { TransportEpoch } from '../transport/peers.ts';
 import { CurrentReplica } from './current-replica.ts';
@@ -221,6 +221,7 @@ export class MemberNode {
       epochs,
       disk,
       readingKey: () => readingKey(this.#parts.keys, epochs.last),
+      fill: () => replica.submit(fillerBundle(replica, guards.current, replica.head().height, 'time')),
       gateway: { publicKey: () => guards.current.publicKey, signStatement: transport.credentials.signStatement },
       transport: { ...transport, events: replica, overloaded: (peer, lane) => replica.overloaded(peer, lane) },
       http: { signer: clientSigner(SecretKey.generate(), genesis.chainId), evidence },

@@ -91,6 +91,8 @@ export interface RoleParts {
   readonly epochs: EpochChain;
   readonly disk: DiskWatch;
   readonly readingKey: () => SecretKey;
+  /** Submits a filler (no-op) under the member's key. Absent at an observer. */
+  readonly fill?: () => void;
   readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
   readonly transport: TransportEpoch & Pick<TransportConfig, 'events' | 'overloaded'>;
   readonly http: Pick<HttpApiOptions, 'signer' | 'evidence'>;
@@ -140,6 +142,7 @@ export async function openServices(context: NodeContext, role: RoleParts): Promi
           new AppService({
             ...role.gateway,
             readingKey: role.readingKey,
+            fill: role.fill,
             host,
             submitter,
             config,

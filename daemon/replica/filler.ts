@@ -2,6 +2,7 @@
 // blocks, but two things need its height to grow:
 //   - A replica in quarantine (non-voting recovery after amnesia) votes again only when the chain has gone far enough.
 //   - A full table of sessions has room again only when sessions expire, and they expire by height.
+// An application's node also submits one when a user needs the chain's time to move (daemon/app/chain-time.ts).
 //
 // A filler is a bundle that the member's own key signs, and it is ordered like any other bundle.
 
@@ -11,14 +12,16 @@ import type { Height } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import { type FillerCause, fillerAt, QuietChain } from '../../protocol/engine/filler.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
+import type { ReplicaPort } from '../ports.ts';
 import type { Replica } from './replica.ts';
 
 /** Submits fillers whenever they are needed, until this replica's epoch ends, or the process is stopping. */
 export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSignal): void {
-  const { core } = replica.view;
+  const { core, crypto } = replica.view;
   const chain = new QuietChain();
   let inQuarantine = signer.state.quarantined;
-  const submit = (height: Height, cause: FillerCause) => replica.submit(fillerBundle(replica, signer, height, cause));
+  const submit = (height: Height, cause: FillerCause) =>
+    replica.submit(fillerBundle({ crypto, document: replica.document }, signer, height, cause));
   // [SES-11]
   const expireSessions = () => {
     if (core.fillerHeight !== null) submit(core.fillerHeight, 'full-table');
@@ -43,8 +46,9 @@ export function submitFillers(replica: Replica, signer: Guard, stopping: AbortSi
   if (stopping.aborted) stop();
 }
 
-function fillerBundle(
-  { view: { crypto }, document }: Replica,
+/** Returns this member's filler for a height, signed. */
+export function fillerBundle(
+  { crypto, document }: Pick<ReplicaPort, 'crypto' | 'document'>,
   signer: Guard,
   height: Height,
   cause: FillerCause,

@@ -39,7 +39,7 @@ const genesis = readFileSync(join(network, 'genesis.json'));
 const url = findNetwork({ network }).replicas[0]!.http!; // `init` gives every replica an HTTP API
 const ledger = new LedgerClient({ genesis, url, timeoutMs: 120_000 });
 
-const paid = await ledger.submit(users.bank.sign(ledger.chainId, { to: users.alice.id, amount: 5, nonce: 0 }));
+const paid = await ledger.as(users.bank).send({ to: users.alice.id, amount: 5 });
 const { proof } = await ledger.value(users.alice.id);
 const { value, height } = verifyValueProof(proof, genesis, users.alice.id);
 console.log(`Alice has ${value} at height ${height}: the payment is ${paid.status}, and both facts are proved.`);

@@ -1,6 +1,7 @@
 // Accounts and signed transfers. Copy this file to start a ledger of your own (docs/learn/ledger.md).
-// The base class has checked the signature and the nonce before `apply` runs. The body is still untrusted JSON, so
-// `apply` checks the type of each field. A transfer takes from one balance what it adds to another, so the sum stays.
+// The base class has checked the signature, the nonce and the expiry before `apply` runs.
+// The body is still untrusted JSON, so `apply` checks the type of each field.
+// A transfer takes from one balance what it adds to another, so the sum stays.
 
 import type { Signed } from 'synod';
 import { type Effect, Ledger } from 'synod/ledger';

@@ -1,6 +1,6 @@
 // Three users for demonstrations and checks. Their seeds are public, so never give them anything of value.
-// `samples` includes invalid transfers on purpose, such as negative amounts and wrong nonces, so that `synod app check`
-// also runs the ledger's refusals.
+// `samples` includes invalid transfers on purpose, such as negative amounts, so that `synod app check` also runs
+// the ledger's refusals.
 
 import { UserKey } from 'synod';
 import type { SampleContext } from 'synod/ledger';
@@ -9,10 +9,10 @@ const user = (byte: number) => new UserKey(new Uint8Array(32).fill(byte));
 export const users = { bank: user(1), alice: user(2), bob: user(3) };
 
 /** Yields transactions for `synod app check`. */
-export function* samples({ chainId, random }: SampleContext) {
-  for (let nonce = 0; ; nonce++) {
-    yield users.bank.sign(chainId, { to: users.alice.id, amount: 10, nonce });
-    yield users.alice.sign(chainId, { to: users.bob.id, amount: 1 + random(10), nonce });
-    yield users.bob.sign(chainId, { to: users.bob.id, amount: random(100) - 10, nonce: random(nonce + 2) });
+export function* samples({ sign, random }: SampleContext) {
+  for (;;) {
+    yield sign(users.bank, { to: users.alice.id, amount: 10 });
+    yield sign(users.alice, { to: users.bob.id, amount: 1 + random(10) });
+    yield sign(users.bob, { to: users.bob.id, amount: random(100) - 10 });
   }
 }

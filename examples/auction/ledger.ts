@@ -61,9 +61,8 @@ export default class Auctions extends Ledger {
 }
 
 /** Yields transactions for `synod app check`, whose blocks begin in 2030. */
-export function* samples({ chainId, random }: SampleContext) {
-  const nonces = [0, 0, 0];
-  const sign = (body: object, user = random(3)) => demoUsers[user]!.sign(chainId, { ...body, nonce: nonces[user]!++ });
+export function* samples({ sign: signAs, random }: SampleContext) {
+  const sign = (body: Signed['body']) => signAs(demoUsers[random(3)]!, body);
   for (let lot = 0; ; lot++) {
     yield sign({ op: 'open', lot: `lot-${lot}`, endsAt: Date.UTC(2030, 0, 1 + lot + random(30)) });
     for (let bid = 0; bid < 3; bid++) yield sign({ op: 'bid', lot: `lot-${random(lot + 1)}`, amount: 1 + random(500) });

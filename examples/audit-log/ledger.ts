@@ -35,8 +35,7 @@ export default class AuditLog extends Ledger<Revision> {
 }
 
 /** Yields transactions for `synod app check`. */
-export function* samples({ chainId, random }: SampleContext) {
+export function* samples({ sign, random }: SampleContext) {
   const author = new UserKey(new Uint8Array(32));
-  for (let nonce = 0; ; nonce++)
-    yield author.sign(chainId, { document: `invoice-${random(50)}`, revision: 1 + random(3), text: 'paid', nonce });
+  for (;;) yield sign(author, { document: `invoice-${random(50)}`, revision: 1 + random(3), text: 'paid' });
 }

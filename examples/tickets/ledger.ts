@@ -37,10 +37,10 @@ export default class Tickets extends Ledger {
 }
 
 /** Yields transactions for `synod app check`. */
-export function* samples({ chainId, random }: SampleContext) {
+export function* samples({ sign, random }: SampleContext) {
   const user = new UserKey(new Uint8Array(32));
-  for (let nonce = 0; ; nonce++) {
+  for (;;) {
     const op = ['take', 'take', 'take', 'give', 'return-all'][random(5)];
-    yield user.sign(chainId, { op, seat: `A00${random(10)}`, to: String(random(10)).repeat(64), nonce });
+    yield sign(user, { op, seat: `A00${random(10)}`, to: String(random(10)).repeat(64) });
   }
 }

@@ -15,6 +15,7 @@ import { describeOffence } from '../../client/proofs/offences.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../inspect/why/change.ts';
+import { BODY_AT } from '../../keys/user-key.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeControl, decodeEpochProof } from '../../protocol/verify/verify.ts';
@@ -30,7 +31,6 @@ export interface ExplorerPage {
 const BLOCKS = 12;
 const ROWS = 100;
 /** A signed transaction begins with a public key and a signature. Its body follows. */
-const SIGNED_BYTES = 96;
 /** The first byte of a body in JSON. */
 const OPENING_BRACE = 0x7b;
 const PREVIEW_BYTES = 200;
@@ -153,7 +153,7 @@ async function block(chain: ExploredChain, name: string): Promise<ExplorerPage> 
 function Transactions({ block: { header, transactions }, results }: { block: ProvedBlock; results: string[] }) {
   const [shown, setShown] = useState(ROWS);
   const previewOf = (bytes: Bytes) => {
-    const start = bytes[SIGNED_BYTES] === OPENING_BRACE ? SIGNED_BYTES : 0;
+    const start = bytes[BODY_AT] === OPENING_BRACE ? BODY_AT : 0;
     return readingsOf(bytes.subarray(start, start + PREVIEW_BYTES))[0]![1];
   };
   return (
@@ -210,7 +210,7 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
     'SHA-256': <span class="mono">{hashOf(bytes)}</span>,
     'Submitted by': <Hex of={bundle.client} />,
     'Signed by': 'signer' in signed && <span class="mono">{signed.signer}</span>,
-    'Signed body': 'signer' in signed && <BytesView of={bytes.subarray(SIGNED_BYTES)} />,
+    'Signed body': 'signer' in signed && <BytesView of={bytes.subarray(BODY_AT)} />,
     [count(bytes.length, 'byte')]: <BytesView of={bytes} />,
   };
   const body = (

@@ -28,8 +28,9 @@ export const fillerTransaction = (): Bytes => tag.slice();
 /**
  * For how many blocks a filler is valid.
  * A filler for a full table expires with the next block, so that it needs no entry in it (SES-10).
+ * A filler that moves the chain's time on (FATE-5) is the same bundle.
  */
-const VALID_BLOCKS = { quarantine: 16, 'full-table': 1 } as const;
+const VALID_BLOCKS = { quarantine: 16, 'full-table': 1, time: 1 } as const;
 
 export type FillerCause = keyof typeof VALID_BLOCKS;
 

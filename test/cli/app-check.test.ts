@@ -78,7 +78,7 @@ import { hostname } from 'node:os';
 import { Ledger } from 'synod/ledger';
 export default class extends Ledger {
   read(bytes) {
-    return String.fromCharCode(...bytes).match(/^\\{"nonce":\\d}$/) ? { signer: 'a', body: { nonce: bytes[9] - 48 } } : { refused: 'odd' };
+    return String.fromCharCode(...bytes).match(/^\\{"nonce":\\d}$/) ? { signer: 'a', nonce: bytes[9] - 48, expires: 2 ** 52, body: {} } : { refused: 'odd' };
   }
   apply({ body }, block) { const set = (value) => this.state.set('the/key', value); ${body} }
 }
@@ -101,7 +101,7 @@ t.test('[APP-44] names the transaction and the key', async (t) => {
     t.match(await check(fileOf(body), 2), { code: 1, stderr: words }, body);
   const trusting = `import { UserKey } from 'synod'; import { Ledger } from 'synod/ledger';
     export default class extends Ledger { apply({ body }) { body.name.trim(); } }
-    export function* samples({ chainId }) { yield new UserKey(chainId).sign(chainId, { name: 'a', nonce: 0 }); }`;
+    export function* samples({ chainId, sign }) { yield sign(new UserKey(chainId), { name: 'a' }); }`;
   t.match(await check(join(testdir(t, { 'app.mjs': trusting }), 'app.mjs'), 100), { stderr: /has thrown: TypeError/ });
   t.match(await check(modulePath('examples/auction/ledger.ts'), 7), { code: 0 });
 });

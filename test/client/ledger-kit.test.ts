@@ -101,19 +101,19 @@ t.test('[MAP-2] a state undoes refusals, reopens, restores only a true snapshot,
 });
 
 t.test("[MAP-3] a user's signature covers every byte and the chain", async (t) => {
-  const transaction = alice.sign(chainId, { a: 1 });
-  t.same(readSigned(transaction, chainId), { signer: alice.id, body: { a: 1 } });
+  const transaction = alice.sign(chainId, { a: 1 }, { nonce: 3, expires: 7 });
+  t.same(readSigned(transaction, chainId), { signer: alice.id, nonce: 3, expires: 7, body: { a: 1 } });
   t.ok([...flips(transaction), Uint8Array.of(1)].every((bytes) => 'refused' in readSigned(bytes, chainId)));
   t.same(readSigned(transaction, new Uint8Array(32)), { refused: 'bad-signature' });
-  t.same(readSigned(alice.sign(chainId, { toJSON: () => null }), chainId), { refused: 'malformed' });
+  t.same(readSigned(alice.sign(chainId, { toJSON: () => null }, { nonce: 0 }), chainId), { refused: 'malformed' });
 });
 
 t.test('accounts: no repeat, overdraft, odd amount or payment to oneself makes money', async (t) => {
   const ledger = new Accounts();
   ledger.open(chainIn(testdir(t)));
-  const gift = bank.sign(chainId, { to: alice.id, amount: 5, nonce: 0 });
-  const odd = [6, -1, 0.5, '1'].map((amount, nonce) => alice.sign(chainId, { to: bob.id, amount, nonce }));
-  ledger.execute(block(1, [gift, gift, ...odd, alice.sign(chainId, { to: alice.id, amount: 5, nonce: 4 })]));
+  const gift = bank.sign(chainId, { to: alice.id, amount: 5 }, { nonce: 0 });
+  const odd = [6, -1, 0.5, '1'].map((amount, nonce) => alice.sign(chainId, { to: bob.id, amount }, { nonce }));
+  ledger.execute(block(1, [gift, gift, ...odd, alice.sign(chainId, { to: alice.id, amount: 5 }, { nonce: 4 })]));
   t.same(
     [bank, alice, bob].map(({ id }) => ledger.state.get(id)),
     [999_995, 5, undefined],
@@ -124,7 +124,7 @@ t.test('audit log: revisions have no gaps and never change', async (t) => {
   const log = new AuditLog();
   log.open(chainIn(testdir(t)));
   const writes = [1, 1, 3, 2].map((revision, i) =>
-    alice.sign(chainId, { document: 'a', revision, text: `t${i}`, nonce: i }),
+    alice.sign(chainId, { document: 'a', revision, text: `t${i}` }, { nonce: i }),
   );
   t.same(log.execute(block(1, writes)).results, [
     'applied',
@@ -141,8 +141,8 @@ t.test('auction: the house holds the highest bid, and pays the seller at the dea
   const second = demoUsers[2]!;
   const house = new Auctions();
   const chain = new TestChain(house, { money: { [first.id]: 10, [second.id]: 20 } });
-  chain.submit(seller, { op: 'open', lot: 'vase', endsAt: chain.time + 5 });
-  const bid = (user: typeof first, amount: number) => chain.submit(user, { op: 'bid', lot: 'vase', amount })?.refused;
+  chain.as(seller).send({ op: 'open', lot: 'vase', endsAt: chain.time + 5 });
+  const bid = (user: typeof first, amount: number) => chain.as(user).send({ op: 'bid', lot: 'vase', amount }).refused;
   t.same(
     [bid(first, 9), bid(second, 9), bid(second, 15), bid(first, 16)],
     [undefined, 'outbid', undefined, 'no-funds'],
@@ -160,12 +160,12 @@ t.test("tickets: each owner's list follows the seats, and a long list is returne
   const sale = new Tickets();
   const chain = new TestChain(sale);
   const seatsOf = ({ id }: typeof bob) => sale.state.scan({ prefix: `owner/${id}/` }).map(([key]) => key.slice(-4));
-  for (let seat = 100; seat < 202; seat++) chain.submit(alice, { op: 'take', seat: `A${seat}` });
+  for (let seat = 100; seat < 202; seat++) chain.as(alice).send({ op: 'take', seat: `A${seat}` });
   for (const op of ['take', 'give'])
-    t.has(chain.submit(bob, { op, seat: 'A100', to: bob.id }), { refused: 'not-yours' });
-  chain.submit(alice, { op: 'give', seat: 'A150', to: bob.id });
+    t.has(chain.as(bob).send({ op, seat: 'A100', to: bob.id }), { refused: 'not-yours' });
+  chain.as(alice).send({ op: 'give', seat: 'A150', to: bob.id });
   t.same([seatsOf(alice).length, seatsOf(bob)], [101, ['A150']]);
-  t.same(chain.submit(alice, { op: 'return-all' })?.value, { returned: 100, hasMore: true });
-  t.same(chain.submit(alice, { op: 'return-all' })?.value, { returned: 1, hasMore: false });
+  t.same(chain.as(alice).send({ op: 'return-all' }).value, { returned: 100, hasMore: true });
+  t.same(chain.as(alice).send({ op: 'return-all' }).value, { returned: 1, hasMore: false });
   t.same(sale.state.scan({ prefix: 'seat/' }), [['seat/A150', bob.id]]);
 });

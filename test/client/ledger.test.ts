@@ -37,7 +37,8 @@ class Scripted extends Ledger {
   script: Script = (_, { refused, n }) => (refused ? { refused } : { value: n });
 
   override read(bytes: Uint8Array) {
-    return { signer: 'user', body: JSON.parse(Buffer.from(bytes).toString()) };
+    const body = JSON.parse(Buffer.from(bytes).toString());
+    return { signer: 'user', nonce: body.nonce, expires: Number.MAX_SAFE_INTEGER, body };
   }
 
   apply({ body }: Signed) {
@@ -193,7 +194,11 @@ t.test('[OUT-1] [OUT-3] only the occurrence that uses the nonce has an outcome',
   );
   const { hash } = ledger.execute(blockOf(3, [paid]));
   const ask = (bytes: Uint8Array) => proved(hash, ledger.query(OWN_PATHS.outcome, sha(bytes)));
-  t.same(await ask(paid), { first: 1, size: 2, outcomes: [{ height: 2, transaction: toHex(sha(paid)), value: 5 }] });
+  t.same(await ask(paid), {
+    first: 1,
+    size: 2,
+    outcomes: [{ height: 2, transaction: toHex(sha(paid)), signer: 'user', nonce: 1, value: 5 }],
+  });
   t.match(await ask(refused), { outcomes: [{ refused: 'no' }] });
   t.same([await ask(early), await ask(chainId)], ['uncertified: nonce-wrong', 'unknown']);
   ledger.script = ({ state }, { key }) => state.delete(String(key));
@@ -349,7 +354,7 @@ t.test('[MAP-6] a passed limit is a refusal that names it, even if the ledger ca
       ...[() => 'applied', () => ({ refused: 'own' }), overrun].map((then) => catching(script, then)),
     ]) {
       ledger.script = each;
-      t.has(chain.submit(users.alice, {}), { refused }, String(script));
+      t.has(chain.as(users.alice).send({}), { refused }, String(script));
       t.equal(state.get('before'), undefined);
     }
   function overrun() {
@@ -363,7 +368,7 @@ t.test('[MAP-6] a passed limit is a refusal that names it, even if the ledger ca
       value: [state.scan({ prefix: 'k/', after: 'k/0000' }).length, state.scan({ to: 'k/0150', from: 'k/' }).length],
     };
   };
-  t.same(chain.submit(users.alice, {})?.value, [1_000, 150], 'at the limits, nothing is refused or cut');
+  t.same(chain.as(users.alice).send({}).value, [1_000, 150], 'at the limits, nothing is refused or cut');
   ledger.script = () => state.scan();
   t.match(chain.block(), [{ timer: String, refused: 'limit-scan-entries' }]);
   ledger.hook = catching(ledger.script, () => {});
@@ -435,7 +440,9 @@ t.test('[OUT-5] the first state, the hook, and at most 100 timers in a block, th
   const ledger = new Clock();
   const chain = new TestChain(ledger, { from: 10 });
   chain.time = 9;
-  t.same(chain.block(), [{ height: 1, value: 'first' }]);
+  t.same(chain.block(), [
+    { status: 'applied', height: 1, value: 'first', number: 0, time: 9, epoch: 0, trust: 'byzantine' },
+  ]);
   chain.time = 158;
   const names = () => chain.block().map(({ timer }) => timer);
   t.same(
@@ -443,5 +450,5 @@ t.test('[OUT-5] the first state, the hook, and at most 100 timers in a block, th
     Array.from({ length: 100 }, (_, i) => `t${i}`),
   );
   t.same([names().length, names().length, ledger.state.get('t0'), ledger.state.get('t1')], [49, 0, 1, undefined]);
-  t.match(chain.submit(users.alice, {}), { transaction: String });
+  t.match(chain.as(users.alice).send({}), { transaction: String });
 });

@@ -88,7 +88,10 @@ t.test('the examples run on a network without an application', async (t) => {
 t.test('the examples run on a network with a ledger', async (t) => {
   const net = await startNetwork(t, '--app', modulePath('examples/accounts/ledger.ts'));
   const chainId = chainIdOf(readFileSync(join(net.dir, 'net/genesis.json')));
-  writeFileSync(join(net.dir, 'payment'), users.bank.sign(chainId, { to: users.alice.id, amount: 5, nonce: 0 }));
+  writeFileSync(
+    join(net.dir, 'payment'),
+    users.bank.sign(chainId, { to: users.alice.id, amount: 5 }, { nonce: 0, expires: Date.now() + 3_600_000 }),
+  );
   await net.eventually(
     'the ledger answers',
     async () => (await curl(net, 'curl "$API/v1/query/state"')).status === 200,

@@ -140,8 +140,7 @@ t.test('the proofs of a ledger', async (t) => {
     url,
     timeoutMs: 180_000,
   });
-  const transaction = seller.sign(ledger.chainId, { op: 'open', lot: 'vase', endsAt: Date.now() + 1e9, nonce: 0 });
-  await ledger.submit(transaction);
+  const { bytes: transaction } = await ledger.as(seller).send({ op: 'open', lot: 'vase', endsAt: Date.now() + 1e9 });
   const hash = sha256(Buffer.from(transaction)).toString('hex');
   for (const path of [`outcomes/${hash}`, 'outcomes', 'proofs/state?data=00'])
     t.equal((await described(`${url}/v1/${path}`)).status, 200, path);

@@ -81,7 +81,11 @@ try {
   const user = new UserKey(randomBytes(32));
   let height = 0;
   for (let nonce = 0; nonce < 12; nonce++) {
-    const award = user.sign(chainIdOf(genesis), { name: 'alice', points: 1, nonce });
+    const award = user.sign(
+      chainIdOf(genesis),
+      { name: 'alice', points: 1 },
+      { nonce, expires: Date.now() + 3_600_000 },
+    );
     ({ height } = await client.submitBundle([award, award, randomBytes(9)]));
     const victim = randomInt(1, 4);
     if (nonce === 3) process.kill(Number(notes().findLast(([name]) => name === `node-${victim}`)![3]), 'SIGKILL');

@@ -49,7 +49,8 @@ t.test('outcomes', async (t) => {
   const ledger = new LedgerClient({ genesis, url, token, timeoutMs: 180_000 });
   const seller = demoUsers[0]!;
   const buyer = demoUsers[1]!;
-  const bid = (amount: number, nonce: number) => buyer.sign(ledger.chainId, { op: 'bid', lot: 'vase', amount, nonce });
+  const bid = (amount: number, nonce: number) =>
+    buyer.sign(ledger.chainId, { op: 'bid', lot: 'vase', amount }, { nonce, expires: Date.now() + 3_600_000 });
   const paid = bid(5, 0);
   const refused = bid(2e6, 1);
   const hashOf = (bytes: Uint8Array) => toHex(native.sha256(bytes));
@@ -73,9 +74,7 @@ t.test('outcomes', async (t) => {
   const faults: string[] = [];
   page.on('pageerror', (error) => faults.push(String(error)));
   const openLot = async (lot: string, ms: number) =>
-    ledger.submit(
-      seller.sign(ledger.chainId, { op: 'open', lot, endsAt: Date.now() + ms, nonce: await ledger.nonce(seller.id) }),
-    );
+    ledger.as(seller).send({ op: 'open', lot, endsAt: Date.now() + ms });
   await openLot('vase', 1e9);
 
   await t.test('[APP-43] [HTTP-2] a page of a named site submits and proves through one node', async (t) => {
@@ -93,10 +92,10 @@ t.test('outcomes', async (t) => {
       await page.addScriptTag({ content: sdk.outputFiles[0]!.text });
       const request = `{ ...${JSON.stringify({ url, token, timeoutMs })}, genesis: Uint8Array.from([${[...genesis]}]) }`;
       return page.evaluate(
-        `new sdk.LedgerClient(${request}).submit(Uint8Array.from([${paid}])).catch(({ code }) => code)`,
+        `new sdk.LedgerClient(${request}).submit(Uint8Array.from([${paid}])).then(({ status, value, error }) => ({ status, value, code: error?.code }))`,
       );
     };
-    t.equal(await submitFrom('127.0.0.1', 120_000), 'origin-refused');
+    t.match(await submitFrom('127.0.0.1', 120_000), { status: 'unknown', code: 'origin-refused' });
     t.match(await submitFrom('localhost', 120_000), { status: 'applied', value: { left: 999_995 } });
     await t.rejects(new LedgerClient({ genesis, url }).value('a'), /token-missing/);
   });
@@ -114,7 +113,12 @@ t.test('outcomes', async (t) => {
       { outcomes: [{ height: height - 1 }] },
     ]);
     t.match(verifyOutcomeProof(JSON.stringify(proofs[2]), genesis, paid), { status: 'applied' });
-    await t.rejects(ledger.submit(bid(7, 9)), { code: 'no-outcome', details: { because: 'uncertified: nonce-wrong' } });
+    const early = bid(7, 9);
+    const { height: orderedAt } = await call('transactions', [early]);
+    await t.rejects(ledger.outcome(early, { height: orderedAt }), {
+      code: 'no-outcome',
+      details: { because: 'uncertified: nonce-wrong' },
+    });
   });
 
   await t.test('[APP-45] [APP-33] a submission subscribes, and a member pushes what it has stored', async (t) => {

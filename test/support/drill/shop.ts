@@ -56,7 +56,9 @@ export class Shop {
     const pay = async () => {
       for (; this.#client === client; await this.#pause()) {
         const number = this.heights.length + 1;
-        const receipt = await client.submit(this.#user.sign(chainId, { nonce: number - 1, amount: amountOf(number) }));
+        // A payment must outlast any outage of the drill.
+        const envelope = { nonce: number - 1, expires: Number.MAX_SAFE_INTEGER };
+        const receipt = await client.submit(this.#user.sign(chainId, { amount: amountOf(number) }, envelope));
         this.heights.push(receipt.height);
         this.time = receipt.time;
       }

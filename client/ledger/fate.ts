@@ -1,0 +1,159 @@
+// The fate of a transaction, and its proof (ADR 40).
+//
+// The problem: a user who has sent a payment must learn whether to pay again, from nodes that may lie. An outcome
+// proves that a transaction was applied or refused. But silence proves nothing, so "never" needs a proof too.
+//
+// A ledger keeps three invariants (ledger/ledger.ts):
+//   - Each nonce of a signer is used once, in order, and only by a transaction.
+//   - The transaction that uses a nonce gets the one outcome that names this signer and this nonce.
+//   - No block with a time after a transaction's expiry lets it use a nonce, and the time of blocks never goes back.
+//
+// So a node answers the question "signer, nonce" with that outcome if it has it, and else with the signer's next nonce.
+// One certified answer gives exactly one fate:
+//   the outcome names this transaction                     applied, or refused
+//   the outcome names another transaction                  never: nonce-taken
+//   the nonce is unused, and the block is after the expiry never: expired
+//   the nonce is unused, and the block is not              unknown, until the expiry
+//   the nonce is used, and the node shows no outcome       pruned
+// The first three rows stay true in every later state, so their proofs need not be fresh. A liar can choose only among
+// the true row, `unknown` and `pruned`, and neither of the last two tells a user to pay again.
+//
+// Example: two tabs sign a payment with nonce 4. The first is applied. The second tab gets the same outcome, sees
+// another hash in it, and so holds a proof that its own payment can never be applied. It signs again with nonce 5.
+
+import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
+import type { Trust } from '../../protocol/base/modes.ts';
+import { ClientError } from '../errors.ts';
+import { chainIdOf } from '../genesis.ts';
+import { type CertifiedState, type KnownHistory, verifyState } from './certified-state.ts';
+import { NONCES } from './outcome-log.ts';
+import { outcomesIn, type ProvenOutcome } from './proven-outcome.ts';
+import { valueIn } from './proven-value.ts';
+import { readSigned, type Signed, type TransactionReader } from './user-transaction.ts';
+
+interface OfTransaction {
+  /** The SHA-256 of the transaction, in hex. */
+  readonly transaction: string;
+  /** The signed transaction. Submitting these bytes again is always safe. */
+  readonly bytes: Bytes;
+}
+
+interface Proved extends OfTransaction {
+  /** A file for `synod verify` and {@link verifyFateProof}. */
+  readonly proof: string;
+}
+
+/** The ledger has applied the transaction, or has refused it with the code `refused`. Either uses up the nonce. */
+export interface ExecutedFate extends Omit<ProvenOutcome, 'transaction'>, Proved {}
+
+/** The transaction has had no effect, and never will. It is safe to sign the same payment again. */
+export interface NeverFate extends Proved {
+  readonly status: 'never';
+  readonly reason: 'nonce-taken' | 'expired';
+  /** The time of the certified state that proves this fate, in milliseconds since 1970. */
+  readonly time: number;
+  /** The epoch whose members have signed. */
+  readonly epoch: number;
+  readonly trust: Trust;
+}
+
+/** The transaction may have been applied, or may still be. Ask again, and do not sign the same payment again. */
+export interface UnknownFate extends OfTransaction {
+  readonly status: 'unknown';
+  /** The expiry, in milliseconds since 1970. After this time, an honest node with a quorum proves another fate. */
+  readonly until: number;
+  /** The last failure, if a node was unavailable, refused the request or lied. The `code` says what to repair. */
+  readonly error?: Error & Partial<Pick<ClientError, 'code' | 'action'>>;
+}
+
+/** The nonce is used, but the node says that it no longer has the outcome. Ask a node that keeps more history. */
+export interface PrunedFate extends OfTransaction {
+  readonly status: 'pruned';
+}
+
+export type ProvenFate = ExecutedFate | NeverFate;
+
+/** What is known about a transaction. Only `never` and `refused` show that it has had no effect. */
+export type Fate = ProvenFate | UnknownFate | PrunedFate;
+
+/** A transaction, with what its reader has found in it. */
+export type ReadTransaction = OfTransaction & Signed;
+
+/** What a state shows about a nonce: the outcome that has used it, or else the signer's next nonce. */
+export interface NonceFacts extends Pick<CertifiedState, 'time' | 'epoch' | 'trust'> {
+  readonly found: ProvenOutcome | number;
+}
+
+/** @throws ClientError `transaction-invalid` if the reader refuses the bytes */
+export function readTransaction(bytes: Bytes, chainId: Bytes, read: TransactionReader = readSigned): ReadTransaction {
+  const signed = bytes instanceof Uint8Array ? read(bytes, chainId) : { refused: 'give the signed bytes' };
+  if ('refused' in signed) throw new ClientError('transaction-invalid', { because: signed.refused });
+  return { ...signed, bytes, transaction: toHex(native.sha256(bytes)) };
+}
+
+/** Returns the data of the query `synod/fate`. */
+export const fateQuestion = ({ expires, nonce, signer }: Signed): Bytes =>
+  new TextEncoder().encode(`${expires} ${nonce} ${signer}`);
+
+/** [FATE-4] Returns the fate that these facts give. `prove` makes the file of a proved fate. */
+export function fateOf(sent: ReadTransaction, facts: NonceFacts, prove: (shown: object) => string): Fate {
+  const { transaction, bytes } = sent;
+  const { found, time, epoch, trust } = facts;
+  const proved = (shown: object) => ({ transaction, bytes, proof: prove({ ...shown, bytes: toHex(bytes) }) });
+  const never = (reason: NeverFate['reason']): Fate => {
+    const shown = { status: 'never', reason } as const;
+    return { ...shown, time, epoch, trust, ...proved(shown) };
+  };
+  if (typeof found === 'number') {
+    if (found > sent.nonce) return { status: 'pruned', transaction, bytes };
+    return time > sent.expires ? never('expired') : { status: 'unknown', transaction, bytes, until: sent.expires };
+  }
+  if (found.transaction === transaction) return { ...found, ...proved({ status: found.status }) };
+  if (found.signer === sent.signer && found.nonce === sent.nonce) return never('nonce-taken');
+  throw new ClientError('outcome-unproven', { transaction });
+}
+
+/**
+ * Returns the fate that a certified answer proves. `file` is that answer as it is saved.
+ * @throws ClientError `outcome-unproven` or `value-unproven`
+ */
+export function fateIn(sent: ReadTransaction, state: CertifiedState, file: object): Fate {
+  // An outcome is a JSON object, and a nonce is a number.
+  const isOutcome = state.unverified.value?.[0] === 0x7b;
+  const found = isOutcome ? outcomesIn(state).proven[0]! : (valueIn<number>(state, NONCES + sent.signer).value ?? 0);
+  return fateOf(sent, { ...state, found }, (fate) => JSON.stringify({ fate, ...file }));
+}
+
+/**
+ * Verifies the proof of a fate offline, and returns the fate: `applied`, `refused` or `never`.
+ *
+ * @param transaction the bytes that you ask about. Without them, the answer is about the bytes in the file: check that
+ *   those are the payment that you mean.
+ * @param known.read the reader of a ledger that overrides `read`
+ * @throws {@link ClientError} `outcome-unproven` or `value-unproven` if the file proves no fate of this transaction, or
+ *   shows another one; `transaction-invalid`; or a code of {@link verifyState}.
+ *
+ * @example
+ * ```ts
+ * import { readFileSync } from 'node:fs';
+ * import { verifyFateProof } from 'synod-client';
+ *
+ * const fate = verifyFateProof(readFileSync('fate.json', 'utf8'), readFileSync('net/genesis.json'));
+ * console.log(fate.transaction, fate.status);
+ * ```
+ */
+export function verifyFateProof(
+  text: string,
+  genesis: Bytes,
+  transaction?: Bytes,
+  known: KnownHistory & { readonly read?: TransactionReader } = {},
+): ProvenFate {
+  const state = verifyState(text, genesis, known);
+  const { fate: shown, ...file } = JSON.parse(text);
+  const bytes = transaction ?? fromHex(String(shown?.bytes)) ?? new Uint8Array();
+  const fate = fateIn(readTransaction(bytes, chainIdOf(genesis), known.read), state, file);
+  // A person reads the field `fate`, so a file that shows something else there must not pass.
+  if ('proof' in fate && JSON.stringify(JSON.parse(fate.proof).fate) === JSON.stringify(shown)) return fate;
+  throw new ClientError('outcome-unproven', { transaction: fate.transaction });
+}
