@@ -90,6 +90,8 @@ export const clientErrors = {
   distrust: {
     'state-uncertified':
       'the answer is not signed by a quorum of the latest known epoch; do not believe it, and ask another node',
+    'state-not-fresh':
+      'the node has not proved that its answer is newer than the question; do not believe it, and ask another node',
     'value-unproven': 'the proof does not show this value for this key; check the key, or ask another replica',
     'list-unproven': 'the proof does not show the first entries of this range; check the range, or ask another node',
     'outcome-unproven': 'the proof does not show this outcome; check the transaction, or ask another node',

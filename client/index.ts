@@ -54,6 +54,7 @@ export {
   type UnknownFate,
   verifyFateProof,
 } from './ledger/fate.ts';
+export type { ReadOptions } from './ledger/freshness.ts';
 export { LedgerClient, type LedgerRequest, type WithProof } from './ledger/ledger-client.ts';
 export { type KeyRange, LIST_LIMITS, type ListPage, type ListRange } from './ledger/list-page.ts';
 export { compareKeys, MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';

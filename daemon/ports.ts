@@ -93,6 +93,8 @@ export interface ReplicaPort {
    * or to a height decided here that covers every result reported before this call (CFT-RP-1).
    */
   readPoint(): Promise<ReadPoint>;
+  /** Like `readPoint`, but under PBFT gives this member's part in a read (FRESH-1). Absent at an observer. */
+  readHeight?(): Promise<ReadPoint>;
   /** The core's reports on itself, a height and a bundle (protocol/core.ts). */
   explain(): Explanation;
   explainHeight(height: Height): HeightExplanation;

@@ -157,7 +157,7 @@ export type Input =
   /** `Ready.readmit` is durable, so the quarantine is over. */
   | { readonly type: 'readmitted'; readonly view: View; readonly height: Height }
   /**
-   * A client asks for a read point (crash/reads.ts), and gets one answer in `Ready.reads`.
+   * A client begins a read (crash/reads.ts, pbft/reads.ts), and gets one answer in `Ready.reads`.
    * `id` must be unique among pending reads.
    */
   | { readonly type: 'read'; readonly id: number }
@@ -271,8 +271,8 @@ export interface Admission {
 }
 
 /**
- * Everything that any replica acknowledged before the read began is at or below `height`,
- * which this replica has decided (CFT-RP-1).
+ * This replica has decided `height`. In crash-fault mode it covers everything that any replica acknowledged before the
+ * read began (CFT-RP-1). Under PBFT only the highest answer of a quorum does (FRESH-1).
  */
 export type ReadAnswer = { readonly id: number } & ({ readonly height: Height } | { readonly refused: ReadRefusal });
 

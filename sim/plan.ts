@@ -175,7 +175,7 @@ function drawCorePlan({
   const operators = changesDrawn.length > 0;
   const window = drawWideWindow(new Random(seedOf(seed, STREAM.wideWindow)));
   const reading = new Random(seedOf(seed, STREAM.readPlan));
-  const readEveryMs = lies || reading.chance(0.5) ? null : reading.pick([20, 100, 500]);
+  const readEveryMs = !lies && reading.chance(0.5) ? null : reading.pick(lies ? [100, 500] : [20, 100, 500]);
   // Only Multi-Paxos has leases, and operators might switch to another protocol.
   const leased = readEveryMs !== null && protocol === 'multi-paxos' && !operators && reading.chance(0.5);
   // If members leave, four may remain, which tolerate one fault.

@@ -380,8 +380,12 @@ class Simulation {
       const read = () => {
         if (isStopped) return;
         const live = cluster.live();
-        if (live.length > 0)
-          cluster.nodes[random.pick(live)]!.input({ type: 'read', id: cluster.checks.history.begin() });
+        const nodes = live.map((id) => cluster.nodes[id]!);
+        // [FRESH-1] Under PBFT a read goes to all members. In crash-fault mode one member answers it.
+        if (nodes.some(({ epoch }) => isByzantine(epoch.protocol))) {
+          const ids = cluster.checks.history.beginAt(nodes.length);
+          for (const [index, node] of nodes.entries()) node.reads.push({ type: 'read', id: ids[index]! });
+        } else if (nodes.length > 0) random.pick(nodes).input({ type: 'read', id: cluster.checks.history.begin() });
         later();
       };
       later();

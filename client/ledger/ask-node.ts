@@ -22,8 +22,9 @@ import { learnEpochs, learnProofs } from '../net/epochs.ts';
 import { fetchBounded } from '../net/fetch-bounded.ts';
 import { setupFaultOf } from '../net/setup-fault.ts';
 import { openWebSocket } from '../net/socket.ts';
+import { type FreshAnswer, freshAnswerSchema } from './freshness.ts';
 import type { Refusal } from './refusal.ts';
-import { bytesOf, type CertifiedAnswer, certifiedAnswerSchema, hexSchema, parseAs } from './state-statement.ts';
+import { bytesOf, hexSchema, parseAs } from './state-statement.ts';
 
 export interface NodeAddress {
   /** A node's HTTP API, or the `ws://` or `wss://` address of a member. */
@@ -39,6 +40,8 @@ export interface Question {
   readonly data: Bytes;
   /** The answer is for this height or a later one. */
   readonly height: number;
+  /** If given, the answer must be fresh for these 32 random bytes (freshness.ts). */
+  readonly challenge?: Bytes | null | undefined;
 }
 
 /** The node has not answered, or says that it cannot answer now. A retry may help. */
@@ -71,19 +74,20 @@ export function checkAddress({ url }: NodeAddress): void {
  * @throws NodeUnavailable, ClientError
  */
 export async function askNode(node: NodeAddress, question: Question, epochs: EpochChain, signal: AbortSignal) {
-  const { path, data, height } = question;
+  const { path, data, height, challenge } = question;
+  const wanted = challenge ? `challenge=${toHex(challenge)}` : 'consistency=stale';
   checkAddress(node);
   const route = `/v1/proofs/${path.split('/').map(encodeURIComponent).join('/')}?data=${toHex(data)}&height=${height}`;
   const text = isSocket(node)
     ? await askMember(node, question, epochs, signal)
-    : await callHttp(node, `${route}&epoch=${epochs.last.epoch}`, signal);
+    : await callHttp(node, `${route}&${wanted}&epoch=${epochs.last.epoch}`, signal);
   if (typeof text !== 'string') return { refused: text.code === 'app-refused' ? text.message : text.code };
-  const answer: CertifiedAnswer | Refusal | null = parseAs(z.union([certifiedAnswerSchema, refusalSchema]), text);
+  const answer: FreshAnswer | Refusal | null = parseAs(z.union([freshAnswerSchema, refusalSchema]), text);
   if (answer === null) throw new ClientError('state-uncertified', { because: 'malformed' });
   if ('refused' in answer) return { refused: plain(answer.refused) };
   addProofs(epochs, answer.epochs.map(bytesOf));
-  if (isSocket(node) && answer.statements.some(({ epoch }) => epoch > epochs.last.epoch))
-    await askEpochs(node, epochs, signal);
+  const signed = [...answer.statements, ...(answer.fresh?.confirmations ?? [])];
+  if (isSocket(node) && signed.some(({ epoch }) => epoch > epochs.last.epoch)) await askEpochs(node, epochs, signal);
   return answer;
 }
 
@@ -166,8 +170,10 @@ function talkTo({ url, key }: NodeAddress, epochs: EpochChain): ConversationRequ
 }
 
 /** Returns the text of a member's answer, over its WebSocket address. */
-async function askMember(node: NodeAddress, { path, data, height }: Question, epochs: EpochChain, signal: AbortSignal) {
-  const query = { kind: 'query-proof', path: new TextEncoder().encode(path), data, height: asHeight(height) } as const;
+async function askMember(node: NodeAddress, question: Question, epochs: EpochChain, signal: AbortSignal) {
+  const { data, challenge = null } = question;
+  const path = new TextEncoder().encode(question.path);
+  const query = { kind: 'query-proof', path, data, height: asHeight(question.height), challenge } as const;
   const talk = new Conversation(talkTo(node, epochs));
   const abort = () => talk.end('timeout');
   signal.addEventListener('abort', abort);

@@ -12,8 +12,9 @@
 // Invariants:
 //   - Only statements of the latest known epoch count. Members that were removed may have lost or sold their keys.
 //   - An answer is never below the height that the caller demands.
-// A proof does not show that a state is the newest. A node can answer from an old state, or hide a new epoch. Against
-// that, the caller gives a height and its known epochs, or several nodes, which are all asked for later epochs.
+// These links do not show that a state is the newest. Unless the caller asks for a stale read, freshness.ts adds that.
+// With the stolen keys of an ended epoch, a node could hide the later epochs. Against that, the caller gives its known
+// epochs, or several nodes, which are all asked for later epochs.
 //
 // Example: a user has a receipt for block 120, and asks for her balance with `height: 120`. The node answers at height
 // 123, with the statements of three of four members. Anybody with the genesis document can check that answer offline.
@@ -26,6 +27,7 @@ import { EpochChain } from '../../protocol/verify/verify.ts';
 import { ClientError } from '../errors.ts';
 import { readGenesis } from '../genesis.ts';
 import { addProofs, askEpochs, askNode, blame, type NodeAddress, NodeUnavailable, type Question } from './ask-node.ts';
+import { challengeFor, isFresh, type ReadOptions } from './freshness.ts';
 import type { Refusal } from './refusal.ts';
 import { bytesOf, type CertifiedAnswer, certifiedAnswerSchema, confirming, parseAs } from './state-statement.ts';
 
@@ -58,14 +60,12 @@ export interface KnownHistory {
   readonly recoveries?: readonly Bytes[];
 }
 
-export interface CertifiedQuery extends KnownHistory {
+export interface CertifiedQuery extends KnownHistory, ReadOptions {
   readonly genesis: Bytes;
   /** One node is enough. With more, a faulty one is skipped, and cannot hide an epoch. */
   readonly urls: readonly (string | NodeAddress)[];
   readonly path: string;
   readonly data?: Bytes;
-  /** The answer is for this height or a later one. Without it, a faulty node may answer from an old state. */
-  readonly height?: number;
   /** If this returns false or throws, the next node is asked. */
   readonly check?: (answer: CertifiedState) => unknown;
   /** For each node. Default: 20 seconds. */
@@ -135,14 +135,20 @@ async function askAndVerify(
   signal: AbortSignal,
   epochsKnown?: () => Promise<unknown>,
 ): Promise<{ readonly state: CertifiedState; readonly file: CertifiedAnswer } | Refusal> {
-  const answer = await askNode(node, question, chain, signal);
-  if ('refused' in answer) return answer;
+  const found = await askNode(node, question, chain, signal);
+  if ('refused' in found) return found;
+  // [FRESH-5] A file says nothing about freshness, because a later verifier has not chosen the challenge.
+  const { fresh, ...answer } = found;
   if (answer.height < question.height) throw new ClientError('state-uncertified', { because: 'the answer is too old' });
   await epochsKnown?.();
   if (answer.statements.some(({ epoch }) => epoch < chain.last.epoch))
     throw new NodeUnavailable('the epoch of its statements has ended');
   const file = { ...answer, path: question.path, data: toHex(question.data), epochs: chain.proofs.map(toHex) };
-  return { state: stateIn(answer, chain), file };
+  const state = stateIn(answer, chain);
+  if (!question.challenge || isFresh(chain.last, question.challenge, state.height, fresh)) return { state, file };
+  if (fresh?.confirmations.some(({ epoch }) => epoch < chain.last.epoch))
+    throw new NodeUnavailable('the epoch of its confirmations has ended');
+  throw new ClientError('state-not-fresh', { height: state.height });
 }
 
 const endsQuery = (error: unknown): boolean =>
@@ -173,6 +179,7 @@ const endsQuery = (error: unknown): boolean =>
 export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
   const { genesis, path, data = new Uint8Array(), height = 0, check, timeoutMs = ANSWER_MS } = request;
   const nodes = request.urls.map((node) => (typeof node === 'string' ? { url: node } : node));
+  const challenge = challengeFor(request.consistency);
   const chain = chainOf(genesis, request);
   const ending = new AbortController();
   let fatal: unknown;
@@ -190,7 +197,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
     try {
       const found = await askCertified(
         node,
-        { path, data, height },
+        { path, data, height, challenge },
         chain,
         AbortSignal.timeout(timeoutMs),
         epochsKnown,

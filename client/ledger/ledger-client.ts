@@ -1,8 +1,8 @@
 // A user's view of a `Ledger`, through one node that need not be honest. It runs in browsers too.
 // Every outcome and value that it returns is verified (certified-state.ts), and comes with a proof that others can
-// check. The client remembers the highest height that it has verified, and accepts no older answer. So a user who has
-// seen her payment applied never reads a balance from before it.
-// The node can still refuse to answer, or stay at that height.
+// check. Values and lists are linearizable by default (freshness.ts), so the node can only refuse to answer.
+// The client also remembers the highest height that it has verified, and accepts no older answer. So even with stale
+// reads, a user who has seen her payment applied never reads a balance from before it.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -12,6 +12,7 @@ import { checkAddress, type NodeAddress, NodeUnavailable } from './ask-node.ts';
 import { awaitFate, type FateSource } from './await-fate.ts';
 import { ANSWER_MS, askCertified, chainOf, type KnownHistory } from './certified-state.ts';
 import { type Fate, fateIn, fateQuestion, type ReadTransaction, readTransaction } from './fate.ts';
+import { challengeFor, type ReadOptions } from './freshness.ts';
 import type { ListRange } from './list-page.ts';
 import { NONCES, OWN_PATHS } from './outcome-log.ts';
 import { listIn, listQuestion, type ProvenList } from './proven-list.ts';
@@ -135,7 +136,9 @@ export class LedgerClient {
    */
   async outcome(transaction: Bytes | string, { height = 0 } = {}): Promise<WithProof<ProvenOutcome>> {
     const hash = hashOfTransaction(transaction);
-    const { state, file } = await this.#patiently((signal) => this.#ask(OWN_PATHS.outcome, hash, height, signal));
+    const { state, file } = await this.#patiently((signal) =>
+      this.#ask(OWN_PATHS.outcome, hash, { height, consistency: 'stale' }, signal),
+    );
     const { outcomes, proven } = outcomesIn(state);
     return { ...outcomeOf(proven, hash), proof: JSON.stringify({ outcomes, ...file }) };
   }
@@ -153,7 +156,8 @@ export class LedgerClient {
   async *outcomes({ from = 0, signal }: { readonly from?: number; readonly signal?: AbortSignal } = {}) {
     for (let next = from, height = 0; signal?.aborted !== true; ) {
       const data = encoder.encode(String(next));
-      const found = await tried((ending) => this.#ask(OWN_PATHS.outcomes, data, height, ending), ANSWER_MS, signal);
+      const read = { height, consistency: 'stale' } as const;
+      const found = await tried((ending) => this.#ask(OWN_PATHS.outcomes, data, read, ending), ANSWER_MS, signal);
       if (found instanceof Error) continue;
       const { first, size, outcomes, proven } = outcomesIn(found.state);
       if (first !== next) throw new ClientError('outcome-unproven', { number: next });
@@ -165,15 +169,17 @@ export class LedgerClient {
   }
 
   /**
-   * Returns the value of a key, at `height` or later. If the key is proved to be absent, `value` is undefined.
+   * Returns the value of a key. If the key is proved to be absent, `value` is undefined.
+   * The read is linearizable, unless `options.consistency` is `stale`.
    *
+   * @throws {@link ClientError} `state-not-fresh` if the node's answer may be older than the call.
    * @throws {@link ClientError} `value-unproven` or `state-uncertified` if the node's answer proves nothing. The second
    *   code also means that the node stays unavailable.
    * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown` or `rules-unknown` if this client
    *   cannot read the chain.
    */
-  async value<Value = unknown>(key: string, { height = 0 } = {}): Promise<WithProof<ProvenValue<Value>>> {
-    const ask = (signal: AbortSignal) => this.#ask('state', encoder.encode(key), height, signal);
+  async value<Value = unknown>(key: string, options: ReadOptions = {}): Promise<WithProof<ProvenValue<Value>>> {
+    const ask = (signal: AbortSignal) => this.#ask('state', encoder.encode(key), options, signal);
     const { state, file } = await this.#patiently(ask);
     return { ...valueIn<Value>(state, key), proof: JSON.stringify(file) };
   }
@@ -186,9 +192,9 @@ export class LedgerClient {
    * @throws {@link ClientError} `list-unproven` if the node's answer omits, adds or changes an entry.
    * @throws {@link ClientError} `option-invalid` for a malformed range, or a code of {@link LedgerClient.value}.
    */
-  async list<Value = unknown>(range: ListRange = {}, { height = 0 } = {}): Promise<WithProof<ProvenList<Value>>> {
+  async list<Value = unknown>(range: ListRange = {}, options: ReadOptions = {}): Promise<WithProof<ProvenList<Value>>> {
     const data = listQuestion(range);
-    const ask = (signal: AbortSignal) => this.#ask(OWN_PATHS.list, data, height, signal);
+    const ask = (signal: AbortSignal) => this.#ask(OWN_PATHS.list, data, options, signal);
     const { state, file } = await this.#patiently(ask);
     const list = listIn<Value>(state, range);
     return { ...list, proof: JSON.stringify({ entries: list.entries, next: list.next, ...file }) };
@@ -201,7 +207,7 @@ export class LedgerClient {
    *
    * @throws {@link ClientError} with a code of {@link LedgerClient.list}.
    */
-  async *pages<Value = unknown>(range: ListRange = {}, options: { readonly height?: number } = {}) {
+  async *pages<Value = unknown>(range: ListRange = {}, options: ReadOptions = {}) {
     for (let after: string | undefined | null = range.after; after !== null; ) {
       const page: WithProof<ProvenList<Value>> = await this.list<Value>({ ...range, after }, options);
       after = page.next;
@@ -220,14 +226,16 @@ export class LedgerClient {
 
   /** Returns the signer's next nonce, and a recent block time. */
   async #next(signer: string) {
-    const ask = (signal: AbortSignal) => this.#ask(OWN_PATHS.nonce, encoder.encode(signer), 0, signal);
+    const ask = (signal: AbortSignal) => this.#ask(OWN_PATHS.nonce, encoder.encode(signer), {}, signal);
     const { state } = await this.#patiently(ask);
     return { nonce: valueIn<number>(state, NONCES + signer).value ?? 0, time: state.time };
   }
 
   #awaitFate(sent: ReadTransaction, more: Pick<FateSource, 'submitTo'> = {}): Promise<Fate> {
     const ask = async (height: number, signal: AbortSignal) => {
-      const { state, file } = await this.#ask(OWN_PATHS.fate, fateQuestion(sent), height, signal);
+      // A proved fate never changes. Only `unknown` can be out of date, and a submission then asks again.
+      const consistency = more.submitTo ? 'stale' : 'linearizable';
+      const { state, file } = await this.#ask(OWN_PATHS.fate, fateQuestion(sent), { height, consistency }, signal);
       return fateIn(sent, state, file);
     };
     return awaitFate(sent, { ...more, ask, timeoutMs: this.#timeoutMs });
@@ -245,8 +253,8 @@ export class LedgerClient {
     if (!this.#node.url.startsWith('http')) throw new ClientError('option-invalid', { option: 'url', need: 'http' });
   }
 
-  async #ask(path: string, data: Bytes, height: number, signal: AbortSignal) {
-    const question = { path, data, height: Math.max(height, this.height) };
+  async #ask(path: string, data: Bytes, { height = 0, consistency }: ReadOptions, signal: AbortSignal) {
+    const question = { path, data, height: Math.max(height, this.height), challenge: challengeFor(consistency) };
     const found = await askCertified(this.#node, question, this.epochs, signal);
     if ('refused' in found)
       throw new ClientError(path.startsWith(OWN_PATHS.outcome) ? 'no-outcome' : 'query-refused', {

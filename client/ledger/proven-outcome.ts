@@ -26,7 +26,7 @@ export interface ProvenOutcome extends LedgerOutcome {
   readonly trust: Trust;
 }
 
-export interface OutcomeRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'check'> {
+export interface OutcomeRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'check' | 'consistency'> {
   /** The bytes, or their SHA-256 in hex. */
   readonly transaction: Bytes | string;
 }
@@ -80,9 +80,11 @@ export async function fetchOutcomeProof({ transaction, ...request }: OutcomeRequ
     ({ outcomes } = found);
     return outcomeOf(found.proven, data);
   };
-  const text = await certifiedQuery({ ...request, path: OWN_PATHS.outcome, data, check }).catch((error) => {
-    throw error.code === 'query-refused' ? new ClientError('no-outcome', error.details) : error;
-  });
+  const text = await certifiedQuery({ ...request, consistency: 'stale', path: OWN_PATHS.outcome, data, check }).catch(
+    (error) => {
+      throw error.code === 'query-refused' ? new ClientError('no-outcome', error.details) : error;
+    },
+  );
   return JSON.stringify({ outcomes, ...JSON.parse(text) });
 }
 

@@ -32,6 +32,7 @@ export const needsReader: Readonly<Record<ClientMessage['kind'], boolean>> = {
   'query-explain': true,
   'query-detail': true,
   'query-proof': true,
+  challenge: true,
 };
 
 export const hasIssuers = ({ issuers }: EpochDocument): boolean => (issuers?.length ?? 0) > 0;

@@ -29,13 +29,9 @@
 import { setMaxListeners } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Question } from '../../client/ledger/ask-node.ts';
+import type { FreshAnswer } from '../../client/ledger/freshness.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
-import {
-  type CertifiedAnswer,
-  type StateAtHeight,
-  type StateStatement,
-  statementPayload,
-} from '../../client/ledger/state-statement.ts';
+import { type StateAtHeight, type StateStatement, statementPayload } from '../../client/ledger/state-statement.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
@@ -47,6 +43,7 @@ import { APP_PART_BYTES, type QueryApp, type QueryProof } from '../../protocol/w
 import { reasonOf } from '../../storage/errors.ts';
 import type { Account } from '../access/budget.ts';
 import type { AppGate, AppVerdict } from '../gateway/app-gate.ts';
+import { Challenges } from '../gateway/challenges.ts';
 import type { GatewayOptions } from '../gateway/gateway.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { Agreement } from './agreement.ts';
@@ -97,6 +94,7 @@ export class AppService implements AppGate {
   readonly #peers: Peers;
   readonly #certifier: Certifier;
   readonly #time: ChainTime;
+  readonly #challenges: Challenges;
   readonly #closing = new AbortController();
   readonly #ticking = setInterval(() => this.#tick(), TICK_MS).unref();
   #offers: Offers | null = null;
@@ -112,6 +110,7 @@ export class AppService implements AppGate {
     const peers = new Peers(parts.config, parts.epochs, parts.readingKey, signal);
     this.#peers = peers;
     this.#certifier = new Certifier(peers);
+    this.#challenges = new Challenges({ ...parts, peers, reach: (height, late) => this.executor.reach(height, late) });
     const highWaterMarks = new HighWaterMarks(parts.config.dataDir, parts.epochs);
     if (highWaterMarks.isDamaged)
       parts.logger.error({ file: CERTIFIED_FILE }, 'the record of certified states is damaged, and begins anew');
@@ -239,12 +238,15 @@ export class AppService implements AppGate {
     this.#peers.subscribe(this.height + 1);
   }
 
-  /** [APP-43] Like `read`, with the statements of a quorum. */
-  async prove(question: Question, account: Account): Promise<CertifiedAnswer | Refusal | null> {
+  /** [APP-43] Like `read`, with the statements of a quorum. [FRESH-4] With a challenge, the answer is fresh. */
+  async prove(question: Question, account: Account): Promise<FreshAnswer | Refusal | null> {
     this.expectProof();
-    if (!(await this.#time.prepare(question))) return null;
+    const fresh = question.challenge ? await this.#challenges.prove(question.challenge, account) : undefined;
+    if (fresh === null || !(await this.#time.prepare(question))) return null;
+    // The application has reached these heights, but a restart can take it back.
+    const height = Math.max(question.height, ...(fresh?.confirmations ?? []).map((each) => each.height));
     for (let tries = 1, until = performance.now() + PROVE_MS_MAX; ; tries++) {
-      const found = await this.read(question, account);
+      const found = await this.read({ ...question, height }, account);
       if (found === null || 'refused' in found) return found;
       const { value, proof, ...state } = found;
       const own = () => {
@@ -253,7 +255,14 @@ export class AppService implements AppGate {
       };
       const statements = await this.#certifier.certify(state, this.#parts.replica.document, own);
       if (statements !== null)
-        return { path: question.path, data: hex(question.data), ...found, statements, epochs: [] };
+        return {
+          path: question.path,
+          data: hex(question.data),
+          ...found,
+          statements,
+          epochs: [],
+          ...(fresh && { fresh }),
+        };
       if (performance.now() > until || this.#closing.signal.aborted) return null;
       await pause(tries * PROVE_PAUSE_MS);
     }

@@ -15,6 +15,7 @@
 import { randomBytes } from 'node:crypto';
 import type { z } from 'zod';
 import type { ReplicaAddress } from '../../client/connect.ts';
+import type { Confirmation } from '../../client/ledger/freshness.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import {
   confirming,
@@ -32,7 +33,7 @@ import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
-import { asHeight } from '../../protocol/base/types.ts';
+import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { addressOf, givenByConfig } from '../../protocol/epoch/address.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -53,6 +54,8 @@ const REDIAL_MS = { min: 250, max: 8_000 };
 const SUBSCRIPTION = { ahead: 64, step: 16 };
 /** The heights for which one line holds or awaits a statement. */
 const PUSHES_MAX = 256;
+/** The latest challenges for which one line takes an answer. */
+const CHALLENGES_MAX = 256;
 
 /** Returns null if the node has no answer. */
 export type Ask = (what: QueryApp['what'], height: number, part?: number) => Promise<Bytes | null>;
@@ -67,6 +70,8 @@ class Line {
   readonly questions: Deferred<Bytes | null>[] = [];
   /** By height, in rising order. The statements are not verified. */
   readonly pushes = new Map<number, Deferred<StateStatement | null>>();
+  /** By root in hex, oldest first. */
+  readonly #challenges = new Map<string, (found: Confirmation) => void>();
   readonly #talk: Conversation;
   /** The first height above the subscription. */
   #subscribedTo = 0;
@@ -108,6 +113,13 @@ class Line {
     void this.#send({ kind: 'follow-app', from: asHeight(from), count: this.#subscribedTo - from });
   }
 
+  /** Returns the node's confirmation, unverified. Never resolves if the node sends none. */
+  challenge(root: Bytes): Promise<Confirmation> {
+    if (this.#challenges.size >= CHALLENGES_MAX) this.#challenges.delete(this.#challenges.keys().next().value!);
+    void this.#send({ kind: 'challenge', root: asHash(root) });
+    return new Promise((resolve) => this.#challenges.set(toHex(root), resolve));
+  }
+
   async #send(query: Query): Promise<void> {
     await this.#talk.ready;
     this.#talk.send(query);
@@ -123,10 +135,11 @@ class Line {
 
   #take(message: GatewayMessage, { sender, signature }: Frame): void {
     if (message.kind === 'app-here') this.questions.shift()?.resolve(message.found);
-    if (message.kind !== 'app-statement') return;
-    const { epoch, height, time } = message;
-    const state = { height, time, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
-    this.pushes.get(height)?.resolve({ ...state, epoch, key: toHex(sender), signature: toHex(signature) });
+    if (message.kind !== 'app-statement' && message.kind !== 'confirmation') return;
+    const signed = { epoch: message.epoch, height: message.height, key: toHex(sender), signature: toHex(signature) };
+    if (message.kind === 'confirmation') return this.#challenges.get(toHex(message.root))?.(signed);
+    const state = { time: message.time, blockHash: toHex(message.blockHash), hash: toHex(message.hash) };
+    this.pushes.get(message.height)?.resolve({ ...signed, ...state });
   }
 
   #inTime<Result>(promise: Promise<Result>): Promise<Result> {
@@ -194,7 +207,7 @@ export class Peers {
 
   /** [FATE-5] Asks every node a question that needs a recent block, and ignores the answers. */
   askForTime(): void {
-    const question = { path: Buffer.from(OWN_PATHS.nonce), data: new Uint8Array(), height: asHeight(0) };
+    const question = { path: Buffer.from(OWN_PATHS.nonce), data: new Uint8Array(), height: asHeight(0), challenge: null };
     for (const url of this.urls) void this.#line(url)?.query({ kind: 'query-proof', ...question });
   }
 
@@ -221,6 +234,11 @@ export class Peers {
     // A liar could pass on a statement that another member signed before its repair.
     const { expected } = line.request;
     return found?.height === height && (expected === undefined || found.key === toHex(expected)) ? found : null;
+  }
+
+  /** [FRESH-4] Returns this node's confirmation of a root, unverified. May never resolve. */
+  async challenge(url: string, root: Bytes): Promise<Confirmation | null> {
+    return (await this.#line(url)?.challenge(root)) ?? null;
   }
 
   /** Returns the verified statement of the member at this address. */

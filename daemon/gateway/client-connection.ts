@@ -53,6 +53,7 @@ import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import type { AppGate, AppVerdict } from './app-gate.ts';
 import type { Delivered } from './block-source.ts';
+import { confirm } from './challenges.ts';
 import type { FollowSource } from './follow-source.ts';
 import { ServedStream } from './follow-stream.ts';
 import type { FrameSigner } from './frame-signer.ts';
@@ -110,6 +111,8 @@ const TRANSACTION_BYTES_USUAL = 8;
 const TRANSACTION_BYTES_MIN = 3;
 /** Each byte of an answer for one client is charged as this many hashed bytes. Signing alone hashes it twice. */
 const ANSWER_PASSES = 4;
+/** Challenges of one connection that may wait for a decision. Further ones get no answer. */
+const CHALLENGES_MAX = 32;
 
 export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter, BundleSender {
   readonly account: Account;
@@ -134,6 +137,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   /** Queries for stored bundles are answered in order. */
   #queries: Promise<void> = Promise.resolve();
   #queriesOpen = 0;
+  #challengesOpen = 0;
   /** Bundles that wait for the application's verdict. */
   #judging = 0;
   #sessions = 0;
@@ -241,6 +245,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
         return;
       case 'follow-app':
         return this.#statements?.follow(message);
+      case 'challenge':
+        return void this.#confirm(message.root).catch(() => this.#end('draining'));
       case 'query-head':
         this.send(this.#gateway.headFrame());
         return;
@@ -458,9 +464,19 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.send(frame);
   }
 
+  /** [FRESH-2] A confirmation may wait for a decision, so it does not queue with the other answers. */
+  async #confirm(root: Hash): Promise<void> {
+    const { replica, signer } = this.#gateway;
+    if (this.#challengesOpen >= CHALLENGES_MAX) return;
+    this.#challengesOpen += 1;
+    const found = await confirm(replica);
+    this.#challengesOpen -= 1;
+    if (found !== null && this.#open) this.#push(signer.signFrame({ kind: 'confirmation', ...found, root }));
+  }
+
   // ---- the streams ----
 
-  /** [AUTH-5] Sends a statement. A subscription can last until after a revocation. */
+  /** [AUTH-5] Sends a statement or a confirmation. A request can last until after a revocation. */
   #push(frame: Bytes): void {
     if (this.#mayRead()) this.send(frame);
     else this.#end('read-refused');

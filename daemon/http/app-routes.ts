@@ -6,8 +6,10 @@
 //
 // A query and a list of results are only this node's claim. Proofs and outcomes come with the statements of a quorum.
 
+import type { Question } from '../../client/ledger/ask-node.ts';
 import { factsIn } from '../../client/ledger/certified-state.ts';
 import { fateIn, fateQuestion, readTransaction } from '../../client/ledger/fate.ts';
+import { challengeFor } from '../../client/ledger/freshness.ts';
 import { pageIn } from '../../client/ledger/list-page.ts';
 import { OWN_PATHS } from '../../client/ledger/outcome-log.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
@@ -20,7 +22,7 @@ import { hex, isForApp } from '../app/executor.ts';
 import { deferred } from '../deferred.ts';
 import type { ReceiptTracker } from '../gateway/receipt-tracker.ts';
 import { type Exchange, isFault, json, type RouteResult, whenSolvent } from './exchange.ts';
-import { integer, parameters } from './parameters.ts';
+import { choice, integer, parameters } from './parameters.ts';
 import { plainProblem, problem } from './problem.ts';
 
 const WAIT_MS_MAX = 10_000;
@@ -58,28 +60,38 @@ export const appQuery = (app: AppService | undefined, exchange: Exchange) =>
 export const appProof = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
   atHeight(app, exchange, async (app, height) => {
     const question = questionIn(exchange);
-    const known = integer(exchange.query.get('epoch'), parameters.epoch);
-    if (isFault(question)) return question;
-    if (isFault(known)) return known;
-    const found = await app.prove({ ...question, height }, exchange.account);
-    if (found === null) return unavailable;
-    if ('refused' in found) return problem('app-refused', found.refused);
-    return json(200, { ...found, epochs: epochs.proofs.slice(known).map(hex) });
+    const found = isFault(question) ? question : await proved(app, exchange, epochs, { ...question, height });
+    return isFault(found) ? found : json(200, found);
   });
+
+/** [FRESH-4] Returns a certified answer, which is fresh unless the request asks for a stale one. */
+async function proved(app: AppService, { query, account }: Exchange, epochs: EpochChain, question: Question) {
+  const known = integer(query.get('epoch'), parameters.epoch);
+  const consistency = choice(query.get('consistency'), parameters.consistency);
+  const given = query.get('challenge');
+  if (isFault(known)) return known;
+  if (isFault(consistency)) return consistency;
+  if (given !== undefined && (consistency === 'stale' || !parameters.challenge.pattern.test(given)))
+    return problem('query-invalid', '64 characters of hex, and not for a stale read', { field: 'challenge' });
+  const challenge = given === undefined ? challengeFor(consistency) : fromHex(given);
+  const found = await app.prove({ ...question, challenge }, account);
+  if (found === null) return unavailable;
+  if ('refused' in found) return problem('app-refused', found.refused);
+  const { fresh, ...answer } = found;
+  return { ...answer, epochs: epochs.proofs.slice(known).map(hex), ...(given && fresh && { fresh }) };
+}
 
 /** [MAP-9] Answers with the file that proves a page of a list. The file repeats the page for people to read. */
 export const appList = (app: AppService | undefined, exchange: Exchange, epochs: EpochChain) =>
   atHeight(app, exchange, async (app, height) => {
-    const { query, account } = exchange;
+    const { query } = exchange;
     const limit = integer(query.get('limit'), parameters.entries);
-    const known = integer(query.get('epoch'), parameters.epoch);
     if (isFault(limit)) return limit;
-    if (isFault(known)) return known;
     const [prefix, from, to, after] = ['prefix', 'from', 'to', 'after'].map((name) => query.get(name));
     const range = { prefix, from, to, after, limit };
-    const found = await app.prove({ path: OWN_PATHS.list, data: Buffer.from(JSON.stringify(range)), height }, account);
-    if (found === null) return unavailable;
-    if ('refused' in found) return problem('app-refused', found.refused);
+    const data = Buffer.from(JSON.stringify(range));
+    const found = await proved(app, exchange, epochs, { path: OWN_PATHS.list, data, height });
+    if (isFault(found)) return found;
     try {
       const page = pageIn(
         range,
@@ -87,7 +99,7 @@ export const appList = (app: AppService | undefined, exchange: Exchange, epochs:
           .toString()
           .split('\n'),
       );
-      return json(200, { ...page, ...found, epochs: epochs.proofs.slice(known).map(hex) });
+      return json(200, { ...page, ...found });
     } catch {
       return problem('app-refused', 'the application has no lists');
     }

@@ -87,6 +87,16 @@ export const parameters = {
   queryPath: { name: 'path', about: 'May contain slashes.' },
   data: { name: 'data', pattern: /^([0-9a-f]{2})*$/, about: 'Bytes for the application, in hex.' },
   atLeast: { name: 'height', min: 0, about: 'The node waits up to ten seconds for at least this height.' },
+  consistency: {
+    name: 'consistency',
+    choices: ['linearizable', 'stale'],
+    about: 'A linearizable answer has every write that was acknowledged before the request. A stale one may be old.',
+  },
+  challenge: {
+    name: 'challenge',
+    pattern: /^[0-9a-f]{64}$/,
+    about: '32 new random bytes, in hex. The answer then has `fresh`, the proof that it is linearizable.',
+  },
   executed: {
     name: 'height',
     pattern: /^([0-9]{1,16}|latest|checkpoint)$/,

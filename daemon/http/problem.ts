@@ -67,7 +67,7 @@ export const problems = {
   'not-ordered': [503, 'the transactions were not ordered and never will be, so they may be sent again'],
   'reads-unsupported': [
     501,
-    'a PBFT chain, an auxiliary and an observer have no read points: take the heads of a quorum, or receipts',
+    'a PBFT chain, an auxiliary and an observer have no read points: read a ledger through `/v1/proofs`, which is linearizable',
   ],
   'reads-full': [503, 'too many reads wait here'],
   'read-unconfirmed': [503, 'no leader was confirmed in time, or this replica did not get so far'],

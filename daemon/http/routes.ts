@@ -74,6 +74,7 @@ function route<Ok extends z.ZodType, Accepted extends z.ZodType = z.ZodNever>(
 
 const BYTES = 'application/octet-stream';
 const binary = (description: string) => z.string().meta({ format: 'binary', description });
+const proofParameters = [parameters.atLeast, parameters.epoch, parameters.consistency, parameters.challenge];
 const appProblems = ['app-absent', 'app-unavailable', 'path-invalid'] as const;
 
 /** The handlers for what a verifier needs. `synod console` serves them too. */
@@ -197,7 +198,7 @@ const replica = [
   }),
   route('getProof', 'read', '/v1/proofs/{path}', {
     summary: "Asks the application, and adds a quorum's statements. The answer is a file for `synod verify`.",
-    parameters: [parameters.queryPath, parameters.data, parameters.atLeast, parameters.epoch],
+    parameters: [parameters.queryPath, parameters.data, ...proofParameters],
     answer: schemas.certifiedAnswer,
     problems: [...appProblems, 'app-refused'],
     handle: ({ app, epochs }, exchange) => appProof(app, exchange, epochs),
@@ -210,8 +211,7 @@ const replica = [
       parameters.toKey,
       parameters.afterKey,
       parameters.entries,
-      parameters.atLeast,
-      parameters.epoch,
+      ...proofParameters,
     ],
     answer: schemas.list,
     problems: [...appProblems, 'app-refused'],

@@ -5,6 +5,7 @@
 // The node never parses with these schemas. submission.ts parses the only request body by hand, to bound the cost.
 
 import { z } from 'zod';
+import { freshAnswerSchema } from '../../client/ledger/freshness.ts';
 import { answerSchema, certifiedAnswerSchema, servedSchema, stateSchema } from '../../client/ledger/state-statement.ts';
 import { actionCodes, notReadyCodes } from '../../inspect/why/diagnosis.ts';
 import { reportSchema } from '../../inspect/why/schema.ts';
@@ -52,14 +53,14 @@ export const submission = z.strictObject({ encoding, transactions: z.array(text.
 
 const slice = { bundle: hash.describe('Digest of the bundle.'), firstInBundle: count, transactionCount: int.min(1) };
 
-export const certifiedAnswer = certifiedAnswerSchema;
+export const certifiedAnswer = freshAnswerSchema;
 export const outcomes = certifiedAnswerSchema.extend({
   outcomes: z
     .array(z.unknown())
     .describe('What `value` holds, for people to read: docs/reference/ledger.md, "Outcomes".'),
 });
 
-export const list = certifiedAnswerSchema.extend({
+export const list = freshAnswerSchema.extend({
   entries: z.array(z.array(z.unknown()).length(2)).describe('What `value` holds: pairs of a key and its value.'),
   next: text.nullable().describe('Null if the list ends here. Otherwise ask again, with this key as `after`.'),
 });

@@ -7,6 +7,7 @@
 
 import { toHex } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
+import { isByzantine } from '../../protocol/base/modes.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
 import type { SignedBundle } from '../../protocol/chain/bundle.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -118,7 +119,10 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
     return this.#carryOver.isOpen ? this.#carryOver.follow(bundle, this.document.protocol) : this.#now.submit(bundle);
   }
   readPoint(): ReturnType<ReplicaPort['readPoint']> {
-    return this.#now.readPoint();
+    return isByzantine(this.document.protocol) ? Promise.resolve({ refused: 'reads-unsupported' }) : this.readHeight();
+  }
+  readHeight(): ReturnType<ReplicaPort['readPoint']> {
+    return this.#now.readHeight();
   }
   /** [WHY-9] Adds the culprits from the evidence on disk. A core knows only those that it has found itself. */
   explain(): Explanation {

@@ -195,7 +195,7 @@ export class Replica implements PeerEvents {
     return true;
   }
 
-  readPoint(): Promise<ReadPoint> {
+  readHeight(): Promise<ReadPoint> {
     return this.#reads.ask((id) => this.#input({ type: 'read', id }));
   }
 

@@ -50,3 +50,8 @@ export const undecidedMax = ({
   readonly checkpointInterval: number;
   readonly window: number;
 }): number => ACCEPTED_INTERVALS * checkpointInterval + HORIZON_WINDOWS * window;
+
+/** The reads that may wait in a core. */
+export const READS_PENDING_MAX = 1_024;
+/** A read is refused after this many view timeouts, which leaves time to replace a failed leader. */
+export const READ_TIMEOUTS_MAX = 4;

@@ -21,16 +21,12 @@
 // The follower asks the leader, which gets a majority's confirmation and replies with 9. The follower answers when it
 // has decided block 9.
 
+import { READ_TIMEOUTS_MAX, READS_PENDING_MAX } from '../base/bounds.ts';
 import { asReplicaId, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';
 import type { Parameters } from '../chain/genesis.ts';
 import type { ReadMessage, ReadQuery, ReadReply } from '../wire/replica-messages.ts';
 import { countedMs } from './lease.ts';
 import type { CrashState } from './state.ts';
-
-/** The limit for local clients. Each peer has at most one query pending. */
-export const READS_PENDING_MAX = 1_024;
-/** A read is refused after this many view timeouts, which leaves time to replace a failed leader. */
-const PATIENCE_TIMEOUTS = 4;
 
 /** The protocol's current state, as reads need it. */
 export interface ReadContext {
@@ -216,7 +212,7 @@ export class Reads {
   /** [CFT-RP-1] Answers reads whose height is decided here. [CFT-RP-4] Refuses those that have waited too long. */
   #answer({ now, chainState, out, parameters }: CrashState): void {
     if (this.#own.length === 0) return;
-    const tooLate = plus.millis(now, -PATIENCE_TIMEOUTS * parameters.viewTimeoutMs);
+    const tooLate = plus.millis(now, -READ_TIMEOUTS_MAX * parameters.viewTimeoutMs);
     this.#own = this.#own.filter(({ id, since, height }) => {
       const isDecided = height !== null && height <= chainState.height;
       if (isDecided) out.reads.push({ id, height });

@@ -48,6 +48,7 @@
 //   quarantine.ts                   non-voting recovery after amnesia; own-signatures.ts detects amnesia
 //   outline.ts, rounds.ts           compact blocks, and the limits on bodies that some member lacks
 //   placement.ts, geography.ts      moving the primary near the users
+//   reads.ts                        a member's part in a linearizable read
 //   wants.ts, explain.ts            which messages are worth verifying; what the replica waits for
 
 import type { Bytes } from '../../crypto/bytes.ts';
@@ -95,6 +96,7 @@ import { awaitsBodies, rebuildOutlines } from './outline.ts';
 import { inheritPlacement, onDistance, Placement, remeasure, wantsDistance } from './placement.ts';
 import { propose } from './propose.ts';
 import { onFetchStanding, onReadmitted, onStanding } from './quarantine.ts';
+import { answerReads, onRead } from './reads.ts';
 import { recover } from './recover.ts';
 import { noteLacked } from './rounds.ts';
 import { isPrimary, type PbftPeer, type PbftState, peerOf, primaryOf } from './state.ts';
@@ -159,6 +161,7 @@ export class Pbft extends Shell implements Core {
       onTime,
       sendBundles,
       propose,
+      answerReads,
     ])
       if (s.chainState.ended === null) rule(s); // EPO-12
   }
@@ -192,9 +195,8 @@ export class Pbft extends Shell implements Core {
     switch (input.type) {
       case 'refused':
         return onRefusedPledge(s, input.pledge);
-      case 'read': // CFT-RP-4: the client asks a quorum for their heads instead
-        s.out.reads.push({ id: input.id, refused: 'reads-unsupported' });
-        return;
+      case 'read':
+        return onRead(s, input.id);
       case 'connected':
         remeasure(s, input.peer, input.secret);
         return this.#onConnected(input.peer);
@@ -438,6 +440,7 @@ function newState(options: CoreOptions, inherited: ChainState | null, now: Milli
     prepared: null,
     quarantine: null,
     ownSignatures: { givenUp: -1, view: 0, height: 0 },
+    reads: [],
     viewChanges: new Tally(),
     viewChangeCount: 0,
     accused: new Set(),

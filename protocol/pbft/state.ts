@@ -21,6 +21,7 @@ import type { PbftMessage, ShownVotes, Verified, ViewChange } from '../wire/repl
 import type { OwnSignatures } from './own-signatures.ts';
 import type { Placement } from './placement.ts';
 import type { Quarantine } from './quarantine.ts';
+import type { PendingRead } from './reads.ts';
 import type { Suspicion } from './suspicion.ts';
 import type { ViewState } from './view.ts';
 
@@ -61,6 +62,8 @@ export interface PbftState extends SharedState {
    */
   quarantine: Quarantine | null;
   readonly ownSignatures: OwnSignatures;
+  /** The reads that wait for a decision (reads.ts). */
+  readonly reads: PendingRead[];
 
   // ---- view change
   readonly viewChanges: Tally<Verified<ViewChange>>;

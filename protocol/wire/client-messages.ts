@@ -83,7 +83,8 @@ export type ClientMessage =
   | QueryDetail
   | QueryApp
   | FollowApp
-  | QueryProof;
+  | QueryProof
+  | Challenge;
 
 /** The admission results of one turn of the replica's loop: 1 to 1024, under one signature. */
 export interface Admissions {
@@ -242,6 +243,23 @@ export interface QueryProof {
   readonly path: Bytes;
   readonly data: Bytes;
   readonly height: Height;
+  /** 32 random bytes, for which the answer must be fresh. Null for a stale read. */
+  readonly challenge: Bytes | null;
+}
+
+/** [FRESH-2] Asks a member for a `confirmation`. A node that cannot confirm sends nothing. */
+export interface Challenge {
+  readonly kind: 'challenge';
+  /** The Merkle root of some readers' challenges. */
+  readonly root: Hash;
+}
+
+/** The member's height for reads that began before it knew `root`. The frame's signature is the proof. */
+export interface Confirmation {
+  readonly kind: 'confirmation';
+  readonly epoch: Epoch;
+  readonly height: Height;
+  readonly root: Hash;
 }
 
 /** A chunk of a snapshot may not fit into a frame, so it travels in two parts. */
@@ -297,7 +315,8 @@ export type GatewayMessage =
   | StateHere
   | ExplainHere
   | AppHere
-  | AppStatement;
+  | AppStatement
+  | Confirmation;
 
 /**
  * [WIRE-18] True if the message needs no signature: it carries its own proof, or is a hint whose loss or forgery costs

@@ -257,7 +257,8 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   'query-state': chunkAt,
   'query-explain': { nonce },
   'query-detail': { nonce, topic: bytes(1, 64) },
-  'query-proof': { path: bytes(0, 256), data: bytes(0, 8192), height: height() },
+  'query-proof': { path: bytes(0, 256), data: bytes(0, 8192), height: height(), challenge: nullable(nonce) },
+  challenge: { root: hash },
   'query-app': { what: word(['statement', 'snapshot', 'part']), height: height(), part: uint() },
   'follow-app': { from: height(), count: uint(STATEMENTS_DUE_MAX, 1) },
 
@@ -293,6 +294,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
   'explain-here': { nonce, report: bytes(0, REPORT_BYTES_MAX) },
   'app-here': { found: nullable(bytes(0, APP_PART_BYTES)) },
   'app-statement': { epoch: epoch(), height: height(), time, blockHash: hash, hash },
+  confirmation: { epoch: epoch(), height: height(), root: hash },
 };
 
 /** Only the frame's size limits such a message. A signature is three values in 68 bytes, and a bundle three in 70. */
@@ -341,12 +343,14 @@ function limitsOf(kind: FlatKind): ScanLimits {
     case 'query-detail':
     case 'query-app':
     case 'follow-app':
+    case 'challenge':
+    case 'confirmation':
     case 'follow-end':
       return { bytesMax: 128, depthMax: 1, valuesMax: 5 };
     case 'app-statement':
       return { bytesMax: 128, depthMax: 1, valuesMax: 6 };
     case 'query-proof':
-      return { bytesMax: 8704, depthMax: 1, valuesMax: 4 };
+      return { bytesMax: 8704, depthMax: 1, valuesMax: 5 };
     case 'admissions':
       return { bytesMax: 8 + limit.ADMISSIONS_MAX * 72, depthMax: 3, valuesMax: 2 + limit.ADMISSIONS_MAX * 4 };
     case 'checkpoint-here':

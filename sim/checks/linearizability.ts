@@ -5,15 +5,23 @@
 // answer. So a write must follow all that was acknowledged before its first submission. A read must cover all that any
 // replica had decided before the request, because any of it may have been acknowledged.
 //
+// Under PBFT a read goes to all members, and a lying node picks the lowest quorum of answers. The faulty members sign
+// anything. So the check allows at most n minus a quorum of honest answers below the head, in each epoch.
+//
 // Example: height 9 is decided, and then a client asks a deposed leader for a read point. The answer 8 fails the check.
 
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import type { ReadAnswer } from '../../protocol/core.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import { fail } from '../failure.ts';
+
+const staleMax = (document?: EpochDocument): number =>
+  document && isByzantine(document.protocol) ? document.members.length - quorumsOf(document).quorum : 0;
 
 export class Linearizability {
   readonly #head: () => number;
-  /** Reads in flight, with the head at the time of the request. */
-  readonly #reads = new Map<number, number>();
+  /** Reads in flight, with the head at the time of the request, and the epoch of each answer below it. */
+  readonly #reads = new Map<number, { readonly head: number; readonly stale: number[] }>();
   #begun = 0;
   #answered = 0;
   /** By digest: the highest acknowledged height when the bundle was first submitted. */
@@ -27,9 +35,15 @@ export class Linearizability {
 
   /** Starts a read and returns its number. */
   begin(): number {
-    this.#begun += 1;
-    this.#reads.set(this.#begun, this.#head());
-    return this.#begun;
+    return this.beginAt(1)[0]!;
+  }
+
+  /** Starts one read at several members, and returns its number at each. */
+  beginAt(members: number): number[] {
+    const read = { head: this.#head(), stale: [] };
+    const ids = Array.from({ length: members }, () => ++this.#begun);
+    for (const id of ids) this.#reads.set(id, read);
+    return ids;
   }
 
   get begun(): number {
@@ -42,19 +56,22 @@ export class Linearizability {
   }
 
   /**
-   * [CFT-RP-1] Fails if a read point is older than its request, or above `decided`,
-   * which is the head of the answering replica.
+   * [CFT-RP-1] [FRESH-1] Fails if a reader could get a height that is older than its request.
+   * Also fails for a height above `decided`, which is the head of the answering replica.
    */
-  answers(replica: number, answers: readonly ReadAnswer[], decided: number): void {
+  answers(replica: number, answers: readonly ReadAnswer[], decided: number, document?: EpochDocument): void {
     for (const answer of answers) {
-      const head = this.#reads.get(answer.id);
-      if (head === undefined)
+      const read = this.#reads.get(answer.id);
+      if (read === undefined)
         fail('reads-linearizable', `node-${replica} answers read ${answer.id}, which nobody waits for`);
       this.#reads.delete(answer.id);
       if ('refused' in answer) continue;
       this.#answered += 1;
       const { id, height } = answer;
-      if (height < head)
+      const { head, stale } = read;
+      const epoch = document?.epoch ?? 0;
+      if (height < head) stale.push(epoch);
+      if (height < head && stale.filter((each) => each === epoch).length > staleMax(document))
         fail(
           'reads-linearizable',
           `node-${replica} answers read ${id} with height ${height}; ${head} was decided before it was asked`,

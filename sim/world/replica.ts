@@ -172,6 +172,8 @@ export class SimReplica {
   isDiskLow = false;
   /** The adversary's filter for inputs, if any. */
   inputFilter: ((inputs: readonly Input[]) => readonly Input[]) | null = null;
+  /** Reads that the next step takes first. They cause no step, so a run is the same with and without them. */
+  readonly reads: Input[] = [];
   protected readonly world: Surroundings;
   readonly #server: FetchServer;
   /** This field and the next four belong to the running core. */
@@ -353,7 +355,7 @@ export class SimReplica {
         const ms = persister.takeStallMs();
         return ms > 0 ? [{ type: 'stalled', what: 'disk', ms }] : [];
       },
-      step: (inputs, now) => core.step(this.inputFilter === null ? inputs : this.inputFilter(inputs), now),
+      step: (inputs, now) => core.step([...this.reads.splice(0), ...(this.inputFilter?.(inputs) ?? inputs)], now),
       deliver: () => {}, // `observe` gets the blocks
       speak: (ready) => persister.take(ready),
       wake: () => this.wake(),

@@ -146,7 +146,12 @@ t.test('[AUTH-5] a stranger gets only heads and epoch proofs from the client API
     'query-state': [{ height: 1, chunk: 0 }, 'state-here', 'read-refused'],
     'query-app': [{ what: 'snapshot', height: 1, part: 0 }, 'app-here', 'read-refused'],
     'follow-app': [{ from: 1, count: 1 }, 'app-statement', 'read-refused'],
-    'query-proof': [{ path: Buffer.from('count'), data: new Uint8Array(), height: 0 }, 'app-here', 'read-refused'],
+    'query-proof': [
+      { path: Buffer.from('count'), data: new Uint8Array(), height: 0, challenge: null },
+      'app-here',
+      'read-refused',
+    ],
+    challenge: [{ root: new Uint8Array(32) }, 'confirmation', 'read-refused'],
     'query-detail': [{ nonce: new Uint8Array(32), topic: Buffer.from('1') }, 'explain-here', 'read-refused'],
     'query-explain': [{ nonce: new Uint8Array(32) }, 'explain-here', 'read-refused'],
   };

@@ -3,12 +3,13 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
+import { READS_PENDING_MAX } from '../../../protocol/base/bounds.ts';
 import { mainsOf, type Protocol, protocols } from '../../../protocol/base/modes.ts';
 import { asEpoch, asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
 import { type Parameters, parameterProblem } from '../../../protocol/chain/genesis.ts';
 import { restoreCore } from '../../../protocol/cores.ts';
 import { countedMs, Lease } from '../../../protocol/crash/lease.ts';
-import { READS_PENDING_MAX, type ReadContext } from '../../../protocol/crash/reads.ts';
+import type { ReadContext } from '../../../protocol/crash/reads.ts';
 import type { CrashState } from '../../../protocol/crash/state.ts';
 import { decodeEpoch, encodeEpoch, epochDocument, genesisEpoch } from '../../../protocol/epoch/document.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
@@ -335,9 +336,6 @@ t.test('CFT-RP-4: pending reads are bounded; without read points, reads are refu
   const { cluster } = begin({ protocol: 'raft' });
   const follower = (cluster.primary + 1) % 3;
   t.same(results(cluster, follower, READS_PENDING_MAX + 2), ['reads-full', 'reads-full']);
-  const pbft = new Cluster({ n: 4 });
-  pbft.run(20);
-  t.same(results(pbft, 1, 1), ['reads-unsupported']);
   const cheap = begin({ protocol: 'cheap-paxos' });
   t.same(results(cheap.cluster, 2, 1), ['reads-unsupported'], 'an auxiliary decides nothing');
 });

@@ -193,15 +193,9 @@ t.test('PBFT-HB-1: a status at each heartbeat, to everyone', async (t) => {
   t.ok(solo.step().wakeAt <= solo.now + 100, 'and it asks to be woken in time');
 });
 
-t.test('PBFT-HB-1, CFT-RP-4: the status says what the loop has told the core, and a read is refused', async (t) => {
+t.test('PBFT-HB-1: the status says what the loop has told the core', async (t) => {
   const solo = replica();
-  const out = solo.all(
-    { type: 'disk', isLow: true },
-    { type: 'retained', lowest: asHeight(3) },
-    { type: 'wall', aheadMs: 7 },
-    { type: 'read', id: 1 },
-  );
-  t.strictSame(out.reads, [{ id: 1, refused: 'reads-unsupported' }]);
+  solo.all({ type: 'disk', isLow: true }, { type: 'retained', lowest: asHeight(3) }, { type: 'wall', aheadMs: 7 });
   leave(solo);
   t.match(statusOf(solo), { diskLow: true, lowest: 3, time: solo.now + 7, view: 1, active: false });
 });

@@ -112,6 +112,13 @@ class SlowIsNeverJudged extends Wrong {
   }
 }
 
+/** The heads of a quorum: a member answers at once, although it has sent a commit for a later block. */
+class AnswersWithHead extends Wrong {
+  protected override spoil(s: PbftState): void {
+    for (const read of s.reads) read.height = s.chainState.height;
+  }
+}
+
 class QuorumOffByOne extends Wrong {
   readonly #spoilt = new WeakSet<PbftState>();
 
@@ -531,6 +538,7 @@ export const PLANTED: readonly PlantedBug[] = [
     by: ['everything-is-ordered', 'heads-agree', 'readmitted'],
   },
   { name: 'nobody answers a replica in quarantine', Replica: NoStanding, seedsMax: 20, by: ['readmitted'] },
+  { name: 'a member answers a read with its head', Replica: AnswersWithHead, seedsMax: 10, by: ['reads-linearizable'] },
   {
     name: 'a quorum is one vote too small',
     Replica: QuorumOffByOne,

@@ -169,8 +169,16 @@ export const samples: readonly Message[] = [
   { kind: 'query-explain', nonce: fx.hashOf(1) },
   { kind: 'query-detail', nonce: fx.hashOf(1), topic: fx.filled(0x61, 64) },
   { kind: 'explain-here', nonce: fx.hashOf(1), report: fx.filled(1, 90) },
-  { kind: 'query-proof', path: fx.filled(0x61, 256), data: fx.filled(1, 1024), height: asHeight(64) },
+  {
+    kind: 'query-proof',
+    path: fx.filled(0x61, 256),
+    data: fx.filled(1, 1024),
+    height: asHeight(64),
+    challenge: fx.filled(2),
+  },
+  { kind: 'challenge', root: fx.hashOf(3) },
   { kind: 'app-here', found: null },
+  { kind: 'confirmation', epoch: asEpoch(1), height: asHeight(64), root: fx.hashOf(3) },
   { kind: 'app-here', found: fx.filled(1, 90) },
   {
     kind: 'app-statement',

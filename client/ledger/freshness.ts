@@ -1,0 +1,83 @@
+// The proof that an answer is fresh: its state has every block that was decided before the reader asked (ADR 39).
+// A certified state alone can be of any age, because a node can keep old statements. This file runs in browsers too.
+//
+//   1. The reader sends 32 random bytes with its question: the challenge.
+//   2. The node makes a Merkle tree of the challenges of all waiting readers, and sends the root to the members.
+//   3. Each member signs the root, its epoch and a height: a confirmation (daemon/gateway/challenges.ts).
+//   4. The node answers at a height that is at least that of each confirmation, and adds the path to the root.
+//
+// Nobody could know the root before the reader chose its challenge, so the confirmations are newer than the question.
+// Under PBFT the reader needs a quorum of them (protocol/pbft/reads.ts says why). In crash-fault mode nobody lies, and
+// a member signs a read point (protocol/crash/reads.ts), so one confirmation is enough.
+//
+// Only the reader knows when it chose the challenge. So the proof convinces nobody else, and saved files leave it out.
+
+import * as z from 'zod';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { leafHash, verifyInclusion } from '../../crypto/merkle.ts';
+import { native } from '../../crypto/native.ts';
+import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
+import { asEpoch, asHash, asHeight } from '../../protocol/base/types.ts';
+import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { encodePayload, frameSigningBytes } from '../../protocol/wire/codec.ts';
+import { ClientError } from '../errors.ts';
+import { randomBytes } from '../runtime.ts';
+import { bytesOf, certifiedAnswerSchema, hexSchema, statementSchema } from './state-statement.ts';
+
+/** The options of a read. docs/reference/reads.md says what each kind of read guarantees. */
+export interface ReadOptions {
+  /**
+   * With `linearizable`, the default, the answer has every write that anybody saw acknowledged before the call.
+   * With `stale`, the answer is still proved and saves a round trip between the members, but it may be of any age.
+   */
+  readonly consistency?: 'linearizable' | 'stale' | undefined;
+  /** The answer is for this height or a later one. The node waits for it. Default: 0. */
+  readonly height?: number | undefined;
+}
+
+const confirmationSchema = statementSchema.pick({ epoch: true, height: true, key: true, signature: true });
+const freshnessSchema = z.object({
+  root: hexSchema.length(64),
+  /** The position of the reader's challenge among the `size` leaves, and the siblings on the way to the root. */
+  index: z.int().min(0),
+  size: z.int().min(1),
+  siblings: z.array(hexSchema.length(64)).max(53),
+  confirmations: z.array(confirmationSchema).max(128),
+});
+/** A certified answer, with `fresh` if the question had a challenge. */
+export const freshAnswerSchema = certifiedAnswerSchema.extend({ fresh: freshnessSchema.optional() });
+export type Confirmation = z.output<typeof confirmationSchema>;
+export type FreshAnswer = z.output<typeof freshAnswerSchema>;
+export type Freshness = z.output<typeof freshnessSchema>;
+
+/** Returns a new challenge, or undefined for a stale read. @throws ClientError `option-invalid` */
+export function challengeFor(consistency: ReadOptions['consistency'] = 'linearizable'): Bytes | undefined {
+  if (consistency === 'linearizable') return randomBytes(32);
+  if (consistency === 'stale') return undefined;
+  throw new ClientError('option-invalid', { option: 'consistency', need: 'linearizable or stale' });
+}
+
+export const confirmationPayload = (root: Bytes, { epoch, height }: { epoch: number; height: number }): Bytes =>
+  encodePayload({ kind: 'confirmation', epoch: asEpoch(epoch), height: asHeight(height), root: asHash(root) });
+
+export const confirmationsNeeded = (document: EpochDocument): number =>
+  isByzantine(document.protocol) ? quorumsOf(document).quorum : 1;
+
+/** True if a member has signed the root in this epoch. */
+export function isConfirmed({ chainId, epoch, members }: EpochDocument, root: Bytes, by: Confirmation): boolean {
+  if (by.epoch !== epoch || !members.some(({ publicKey }) => toHex(publicKey) === by.key)) return false;
+  const signed = frameSigningBytes(chainId, 'confirmation', confirmationPayload(root, by));
+  return native.verify(bytesOf(by.key), signed, bytesOf(by.signature));
+}
+
+/** [FRESH-3] True if the members of this epoch have confirmed the challenge at `height` or below. */
+export function isFresh(document: EpochDocument, challenge: Bytes, height: number, fresh?: Freshness): boolean {
+  if (fresh === undefined) return false;
+  const { sha256 } = native;
+  const root = bytesOf(fresh.root);
+  const leaf = leafHash(sha256, challenge);
+  if (!verifyInclusion({ ...fresh, sha256, leaf, root, proof: fresh.siblings.map(bytesOf) })) return false;
+  const byMember = new Map(fresh.confirmations.map((each) => [each.key, each]));
+  const valid = [...byMember.values()].filter((each) => each.height <= height && isConfirmed(document, root, each));
+  return valid.length >= confirmationsNeeded(document);
+}

@@ -1,0 +1,144 @@
+// Fresh reads in a node: `confirm` signs a challenge as a member, and `Challenges` collects the members' confirmations
+// for this node's readers. client/ledger/freshness.ts explains the proof.
+//
+// A signature for each reader would be too expensive. So the readers that wait together form a round, and the members
+// sign only the Merkle root of the round's challenges:
+//
+//   gathering ──the last round has ended, or is 25 ms old──▶ asking ──enough confirmations──▶ done
+//
+// Invariants:
+//   - A reader joins only a round whose root is not yet sent.
+//   - A confirmation counts only when this node's application has reached its height. So a liar that signs a huge
+//     height delays nothing: the round takes the first quorum that this node can serve.
+//   - A member's work is one signature for each root, and the asker's account pays for it (client-connection.ts).
+//
+// Example: a thousand readers arrive during one round trip. The first one starts a round, and the others share the
+// next one. Each member signs twice.
+
+import {
+  type Confirmation,
+  confirmationPayload,
+  confirmationsNeeded,
+  type Freshness,
+  isConfirmed,
+} from '../../client/ledger/freshness.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { leafHash } from '../../crypto/merkle.ts';
+import { native } from '../../crypto/native.ts';
+import { MerkleTree } from '../../crypto/tree.ts';
+import type { EpochChain } from '../../protocol/verify/verify.ts';
+import type { Account } from '../access/budget.ts';
+import { deferred } from '../deferred.ts';
+import type { ReplicaPort } from '../ports.ts';
+
+/** The next round waits at most this long for the last one, so distant members cost a reader only one round trip. */
+const GATHER_MS_MAX = 25;
+const ROUNDS_MAX = 32;
+const READERS_MAX = 16_384;
+/** A member may refuse or lose a challenge, for example between two epochs. So a round asks again, this many times. */
+const ASK = { everyMs: 500, timesMax: 10 };
+
+/** [FRESH-2] Returns what this member may sign for a challenge that has just arrived. Null if it may sign nothing. */
+export async function confirm(replica: Pick<ReplicaPort, 'document' | 'readHeight'>) {
+  const { epoch } = replica.document;
+  const found = await replica.readHeight?.();
+  return found && 'height' in found && replica.document.epoch === epoch ? { epoch, height: found.height } : null;
+}
+
+export interface ChallengeParts {
+  readonly replica: Pick<ReplicaPort, 'document' | 'readHeight'>;
+  readonly epochs: Pick<EpochChain, 'last'>;
+  /** `challenge` returns a node's unverified answer. It may never resolve. */
+  readonly peers: { readonly urls: string[]; challenge(url: string, root: Bytes): Promise<Confirmation | null> };
+  /** Resolves when the application has reached the height, or when `late` resolves. */
+  reach(height: number, late: Promise<unknown>): Promise<void>;
+  publicKey(): Bytes;
+  signStatement(kind: string, payload: Bytes): Bytes;
+}
+
+export class Challenges {
+  readonly #parts: ChallengeParts;
+  /** The readers of the next round. */
+  #waiting: { readonly leaf: Bytes; readonly resolve: (fresh: Freshness | null) => void }[] = [];
+  #rounds = 0;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(parts: ChallengeParts) {
+    this.#parts = parts;
+  }
+
+  /**
+   * [FRESH-4] Returns the proof for one reader, when the application has reached all heights in it.
+   * Null if too few members confirm within five seconds, if the application lags, or if too many readers wait.
+   */
+  prove(challenge: Bytes, account: Account): Promise<Freshness | null> {
+    if (this.#waiting.length >= READERS_MAX) return Promise.resolve(null);
+    const { promise, resolve } = deferred<Freshness | null>();
+    // The first reader pays for the round.
+    if (this.#waiting.length === 0) account.charge(this.#parts.peers.urls.length * 2 * account.prices.frame);
+    this.#waiting.push({ leaf: leafHash(native.sha256, challenge), resolve });
+    if (this.#rounds === 0) void this.#round();
+    else this.#timer ??= setTimeout(() => this.#round(), GATHER_MS_MAX).unref();
+    return promise;
+  }
+
+  async #round(): Promise<void> {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    if (this.#waiting.length === 0 || this.#rounds >= ROUNDS_MAX) return;
+    const readers = this.#waiting.splice(0);
+    const leaves = readers.map(({ leaf }) => leaf);
+    const tree = new MerkleTree(native.sha256, leaves);
+    this.#rounds += 1;
+    const confirmations = await this.#collect(tree.root());
+    this.#rounds -= 1;
+    void this.#round();
+    const shared = confirmations && { root: toHex(tree.root()), size: tree.size, confirmations };
+    for (const [index, { resolve }] of readers.entries())
+      resolve(shared && { ...shared, index, siblings: tree.inclusionProof(index).map(toHex) });
+  }
+
+  /** Returns as soon as enough members of the latest epoch have confirmed, so slow members delay nothing. */
+  async #collect(root: Bytes): Promise<Confirmation[] | null> {
+    const { epochs, peers, reach } = this.#parts;
+    const end = deferred<Confirmation[] | null>();
+    let isOver = false;
+    /** By address. This node has the empty one. */
+    const counted = new Map<string, Confirmation>();
+    const take = async (url: string, found: Confirmation | null) => {
+      if (found === null || isOver || !(url === '' || isConfirmed(epochs.last, root, found))) return;
+      await reach(found.height, end.promise);
+      counted.set(url, found);
+      const current = [...counted.values()].filter(({ epoch }) => epoch === epochs.last.epoch);
+      const byMember = new Map(current.map((each) => [each.key, each]));
+      if (byMember.size >= confirmationsNeeded(epochs.last)) end.resolve([...byMember.values()]);
+    };
+    const isDue = (url: string) => counted.get(url)?.epoch !== epochs.last.epoch;
+    const ask = async (time: number) => {
+      const own = isDue('') ? this.#own(root) : Promise.resolve(null);
+      void own.then((found) => take('', found));
+      // In crash-fault mode a member's own confirmation is enough.
+      if (time === 0 && confirmationsNeeded(epochs.last) === 1 && (await own) !== null) return;
+      for (const url of peers.urls.filter(isDue)) void peers.challenge(url, root).then((found) => take(url, found));
+    };
+    let time = 0;
+    const timer = setInterval(() => (++time < ASK.timesMax ? ask(time) : end.resolve(null)), ASK.everyMs).unref();
+    void ask(time);
+    const confirmations = await end.promise;
+    isOver = true;
+    clearInterval(timer);
+    return confirmations;
+  }
+
+  async #own(root: Bytes): Promise<Confirmation | null> {
+    const { replica, publicKey, signStatement } = this.#parts;
+    const found = await confirm(replica);
+    if (found === null) return null;
+    try {
+      const signature = toHex(signStatement('confirmation', confirmationPayload(root, found)));
+      return { ...found, key: toHex(publicKey()), signature };
+    } catch {
+      return null; // the guard has closed, because the node stops
+    }
+  }
+}
