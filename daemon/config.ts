@@ -119,6 +119,12 @@ const httpSchema = z.strictObject({
       'An idle HTTP connection stays open for this many seconds. Make it longer than the idle timeout of your ' +
         'load balancer, or the balancer may send a request into a closed connection.',
     ),
+  expirySeconds: count(1, 86_400)
+    .default(60)
+    .describe(
+      'A submission over HTTP expires after this many seconds. After a 202, its user learns by then whether it ' +
+        'was ordered. A short time can refuse submissions that only wait for a change of leader.',
+    ),
   roles: roleSettingsSchema
     .optional()
     .describe(

@@ -106,6 +106,8 @@ export interface ReplicaPort {
    * Always null on an open chain, which has no `document.issuers`.
    */
   grantOf(key: Bytes): Grant | null;
+  /** Returns the time of the last decided block, in ms. Absent at an observer, which signs no bundles. */
+  chainTime?(): number;
   /** Absent at an observer, which has no pool. */
   explainPool?(): PoolExplanation;
   /** [LINK-5] Absent at an observer. */

@@ -77,6 +77,8 @@ export interface Core {
    * [SES-11] If the session table is full, the decided height, for which the caller submits a filler. Otherwise null.
    */
   readonly fillerHeight: Height | null;
+  /** The time of the last decided block, in ms. */
+  readonly chainTime: number;
   /**
    * True if the message is worth the cost of verifying its signatures. A late vote often is not.
    * `others` are the senders of equal messages that are already verified and queued for the next step.

@@ -106,6 +106,10 @@ export abstract class Shell {
     return this.s.chainState.successor;
   }
 
+  get chainTime(): number {
+    return this.s.chainState.head.header.time;
+  }
+
   get fillerHeight(): Height | null {
     const { chainState } = this.s;
     return this.keepsLog && !this.isOver && chainState.needsFillers ? chainState.height : null;

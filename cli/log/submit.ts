@@ -126,7 +126,7 @@ function proverOf({ epochs }: Client, network: Network, key: SecretKey, { timeou
         return { proof, outcome: verifyOutcomeProof(proof, genesis, transaction, known) };
       } catch (error) {
         const claims = error instanceof ClientError ? [error.details.because].flat() : [];
-        const refusals = claims.filter((claim) => String(claim).includes('app-refused'));
+        const refusals = claims.filter((claim) => String(claim).includes('query-refused'));
         if (refusals.length >= quorumsOf(epochs.last).oneHonest || performance.now() > until) throw error;
       }
     }

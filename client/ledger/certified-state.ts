@@ -216,6 +216,6 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
   ending.abort();
   // [SDK-3] One node that may answer later makes a retry worthwhile, whatever the others have said.
   const { code } = failures.find(({ action }) => action === 'retry') ?? failures[0] ?? { code: 'option-invalid' };
-  const because = failures.map(({ code, details }, at) => `${nodes[at]?.url}: ${details.because ?? code}`);
+  const because = failures.map(({ code, details }, at) => [nodes[at]?.url, code, details.because ?? []].flat().join(': '));
   throw fatal ?? new ClientError(code, nodes.length === 0 ? { option: 'urls' } : { because });
 }

@@ -24,6 +24,7 @@ const bundleSchema = z.object({
   session: count,
   sequence: count.min(1),
   validUntil: count,
+  expiresAt: count.optional(),
   signature: hexSchema.length(128),
   transactions: z.array(z.string().min(2)).min(1),
 });

@@ -19,7 +19,8 @@
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
-import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
+import { decodeHeader } from '../../protocol/chain/block.ts';
+import { type AdmissionCode, hasExpired } from '../../protocol/chain/bundle.ts';
 import { contiguousFrom } from '../../protocol/chain/gaps.ts';
 import type { Decided } from '../../protocol/core.ts';
 import type { Account } from '../access/budget.ts';
@@ -50,6 +51,14 @@ export interface Looked {
   readonly found: Delivered | null;
   readonly lowest: Height;
   readonly height: Height;
+}
+
+/** The blocks that can hold a bundle. */
+export interface Lifetime {
+  /** The decided height at signing. The bundle can only be in a higher block. */
+  readonly above: number;
+  readonly validUntil: number;
+  readonly expiresAt: number;
 }
 
 /** Decided blocks that wait for a later block's certificate. A certificate comes at least once per window. */
@@ -170,6 +179,26 @@ export class ReceiptTracker {
     // The range excludes blocks that were pruned during the search, and a block that cannot be proved yet.
     const top = at === undefined || found !== null ? height : asHeight(Math.min(height, at - 1));
     return { found, lowest: asHeight(Math.max(first, contiguousFrom(this.#reader.extent))), height: top };
+  }
+
+  /**
+   * [HTTP-9] Returns the receipt of a bundle, or what this node's blocks show without one. It needs no memory of the
+   * bundle, so every node gives a true answer, also after a restart. Rejects if the log cannot be read.
+   */
+  async fate(digest: Hash, life: Lifetime, account?: Account): Promise<Delivered | 'never' | 'pruned' | 'open'> {
+    const { found, lowest, height } = await this.look(digest, account);
+    if (found !== null) return found;
+    if (lowest > life.above + 1) return 'pruned';
+    return hasExpired(life, { height, time: await this.#timeAt(height) }) ? 'never' : 'open';
+  }
+
+  /** Returns the time of a decided block, or 0 if this node lacks the block. */
+  async #timeAt(height: Height): Promise<number> {
+    const fresh = this.#fresh.find(({ chain }) => chain.block.header.height === height);
+    if (fresh !== undefined || height === 0) return fresh?.chain.block.header.time ?? 0;
+    const wanted = { from: height, to: height, bytesMax: 1, blocksMax: 1, headersOnly: true };
+    const [stored] = await this.#reader.followed(wanted);
+    return (stored && decodeHeader(stored.headerBytes)?.time) ?? 0;
   }
 
   async #heightOf(digest: Hash): Promise<Height | undefined> {

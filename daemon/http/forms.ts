@@ -56,12 +56,13 @@ export function blockForm({ block, links, certificate }: CertifiedChain, encodin
 }
 
 function bundlesForm(block: Block, encoding: Encoding) {
-  return block.bundles.map(({ digest, client, session, sequence, validUntil, signature, transactions }) => ({
+  return block.bundles.map(({ digest, client, session, sequence, validUntil, expiresAt, signature, transactions }) => ({
     digest: toHex(digest),
     client: toHex(client),
     session,
     sequence,
     validUntil,
+    expiresAt,
     signature: toHex(signature),
     transactions: transactions.map((transaction) => encoded(transaction, encoding)),
   }));

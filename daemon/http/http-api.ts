@@ -81,6 +81,8 @@ export interface HttpListen {
   readonly names?: readonly string[];
   /** How long a connection may wait for its next request. */
   readonly keepAliveSeconds?: number;
+  /** How long a bundle of this API may be ordered. */
+  readonly expirySeconds?: number;
   readonly roles?: RoleSettings | undefined;
 }
 
@@ -101,6 +103,8 @@ export interface HttpApiOptions {
   readonly feed: Reporter;
   /** Signs the bundles of requests without a token. Null makes the API read-only. */
   readonly signer: ClientSigner | null;
+  /** Asks for one more block. Absent at an observer. */
+  readonly tick?: () => void;
   /** Default: none is kept. */
   readonly evidence?: EvidenceSource;
   readonly limits?: Partial<HttpLimits>;
@@ -156,7 +160,7 @@ export class HttpApi {
 
   private constructor(options: HttpApiOptions) {
     const { replica, gateway, signer, metrics, node, genesisDocument, epochs, app } = options;
-    const { host, names = [], keepAliveSeconds } = options.listen;
+    const { host, names = [], keepAliveSeconds, expirySeconds } = options.listen;
     const keepAlive = keepAliveSeconds === undefined ? {} : { keepAliveMsMax: keepAliveSeconds * 1000 };
     const limits = { ...defaultHttpLimits, ...keepAlive, ...options.limits };
     this.#names = new HostNames(host, names);
@@ -164,7 +168,8 @@ export class HttpApi {
     this.#limits = limits;
     const { tracker, refusals, reader, uplink, now } = gateway;
     const shares = new PoolShares(limits.queuedBytesMax, SHARE_FACTOR);
-    this.#submitters = signer === null ? null : new Submitters({ replica, tracker, uplink, signer, shares, now });
+    this.#submitters =
+      signer === null ? null : new Submitters({ replica, tracker, uplink, signer, shares, now, expirySeconds });
     replica.subscribe({ ended: () => this.#submitters?.leaveEpoch() });
     const report = () => ({ ...options.feed.report(), draining: this.#draining });
     this.#requests = new PoolShares(Math.min(limits.requestsMax, limits.connectionsMax), SHARE_FACTOR);
@@ -174,7 +179,7 @@ export class HttpApi {
       app,
       replica,
       tracker,
-      reads: new BlockRoutes({ replica, reader, tracker, epochs }),
+      reads: new BlockRoutes({ replica, reader, tracker, epochs, tick: options.tick }),
       why: new Why({ replica, tracker, refusals, report, app }),
       transactions: new Transactions({
         app,

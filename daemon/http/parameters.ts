@@ -54,6 +54,12 @@ export const parameters = {
   digest: { name: 'digest', pattern: /^[0-9a-f]{64}$/, about: 'SHA-256 of the bundle.' },
   first: { name: 'first', min: 0, fallback: 0, about: 'Index in the bundle of the first transaction asked for.' },
   count: { name: 'count', min: 1, about: 'How many; default: the rest.' },
+  above: { name: 'above', min: 0, about: 'From the `location` of a 202: the height at which the bundle was signed.' },
+  expiresAt: {
+    name: 'expiresAt',
+    min: 1,
+    about: 'From the `location` of a 202. Without it, the node cannot say that a bundle has expired or is pruned.',
+  },
   from: { name: 'from', min: 1, about: 'First height; default: the newest page.' },
   limit: { name: 'limit', min: 1, max: 256, fallback: 32, about: 'The maximum number of headers.' },
   height: { name: 'height', min: 1, about: "The block's height." },

@@ -3,7 +3,14 @@
 // Blocks and receipts come with their proofs, so a reader need not trust this node. "Not found" is only this node's
 // view: the node may be behind, or may have pruned the block. One block can be megabytes of JSON, so only a few are
 // rendered at once, and further requests get `busy`.
+//
+// The `location` of a 202 carries the lifetime of its bundle. So any node can tell the bundle's fate from its own blocks,
+// without having seen the bundle. Example: a bundle was signed at height 90, and expires at 12:01:00. A node that has
+// the blocks 91 to 95 finds it in none. If block 95 is dated 12:01:07, the bundle has expired. If block 95 is dated
+// 12:00:30, the bundle is pending, even at 12:05, because this node may be cut off. A member then asks for one more
+// block, since the chain may only be quiet.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import { fromHex, toHex } from '../../crypto/bytes.ts';
 import { asHash, asHeight } from '../../protocol/base/types.ts';
 import { blockHash, decodeHeader } from '../../protocol/chain/block.ts';
@@ -21,12 +28,15 @@ import { type Problem, plainProblem, problem } from './problem.ts';
 const headersBytesMax = 4 << 20;
 /** Blocks and receipts that are read and rendered at once: each may be a few megabytes of JSON. */
 const bulkMax = 8;
+/** A request waits this long for the block that ends a bundle's lifetime. */
+const TICK_WAIT_MS = 3_000;
 
 export class BlockRoutes {
   readonly #replica: ReplicaPort;
   readonly #reader: LogReader;
   readonly #tracker: ReceiptTracker;
   readonly #epochs: EpochChain;
+  readonly #tick: (() => void) | undefined;
   #bulk = 0;
 
   constructor(options: {
@@ -34,7 +44,9 @@ export class BlockRoutes {
     readonly reader: LogReader;
     readonly tracker: ReceiptTracker;
     readonly epochs: EpochChain;
+    readonly tick?: (() => void) | undefined;
   }) {
+    this.#tick = options.tick;
     this.#replica = options.replica;
     this.#reader = options.reader;
     this.#tracker = options.tracker;
@@ -94,15 +106,37 @@ export class BlockRoutes {
     return plainProblem(refused, refused === 'reads-unsupported' ? {} : { retryAfterSeconds: 1 });
   }
 
-  bundle({ path, query, account }: Exchange) {
+  /** [HTTP-10] If only the chain's time keeps the bundle pending, asks for a block, and looks again. */
+  async bundle(exchange: Exchange) {
+    const { height } = this.#replica.head();
+    const answer = await this.#bundle(exchange);
+    const isOverdue = Number(exchange.query.get('expiresAt')) < Date.now();
+    if (!isFault(answer) || answer.code !== 'bundle-pending' || !isOverdue || this.#tick === undefined) return answer;
+    for (let ms = 0; ms < TICK_WAIT_MS && this.#replica.head().height === height; ms += 100) {
+      this.#tick();
+      await pause(100);
+    }
+    return this.#bundle(exchange);
+  }
+
+  #bundle({ path, query, account }: Exchange) {
     return this.#inBulk(async () => {
       const digest = fromHex(path.get('digest') ?? '');
       if (digest?.length !== 32)
         return problem('path-invalid', 'a digest is 64 characters of hex', { field: 'digest' });
       const receipts = choice(query.get('receipts'), parameters.receipts);
       if (isFault(receipts)) return receipts;
-      const delivered = await this.#tracker.find(asHash(digest), account);
-      if (delivered === null) return plainProblem('bundle-not-found', { field: 'digest' });
+      const above = integer(query.get('above'), parameters.above);
+      const expiresAt = integer(query.get('expiresAt'), parameters.expiresAt);
+      if (isFault(above)) return above;
+      if (isFault(expiresAt)) return expiresAt;
+      const life = { above, expiresAt, validUntil: Number.POSITIVE_INFINITY };
+      const delivered = await this.#tracker.fate(asHash(digest), life, account);
+      if (typeof delivered === 'string') {
+        if (!query.has('expiresAt')) return plainProblem('bundle-not-found', { field: 'digest' });
+        if (delivered === 'open') return plainProblem('bundle-pending', { retryAfterSeconds: 1 });
+        return problem(delivered === 'never' ? 'bundle-expired' : 'bundle-pruned');
+      }
       const all = delivered.receipt.transactionCount;
       const first = integer(query.get('first'), { ...parameters.first, max: all - 1 });
       if (isFault(first)) return first;

@@ -88,7 +88,8 @@ export const epochsReply = ({ last, proofs }: EpochChain) => ({
 const transactions = [
   route('postTransactions', 'submit', '/v1/transactions', {
     summary: 'Submits transactions. They go into one block, consecutively and in this order.',
-    description: 'After 202 they may still be ordered, so do not send them again. After 503 a retry is safe.',
+    description:
+      'After 202 they may still be ordered, so do not send them again, but ask at `location`. After 503 a retry is safe.',
     parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.epoch, parameters.idempotencyKey],
     body: { 'application/json': schemas.submission, [BYTES]: binary('The bytes of one transaction.') },
     answer: schemas.committed,
@@ -128,9 +129,13 @@ const transactions = [
   }),
   route('getBundle', 'read', '/v1/bundles/{digest}', {
     summary: 'The position of a decided bundle, with receipts.',
-    parameters: [parameters.digest, parameters.first, parameters.count, parameters.receipts, parameters.epoch],
+    description: 'At the `location` of a 202, any node also says whether the bundle is pending, expired or pruned.',
+    parameters: [
+      ...[parameters.digest, parameters.first, parameters.count, parameters.above, parameters.expiresAt],
+      ...[parameters.receipts, parameters.epoch],
+    ],
     answer: schemas.committed,
-    problems: ['path-invalid', 'bundle-not-found'],
+    problems: ['path-invalid', 'bundle-not-found', 'bundle-pending', 'bundle-expired', 'bundle-pruned'],
     handle: ({ reads }, exchange) => reads.bundle(exchange),
   }),
 ];

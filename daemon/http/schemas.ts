@@ -97,8 +97,13 @@ export const committed = z.object({
 });
 
 export const underWay = z
-  .object({ status: z.enum(['accepted', 'pending']), ...slice, location: text })
-  .describe('Accepted, but not known here to be decided. Ask any replica for the receipt at the location.');
+  .object({
+    status: z.enum(['accepted', 'pending']),
+    ...slice,
+    expiresAt: count.describe('In ms since 1970. After this time, the location gives a final answer.'),
+    location: text,
+  })
+  .describe('Accepted, but not known here to be decided. Ask any node at the location.');
 
 export const header = z.object({
   height: count,
@@ -135,6 +140,7 @@ export const block = headed.extend({
       session: int,
       sequence: int,
       validUntil: count,
+      expiresAt: count.optional().describe('Present if the bundle also expires by time, in ms since 1970.'),
       signature: hexOf(64).describe("The client's signature."),
       transactions: z.array(text),
     }),

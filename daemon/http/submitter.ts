@@ -23,14 +23,14 @@ import { isSoonForgotten, lacksRoom, type NoRoom, validBlocksOf } from '../../cl
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
-import { asHash, asHeight, type Hash, type Height } from '../../protocol/base/types.ts';
+import { asHash, asHeight, type Hash } from '../../protocol/base/types.ts';
 import { type AccessProblem, isSelfAuthorised } from '../../protocol/engine/grants.ts';
 import { isControlValid } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
 import { deferred } from '../deferred.ts';
 import type { Delivered } from '../gateway/block-source.ts';
 import type { PoolShares } from '../gateway/pool-shares.ts';
-import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from '../gateway/receipt-tracker.ts';
+import type { Lifetime, ReceiptTracker, ReceiptWaiter, TrackerCode } from '../gateway/receipt-tracker.ts';
 import type { BundleSender, UplinkQueue } from '../gateway/uplink-queue.ts';
 import { writeProblem } from '../gateway/write-access.ts';
 import type { ReplicaPort } from '../ports.ts';
@@ -55,6 +55,8 @@ const queuedPartMax = 0.75;
 const URGENT = 'urgent';
 /** How long a bundle is valid, in blocks. An expired bundle is never ordered, so its transactions may be sent again. */
 const validBlocksWanted = 3584;
+/** [SES-12] A bundle also expires by time, because a quiet chain may never reach that height. */
+const EXPIRY_SECONDS = 60;
 /** New sessions tried for one request before it is given up. */
 const attemptsMax = 3;
 
@@ -66,6 +68,7 @@ export interface CarryingBundle {
   readonly digest: Hash;
   /** Index in the bundle of the request's first transaction. */
   readonly firstInBundle: number;
+  readonly life: Lifetime;
 }
 
 export interface CommittedJob extends CarryingBundle {
@@ -87,6 +90,8 @@ export interface Job {
   readonly committed: Promise<OrRefused<CommittedJob>>;
   /** Set when the job's bundle is signed. Null until then. */
   readonly position: CarryingBundle | null;
+  /** [HTTP-8] Set this before a user learns `position`. The job then never moves to another bundle. */
+  isNamed: boolean;
 }
 
 interface OpenJob extends Job, Queued {
@@ -108,8 +113,7 @@ interface Session {
 interface Flight {
   readonly digest: Hash;
   readonly jobs: readonly OpenJob[];
-  /** The decided height at signing. The bundle can only be in a higher block. */
-  readonly above: Height;
+  readonly life: Lifetime;
   readonly sentAt: number;
   /** True if no other bundle was in flight when this one left. */
   readonly isLone: boolean;
@@ -130,6 +134,7 @@ export interface SubmitterParts {
   readonly shares: PoolShares;
   /** A monotonic clock, in milliseconds. */
   readonly now: () => number;
+  readonly expirySeconds?: number | undefined;
 }
 
 export class Submitter implements ReceiptWaiter, BundleSender {
@@ -239,7 +244,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
       return;
     }
     // Keep the session occupied until the lookup ends. Otherwise the next bundle would get the same sequence.
-    if (code === 'expired') return void this.#expired(digest);
+    if (code === 'expired') return void this.#expired(flight);
     const landed = this.#land(digest);
     if (landed === null) return;
     switch (code) {
@@ -267,15 +272,13 @@ export class Submitter implements ReceiptWaiter, BundleSender {
    * Refuses an expired bundle only if all blocks that could hold it were searched.
    * After a state transfer, some may be missing.
    */
-  async #expired(digest: Hash): Promise<void> {
-    const looked = await this.#tracker.look(digest).catch(() => null);
-    if (looked?.found) return this.delivered([looked.found]);
+  async #expired({ digest, life }: Flight): Promise<void> {
+    const fate = await this.#tracker.fate(digest, life).catch(() => 'open');
+    if (typeof fate !== 'string') return this.delivered([fate]);
     const landed = this.#land(digest);
     if (landed === null) return;
-    const { session, above, jobs } = landed;
-    if (looked === null || looked.lowest > above + 1 || looked.height < session.validUntil)
-      return this.#elsewhere(landed);
-    this.#refuseAll(jobs, 'not-ordered');
+    if (fate === 'never') this.#refuseAll(landed.jobs, 'not-ordered');
+    else this.#elsewhere(landed);
   }
 
   /**
@@ -355,11 +358,16 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     if (session.sequence > 1 && isSoonForgotten(session.validUntil - height, validBlocks(session.sequence - 1)))
       renew(session);
     const validUntil = height + validBlocks(session.sequence);
+    // The chain's time can be ahead of this clock, and a bundle must not be born expired.
+    const signedAt = Math.max(Date.now(), this.#replica.chainTime?.() ?? 0);
+    const expiresAt = signedAt + 1_000 * (this.#parts.expirySeconds ?? EXPIRY_SECONDS);
+    const life = { above: height, validUntil, expiresAt };
     const payload = encodeBundlePayload({
       client: this.#signer.publicKey,
       session: session.id,
       sequence: session.sequence,
       validUntil: asHeight(validUntil),
+      expiresAt,
       transactions: jobs.flatMap((job) => job.transactions),
     });
     const digest = asHash(crypto.sha256(payload));
@@ -369,13 +377,13 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     if (isRefusal(bundle)) return this.#refuseAll(jobs, 'not-ordered');
     let firstInBundle = 0;
     for (const job of jobs) {
-      job.position = { digest, firstInBundle };
+      job.position = { digest, firstInBundle, life };
       firstInBundle += job.transactions.length;
     }
     session.validUntil = validUntil;
     this.#sentAt = this.#parts.now();
     const isLone = this.#byDigest.size === 0;
-    session.flight = { digest, jobs, above: height, sentAt: this.#sentAt, isLone, isOut: false };
+    session.flight = { digest, jobs, life, sentAt: this.#sentAt, isLone, isOut: false };
     this.#byDigest.set(toHex(digest), session);
     if (this.#tracker.wait(digest, this) && this.#replica.submit(bundle)) return;
     this.#tracker.forget(digest, this);
@@ -397,7 +405,7 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   #again(jobs: readonly OpenJob[]): void {
     for (const job of jobs) {
       job.attempts += 1;
-      if (job.attempts >= attemptsMax || this.#draining) refuse(job, 'not-ordered');
+      if (job.attempts >= attemptsMax || this.#draining || job.isNamed) refuse(job, 'not-ordered');
       else {
         job.position = null;
         this.#queueOf(job.address).add(job);
@@ -429,6 +437,7 @@ function openJob(transactions: readonly Bytes[], bundleBytes: number, address: s
     bundleBytes,
     address,
     position: null,
+    isNamed: false,
     attempts: 0,
     accepted: accepted.promise,
     committed: committed.promise,

@@ -4,7 +4,8 @@
 //
 // The status tells the user whether a retry is safe:
 //   200    The transactions are decided. If the receipts would need too much memory, the answer leaves them out.
-//   202    They are in a signed bundle and may still be ordered. Do not send them again; ask at `location`.
+//   202    They are in a signed bundle and may still be ordered. Do not send them again; ask at `location`,
+//          which gives a final answer after `expiresAt` (reads.ts).
 //   503    They were not ordered and never will be. A retry is safe.
 //
 // So a timeout has two answers. A request that is still queued is withdrawn, and gets 503. A request that is already in
@@ -137,16 +138,15 @@ export class Transactions {
     const count = job.transactions.length;
     if (wait === 'accepted') {
       const position = await Promise.race([job.accepted, late]);
-      if (position === null) return this.#late(following);
-      if ('refused' in position) return refusal(position);
-      return underWay('accepted', toHex(position.digest), { first: position.firstInBundle, count });
+      if (position !== null && 'refused' in position) return refusal(position);
+      return underWay(position === null ? 'pending' : 'accepted', following);
     }
     const committed = await Promise.race([job.committed, late]);
-    if (committed === null) return this.#late(following);
+    if (committed === null) return underWay('pending', following);
     if ('refused' in committed) return refusal(committed);
-    const { digest, delivered } = committed;
+    const { delivered } = committed;
     const part: BundleSlice = { first: committed.firstInBundle, count, known };
-    if (delivered === null) return underWay('pending', toHex(digest), part);
+    if (delivered === null) return underWay('pending', following);
     const { epochs } = this.#options;
     const proofs = wait === 'outcome' ? { proofs: await this.#outcomes(following, delivered) } : {};
     // A decided request must never look refused. If memory is short, omit the receipts: the client can fetch them.
@@ -172,17 +172,6 @@ export class Transactions {
     });
     return Promise.all(proofs);
   }
-
-  #late({ submitter, job }: Following) {
-    const { position } = job;
-    if (position !== null)
-      return underWay('pending', toHex(position.digest), {
-        first: position.firstInBundle,
-        count: job.transactions.length,
-      });
-    submitter.withdraw(job);
-    return refusal({ refused: 'busy' });
-  }
 }
 
 interface Following {
@@ -196,10 +185,23 @@ interface Following {
   readonly late: Promise<null>;
 }
 
-/** Returns the reply for a request that is accepted but not known to be decided, with the URL of its receipt. */
-function underWay(status: 'accepted' | 'pending', bundle: string, { first, count }: BundleSlice) {
-  const location = `/v1/bundles/${bundle}?first=${first}&count=${count}`;
-  return json(202, { status, bundle, firstInBundle: first, transactionCount: count, location }, { location });
+/**
+ * [HTTP-8] Returns the reply for a request that is not known to be decided, with the URL of its fate.
+ * If the request is in no bundle, withdraws and refuses it.
+ */
+function underWay(status: 'accepted' | 'pending', { submitter, job }: Following) {
+  if (job.position === null) {
+    submitter.withdraw(job);
+    return refusal({ refused: 'busy' });
+  }
+  job.isNamed = true;
+  const { digest, firstInBundle, life } = job.position;
+  const { above, expiresAt } = life;
+  const bundle = toHex(digest);
+  const transactionCount = job.transactions.length;
+  const slice = `first=${firstInBundle}&count=${transactionCount}`;
+  const location = `/v1/bundles/${bundle}?${slice}&above=${above}&expiresAt=${expiresAt}`;
+  return json(202, { status, bundle, firstInBundle, transactionCount, expiresAt, location }, { location });
 }
 
 function refusal({ refused, retryAfterSeconds = 1 }: Refused): Problem {

@@ -145,6 +145,10 @@ export class CurrentReplica implements ReplicaPort, PeerEvents {
   explainHeight(height: Height): HeightExplanation {
     return this.#now.view.core.explainHeight(height);
   }
+  chainTime(): number {
+    return this.#now.view.core.chainTime;
+  }
+
   explainPool(): PoolExplanation {
     return this.#now.view.core.explainPool();
   }

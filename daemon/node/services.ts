@@ -95,7 +95,7 @@ export interface RoleParts {
   readonly fill?: () => void;
   readonly gateway: Pick<GatewayOptions, 'publicKey' | 'signStatement'>;
   readonly transport: TransportEpoch & Pick<TransportConfig, 'events' | 'overloaded'>;
-  readonly http: Pick<HttpApiOptions, 'signer' | 'evidence'>;
+  readonly http: Pick<HttpApiOptions, 'signer' | 'evidence' | 'tick'>;
 }
 
 export interface Services {

@@ -86,7 +86,7 @@ export interface ReplicaParts {
 interface ReplicaView extends Pick<ReplicaParts, 'genesis' | 'self' | 'crypto' | 'log'> {
   readonly core: Pick<
     Core,
-    'explain' | 'explainHeight' | 'explainBundle' | 'explainPool' | 'uplink' | 'grants' | 'fillerHeight'
+    'explain' | 'explainHeight' | 'explainBundle' | 'explainPool' | 'uplink' | 'grants' | 'fillerHeight' | 'chainTime'
   >;
 }
 

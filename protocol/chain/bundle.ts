@@ -17,6 +17,8 @@ export interface Bundle {
   readonly sequence: number;
   /** The last height at which a block may include this bundle (SES-2). */
   readonly validUntil: Height;
+  /** No block may include this bundle if its parent is dated after this time, in ms (SES-12). */
+  readonly expiresAt?: number | undefined;
   /** Opaque bytes, at least one transaction. Views into `payload`. */
   readonly transactions: readonly Bytes[];
 }
@@ -32,6 +34,16 @@ export interface SignedBundle extends Bundle {
   /** RFC 6962 leaf hashes of the transactions, computed once when the bundle is checked. */
   readonly leaves: readonly Bytes[];
 }
+
+/**
+ * [SES-2] [SES-12] True if no block above this one may hold the bundle.
+ * The parent's time decides, as for a grant. So every replica gives the same answer, and no clock can make a backup
+ * wait for a bundle that its primary must leave out.
+ */
+export const hasExpired = (
+  { validUntil, expiresAt }: { readonly validUntil: number; readonly expiresAt?: number | undefined },
+  parent: { readonly height: number; readonly time: number },
+): boolean => validUntil <= parent.height || (expiresAt !== undefined && expiresAt < parent.time);
 
 const bundleTag = domainTag('synod-v1:bundle');
 

@@ -35,7 +35,7 @@ import { isByzantine } from '../base/modes.ts';
 import { asHash, asHeight, type Hash, type Height, type ReplicaId, type WallTime } from '../base/types.ts';
 import type { Block, BlockHeader, BodyMarks } from '../chain/block.ts';
 import { blockHash, encodeHeader, logLeafData } from '../chain/block.ts';
-import type { SignedBundle } from '../chain/bundle.ts';
+import { hasExpired, type SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Genesis } from '../chain/genesis.ts';
 import { genesisBlock } from '../chain/genesis-block.ts';
 import { grantIn } from '../chain/grant.ts';
@@ -338,14 +338,14 @@ export class ChainState {
   /** [SES-1] [SES-2] [SES-5] Adds one bundle to `running`, or returns the rule that the bundle would break. */
   #execute(chain: readonly Extension[], bundle: SignedBundle, height: Height, running: Execution): BlockProblem | null {
     const horizon = validBlocksMax(bundle.sequence, this.document.parameters);
-    if (bundle.validUntil < height || bundle.validUntil > height + horizon) return 'block-bundle-out-of-date';
+    const parent = (chain.at(-1)?.block ?? this.#head).header;
+    if (hasExpired(bundle, parent) || bundle.validUntil > height + horizon) return 'block-bundle-out-of-date';
     const key = sessionKey(bundle);
     const entry = running.sessions.get(key) ?? this.#entryOf(chain, key);
     const live = entry !== undefined && entry.session.expires >= height ? entry : undefined;
     const before = live?.session;
     if (bundle.sequence !== (before?.lastSequence ?? 0) + 1) return 'block-bundle-out-of-sequence';
     if (before === undefined && running.openings >= BLOCK_OPENINGS_MAX) return 'block-sessions-full'; // SES-7
-    const parent = (chain.at(-1)?.block ?? this.#head).header;
     const change = grantIn(bundle);
     // [GRANT-3] Only grant transactions see the earlier changes of their own block.
     const grants = (change === null ? null : running.grants) ?? this.grants(chain);

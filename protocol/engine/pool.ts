@@ -25,7 +25,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { assert } from '../base/assert.ts';
 import { type Hash, type Hex, type Millis, plus, type ReplicaId } from '../base/types.ts';
-import type { AdmissionCode, SignedBundle } from '../chain/bundle.ts';
+import { type AdmissionCode, hasExpired, type SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax, type Parameters } from '../chain/genesis.ts';
 import { grantIn } from '../chain/grant.ts';
 import { POOLED_CONTROLS_MAX, type PoolExplanation } from '../explanation.ts';
@@ -185,7 +185,7 @@ export class Pool {
     { chainState, chain, parameters }: Omit<PoolHost, 'now'>,
   ): AdmissionCode | null {
     const nextHeight = plus.height(chainState.height, 1);
-    if (bundle.validUntil < nextHeight) return 'expired';
+    if (hasExpired(bundle, chainState.head.header)) return 'expired';
     if (bundle.validUntil > chainState.height + validBlocksMax(bundle.sequence, parameters))
       return 'valid-until-too-far';
     const nextSequence = chainState.nextSequence([], bundle, nextHeight);
@@ -258,7 +258,7 @@ export class Pool {
      */
     const serials = new Map<string, number>();
     const mayStand = ({ bundle, client }: PoolEntry): boolean => {
-      if (bundle.validUntil < height || this.isPaused(bundle)) return false;
+      if (hasExpired(bundle, (chain.at(-1)?.block ?? chainState.head).header) || this.isPaused(bundle)) return false;
       if (chainState.accessProblem(chain, bundle) !== null) return false;
       const change = grantIn(bundle);
       if (change !== null && change.serial <= (serials.get(toHex(change.issuer)) ?? 0)) return false;
@@ -373,8 +373,10 @@ export class Pool {
     };
     for (const entry of [...this.#entries.values()]) {
       if (!this.#entries.has(hex(entry.bundle.digest))) continue;
-      const { sequence, validUntil } = entry.bundle;
-      const problem = validUntil < nextHeight ? 'expired' : forbidden(chainState, chain, entry.bundle);
+      const { sequence } = entry.bundle;
+      const problem = hasExpired(entry.bundle, chainState.head.header)
+        ? 'expired'
+        : forbidden(chainState, chain, entry.bundle);
       if (sequence < chainState.nextSequence([], entry.bundle, nextHeight)) drop(entry, 'sequence-passed');
       else if (problem !== null || chainState.controlProblem(entry.bundle, nextHeight) !== null) {
         drop(entry, problem ?? 'control-refused');

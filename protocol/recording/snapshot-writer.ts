@@ -225,7 +225,10 @@ const SPECIAL: ReadonlyMap<string, Shape['sort']> = new Map([
   [shapeOf(...signedKeys), 'signed'],
   [shapeOf(...signedKeys, 'kind'), 'signed'],
   [
-    shapeOf(...bundleKeys, ...(['payload', 'digest', 'signature', 'leaves'] satisfies (keyof SignedBundle)[])),
+    shapeOf(
+      ...bundleKeys,
+      ...(['expiresAt', 'payload', 'digest', 'signature', 'leaves'] satisfies (keyof SignedBundle)[]),
+    ),
     'bundle',
   ],
 ]);

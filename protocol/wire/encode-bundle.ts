@@ -1,5 +1,5 @@
 // Encodes and decodes a bundle (a client's batch of transactions): [client, session, sequence, validUntil,
-// [transaction, ...]].
+// [transaction, ...]], and then expiresAt if the bundle has one.
 //
 // The client signs the digest of exactly these bytes. So a decoded bundle keeps its payload, and replicas forward and
 // store that payload without encoding it again. The decoder checks the form and the epoch's limits, but not the
@@ -38,7 +38,7 @@ export interface BundleBytes {
  * Returns the bytes whose digest the client signs. Throws if `decodeBundle` would refuse the bundle under all
  * parameters, which is a bug in the client.
  */
-export function encodeBundlePayload({ client, session, sequence, validUntil, transactions }: Bundle): Bytes {
+export function encodeBundlePayload({ client, session, sequence, validUntil, expiresAt, transactions }: Bundle): Bytes {
   assert(client.length === 32, 'a public key of 32 bytes');
   assert(sequence >= 1, 'a session counts from 1');
   assert(
@@ -46,11 +46,12 @@ export function encodeBundlePayload({ client, session, sequence, validUntil, tra
     'at least one transaction, none empty',
   );
   let size = 1 + binBytes(32) + uintBytes(session) + uintBytes(sequence) + uintBytes(validUntil);
-  size += arrayBytes(transactions.length);
+  size += arrayBytes(transactions.length) + (expiresAt === undefined ? 0 : uintBytes(expiresAt));
   for (const transaction of transactions) size += binBytes(transaction.length);
-  const writer = new Writer(size).array(5).bin(client).uint(session).uint(sequence).uint(validUntil);
-  writer.array(transactions.length);
+  const writer = new Writer(size).array(expiresAt === undefined ? 5 : 6);
+  writer.bin(client).uint(session).uint(sequence).uint(validUntil).array(transactions.length);
   for (const transaction of transactions) writer.bin(transaction);
+  if (expiresAt !== undefined) writer.uint(expiresAt);
   return writer.done();
 }
 
@@ -71,7 +72,7 @@ export function bundleOf(bytes: BundleBytes, digest: Hash, context: WireContext)
   const payload = plain(bytes.payload);
   const bundle = parse(payload, context.parameters);
   if (isRefusal(bundle)) return bundle;
-  const { client, session, sequence, validUntil, transactions } = bundle;
+  const { client, session, sequence, validUntil, expiresAt, transactions } = bundle;
   const { sha256 } = context;
   let leaves: Bytes | null = null;
   // Copy each field: a spread made the codec's own work on a block of 500 bundles six times as large (measured).
@@ -80,6 +81,7 @@ export function bundleOf(bytes: BundleBytes, digest: Hash, context: WireContext)
     session,
     sequence,
     validUntil,
+    expiresAt,
     transactions,
     payload,
     digest,
@@ -113,7 +115,7 @@ function parse(payload: Bytes, { bundleTransactionsMax, transactionBytesMax }: P
   const sequence = cursor.uint();
   const validUntil = cursor.uint();
   const count = cursor.array();
-  if (fields !== 5 || client === undefined || session < 0 || sequence < 0 || validUntil < 0 || count < 0)
+  if (fields < 5 || fields > 6 || client === undefined || session < 0 || sequence < 0 || validUntil < 0 || count < 0)
     return refuse('payload-malformed', 'bundle', 'bundle');
   if (client.length !== 32) return refuse('field-out-of-range', 'bundle', 'client');
   if (sequence < 1) return refuse('field-out-of-range', 'bundle', 'sequence');
@@ -126,6 +128,7 @@ function parse(payload: Bytes, { bundleTransactionsMax, transactionBytesMax }: P
       return refuse('field-out-of-range', 'bundle', 'transactions.transaction');
     transactions.push(transaction);
   }
-  if (!cursor.done()) return refuse('payload-malformed', 'bundle', 'bundle');
-  return { client, session, sequence, validUntil: asHeight(validUntil), transactions };
+  const expiresAt = fields === 6 ? cursor.uint() : undefined;
+  if ((expiresAt ?? 0) < 0 || !cursor.done()) return refuse('payload-malformed', 'bundle', 'bundle');
+  return { client, session, sequence, validUntil: asHeight(validUntil), expiresAt, transactions };
 }

@@ -45,6 +45,7 @@ export class SimClient {
       session: this.#session,
       sequence: sequence ?? ++this.#sequence,
       validUntil: asHeight(validUntil),
+      expiresAt: undefined,
       transactions,
     };
     const payload = encodeBundlePayload(bundle);

@@ -60,7 +60,13 @@ const withoutApplication: readonly Example[] = [
     title: 'Submit without waiting',
     about:
       'With `wait=accepted`, the node answers as soon as it has taken the transaction. ' +
-      'Fetch the receipt from `location` later.',
+      'Ask any node at `location` later. ' +
+      'It answers with the receipt, or with `bundle-pending`, `bundle-expired` or `bundle-pruned`. ' +
+      'After `expiresAt`, a member that reaches a quorum no longer answers `bundle-pending`. ' +
+      'On a quiet chain it makes one block for that, which an observer cannot do. ' +
+      'That first block after `expiresAt` may still hold the bundle, so the time alone is no answer. ' +
+      'Send the transactions again only after `bundle-expired`, and with a new `Idempotency-Key`. ' +
+      "That answer is the node's claim, and has no proof.",
     command: `curl -s "$API/v1/transactions?wait=accepted" ${BYTES} --data-binary 'pay carol 7'`,
     status: 202,
   },

@@ -337,6 +337,28 @@ t.test('HTTP: an expired bundle is refused only if every block that could contai
   t.strictSame(textsOf(replica.submitted), ['never', 'late', 'ahead', 'away'], 'each was sent once');
 });
 
+t.test('[HTTP-8] [HTTP-9] the location of a 202 says "never" only after a search of the whole lifetime', async (t) => {
+  const { replica, url } = await world(t);
+  const { body } = await post(`${url}/v1/transactions?wait=accepted`, hex('lost'));
+  const [bundle] = replica.submitted;
+  t.equal(body.expiresAt, bundle!.expiresAt, 'the chain enforces the named time');
+  replica.admit(bundle!.digest, 'sequence-gap');
+  await post(`${url}/v1/transactions?wait=accepted`, hex('next'));
+  t.strictSame(textsOf(replica.submitted), ['lost', 'next'], 'a named bundle is not replaced');
+
+  await replica.decide([[bundleOf('other')]]);
+  const { time } = replica.blocks[0]!.block.header;
+  const fate = async (query: string) => codeOf(await ask(`${url}/v1/bundles/${body.bundle}?${query}`));
+  t.equal(codeOf(await ask(url + body.location)), 'bundle-pending');
+  t.equal(await fate(`above=0&expiresAt=${time}`), 'bundle-pending', "this node's clock decides nothing");
+  t.equal(await fate(`above=0&expiresAt=${time - 1}`), 'bundle-expired');
+  t.equal(await fate('first=0'), 'bundle-not-found');
+  await replica.resetTo(256);
+  await replica.decide([[bundleOf('later')]]);
+  t.equal(await fate(`above=255&expiresAt=${time - 1}`), 'bundle-pruned');
+  t.equal(await fate(`above=256&expiresAt=${time - 1}`), 'bundle-expired');
+});
+
 t.test('[EPO-8] HTTP: an epoch change gets its own bundle, and a refusal keeps its code', async (t) => {
   const { replica, url } = await world(t);
   const body = typed('application/octet-stream');
@@ -825,9 +847,16 @@ t.test(
 
 t.test('[AUTH-4] HTTP: a flood of idempotency keys displaces only those of its own token', async (t) => {
   const keys = new IdempotencyKeys();
-  const jobOf = (end: Job['committed']): Job => ({ transactions: [], accepted: end, committed: end, position: null });
+  const jobOf = (end: Job['committed']): Job => ({ transactions: [], accepted: end, committed: end, position: null, isNamed: false });
   const waiting = jobOf(new Promise(() => {}));
-  const job = jobOf(Promise.resolve({ digest: bundleOf().digest, firstInBundle: 0, delivered: null }));
+  const job = jobOf(
+    Promise.resolve({
+      digest: bundleOf().digest,
+      firstInBundle: 0,
+      delivered: null,
+      life: { above: 0, validUntil: 1, expiresAt: 1 },
+    }),
+  );
   const digest = () => '';
   keys.keep('shop', '0', digest, job);
   keys.keep('flood', 'waits', digest, waiting);

@@ -8,7 +8,7 @@ import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { ChainState, type Extension } from '../../../protocol/engine/chain-state.ts';
 import { Pool } from '../../../protocol/engine/pool.ts';
 import { POOL_LIMITS } from '../../../protocol/engine/pool-limits.ts';
-import { encodeBundlePayload } from '../../../protocol/wire/codec.ts';
+import { decodeBundle, encodeBundlePayload } from '../../../protocol/wire/codec.ts';
 import { settingOf } from '../../../sim/world/setting.ts';
 import { fc } from '../../support/property.ts';
 
@@ -39,7 +39,7 @@ function world(parameters: Parameters<typeof settingOf>[1] = {}) {
 /** The pool checks no signatures, so none is made. */
 function bundle(
   client: number,
-  { session = 1, sequence = 1, validUntil = 60, body = '', bytes = 1, transactions = 1 } = {},
+  { session = 1, sequence = 1, validUntil = 60, body = '', bytes = 1, transactions = 1, expiresAt = 0 } = {},
 ): SignedBundle {
   const transaction = new Uint8Array(bytes);
   transaction.set(text(body).subarray(0, bytes));
@@ -48,6 +48,7 @@ function bundle(
     session,
     sequence,
     validUntil: asHeight(validUntil),
+    expiresAt: expiresAt || undefined,
     transactions: new Array<Uint8Array>(transactions).fill(transaction),
   };
   const payload = encodeBundlePayload(unsigned);
@@ -77,6 +78,23 @@ t.test('REQ-3: a bundle that is not admitted is refused with a reason', async (t
     'and what can never be ordered any more is given back',
   );
   t.equal(pool.bundles, 3);
+});
+
+t.test('[SES-12] the first block after the time of expiry is the last that can hold a bundle', async (t) => {
+  const { admit, pick, build, decide, pool, chainState, state, genesis } = world();
+  state.now = asMillis(state.now + 10);
+  const late = bundle(1, { expiresAt: state.now - 1 });
+  const timely = bundle(2, { expiresAt: state.now });
+  const context = { sha256: native.sha256, parameters: genesis.initial.parameters };
+  t.match(decodeBundle(late, context), { expiresAt: state.now - 1 });
+  t.strictSame([admit(late), admit(timely)], ['pooled', 'pooled']);
+  t.equal(chainState.draft([])(late), null, 'only the parent block counts');
+  const first = build([bundle(3)]);
+  t.equal(chainState.draft([first])(late), 'block-bundle-out-of-date');
+  t.strictSame(pick([first]), [timely]);
+  decide([bundle(3)]);
+  t.strictSame(pool.sweep(chainState), [{ digest: late.digest, code: 'expired' }]);
+  t.equal(admit(late), 'expired');
 });
 
 t.test('REQ-3: a bundle whose sequence number another one took is given back', async (t) => {

@@ -939,7 +939,9 @@ t.test('WIRE-9: bundles', async (t) => {
   t.equal(decode([bin(32), 0, 1, 0, tx(1, 131_073)]), 'field-out-of-range transactions.transaction');
   t.equal(decode([bin(32), 0, 1, 0, ['x']]), 'payload-malformed transactions.transaction');
   t.equal(decode([bin(32), 0, 1, tx(1)]), 'payload-malformed bundle');
-  t.equal(decode([bin(32), 0, 1, 0, tx(1), 0]), 'payload-malformed bundle');
+  t.equal(decode([bin(32), 0, 1, 0, tx(1), 0]), 'accepted');
+  t.equal(decode([bin(32), 0, 1, 0, tx(1), 'soon']), 'payload-malformed bundle');
+  t.equal(decode([bin(32), 0, 1, 0, tx(1), 0, 0]), 'payload-malformed bundle');
   const size = encodeMsgpack([bin(32), 0, 1, 0, tx(3, 70_000)]).length;
   t.equal(decode([bin(32), 0, 1, 0, tx(3, 70_000)], { ...fx.parameters, bundleBytesMax: size }), 'accepted');
   t.equal(

@@ -1,0 +1,67 @@
+// A node answers 202 while the network has no quorum, and is then killed. Real processes, without an application.
+// Suite: long, 15 s.
+
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { LedgerClient } from '../../client/index.ts';
+import { EpochNet } from '../support/hosts/epoch-net.ts';
+import { testdir } from '../support/testdir.ts';
+
+t.setTimeout(0);
+
+t.test('[HTTP-9] [HTTP-10] every 202 gets a final answer, the same at each member, on a quiet chain', async (t) => {
+  const net = new EpochNet(t, testdir(t));
+  await net.ok('init', 'net', '--unencrypted');
+  const names = [0, 1, 2, 3].map((id) => `node-${id}`);
+  for (const name of names) {
+    const config = net.config(name);
+    const brief = { ...config, http: { ...config.http, expirySeconds: 1 } };
+    writeFileSync(join(net.dir, `net/${name}/config.json`), JSON.stringify(brief));
+  }
+  const start = (...some: string[]) => {
+    for (const name of some) net.start(name);
+    return Promise.all(some.map((name) => net.eventually(`${name} is up`, async () => !!(await net.status(name)))));
+  };
+  const submit = async (body: string) => {
+    const request = { method: 'POST', headers: { 'content-type': 'application/octet-stream' }, body };
+    const answer = await fetch(`${net.api('node-3')}/v1/transactions?timeout=500`, request);
+    t.equal(answer.status, 202);
+    return (await answer.json()) as { location: string; expiresAt: number };
+  };
+  const fateAt = async (name: string, location: string): Promise<string> => {
+    const { status, error } = JSON.parse(await (await fetch(net.api(name) + location)).text());
+    return status ?? error.code;
+  };
+  const finalAt = async (name: string, location: string) => {
+    await net.eventually('a final answer', async () => (await fateAt(name, location)) !== 'bundle-pending');
+    return fateAt(name, location);
+  };
+  const crash = async () => {
+    net.nodes.get('node-3')!.child.kill('SIGKILL');
+    await net.nodes.get('node-3')!.ended;
+    await start('node-3');
+  };
+
+  await start('node-3');
+  const lost = await submit('pay bob 5');
+  await crash();
+  await net.eventually('the expiry', async () => Date.now() > lost.expiresAt);
+  t.equal(await fateAt('node-3', lost.location), 'bundle-pending', 'a node that is cut off cannot know');
+
+  // The primary may hold this bundle when its sender dies, so either fate is right.
+  await start('node-0');
+  const held = await submit('pay carol 7');
+  await crash();
+  await start('node-1', 'node-2');
+  const fate = await finalAt('node-3', held.location);
+  t.match(fate, /^(committed|bundle-expired)$/);
+  for (const name of names) {
+    t.equal(await finalAt(name, lost.location), 'bundle-expired', name);
+    t.equal(await finalAt(name, held.location), fate, name);
+  }
+
+  const genesis = readFileSync(join(net.dir, 'net/genesis.json'));
+  const ledger = new LedgerClient({ genesis, url: net.api('node-0'), timeoutMs: 3_600_000 });
+  await t.rejects(ledger.value('a'), { code: 'app-absent', action: 'fix-config' }, '[SDK-2]');
+});
