@@ -9,14 +9,21 @@ import { type ListPage, type ListRange, listRangeSchema, verifyListPage } from '
 
 export interface ProvenList<Value = unknown> extends ListPage<Value>, Omit<CertifiedState, 'unverified'> {}
 
+/** The question fits into a URL and a message. Any two keys fit, whatever escapes JSON needs for them. */
+const QUESTION_BYTES_MAX = 3_200;
 const NOTHING = new Uint8Array(0);
+
+function checkRange(range: ListRange): void {
+  const issue = listRangeSchema.safeParse(range).error?.issues[0];
+  if (issue) throw new ClientError('option-invalid', { option: String(issue.path[0] ?? 'range'), need: issue.message });
+}
 
 /** Returns the data of the query for a page. @throws ClientError `option-invalid` */
 export function listQuestion(range: ListRange): Bytes {
-  const { data, error } = listRangeSchema.safeParse(range);
-  if (error === undefined) return new TextEncoder().encode(JSON.stringify(data));
-  const { path, message } = error.issues[0]!;
-  throw new ClientError('option-invalid', { option: String(path[0] ?? 'range'), need: message });
+  checkRange(range);
+  const data = new TextEncoder().encode(JSON.stringify(range));
+  if (data.length <= QUESTION_BYTES_MAX) return data;
+  throw new ClientError('option-invalid', { option: 'range', need: `at most ${QUESTION_BYTES_MAX} bytes as JSON` });
 }
 
 /**
@@ -43,7 +50,7 @@ export function verifyListProof<Value = unknown>(
   range: ListRange,
   known: KnownHistory = {},
 ): ProvenList<Value> {
-  listQuestion(range);
+  checkRange(range);
   const list = listIn<Value>(verifyState(text, genesis, known), range);
   // A file may repeat the page for people to read.
   const { entries = list.entries, next = list.next } = JSON.parse(text);

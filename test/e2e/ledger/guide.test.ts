@@ -134,9 +134,10 @@ try {
     );
   }
   const long = '\ud800'.repeat(255);
-  const far = { prefix: `${long}a`, from: long, to: long, after: long };
+  const far = { prefix: `${long}a`, after: long };
   for (const url of [urls[3]!, replicas[1]!.url])
     t.has(await new LedgerClient({ genesis, url }).list(far), { entries: [], next: null }, 'the longest question');
+  await t.rejects(reader.list({ ...far, to: long }), { code: 'option-invalid', details: { option: 'range' } });
   await t.rejects(reader.list({ limit: 257 }), { code: 'option-invalid', details: { option: 'limit' } });
   const served = await (await fetch(`${urls[2]}/v1/list?limit=1&height=${height}`)).text();
   const first = { entries: all.entries.slice(0, 1), next: all.entries[0]![0] };
