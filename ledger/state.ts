@@ -5,7 +5,7 @@
 // error. A passed limit is recorded too, so that the transaction is refused.
 
 import { ClientError } from '../client/errors.ts';
-import { type KeyRange, keyRangeSchema } from '../client/ledger/list-page.ts';
+import { flawIn, type KeyRange } from '../client/ledger/list-page.ts';
 import { NONCES } from '../client/ledger/outcome-log.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import { misused, type Store } from './store.ts';
@@ -96,11 +96,12 @@ export class State<Value = unknown> {
    * @throws {@link ClientError} `limit-passed` if `limit`, or without it the range, has more than 1,000 entries.
    * @throws {@link ClientError} `state-misused` if the range is malformed, or `state-damaged`.
    */
-  scan({ limit, ...range }: ScanRange = {}): [key: string, value: Value][] {
+  scan(range: ScanRange = {}): [key: string, value: Value][] {
     const { scanEntries } = LEDGER_LIMITS;
-    if (!keyRangeSchema.safeParse(range).success || (limit !== undefined && !(Number.isInteger(limit) && limit >= 1)))
-      throw misused('scan with the strings prefix, from, to and after, and with a limit of 1 or more');
-    if ((limit ?? 0) > scanEntries) throw this.#store.pass('scanEntries');
+    const { limit } = range;
+    if (typeof limit === 'number' && limit > scanEntries) throw this.#store.pass('scanEntries');
+    const flaw = flawIn(range, scanEntries);
+    if (flaw !== null) throw misused(`in a scan, ${flaw.option} needs ${flaw.need}`);
     const entries = this.#entries(range, limit ?? scanEntries + 1);
     if (entries.length > scanEntries) throw this.#store.pass('scanEntries');
     return entries;

@@ -17,9 +17,8 @@
 
 import { join } from 'node:path';
 import { ClientError } from '../client/errors.ts';
-import { listRangeSchema } from '../client/ledger/list-page.ts';
+import { rangeIn } from '../client/ledger/list-page.ts';
 import { encodeRangeProof, frontierIn, LOG_KEY, NONCES, OWN_PATHS } from '../client/ledger/outcome-log.ts';
-import { parseAs } from '../client/ledger/state-statement.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import type {
   Answer,
@@ -213,7 +212,7 @@ export class Store {
       case 'state':
         return { ...answer(map.get(text)), proof: map.prove(text) };
       case OWN_PATHS.list: {
-        const range = parseAs(listRangeSchema, text);
+        const range = rangeIn(data);
         return range === null ? { refused: 'malformed' } : map.list(range);
       }
       case OWN_PATHS.nonce:

@@ -227,7 +227,8 @@ export class StoredMap {
   /** Brings the tables up to the last `commit`, and empties the journal. */
   flush(): void {
     for (const entry of this.#unwritten) this.#write(entry);
-    for (const id of this.#unwrittenPages) {
+    // In this order, SQLite reads and writes each of its own pages once.
+    for (const id of Float64Array.from(this.#unwrittenPages).sort()) {
       const page = this.#pages.get(id)!; // unwritten pages stay in memory
       if (page.length === 0) this.#sql.removePage.run(id);
       else this.#sql.putPage.run(id, page);

@@ -12,10 +12,8 @@
 // Example: the map has a/1, b/1, b/2 and c/1. The page of the prefix b/ has the lines a/1, b/1, b/2 and c/1, with the
 // leaves of the first three. a/1 lies before the range and c/1 beyond it, so b/1 and b/2 are the whole list.
 
-import * as z from 'zod';
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import { compareKeys, leafOf, SENTINEL, textHash, verifyLeaves } from './merkle-map.ts';
-import { parseAs } from './state-statement.ts';
 
 /** A page ends after `limit` entries, or earlier if its entries would pass `bytes`. Its first entry may be larger. */
 export const LIST_LIMITS = { entries: 256, entriesByDefault: 100, bytes: 48 << 10 } as const;
@@ -44,16 +42,33 @@ export interface ListPage<Value = unknown> {
 }
 
 const HASH_BYTES = 32;
-const bound = z.string().optional();
-export const keyRangeSchema = z.strictObject({
-  // JavaScript and other languages disagree on whether half of a character begins that character.
-  prefix: bound.refine((prefix) => !/[\ud800-\udbff]$/.test(prefix ?? ''), 'ends with half of a character'),
-  from: bound,
-  to: bound,
-  after: bound,
-});
-/** The data of the query `synod/list`, as JSON. */
-export const listRangeSchema = keyRangeSchema.extend({ limit: z.int().min(1).max(LIST_LIMITS.entries).optional() });
+const BOUNDS = ['prefix', 'from', 'to', 'after'];
+
+/** Returns the first field that makes a range invalid, with what that field needs. Null if the range is valid. */
+export function flawIn(range: object, limitMax: number = LIST_LIMITS.entries): { option: string; need: string } | null {
+  for (const [option, value] of Object.entries(range)) {
+    if (value === undefined) continue;
+    if (option === 'limit') {
+      if (Number.isInteger(value) && value >= 1 && value <= limitMax) continue;
+      return { option, need: `a whole number from 1 to ${limitMax}` };
+    }
+    if (!BOUNDS.includes(option)) return { option, need: `another name: ${BOUNDS.join(', ')} or limit` };
+    if (typeof value !== 'string') return { option, need: 'a string' };
+    // JavaScript and other languages disagree on whether half of a character begins that character.
+    if (option === 'prefix' && /[\ud800-\udbff]$/.test(value)) return { option, need: 'a whole character at its end' };
+  }
+  return null;
+}
+
+/** Returns the range in the data of the query `synod/list`, or null. */
+export function rangeIn(data: Bytes): ListRange | null {
+  try {
+    const range = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(data));
+    return typeof range === 'object' && flawIn(range) === null ? range : null;
+  } catch {
+    return null;
+  }
+}
 
 /** Returns the least string that is not before the range. */
 export const startOf = ({ prefix = '', from = '', after }: KeyRange): string =>
@@ -96,9 +111,10 @@ export function verifyListPage<Value>(
   if (!verifyLeaves(root, leaves, proof.subarray(HASH_BYTES))) return null;
 
   // The lines are now known to be neighbours in the map, so only the ends are left to check.
-  const [before, ...keys] = rows.map(([name]) => parseAs(z.string(), name!));
+  const [before, ...keys] = rows.map(([name]): string | null => JSON.parse(name!));
   const start = startOf(range);
-  const isBefore = (key: string | null | undefined) => typeof key === 'string' && compareKeys(key, start) < 0;
+  // The first line may also be one of synod's own keys, which are lists.
+  const isBefore = (key: unknown) => typeof key === 'string' && compareKeys(key, start) < 0;
   if (!(isBefore(before) || lines[0] === JSON.stringify(SENTINEL)) || isBefore(keys[0])) return null;
   const inside = keys.filter((key) => key !== null && isInside(range, key)).length;
   const count = lines.length - 2;

@@ -58,6 +58,8 @@ const { sha256 } = native;
 const encoder = new TextEncoder();
 const leafInput = new Uint8Array(1 + LEAF_BYTES);
 const branchInput = new Uint8Array(66).fill(1);
+/** Leaves are cut from larger arrays, because V8 allocates each array of more than 64 bytes outside its heap. */
+let slab = { bytes: new Uint8Array(128 * LEAF_BYTES), used: 0 };
 const textInput = new Uint8Array(3_072);
 
 /**
@@ -157,8 +159,16 @@ export const pathOf = (key: MapKey): Bytes => textHash(JSON.stringify(key));
  * Returns a leaf. Without a text, returns only the path, which as a change removes the leaf.
  * @param next the path of the next key
  */
-export const leafOf = (path: Bytes, text: string | undefined, next = NO_HASH): Bytes =>
-  text === undefined ? path : concat(path, valueHash(text), next);
+export function leafOf(path: Bytes, text: string | undefined, next = NO_HASH): Bytes {
+  if (text === undefined) return path;
+  if (slab.used === slab.bytes.length) slab = { bytes: new Uint8Array(slab.used), used: 0 };
+  const leaf = slab.bytes.subarray(slab.used, slab.used + LEAF_BYTES);
+  slab.used += LEAF_BYTES;
+  leaf.set(path);
+  leaf.set(valueHash(text), HASH_BYTES);
+  leaf.set(next, 2 * HASH_BYTES);
+  return leaf;
+}
 
 /** Returns the path of the key after a leaf. Undefined if the argument is only a path. */
 export const nextIn = (leaf: Bytes): Bytes | undefined =>
@@ -201,13 +211,13 @@ export function updateTree(pages: TreePages, changes: readonly Bytes[], id = 1, 
   return hash;
 }
 
-/** Returns the leaf with this path. If there is none, returns the path, as `leafOf` does. */
+/** Returns a view of the leaf with this path. If there is none, returns the path, as `leafOf` does. */
 export function leafAt(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes {
   const page = pages.get(id) ?? NOTHING;
   if (page.length === INNER_BYTES)
     return leafAt(pages, path, 16 * id + ((path[bit >> 3]! >> (4 - (bit & 7))) & 15), bit + 4);
   for (let at = 0; at < page.length; at += LEAF_BYTES)
-    if (comparePaths(path, page, at) === 0) return page.slice(at, at + LEAF_BYTES);
+    if (comparePaths(path, page, at) === 0) return page.subarray(at, at + LEAF_BYTES);
   return path;
 }
 

@@ -5,7 +5,7 @@
 import type { Bytes } from '../../crypto/bytes.ts';
 import { ClientError } from '../errors.ts';
 import { type CertifiedState, type KnownHistory, verifyState } from './certified-state.ts';
-import { type ListPage, type ListRange, listRangeSchema, verifyListPage } from './list-page.ts';
+import { flawIn, type ListPage, type ListRange, verifyListPage } from './list-page.ts';
 
 export interface ProvenList<Value = unknown> extends ListPage<Value>, Omit<CertifiedState, 'unverified'> {}
 
@@ -14,8 +14,8 @@ const QUESTION_BYTES_MAX = 3_200;
 const NOTHING = new Uint8Array(0);
 
 function checkRange(range: ListRange): void {
-  const issue = listRangeSchema.safeParse(range).error?.issues[0];
-  if (issue) throw new ClientError('option-invalid', { option: String(issue.path[0] ?? 'range'), need: issue.message });
+  const flaw = flawIn(range);
+  if (flaw !== null) throw new ClientError('option-invalid', flaw);
 }
 
 /** Returns the data of the query for a page. @throws ClientError `option-invalid` */

@@ -13,12 +13,12 @@ import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { ClientError } from '../errors.ts';
 import { type KnownHistory, verifyState } from '../ledger/certified-state.ts';
 import { verifyFateProof } from '../ledger/fate.ts';
-import { listRangeSchema } from '../ledger/list-page.ts';
+import { rangeIn } from '../ledger/list-page.ts';
 import { OWN_PATHS } from '../ledger/outcome-log.ts';
 import { verifyListProof } from '../ledger/proven-list.ts';
 import { type ProvenOutcome, verifyOutcomesProof } from '../ledger/proven-outcome.ts';
 import { verifyValueProof } from '../ledger/proven-value.ts';
-import { bytesOf, type CertifiedAnswer, parseAs } from '../ledger/state-statement.ts';
+import { bytesOf, type CertifiedAnswer } from '../ledger/state-statement.ts';
 import { envelopeIn } from '../ledger/user-transaction.ts';
 import { describeOutcome, safeJson } from './words.ts';
 
@@ -103,7 +103,7 @@ function valueFacts(key: string, { text, document, known }: Answer) {
 
 /** [MAP-9] Verifies a page for the range that the file names, and says which range that is. */
 function listFacts(data: string, { text, document, known }: Answer) {
-  const range = parseAs(listRangeSchema, new TextDecoder().decode(bytesOf(data)));
+  const range = rangeIn(bytesOf(data));
   if (range === null) throw new ClientError('list-unproven', { because: 'the file names no range' });
   const { entries, next, height, time, epoch, trust } = verifyListProof(text, document, range, known);
   const end = next === null ? 'has no other key' : `has no other key up to ${safeJson(next)}, and goes on from there,`;

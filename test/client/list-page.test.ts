@@ -6,7 +6,13 @@ import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { seeded } from '../../cli/app/blocks.ts';
-import { encodeListProof, LIST_LIMITS, type ListPage, type ListRange, verifyListPage } from '../../client/ledger/list-page.ts';
+import {
+  encodeListProof,
+  LIST_LIMITS,
+  type ListPage,
+  type ListRange,
+  verifyListPage,
+} from '../../client/ledger/list-page.ts';
 import {
   compareKeys,
   leafOf,
