@@ -13,7 +13,7 @@
 //   dev/          demo, playground and dev: try synod on one machine
 //   genesis/      init, keys and genesis: create a network
 //   node/         the commands about one node's process and files: start, doctor, backup, restore, repair, replay
-//   log/          submit and follow: an ordinary client
+//   log/          submit, ledger and follow: an ordinary client
 //   audit/        export, verify, evidence and audit: proofs that can be checked offline
 //   diagnose/     status, why, explain and console: the health of a running network
 //   reconfigure/  member, param, control, grant and recover: epoch changes (reconfiguration) and the allowlist
@@ -54,6 +54,7 @@ const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> 
   },
   'Write and read the log:': {
     submit: async () => (await import('./log/submit.ts')).submitCommand(),
+    ledger: async () => (await import('./log/ledger.ts')).ledgerCommand(),
     follow: async () => (await import('./log/follow.ts')).followCommand(),
     export: async () => (await import('./audit/export.ts')).exportCommand(),
   },
@@ -137,6 +138,8 @@ Exit codes:
   4    No replica answered.
   5    \`audit\` has proved that members broke the protocol.
   6    \`audit\` has found a fork, but cannot name enough of the members that caused it.
+  7    \`ledger\` has proved that the transaction is never applied.
+  8    \`ledger\` has no proved fate: the transaction may have an effect.
   130  A signal interrupted the command.`,
     );
   const known = Object.entries(groups).flatMap(([heading, loaders]) =>

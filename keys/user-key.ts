@@ -46,8 +46,8 @@ export class UserKey {
    * @param seed 32 secret random bytes
    * @throws KeyError `key-seed-invalid` if the seed does not have 32 bytes
    */
-  constructor(seed: Bytes) {
-    this.#secret = SecretKey.fromSeed(seed);
+  constructor(seed: Bytes | SecretKey) {
+    this.#secret = seed instanceof SecretKey ? seed : SecretKey.fromSeed(seed);
     this.id = toHex(this.#secret.publicKey);
   }
 

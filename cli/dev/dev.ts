@@ -156,6 +156,7 @@ async function runReplicas(
   });
   for (const signal of END_SIGNALS) process.on(signal, () => end(null));
   announce(directory, replicas);
+  if (module !== undefined && setup === undefined) announceLedger(directory);
   cluster.startAll();
   if (setup !== undefined) void welcome(setup, settings, local).then((lines) => print(lines.join('\n')));
   const stopping = new AbortController();
@@ -184,6 +185,13 @@ function announce(directory: string, replicas: readonly KnownReplica[]): void {
   const served = replicas.find(({ http }) => http !== null);
   if (served !== undefined) note(`console: ${served.http}/`);
   note(`try: synod status --network ${directory}    end with Ctrl-C`);
+}
+
+function announceLedger(directory: string): void {
+  note('if the application is a Ledger, use it from another terminal:');
+  note('  synod keys generate user.key --unencrypted');
+  for (const words of [`send '{"your":"body"}' --key user.key`, 'list', 'get KEY'])
+    note(`  synod ledger ${words} --network ${directory}`);
 }
 
 /** Each name padded, in a colour of its own. */

@@ -33,6 +33,8 @@ export const EXIT = {
   unreachable: 4,
   guilty: 5,
   tooFew: 6,
+  never: 7,
+  open: 8,
   interrupted: 130,
 } as const;
 

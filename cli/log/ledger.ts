@@ -1,0 +1,187 @@
+// `synod ledger`: a ledger's user on the command line. It sends a signed body, asks for a fate, and reads keys.
+//
+// Each subcommand is one call of the SDK's `LedgerClient`, through one node's HTTP API, so everything printed is proved.
+// A script reads the fate from the exit code. Only the code 8 leaves open whether the transaction has had an effect.
+
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { Command } from 'commander';
+import { type Fate, LedgerClient, type Signer, UserKey } from '../../client/index.ts';
+import { describeOutcome, safeJson } from '../../client/proofs/words.ts';
+import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { EXIT, usageError } from '../shared/errors.ts';
+import { openKeyFile } from '../shared/key-files.ts';
+import { announceDefault, networkCommand, readNetwork } from '../shared/network.ts';
+import { type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
+import { note, writeLine } from '../shared/output.ts';
+import { authorizationFor, fetchEpochs } from '../shared/replica-http.ts';
+
+const EXITS = { applied: EXIT.ok, refused: EXIT.failure, never: EXIT.never, unknown: EXIT.open, pruned: EXIT.open };
+/** The time that a node has to show that it runs. */
+const PROBE_MS = 2_000;
+
+const subcommand = (name: string, summary: string) =>
+  networkCommand(name)
+    .summary(summary)
+    .description(`${summary[0]!.toUpperCase()}${summary.slice(1)}.`)
+    .option('--proof <file>', 'save the proof of the answer to this file, for `synod verify`')
+    .addOption(timeoutOption('how long to wait for a proved answer', '90s'))
+    .option('--json', 'print the answer as JSON');
+
+const defineSend = () =>
+  subcommand('send', 'sign a body as a user, submit it, and print its proved fate')
+    .argument('<body>', "the JSON object that the ledger's method `apply` gets")
+    .requiredOption('--key <file>', "the user's key file, from `synod keys generate`")
+    .addOption(passphraseFileOption())
+    .option('--save <file>', 'save the signed transaction to this file before it is sent, for `synod ledger fate`');
+
+const defineList = () =>
+  subcommand('list', 'print the keys that begin with a prefix, and their values, proved complete')
+    .argument('[prefix]', 'the beginning of the keys (default: all keys)')
+    .option('--after <key>', 'begin after this key')
+    .option('--limit <n>', 'print one page of at most this many keys (default: all pages)', wholeNumber(1, 256));
+
+type Options = OptionsOf<typeof subcommand>;
+
+export const ledgerCommand = () =>
+  new Command('ledger')
+    .summary("sign and send a ledger's transactions, and read its keys")
+    .description(
+      'Use an application that extends `Ledger`, as one of its users. Every answer is verified, so you need not ' +
+        'trust the node. The command asks the HTTP API that you give with --replica, or else the first that answers.',
+    )
+    .addCommand(defineSend().action(send))
+    .addCommand(
+      subcommand('fate', 'print the fate of a transaction that was sent before')
+        .argument('<transaction>', 'the file from `send --save`, or the signed transaction in hex')
+        .action(fate),
+    )
+    .addCommand(subcommand('get', 'print the current value of a key').argument('<key>', 'the key').action(get))
+    .addCommand(defineList().action(list))
+    .addHelpText(
+      'after',
+      `
+The exit code of \`send\` and \`fate\` is 0 for applied, 1 for refused, 7 for never, and 8 for unknown or pruned.
+After 8, do not send the same payment again. The exit code of \`get\` is 1 if the key is proved to be absent.
+
+Examples:
+  $ synod keys generate alice.key --unencrypted
+  $ synod ledger send '{"name":"bob","points":5}' --key alice.key --network net --save award.signed
+  $ synod ledger fate award.signed --network net --proof award.json
+  $ synod ledger get score/bob --network net
+  $ synod ledger list score/ --network net --json`,
+    );
+
+async function clientOf(options: Options): Promise<LedgerClient> {
+  const { document, genesis, epochs, endpoints } = readNetwork(options);
+  const known = endpoints.flatMap(({ http }) => http ?? []);
+  const given = known.filter((http) => options.replica?.some(({ url }) => url === http));
+  const urls = given.length > 0 ? given : known;
+  if (urls[0] === undefined) throw usageError('no HTTP API is known', 'Give --replica http://HOST:PORT.');
+  let url = urls[0];
+  for (const each of urls.length > 1 ? urls : []) {
+    url = each;
+    if ((await fetchEpochs(url, genesis, PROBE_MS)) !== null) break;
+  }
+  const token = authorizationFor(`${url}/v1/`).authorization?.replace('Bearer ', '');
+  const history = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [] };
+  return new LedgerClient({ genesis: document, url, token, timeoutMs: options.timeout, ...history });
+}
+
+async function send(text: string, options: OptionsOf<typeof defineSend>): Promise<void> {
+  announceDefault(options);
+  const ledger = await clientOf(options);
+  const body = bodyOf(text);
+  const user = new UserKey(await openKeyFile(options.key, options.passphraseFile));
+  let signed: Bytes | undefined;
+  const sign: Signer['sign'] = (...parts) => {
+    const bytes = user.sign(...parts);
+    if (options.save !== undefined) writeFileSync(options.save, `${toHex(bytes)}\n`);
+    signed = bytes;
+    return bytes;
+  };
+  for (const signal of ['SIGINT', 'SIGTERM'])
+    process.once(signal, () => {
+      if (signed !== undefined) noteOpen(signed);
+      process.exit(EXIT.interrupted);
+    });
+  await report(await ledger.as({ id: user.id, sign }).send(body), options);
+}
+
+/** Parses a body. Refuses a number that JavaScript would round, because the user would sign another one. */
+function bodyOf(text: string): Record<string, unknown> {
+  const example = `Give a JSON object in single quotes, such as '{"to":"bob","amount":5}'.`;
+  if (!text.trimStart().startsWith('{')) throw usageError('the body is no JSON object', example);
+  const digitsOf = (number: string) => number.replace(/e.*|[-.]/gi, '').replace(/^0+|0+$/g, '');
+  for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*/gi))
+    if (token[0] !== '"' && digitsOf(token) !== digitsOf(String(Number(token))))
+      throw usageError(`the number ${token} would be signed as ${Number(token)}`, 'Write it as a string.');
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw usageError('the body is not JSON', example);
+  }
+}
+
+async function fate(given: string, options: Options): Promise<void> {
+  const ledger = await clientOf(options);
+  const bytes = fromHex(existsSync(given) ? readFileSync(given, 'latin1').trim() : given);
+  if (bytes === undefined) throw usageError('the transaction is not in hex', 'Give the file from `send --save`.');
+  await report(await ledger.fate(bytes), options);
+}
+
+const noteOpen = (bytes: Bytes) =>
+  note(`The transaction may have an effect, so do not send it again. Ask later: synod ledger fate ${toHex(bytes)}`);
+
+/** Prints a fate, and sets the exit code. The fate comes first, so that a failure to save its proof cannot hide it. */
+async function report(fate: Fate, options: Options): Promise<void> {
+  const error = fate.status === 'unknown' ? fate.error : undefined;
+  const facts = { ...fate, bytes: toHex(fate.bytes), proof: undefined };
+  const json = { ...facts, error: error && { code: error.code, action: error.action, message: error.message } };
+  process.exitCode = EXITS[fate.status];
+  await writeLine(options.json ? safeJson(json) : describeFate(fate));
+  if (error !== undefined) note(error.message);
+  if (!('proof' in fate)) return noteOpen(fate.bytes);
+  try {
+    saveProof(fate, options);
+  } catch (failure) {
+    // Another exit code would tell a script that the payment has failed.
+    note(`the proof is not saved: ${failure}; get it with: synod ledger fate ${facts.bytes} --proof FILE`);
+  }
+}
+
+function describeFate(fate: Fate): string {
+  if (fate.status === 'never') return `never applied: ${fate.reason}`;
+  if (fate.status === 'unknown') return `unknown; it expires at ${new Date(fate.until).toISOString()}`;
+  if (fate.status === 'pruned') return 'pruned: ask a node that keeps more history';
+  return `${describeOutcome(fate)}, in block ${fate.height}`;
+}
+
+function saveProof({ proof }: { readonly proof: string }, options: Options): void {
+  if (options.proof === undefined) return;
+  writeFileSync(options.proof, `${proof}\n`);
+  note(`proof in ${options.proof}`);
+}
+
+async function get(key: string, options: Options): Promise<void> {
+  const found = await (await clientOf(options)).value(key);
+  const { value, height, time } = found;
+  saveProof(found, options);
+  if (options.json || value !== undefined)
+    await writeLine(safeJson(options.json ? { key, value, height, time } : value));
+  if (value !== undefined) return;
+  note(`${safeJson(key)} is proved to be absent at height ${height}`);
+  process.exitCode = EXIT.failure;
+}
+
+async function list(prefix: string | undefined, options: OptionsOf<typeof defineList>): Promise<void> {
+  const { after, limit } = options;
+  for await (const page of (await clientOf(options)).pages({ prefix, after, limit })) {
+    const { entries, next, height, time } = page;
+    if (options.json) await writeLine(safeJson({ entries, next, height, time }));
+    else for (const [key, value] of entries) await writeLine(`${safeJson(key)} ${safeJson(value)}`);
+    saveProof(page, options);
+    // A proof covers one page.
+    if (next !== null && (limit !== undefined || options.proof !== undefined))
+      return note(`this is one page, and the list goes on: give --after ${safeJson(next)}`);
+  }
+}
