@@ -406,7 +406,7 @@ export class Client {
    */
   follow(request: FollowRequest): FollowStream {
     if (this.#closed) throw closedError(this.epochs);
-    refuseUnknown(request, { from: true, to: true, headersOnly: true, after: true, source: true });
+    refuseUnknown(request, { from: true, to: true, headersOnly: true, after: true, source: true, onStatus: true });
     const { source } = request;
     const sources = this.#sources.filter(({ name }) => source === undefined || name === source);
     if (source !== undefined && sources.length === 0) throw new ClientError('option-invalid', { option: 'source' });

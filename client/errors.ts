@@ -84,7 +84,8 @@ export const clientErrors = {
     closed: 'the client was closed; a transaction in flight may still be ordered',
   },
   'use-archive': {
-    pruned: 'no reachable replica has the block any more; follow from `details.lowest`',
+    pruned:
+      'no reachable node has the next block or outcome any more; ask one that keeps more, or begin at the oldest one, which `details` names',
     'outcome-unknown': 'the replicas no longer keep the blocks that could contain the bundle; look into an archive',
   },
   distrust: {

@@ -56,9 +56,11 @@ export {
 } from './ledger/fate.ts';
 export type { ReadOptions } from './ledger/freshness.ts';
 export { LedgerClient, type LedgerRequest, type WithProof } from './ledger/ledger-client.ts';
+export type { BodyOf, ByKey, StoredAt, Typed, ValueAt } from './ledger/ledger-types.ts';
 export { type KeyRange, LIST_LIMITS, type ListPage, type ListRange } from './ledger/list-page.ts';
 export { compareKeys, MerkleMap, verifyMapProof } from './ledger/merkle-map.ts';
 export type { LedgerOutcome } from './ledger/outcome-log.ts';
+export type { OutcomesRequest, StreamStatus } from './ledger/outcome-stream.ts';
 export { type ProvenList, verifyListProof } from './ledger/proven-list.ts';
 export {
   fetchOutcomeProof,

@@ -35,7 +35,8 @@ import { flawOf, isLocalFault, LEDGER_LIMITS, refusalFor, TOO_DEEP } from './val
 
 /** Nothing, or `applied`, means applied without a value. A refusal's code has 1 to 64 characters of printable ASCII. */
 // biome-ignore lint/suspicious/noConfusingVoidType: a method may end without `return`
-export type Effect = void | 'applied' | Refusal | { readonly value?: unknown; readonly events?: readonly unknown[] };
+export type Effect<Value = unknown, Event = unknown> = void | 'applied' | Refusal | Applied<Value, Event>;
+type Applied<Value, Event> = { readonly value?: Value; readonly events?: readonly Event[] };
 
 /** A refusal, or the JSON object with the value and the events. */
 type Judged = Refusal | string;
@@ -46,6 +47,8 @@ const timeIn = (key: string): number => Number(key.slice(TIMERS.length, NAME_AT 
 
 /**
  * The base class of a ledger. Write `apply`, and perhaps `init`, `begin` and `timer`. No method may be async.
+ * `Value` is the type of all stored values, or a `ByKey`. `Body` is the type that honest clients send. `apply` never gets
+ * that type, because a stranger can sign any JSON.
  *
  * @example Names that belong to the first user who claims them
  * ```ts
@@ -62,7 +65,9 @@ const timeIn = (key: string): number => Number(key.slice(TIMERS.length, NAME_AT 
  * }
  * ```
  */
-export abstract class Ledger<Value = unknown> implements Application {
+export abstract class Ledger<Value = unknown, Body = Signed['body']> implements Application {
+  /** Only for the compiler, which takes the types of a `LedgerClient` from here. It has no value. */
+  declare readonly ledgerTypes: { readonly stored: Value; readonly body: Body };
   readonly #store = new Store();
   readonly state = new State<Value>(this.#store);
   readonly snapshots = this.#store.snapshots;

@@ -5,6 +5,7 @@
 // error. A passed limit is recorded too, so that the transaction is refused.
 
 import { ClientError } from '../client/errors.ts';
+import type { ValueAt } from '../client/ledger/ledger-types.ts';
 import { flawIn, type KeyRange } from '../client/ledger/list-page.ts';
 import { NONCES } from '../client/ledger/outcome-log.ts';
 import type { Bytes } from '../crypto/bytes.ts';
@@ -54,7 +55,7 @@ export class State<Value = unknown> {
    * @throws {@link ClientError} `state-damaged` if the stored entry does not match its hash, or `state-misused` before
    *   the ledger is open.
    */
-  get(key: string): Value | undefined {
+  get<Key extends string>(key: Key): ValueAt<Value, Key> | undefined {
     try {
       this.#store.trim();
       const text = typeof key === 'string' ? this.#store.parts.map.get(key) : undefined;
@@ -74,7 +75,7 @@ export class State<Value = unknown> {
    * @throws {@link ClientError} `state-misused` if the key is no string, or no block and no `init` is running; or
    *   `state-damaged`.
    */
-  set(key: string, value: Value): void {
+  set<Key extends string>(key: Key, value: ValueAt<Value, Key>): void {
     this.#checkKey(key);
     this.#store.write(key, checkedText(this.#store, value, 'valueChars'));
   }
@@ -96,7 +97,9 @@ export class State<Value = unknown> {
    * @throws {@link ClientError} `limit-passed` if `limit`, or without it the range, has more than 1,000 entries.
    * @throws {@link ClientError} `state-misused` if the range is malformed, or `state-damaged`.
    */
-  scan(range: ScanRange = {}): [key: string, value: Value][] {
+  scan<Prefix extends string = string>(
+    range: ScanRange & { readonly prefix?: Prefix | undefined } = {},
+  ): [key: string, value: ValueAt<Value, `${Prefix}${string}`>][] {
     const { scanEntries } = LEDGER_LIMITS;
     const { limit } = range;
     if (typeof limit === 'number' && limit > scanEntries) throw this.#store.pass('scanEntries');
@@ -107,10 +110,10 @@ export class State<Value = unknown> {
     return entries;
   }
 
-  #entries(range: KeyRange, limit: number): [key: string, value: Value][] {
+  #entries(range: KeyRange, limit: number): [key: string, value: never][] {
     try {
       this.#store.trim();
-      return this.#store.parts.map.scan(range, limit).map(([key, text]) => [key, JSON.parse(text)]);
+      return this.#store.parts.map.scan(range, limit).map(([key, text]) => [key, JSON.parse(text) as never]);
     } catch (error) {
       this.#store.fault ??= error;
       throw error;

@@ -7,12 +7,16 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ExecutedFate, type Fate, fateOf, readTransaction } from '../client/ledger/fate.ts';
+import type { BodyOf, Typed } from '../client/ledger/ledger-types.ts';
 import { type LedgerOutcome, NONCES } from '../client/ledger/outcome-log.ts';
 import { type ProvenOutcome, provenOutcome } from '../client/ledger/proven-outcome.ts';
 import type { Bytes } from '../crypto/bytes.ts';
 import { LIFETIME_MS, type UserKey } from '../keys/user-key.ts';
 import type { TracedStep } from './application.ts';
 import type { Ledger } from './ledger.ts';
+
+/** The part of a ledger that a test needs. It fits a ledger with any types. */
+type Tested = Pick<Ledger, 'open' | 'execute' | 'read'> & { readonly state: { get(key: string): unknown } };
 
 let folder: string | undefined;
 const SIGNED_BY = { epoch: 0, trust: 'byzantine' } as const;
@@ -36,12 +40,12 @@ const SIGNED_BY = { epoch: 0, trust: 'byzantine' } as const;
  * console.log(fate.status, fate.value); // applied hello
  * ```
  */
-export class TestChain {
+export class TestChain<L extends Tested = Ledger> {
   readonly chainId = new Uint8Array(32).fill(1);
   /** The time and the version of the next block. Set them as you need, but time never goes back. */
   time = Date.UTC(2030, 0);
   version = 1;
-  readonly #ledger: Ledger<unknown>;
+  readonly #ledger: Tested;
   readonly #settings: string;
   #steps: readonly TracedStep[] = [];
   #height = 0;
@@ -56,7 +60,7 @@ export class TestChain {
    *
    * @throws {@link ClientError} `sqlite-missing`; and whatever the ledger's `init` throws.
    */
-  constructor(ledger: Ledger<unknown>, settings: object = {}) {
+  constructor(ledger: L, settings: object = {}) {
     if (folder === undefined) process.once('exit', () => rmSync(folder!, { recursive: true, force: true }));
     folder ??= mkdtempSync(join(tmpdir(), 'synod-test-'));
     this.#ledger = ledger;
@@ -70,10 +74,10 @@ export class TestChain {
    * returns its fate. `send` throws if a method of the ledger has thrown, or its `read` refuses the transaction.
    */
   as(user: Pick<UserKey, 'id' | 'sign'>) {
-    const send = (body: Readonly<Record<string, unknown>>): ExecutedFate => {
+    const send = (body: BodyOf<L>): Typed<ExecutedFate, L, 'apply'> => {
       const envelope = { nonce: this.#nonceOf(user.id), expires: this.time + LIFETIME_MS };
-      const fate = this.submit(user.sign(this.chainId, body, envelope));
-      if ('number' in fate) return fate;
+      const fate = this.submit(user.sign(this.chainId, body as never, envelope)) as Fate;
+      if ('number' in fate) return fate as never;
       throw new Error("the ledger's method `read` does not return the signer, the nonce and the expiry as signed");
     };
     return { send };
@@ -84,7 +88,7 @@ export class TestChain {
    *
    * @throws Error if a method of the ledger has thrown; {@link ClientError} `transaction-invalid`.
    */
-  submit(transaction: Bytes): Fate {
+  submit(transaction: Bytes): Typed<Fate, L, 'apply'> {
     this.block([transaction]);
     return this.fate(transaction);
   }
@@ -94,10 +98,10 @@ export class TestChain {
    *
    * @throws {@link ClientError} `transaction-invalid` if the ledger's `read` refuses the bytes.
    */
-  fate(transaction: Bytes): Fate {
+  fate(transaction: Bytes): Typed<Fate, L, 'apply'> {
     const sent = readTransaction(transaction, this.chainId, (bytes) => this.#ledger.read(bytes));
     const found = this.#outcomes.get(`${sent.nonce} ${sent.signer}`) ?? this.#nonceOf(sent.signer);
-    return fateOf(sent, { found, time: this.#reached, ...SIGNED_BY }, () => '');
+    return fateOf(sent, { found, time: this.#reached, ...SIGNED_BY }, () => '') as never;
   }
 
   #nonceOf(signer: string): number {
@@ -109,7 +113,7 @@ export class TestChain {
    *
    * @throws Error if a method of the ledger has thrown.
    */
-  block(transactions: readonly Bytes[] = []): ProvenOutcome[] {
+  block(transactions: readonly Bytes[] = []): Typed<ProvenOutcome, L>[] {
     const { chainId, time, version } = this;
     if (time < this.#reached) throw new Error('the time of a chain never goes back');
     this.#reached = time;
@@ -120,6 +124,6 @@ export class TestChain {
     const outcomes: LedgerOutcome[] = this.#steps.flatMap(({ outcome }) => (outcome ? JSON.parse(outcome) : []));
     const proven = outcomes.map((outcome) => provenOutcome(outcome, this.#outcomeCount++, { time, ...SIGNED_BY }));
     for (const outcome of proven) this.#outcomes.set(`${outcome.nonce} ${outcome.signer}`, outcome);
-    return proven;
+    return proven as never;
   }
 }

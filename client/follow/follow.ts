@@ -42,6 +42,11 @@ export interface FollowRequest {
   readonly source?: string;
   /** The caller's last block, which makes `from` optional: the stream continues it, or ends with `history-fork`. */
   readonly after?: { readonly height: number; readonly hash: Uint8Array; readonly epoch?: TrustedHead['epoch'] };
+  /**
+   * Called at the start, and at each change. `live`: a quorum of the members answers this client, so silence means a
+   * quiet chain. `outage`: blocks may be missing. A client with only `sources` cannot know, and is always in an outage.
+   */
+  readonly onStatus?: (status: 'live' | 'outage') => void;
 }
 
 export interface FollowWorld {
@@ -119,13 +124,16 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #behindSince: number | null = null;
   #nextAttemptAt = 0;
   #dialledAt = 0;
+  readonly #onStatus: FollowRequest['onStatus'];
+  #status: 'live' | 'outage' | null = null;
   #end: ClientError | 'done' | null = null;
 
   /** @internal Only `Client.follow` creates a stream. */
   constructor(
     world: FollowWorld,
-    { after, from = after === undefined ? 0 : after.height + 1, to, headersOnly }: FollowRequest,
+    { after, from = after === undefined ? 0 : after.height + 1, to, headersOnly, onStatus }: FollowRequest,
   ) {
+    this.#onStatus = onStatus;
     this.#world = world;
     const first = firstHeight(from, world.chain.height);
     const last = to ?? Number.MAX_SAFE_INTEGER;
@@ -209,6 +217,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   tick(now: number): void {
     if (this.#end !== null) return;
     const { chain, settings } = this.#world;
+    this.#noteStatus();
     if (this.#chain.forked) return this.#finish(this.#forked());
     if (this.#source === null) {
       if (now >= this.#nextAttemptAt) this.#choose(now);
@@ -226,6 +235,15 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     if (!behind) this.#behindSince = null;
     else if (this.#behindSince === null) this.#behindSince = now;
     else if (now - this.#behindSince > settings.withholdMs) this.#leave('withholding', 'distrust');
+  }
+
+  /** [SDK-5] An open connection has a signed head from a moment ago, because a silent one is closed. */
+  #noteStatus(): void {
+    const { connections, chain } = this.#world;
+    const status = connections.filter(({ open }) => open).length >= chain.quorums.quorum ? 'live' : 'outage';
+    // Later, so that the listener cannot end the stream in the middle of a tick.
+    if (status !== this.#status) queueMicrotask(() => this.#onStatus?.(status));
+    this.#status = status;
   }
 
   /** Chooses a connected replica that was not tried yet. Prefers trusted ones, then the longest history. */

@@ -43,8 +43,10 @@ export async function awaitFate(sent: ReadTransaction, { submitTo, ask, timeoutM
     if (fate !== undefined && ('proof' in fate || (fate.status === 'unknown' && !submitTo))) return fate;
     if (fate?.status === 'pruned') pruned = fate;
     if (fate?.status === 'pruned' || failures.some((each) => !(each instanceof NodeUnavailable))) futile += 1;
+    // [SDK-2] Under a wrong genesis document, the node refuses the signature, but only the read finds the cause.
+    const cause = failures.find((each) => each instanceof ClientError && each.action === 'fix-config') ?? failures[0];
     // A request that the deadline has cut off says least.
-    error = left() > 0 ? (failures[0] ?? error) : (error ?? failures[0]);
+    error = left() > 0 ? (cause ?? error) : (error ?? cause);
     if (futile < FUTILE_ROUNDS_MAX) await new Promise((resolve) => setTimeout(resolve, Math.min(pauseMs, left())));
     if (futile === FUTILE_ROUNDS_MAX || left() === 0)
       return pruned ?? { status: 'unknown', transaction, bytes, until: expires, ...(error && { error }) };

@@ -13,8 +13,10 @@ import { awaitFate, type FateSource } from './await-fate.ts';
 import { ANSWER_MS, askCertified, chainOf, type KnownHistory } from './certified-state.ts';
 import { type Fate, fateIn, fateQuestion, type ReadTransaction, readTransaction } from './fate.ts';
 import { challengeFor, type ReadOptions } from './freshness.ts';
+import type { StoredAt, Typed } from './ledger-types.ts';
 import type { ListRange } from './list-page.ts';
 import { NONCES, OWN_PATHS } from './outcome-log.ts';
+import { type OutcomesRequest, streamOutcomes } from './outcome-stream.ts';
 import { listIn, listQuestion, type ProvenList } from './proven-list.ts';
 import { hashOfTransaction, outcomeOf, outcomesIn, type ProvenOutcome } from './proven-outcome.ts';
 import { type ProvenValue, valueIn } from './proven-value.ts';
@@ -35,11 +37,14 @@ export interface LedgerRequest extends NodeAddress, KnownHistory {
 /** `proof` is a file for `synod verify`, `verifyOutcomeProof` or `verifyValueProof`. */
 export type WithProof<Facts> = Facts & { readonly proof: string };
 
+type PrefixRange<Prefix> = ListRange & { readonly prefix?: Prefix | undefined };
+
 const RETRY_MS = 500;
 const encoder = new TextEncoder();
 
 /**
  * Uses a `Ledger` through one node, and verifies every answer.
+ * With the ledger's class as `L`, from a type-only import, bodies, values and events have that ledger's types.
  *
  * @example Pay, and read the balance
  * ```ts
@@ -54,7 +59,7 @@ const encoder = new TextEncoder();
  * console.log(fate.status, (await ledger.value<number>(alice.id)).value);
  * ```
  */
-export class LedgerClient {
+export class LedgerClient<L = unknown> {
   /** Users sign for this chain. */
   readonly chainId: Bytes;
   /** The epochs that this client knows. Give `epochs.proofs` to the next client, so that old keys cannot deceive it. */
@@ -96,9 +101,9 @@ export class LedgerClient {
    *
    * @throws {@link ClientError} `option-invalid` if the client's URL is no HTTP address.
    */
-  as(user: Signer): Sender {
+  as(user: Signer): Sender<L> {
     this.#demandHttp();
-    return new Sender(user, this.#sending, this.#journal);
+    return new Sender<L>(user, this.#sending, this.#journal);
   }
 
   /**
@@ -108,9 +113,9 @@ export class LedgerClient {
    * @throws {@link ClientError} only if this call has sent nothing: `transaction-invalid`, `transaction-too-large`, or
    *   `option-invalid` if the client's URL is no HTTP address.
    */
-  async submit(transaction: Bytes): Promise<Fate> {
+  async submit(transaction: Bytes): Promise<Typed<Fate, L, 'apply'>> {
     this.#demandHttp();
-    return await this.#awaitFate(this.#check(transaction), { submitTo: this.#node });
+    return (await this.#awaitFate(this.#check(transaction), { submitTo: this.#node })) as never;
   }
 
   /**
@@ -119,8 +124,8 @@ export class LedgerClient {
    *
    * @throws {@link ClientError} `transaction-invalid`
    */
-  async fate(transaction: Bytes): Promise<Fate> {
-    return await this.#awaitFate(readTransaction(transaction, this.chainId, this.#node.read));
+  async fate(transaction: Bytes): Promise<Typed<Fate, L, 'apply'>> {
+    return (await this.#awaitFate(readTransaction(transaction, this.chainId, this.#node.read))) as never;
   }
 
   /**
@@ -134,38 +139,39 @@ export class LedgerClient {
    * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown` or `rules-unknown` if this client
    *   cannot read the chain.
    */
-  async outcome(transaction: Bytes | string, { height = 0 } = {}): Promise<WithProof<ProvenOutcome>> {
+  async outcome(
+    transaction: Bytes | string,
+    { height = 0 } = {},
+  ): Promise<Typed<WithProof<ProvenOutcome>, L, 'apply'>> {
     const hash = hashOfTransaction(transaction);
     const { state, file } = await this.#patiently((signal) =>
       this.#ask(OWN_PATHS.outcome, hash, { height, consistency: 'stale' }, signal),
     );
     const { outcomes, proven } = outcomesIn(state);
-    return { ...outcomeOf(proven, hash), proof: JSON.stringify({ outcomes, ...file }) };
+    return { ...outcomeOf(proven, hash), proof: JSON.stringify({ outcomes, ...file }) } as never;
   }
 
   /**
-   * [OUT-4] Yields every outcome from the number `from` on, and waits for new ones. To resume, give the last `number`
-   * plus one.
-   * While the node is unavailable, retries until `signal` aborts.
+   * Yields every outcome from the number `from` on, and waits for new ones. To resume, give the last `number` plus one.
+   * A node that is cut off, or hides outcomes, never passes for a quiet chain: see {@link OutcomesRequest.onStatus}.
    *
-   * @throws {@link ClientError} `no-outcome` if the node no longer has the next outcome.
+   * @throws {@link ClientError} with the action `retry` after an outage of `timeoutMs`, unless `onStatus` is given.
+   * @throws {@link ClientError} `pruned` if the node no longer has the next outcome.
    * @throws {@link ClientError} `outcome-unproven` or `state-uncertified` if the node's answer proves nothing.
-   * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown` or `rules-unknown` if this client
-   *   cannot read the chain.
+   * @throws {@link ClientError} with the action `fix-credential` or `fix-config` for a wrong setup.
    */
-  async *outcomes({ from = 0, signal }: { readonly from?: number; readonly signal?: AbortSignal } = {}) {
-    for (let next = from, height = 0; signal?.aborted !== true; ) {
-      const data = encoder.encode(String(next));
-      const read = { height, consistency: 'stale' } as const;
-      const found = await tried((ending) => this.#ask(OWN_PATHS.outcomes, data, read, ending), ANSWER_MS, signal);
-      if (found instanceof Error) continue;
+  outcomes(request: OutcomesRequest = {}): AsyncGenerator<Typed<WithProof<ProvenOutcome>, L>, void> {
+    refuseUnknown(request, { from: true, signal: true, onStatus: true });
+    const ask = async (from: number, wait: { readonly height: number; readonly ms: number } | null) => {
+      const read: ReadOptions = wait === null ? {} : { height: wait.height, consistency: 'stale' };
+      const attempt = (signal: AbortSignal) => this.#ask(OWN_PATHS.outcomes, encoder.encode(`${from}`), read, signal);
+      const found = await tried(attempt, wait?.ms ?? Math.min(ANSWER_MS, this.#timeoutMs), request.signal);
+      if (found instanceof Error) return found;
       const { first, size, outcomes, proven } = outcomesIn(found.state);
-      if (first !== next) throw new ClientError('outcome-unproven', { number: next });
       const proof = JSON.stringify({ outcomes, ...found.file });
-      for (const outcome of proven) yield { ...outcome, proof } as WithProof<ProvenOutcome>;
-      next += proven.length;
-      if (next >= size) height = found.state.height + 1;
-    }
+      return { first, size, height: found.state.height, outcomes: proven.map((each) => ({ ...each, proof })) };
+    };
+    return streamOutcomes(ask, request, this.#timeoutMs) as never;
   }
 
   /**
@@ -178,10 +184,13 @@ export class LedgerClient {
    * @throws {@link ClientError} `read-refused`, `epoch-fork`, `recovery-unknown` or `rules-unknown` if this client
    *   cannot read the chain.
    */
-  async value<Value = unknown>(key: string, options: ReadOptions = {}): Promise<WithProof<ProvenValue<Value>>> {
+  async value<Value = never, Key extends string = string>(
+    key: Key,
+    options: ReadOptions = {},
+  ): Promise<WithProof<ProvenValue<StoredAt<L, Key, NoInfer<Value>>>>> {
     const ask = (signal: AbortSignal) => this.#ask('state', encoder.encode(key), options, signal);
     const { state, file } = await this.#patiently(ask);
-    return { ...valueIn<Value>(state, key), proof: JSON.stringify(file) };
+    return { ...valueIn<never>(state, key), proof: JSON.stringify(file) };
   }
 
   /**
@@ -192,11 +201,14 @@ export class LedgerClient {
    * @throws {@link ClientError} `list-unproven` if the node's answer omits, adds or changes an entry.
    * @throws {@link ClientError} `option-invalid` for a malformed range, or a code of {@link LedgerClient.value}.
    */
-  async list<Value = unknown>(range: ListRange = {}, options: ReadOptions = {}): Promise<WithProof<ProvenList<Value>>> {
+  async list<Value = never, Prefix extends string = string>(
+    range: PrefixRange<Prefix> = {},
+    options: ReadOptions = {},
+  ): Promise<WithProof<ProvenList<StoredAt<L, `${Prefix}${string}`, NoInfer<Value>>>>> {
     const data = listQuestion(range);
     const ask = (signal: AbortSignal) => this.#ask(OWN_PATHS.list, data, options, signal);
     const { state, file } = await this.#patiently(ask);
-    const list = listIn<Value>(state, range);
+    const list = listIn<never>(state, range);
     return { ...list, proof: JSON.stringify({ entries: list.entries, next: list.next, ...file }) };
   }
 
@@ -207,9 +219,15 @@ export class LedgerClient {
    *
    * @throws {@link ClientError} with a code of {@link LedgerClient.list}.
    */
-  async *pages<Value = unknown>(range: ListRange = {}, options: ReadOptions = {}) {
+  async *pages<Value = never, Prefix extends string = string>(
+    range: PrefixRange<Prefix> = {},
+    options: ReadOptions = {},
+  ) {
     for (let after: string | undefined | null = range.after; after !== null; ) {
-      const page: WithProof<ProvenList<Value>> = await this.list<Value>({ ...range, after }, options);
+      const page: WithProof<ProvenList<StoredAt<L, `${Prefix}${string}`, NoInfer<Value>>>> = await this.list<
+        Value,
+        Prefix
+      >({ ...range, after }, options);
       after = page.next;
       yield page;
     }
@@ -256,6 +274,8 @@ export class LedgerClient {
   async #ask(path: string, data: Bytes, { height = 0, consistency }: ReadOptions, signal: AbortSignal) {
     const question = { path, data, height: Math.max(height, this.height), challenge: challengeFor(consistency) };
     const found = await askCertified(this.#node, question, this.epochs, signal);
+    if ('refused' in found && path === OWN_PATHS.outcomes && found.refused.startsWith('pruned'))
+      throw new ClientError('pruned', { because: found.refused });
     if ('refused' in found)
       throw new ClientError(path.startsWith(OWN_PATHS.outcome) ? 'no-outcome' : 'query-refused', {
         because: found.refused,
@@ -290,7 +310,7 @@ async function tried<Value>(attempt: (signal: AbortSignal) => Promise<Value>, ms
     return await attempt(ending.signal);
   } catch (error) {
     if (!(error instanceof NodeUnavailable)) throw error;
-    return await new Promise<Error>((resolve) => setTimeout(resolve, RETRY_MS, error));
+    return await new Promise<ClientError>((resolve) => setTimeout(resolve, RETRY_MS, error));
   } finally {
     clearTimeout(timer);
     signal?.removeEventListener('abort', end);

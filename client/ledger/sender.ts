@@ -28,6 +28,7 @@ import { ClientError } from '../errors.ts';
 import { refuseUnknown } from '../options.ts';
 import { randomBytes } from '../runtime.ts';
 import type { Fate, ReadTransaction } from './fate.ts';
+import type { BodyOf, Typed } from './ledger-types.ts';
 
 type Body = Readonly<Record<string, unknown>>;
 
@@ -159,7 +160,7 @@ export class Journal {
 }
 
 /** Sends the transactions of one user. {@link LedgerClient.as} returns it. */
-export class Sender {
+export class Sender<L = unknown> {
   readonly #user: Signer;
   readonly #parts: SenderParts;
   readonly #journal: Journal;
@@ -180,7 +181,7 @@ export class Sender {
    *   `client-queue-full`, `transaction-too-large`, `transaction-invalid`, or a code of {@link LedgerClient.value}.
    * @throws whatever the signer or the storage throws, also before anything is sent.
    */
-  async send(body: Body, options: SendOptions = {}): Promise<SentFate> {
+  async send(body: BodyOf<L>, options: SendOptions = {}): Promise<Typed<SentFate, L, 'apply'>> {
     refuseUnknown(options, { id: true, lifetimeMs: true });
     const { id = toHex(randomBytes(16)), lifetimeMs = LIFETIME_MS } = options;
     if (typeof id !== 'string' || id.length > ID_CHARS_MAX) throw new ClientError('option-invalid', { option: 'id' });
@@ -188,7 +189,7 @@ export class Sender {
       throw new ClientError('option-invalid', { option: 'lifetimeMs', ...LIFETIME_RANGE });
     // A copy, because the caller may change the object while this call waits.
     const intent = { id, body: JSON.parse(JSON.stringify(body)), lifetimeMs, isNamed: options.id !== undefined };
-    return await this.#journal.inTurn(this.#user.id, () => this.#pursue(intent));
+    return (await this.#journal.inTurn(this.#user.id, () => this.#pursue(intent))) as never;
   }
 
   /**
@@ -197,13 +198,13 @@ export class Sender {
    *
    * @throws {@link ClientError} `client-queue-full`
    */
-  resume(): Promise<SentFate[]> {
+  resume(): Promise<Typed<SentFate, L, 'apply'>[]> {
     return this.#journal.inTurn(this.#user.id, async () => {
       const untold = this.#journal.attempts(this.#user.id).filter(({ told }) => isOpen(told));
       const intents = new Map(untold.sort((a, b) => a.expires - b.expires).map(({ id, body }) => [id, body]));
       const fates: SentFate[] = [];
       for (const [id, body] of intents) if (this.#attempts(id).length > 0) fates.push(await this.#pursue({ id, body }));
-      return fates;
+      return fates as never;
     });
   }
 

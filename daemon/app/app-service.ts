@@ -238,11 +238,18 @@ export class AppService implements AppGate {
     this.#peers.subscribe(this.height + 1);
   }
 
-  /** [APP-43] Like `read`, with the statements of a quorum. [FRESH-4] With a challenge, the answer is fresh. */
-  async prove(question: Question, account: Account): Promise<FreshAnswer | Refusal | null> {
+  /**
+   * [APP-43] Like `read`, with the statements of a quorum. [FRESH-4] With a challenge, the answer is fresh.
+   * Calls `lackedQuorum` before it returns null, if the other members are the cause.
+   */
+  async prove(question: Question, account: Account, lackedQuorum = () => {}): Promise<FreshAnswer | Refusal | null> {
     this.expectProof();
     const fresh = question.challenge ? await this.#challenges.prove(question.challenge, account) : undefined;
-    if (fresh === null || !(await this.#time.prepare(question))) return null;
+    const unconfirmed = () => {
+      if (this.executor.trouble === null) lackedQuorum();
+      return null;
+    };
+    if (fresh === null || !(await this.#time.prepare(question))) return unconfirmed();
     // The application has reached these heights, but a restart can take it back.
     const height = Math.max(question.height, ...(fresh?.confirmations ?? []).map((each) => each.height));
     for (let tries = 1, until = performance.now() + PROVE_MS_MAX; ; tries++) {
@@ -263,7 +270,7 @@ export class AppService implements AppGate {
           epochs: [],
           ...(fresh && { fresh }),
         };
-      if (performance.now() > until || this.#closing.signal.aborted) return null;
+      if (performance.now() > until || this.#closing.signal.aborted) return unconfirmed();
       await pause(tries * PROVE_PAUSE_MS);
     }
   }

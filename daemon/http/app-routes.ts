@@ -74,8 +74,11 @@ async function proved(app: AppService, { query, account }: Exchange, epochs: Epo
   if (given !== undefined && (consistency === 'stale' || !parameters.challenge.pattern.test(given)))
     return problem('query-invalid', '64 characters of hex, and not for a stale read', { field: 'challenge' });
   const challenge = given === undefined ? challengeFor(consistency) : fromHex(given);
-  const found = await app.prove({ ...question, challenge }, account);
-  if (found === null) return unavailable;
+  let failure = unavailable;
+  const found = await app.prove({ ...question, challenge }, account, () => {
+    failure = plainProblem('no-quorum', { retryAfterSeconds: 1 });
+  });
+  if (found === null) return failure;
   if ('refused' in found) return problem('app-refused', found.refused);
   const { fresh, ...answer } = found;
   return { ...answer, epochs: epochs.proofs.slice(known).map(hex), ...(given && fresh && { fresh }) };

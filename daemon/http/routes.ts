@@ -75,7 +75,7 @@ function route<Ok extends z.ZodType, Accepted extends z.ZodType = z.ZodNever>(
 const BYTES = 'application/octet-stream';
 const binary = (description: string) => z.string().meta({ format: 'binary', description });
 const proofParameters = [parameters.atLeast, parameters.epoch, parameters.consistency, parameters.challenge];
-const appProblems = ['app-absent', 'app-unavailable', 'path-invalid'] as const;
+const appProblems = ['app-absent', 'app-unavailable', 'no-quorum', 'path-invalid'] as const;
 
 /** The handlers for what a verifier needs. `synod console` serves them too. */
 export const genesisReply = (body: Bytes) => ({ status: 200, contentType: 'application/json', body });

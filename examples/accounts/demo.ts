@@ -14,6 +14,7 @@ import { findNetwork } from '../../cli/shared/network.ts';
 import { freePortRange } from '../../cli/shared/ports.ts';
 import { modulePath, projectPath } from '../../daemon/own-files.ts';
 import { NO_DEBUGGER, takeSignals } from '../../daemon/signals.ts';
+import type Accounts from './ledger.ts';
 import { users } from './users.ts';
 
 takeSignals({ hold: false });
@@ -37,7 +38,7 @@ dev.on('exit', (code) => {
 
 const genesis = readFileSync(join(network, 'genesis.json'));
 const url = findNetwork({ network }).replicas[0]!.http!; // `init` gives every replica an HTTP API
-const ledger = new LedgerClient({ genesis, url, timeoutMs: 120_000 });
+const ledger = new LedgerClient<Accounts>({ genesis, url, timeoutMs: 120_000 });
 
 const paid = await ledger.as(users.bank).send({ to: users.alice.id, amount: 5 });
 const { proof } = await ledger.value(users.alice.id);

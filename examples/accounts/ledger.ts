@@ -9,14 +9,16 @@ import { users } from './users.ts';
 
 export { samples } from './users.ts';
 
+type Transfer = { to: string; amount: number };
+
 /** The key of a balance is its owner's public key. */
-export default class Accounts extends Ledger<number> {
+export default class Accounts extends Ledger<number, Transfer> {
   /** Put your own public key here: the secrets in users.ts are public. */
   override init() {
     this.state.set(users.bank.id, 1_000_000);
   }
 
-  apply({ signer: from, body: { to, amount } }: Signed): Effect {
+  apply({ signer: from, body: { to, amount } }: Signed): Effect<never, Transfer> {
     if (typeof to !== 'string' || !/^[0-9a-f]{64}$/.test(to)) return { refused: 'bad-recipient' };
     if (typeof amount !== 'number' || !Number.isSafeInteger(amount) || amount < 1) return { refused: 'bad-amount' };
     const balance = this.state.get(from) ?? 0;

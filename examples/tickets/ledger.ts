@@ -5,13 +5,18 @@
 //   owner/OWNER/SEAT    when that owner got it
 // A user asks `ledger.list({ prefix: 'owner/ID/' })`, and gets the proof that she has no other tickets.
 
-import { type Signed, UserKey } from 'synod';
+import { type ByKey, type Signed, UserKey } from 'synod';
 import { type Effect, Ledger, type OrderedBlock, type SampleContext } from 'synod/ledger';
 
 const RETURNS_AT_ONCE = 100;
 
-export default class Tickets extends Ledger {
-  apply({ signer, body: { op, seat, to } }: Signed, block: OrderedBlock): Effect {
+type Stored = ByKey<{ [seat: `seat/${string}`]: string; [ticket: `owner/${string}`]: { since: number } }>;
+/** The bodies that a `LedgerClient<Tickets>` may send. A stranger can sign any other, so `apply` checks each field. */
+type Body = { op: 'take'; seat: string } | { op: 'give'; seat: string; to: string } | { op: 'return-all' };
+type Result = Effect<{ returned: number; hasMore: boolean }, { seat: string; owner: string }>;
+
+export default class Tickets extends Ledger<Stored, Body> {
+  apply({ signer, body: { op, seat, to } }: Signed, block: OrderedBlock): Result {
     if (op === 'return-all') return this.returnAll(signer);
     if (typeof seat !== 'string' || !/^[A-Z]\d{3}$/.test(seat)) return { refused: 'bad-seat' };
     const owner = op === 'take' ? signer : to;
@@ -25,7 +30,7 @@ export default class Tickets extends Ledger {
   }
 
   /** A user chooses how long her list is, so one transaction takes a part of it, and says whether tickets are left. */
-  returnAll(owner: string): Effect {
+  returnAll(owner: string): Result {
     const prefix = `owner/${owner}/`;
     const tickets = this.state.scan({ prefix, limit: RETURNS_AT_ONCE });
     for (const [key] of tickets) {

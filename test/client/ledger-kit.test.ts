@@ -161,7 +161,7 @@ t.test("tickets: each owner's list follows the seats, and a long list is returne
   const chain = new TestChain(sale);
   const seatsOf = ({ id }: typeof bob) => sale.state.scan({ prefix: `owner/${id}/` }).map(([key]) => key.slice(-4));
   for (let seat = 100; seat < 202; seat++) chain.as(alice).send({ op: 'take', seat: `A${seat}` });
-  for (const op of ['take', 'give'])
+  for (const op of ['take', 'give'] as const)
     t.has(chain.as(bob).send({ op, seat: 'A100', to: bob.id }), { refused: 'not-yours' });
   chain.as(alice).send({ op: 'give', seat: 'A150', to: bob.id });
   t.same([seatsOf(alice).length, seatsOf(bob)], [101, ['A150']]);

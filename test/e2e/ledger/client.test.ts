@@ -7,7 +7,16 @@ import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { type ClientError, connect, fetchValueProof, LedgerClient } from '../../../client/index.ts';
+import { openKeyFile } from '../../../cli/shared/key-files.ts';
+import {
+  type ClientError,
+  connect,
+  fetchValueProof,
+  LedgerClient,
+  type StreamStatus,
+  UserKey,
+} from '../../../client/index.ts';
+import { toHex } from '../../../crypto/bytes.ts';
 import { modulePath } from '../../../daemon/own-files.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { testdir } from '../../support/testdir.ts';
@@ -19,7 +28,7 @@ const FOREVER_MS = 3_600_000;
 
 t.test('a user of a ledger', async (t) => {
   const net = new EpochNet(t, testdir(t));
-  const app = modulePath('examples/auction/ledger.ts');
+  const app = modulePath('examples/tickets/ledger.ts');
   await net.ok('init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000', '--app', app);
   const tokenOf = async (name: string, role: string) =>
     /synod_\S+/.exec((await net.synod('token', 'create', name, 'net/node-1', '--role', role)).stdout)![0];
@@ -92,5 +101,59 @@ t.test('a user of a ledger', async (t) => {
       t.equal(await failure(fetchValueProof({ genesis, urls: [url], key: 'a' })), expected);
     t.equal(await failure(new LedgerClient({ genesis, url: dead, timeoutMs: 1 }).value('a')), 'node-unreachable retry');
     t.equal(await failure(fetchValueProof({ genesis, urls: [url, dead], key: 'a' })), 'node-unreachable retry');
+  });
+
+  const use = (...words: string[]) => net.synod('ledger', ...words, '--network', 'net');
+  await t.test('the command line sends, asks again, reads and lists', async (t) => {
+    const id = (await net.ok('keys', 'generate', 'user.key', '--unencrypted')).stdout.trim();
+    const send = (body: string, ...more: string[]) => use('send', body, '--key', 'user.key', ...more);
+    const take = '{"op":"take","seat":"A001"}';
+    t.match(await send(take, '--save', 'take.signed', '--proof', 'take.json'), { code: 0, stdout: /^applied, events/ });
+    const seed = await openKeyFile(join(net.dir, 'user.key'), undefined);
+    const signed = (nonce: number) => toHex(new UserKey(seed).sign(ledger.chainId, {}, { nonce }));
+    const [proof, again, refused, rounded, never, unknown, value, absent, list] = await Promise.all([
+      net.synod('verify', 'take.json', '--network', 'net'),
+      use('fate', 'take.signed', '--json'),
+      send(take),
+      send('{"amount":1000000000000000065}'),
+      use('fate', signed(0)),
+      use('fate', toHex(new UserKey(seed).sign(ledger.chainId, {}, { nonce: 9, expires: Date.now() + FOREVER_MS }))),
+      use('get', 'seat/A001'),
+      use('get', 'seat/B002'),
+      use('list', 'seat/'),
+    ]);
+    t.match(proof, { code: 0, stdout: /applied/ });
+    t.match(JSON.parse(again.stdout), { status: 'applied', signer: id });
+    t.match(refused, { code: 1, stdout: /^refused "not-yours"/ });
+    t.match(rounded, { code: 2, stderr: /would be signed as/ });
+    t.match(never, { code: 7, stdout: /nonce-taken/ });
+    t.match(unknown, { code: 8, stderr: /synod ledger fate [0-9a-f]+/ });
+    t.has(value, { code: 0, stdout: `"${id}"\n` });
+    t.has(absent, { code: 1, stdout: '' });
+    t.has(list, { code: 0, stdout: `"seat/A001" "${id}"\n` });
+  });
+
+  await t.test('[SDK-4] [SDK-5] a node without a quorum does not look like a quiet chain', async (t) => {
+    const replicas = members.map(({ name, address }) => ({ name, url: address }));
+    const client = await connect({ genesis, replicas, options: { connectTimeoutMs: 120_000 } });
+    const ending = new AbortController();
+    t.teardown(() => ending.abort());
+    t.teardown(() => client.close());
+    let blocks = '';
+    client.follow({ from: 'newest', onStatus: (status) => (blocks = status) });
+    let last = '';
+    const onStatus = (heard: StreamStatus) => (last = heard.status === 'live' ? 'live' : heard.error.code);
+    const seen: string[] = [];
+    const reading = (async () => {
+      for await (const { status } of ledger.outcomes({ onStatus, signal: ending.signal })) seen.push(status);
+    })();
+    await net.eventually('both are live', async () => last === 'live' && blocks === 'live');
+    t.strictSame(seen, ['applied', 'refused']);
+    for (const name of ['node-2', 'node-3']) net.nodes.get(name)!.child.kill('SIGKILL');
+    const impatient = new LedgerClient({ genesis, url, token, timeoutMs: 1_000 });
+    t.match(await failure(impatient.outcomes({ from: 2 }).next()), / retry$/, 'without a listener');
+    await net.eventually('both report the outage', async () => last === 'no-quorum' && blocks === 'outage');
+    ending.abort();
+    await reading;
   });
 });
