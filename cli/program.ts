@@ -30,7 +30,7 @@
 import { Command, type CommandUnknownOpts } from 'commander';
 import { describeBuild, formats, version } from '../daemon/version.ts';
 import { complete, completionCommand } from './shared/completion.ts';
-import { EXIT, explainError } from './shared/errors.ts';
+import { EXIT, explainError, usageError } from './shared/errors.ts';
 import { installPipeHandling, ReaderGone } from './shared/output.ts';
 
 /**
@@ -93,6 +93,13 @@ const groups: Record<string, Record<string, () => Promise<CommandUnknownOpts>>> 
 export async function run(args: readonly string[]): Promise<number> {
   installPipeHandling();
   try {
+    // [EXACT-1] Node has replaced the invalid bytes already, so two different arguments may look the same here.
+    const damaged = args.findIndex((arg) => arg.includes('\uFFFD'));
+    if (damaged >= 0)
+      throw usageError(
+        `argument ${damaged + 1} is not UTF-8`,
+        'Use UTF-8. To submit other bytes, give --file or --hex.',
+      );
     // `synod complete -- ARGUMENTS`: the last argument may be half a command's name.
     if (args[0] === 'complete') await complete(await program(args.length > 3 ? args[2] : undefined), args.slice(2));
     else await (await program(args[0])).parseAsync(args, { from: 'user' });

@@ -14,6 +14,7 @@ import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import type { ReplicaAddress, SourceAddress } from '../client/connect.ts';
 import { type Bytes, fromHex } from '../crypto/bytes.ts';
+import { parseExact } from '../crypto/exact-json.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import type { PassphraseSource } from '../keys/passphrase.ts';
 import { textOf } from '../keys/text-file.ts';
@@ -357,7 +358,7 @@ export function loadConfig(file: string): NodeConfig | ConfigProblem {
   if ('problem' in read) return { ...refuse('(file)', read.problem), refused: 'config-unreadable' };
   let json: unknown;
   try {
-    json = JSON.parse(read.text);
+    json = parseExact(read.text);
   } catch (error) {
     return refuse('(file)', `not JSON: ${reasonOf(error)}`);
   }

@@ -25,12 +25,14 @@ const passphraseBytesMax = 4096;
 
 /**
  * Returns the passphrase from its source. An empty or overlong one counts as missing.
- * @throws KeyError key-passphrase-missing, key-file-io
+ * @throws KeyError key-passphrase-missing, key-passphrase-encoding, key-file-io
  */
 export async function readPassphrase(source: PassphraseSource): Promise<string> {
   const passphrase = await read(source);
   if (!passphrase || passphrase.length > passphraseBytesMax)
     throw new KeyError('key-passphrase-missing', { from: source.from });
+  // [EXACT-1] Every invalid byte has become this character, so other passphrases would open the key too.
+  if (passphrase.includes('\uFFFD')) throw new KeyError('key-passphrase-encoding', { from: source.from });
   return passphrase;
 }
 

@@ -24,6 +24,8 @@
  * @module
  */
 
+export { parseExact, parsePortable } from '../crypto/exact-json.ts';
+export { decodeUtf8 } from '../crypto/exact-text.ts';
 export type * from './application.ts';
 export { IDLE_LAG_MS, keepTime } from './keep-time.ts';
 export { type Effect, Ledger } from './ledger.ts';

@@ -4,24 +4,21 @@
 // (watched.ts), and names the first transaction, hook or timer whose writes or outcome differ. An application that
 // writes no trace gets no such description.
 
-import { isUtf8 } from 'node:buffer';
+import { visible, visibleBytes } from '../../crypto/exact-text.ts';
 import type { OrderedBlock, TracedStep } from '../../ledger/application.ts';
-import { printable } from '../../protocol/base/printable.ts';
 
 /** The body of a signed transaction begins here. */
 const SIGNATURE_END = 96;
 const OPENING_BRACE = 0x7b;
 const SHOWN_CHARS_MAX = 160;
-const shortened = (text: string): string =>
-  printable(text.length > SHOWN_CHARS_MAX ? `${text.slice(0, SHOWN_CHARS_MAX)}...` : text);
+const shortened = (text: string): string => visibleBytes(Buffer.from(text), SHOWN_CHARS_MAX);
 
 /** Returns the index and the text of a transaction, or the name of a hook or a timer. */
 export function describeStep(name: TracedStep['name'], { transactions, indexes }: OrderedBlock): string {
-  if (typeof name === 'string') return printable(name);
+  if (typeof name === 'string') return visible(name);
   const bytes = Buffer.from(transactions[name] ?? []);
   const text = bytes.subarray(bytes[SIGNATURE_END] === OPENING_BRACE ? SIGNATURE_END : 0);
-  const readable = isUtf8(text) ? text.toString() : `${bytes.length} bytes`;
-  return `transaction ${indexes?.[name] ?? name} (${shortened(readable)})`;
+  return `transaction ${indexes?.[name] ?? name} (${visibleBytes(text, SHOWN_CHARS_MAX)})`;
 }
 
 /** Returns null if the traces do not differ. */

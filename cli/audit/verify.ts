@@ -16,6 +16,7 @@ import { statSync } from 'node:fs';
 import { ClientError } from '../../client/errors.ts';
 import { accepting } from '../../client/genesis.ts';
 import { verifyProof } from '../../client/proofs/verify-proof.ts';
+import { visibleJson } from '../../crypto/exact-text.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { type EpochChain, parseReceipt } from '../../protocol/verify/verify.ts';
 import { RECEIPT_CHARS_MAX } from '../../protocol/verify/verify-receipt.ts';
@@ -85,7 +86,7 @@ async function verify(file: string, options: Options): Promise<void> {
     const sentence = `not proved: ${file}${at === '' ? '' : `: ${at}`}`;
     throw new Complaint({ refused: String(reason), sentence, remedy: String(remedy) });
   });
-  await writeLine(options.json === true ? JSON.stringify({ valid: true, ...fields }) : text);
+  await writeLine(options.json === true ? visibleJson({ valid: true, ...fields }) : text);
 }
 
 /** [WIRE-42] Replaces the file with the completed receipt. Returns the epochs against which it is now valid. */

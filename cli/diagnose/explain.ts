@@ -10,7 +10,7 @@
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import { SecretKey } from '../../keys/keypair.ts';
-import { printable } from '../../protocol/base/printable.ts';
+import { printable, printableUpTo } from '../../protocol/base/printable.ts';
 import { latestEpochs } from '../shared/clients.ts';
 import { Complaint } from '../shared/errors.ts';
 import {
@@ -155,6 +155,6 @@ async function print(best: Answered, answered: readonly Answered[], told: readon
     if (problem !== null) await writeLine(dim(`  ${name}: ${describeProblem(problem)} [${problem}]`));
 }
 
-const wordsOf = ({ answer }: Answered): string => answer.words.slice(0, textCharsMax).replace(/[^\x20-\x7e]/g, '?');
+const wordsOf = ({ answer }: Answered): string => printableUpTo(textCharsMax)(answer.words);
 
 const names = (all: readonly Answered[]): string => all.map(({ name }) => name).join(', ');

@@ -39,11 +39,7 @@ export function readSettings(file: string): string {
   const wrong = (problem: string) =>
     usageError(`${file}: ${problem}`, 'Give settings as JSON of at most 4,096 characters.');
   const escaped = (char: string) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`;
-  const text = JSON.stringify(readJsonFile(file, z.unknown(), 1 << 16, wrong), (_, value) => {
-    if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER)
-      throw wrong('write large numbers as strings');
-    return value;
-  }).replace(/[^ -~]/g, escaped);
+  const text = JSON.stringify(readJsonFile(file, z.unknown(), 1 << 16, wrong)).replace(/[^ -~]/g, escaped);
   if (!SETTINGS_PATTERN.test(text)) throw wrong(`${text.length} characters`);
   return text;
 }

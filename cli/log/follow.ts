@@ -21,6 +21,7 @@ import { z } from 'zod';
 import type { FollowedBlock } from '../../client/index.ts';
 import { toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { visibleBytes } from '../../crypto/exact-text.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { replaceText } from '../../storage/files.ts';
@@ -217,16 +218,8 @@ function textOf(block: FollowedBlock, epochs: EpochChain): string {
   const proposer = proposerOf(block, epochs) ?? String(header.proposer);
   const head = `${header.height}  ${new Date(header.time).toISOString()}  ${proposer}  ${header.transactionCount} tx  ${toHex(hash)}`;
   const transactions = bundles?.flatMap((bundle) => bundle.transactions) ?? [];
-  return [head, ...transactions.map((transaction, index) => `  ${index}  ${preview(transaction)}`)].join('\n');
-}
-
-/** Returns printable text unchanged and anything else as hex, so that a transaction cannot control the terminal. */
-function preview(transaction: Bytes): string {
-  const text = new TextDecoder().decode(transaction.subarray(0, previewCharsMax * 4)).trimEnd();
-  const isText = /^[^\p{C}\uFFFD]*$/u.test(text);
-  const shown = isText ? text : toHex(transaction.subarray(0, previewCharsMax / 2));
-  const isCut = isText
-    ? text.length > previewCharsMax || transaction.length > previewCharsMax * 4
-    : transaction.length > previewCharsMax / 2;
-  return isCut ? `${shown.slice(0, previewCharsMax)}... (${transaction.length} bytes)` : shown;
+  return [
+    head,
+    ...transactions.map((transaction, index) => `  ${index}  ${visibleBytes(transaction, previewCharsMax)}`),
+  ].join('\n');
 }

@@ -11,8 +11,6 @@
 // A timeout is no refusal: the transaction may still be ordered, and a second `submit` would then order it twice.
 
 import { createReadStream, readFileSync, writeFileSync } from 'node:fs';
-import { createInterface } from 'node:readline';
-import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Option } from 'commander';
@@ -27,6 +25,7 @@ import {
 } from '../../client/index.ts';
 import { describeOutcome } from '../../client/proofs/words.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { visibleJson } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { textOf } from '../../keys/text-file.ts';
@@ -51,7 +50,11 @@ const define = () =>
     )
     .argument('[transaction...]', 'each argument is submitted as one transaction, as UTF-8 text unless you give --hex')
     .option('--file <file>', 'submit the whole content of this file as one transaction; repeat for several', collected)
-    .option('--lines', 'submit each line of the files, or of standard input, as a separate transaction')
+    .option(
+      '--lines',
+      'submit the bytes of each line of the files, or of standard input, as a separate transaction; ' +
+        'line endings (LF or CR LF), empty lines and a leading UTF-8 byte order mark are left out',
+    )
     .option('--hex', 'decode each transaction from hex before submitting it')
     .option(
       '--key <file>',
@@ -208,12 +211,12 @@ async function report({ transaction, outcome: answer }: Sent, options: Options, 
   const { proof, outcome } = options.wait === 'outcome' ? await prove(result) : {};
   if (options.receipt !== undefined) {
     const text = proof ?? JSON.stringify(result);
-    writeFileSync(options.receipt, `${JSON.stringify(JSON.parse(options.lean ? dropEpochs(text) : text), null, 2)}\n`);
+    writeFileSync(options.receipt, `${visibleJson(JSON.parse(options.lean ? dropEpochs(text) : text), 2)}\n`);
     note(`${outcome ? 'proof' : 'receipt'} in ${options.receipt}`);
   }
   await writeLine(
     options.json === true
-      ? JSON.stringify({ height, index, time, blockHash, sha256, outcome })
+      ? visibleJson({ height, index, time, blockHash, sha256, outcome })
       : `height ${height}  index ${index}  ${sha256}${outcome ? `  in block ${outcome.height} ${describeOutcome(outcome)}` : ''}`,
   );
   return outcome;
@@ -231,15 +234,32 @@ async function* transactionsFrom(args: readonly string[], options: Options): Asy
   else yield wholeOf(await buffer(process.stdin), options.hex, 'standard input');
 }
 
-async function* linesOf(input: Readable, hex: true | undefined, where: string): AsyncGenerator<Bytes> {
+/**
+ * [EXACT-1] Yields the bytes of each line, in whatever encoding they are. Leaves out only the line's ending (LF or
+ * CR LF), and a UTF-8 byte order mark at the start of the input.
+ */
+async function* linesOf(input: AsyncIterable<Buffer>, hex: true | undefined, where: string): AsyncGenerator<Bytes> {
   let number = 0;
-  for await (const read of createInterface({ input, crlfDelay: Infinity })) {
+  for await (const read of splitLines(input)) {
     number += 1;
-    if (number === 1 && read.startsWith('\uFFFD\uFFFD')) throw usageError(`${where} is not UTF-8`, 'Save it as UTF-8.');
-    const line = number === 1 ? read.replace(/^\uFEFF/, '') : read;
+    // In UTF-16, the byte of a line feed is also a part of other characters.
+    if (number === 1 && /^(\xff\xfe|\xfe\xff)/.test(read)) throw usageError(`${where} is UTF-16`, 'Save it as UTF-8.');
+    const line = number === 1 ? read.replace(/^\xef\xbb\xbf/, '') : read;
     // Skip empty lines: the chain allows no empty transaction.
-    if (line !== '') yield bytesOf(line, hex, `line ${number} of ${where}`);
+    if (line !== '') yield hex ? bytesOf(line, hex, `line ${number} of ${where}`) : Buffer.from(line, 'latin1');
   }
+}
+
+/** Yields lines in Latin-1, which has one character for each byte. */
+async function* splitLines(input: AsyncIterable<Buffer>): AsyncGenerator<string> {
+  let rest = '';
+  for await (const chunk of input) {
+    const lines = chunk.toString('latin1').split('\n');
+    lines[0] = rest + lines[0];
+    rest = lines.pop()!;
+    for (const line of lines) yield line.replace(/\r$/, '');
+  }
+  yield rest;
 }
 
 /** Bytes as they are; hex may have line breaks. */

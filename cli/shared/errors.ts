@@ -246,6 +246,7 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'key-without-sign-state':
     'Make a new key together with its sign-state, and name that key in the config: `synod keys generate FILE ' +
     '--sign-state GENESIS`.',
+  'key-passphrase-encoding': 'Save the passphrase as UTF-8, or switch the terminal to UTF-8.',
   'key-passphrase-missing':
     'Give --passphrase-file FILE, name a passphraseFile in the config, or set SYNOD_PASSPHRASE.',
   'guard-missing':

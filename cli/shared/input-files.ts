@@ -5,6 +5,7 @@
 import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs';
 import type { z } from 'zod';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
 import { readTextFile } from '../../keys/text-file.ts';
 import { usageError } from './errors.ts';
 
@@ -20,7 +21,7 @@ export function firstBytes(file: string): Uint8Array {
   }
 }
 
-/** Returns the content of a JSON file. Throws if the file is too large or does not match the schema. */
+/** [EXACT-1] Returns the content of a JSON file. Throws if it is too large, inexact, or does not match the schema. */
 export function readJsonFile<T>(
   file: string,
   schema: z.ZodType<T>,
@@ -29,12 +30,13 @@ export function readJsonFile<T>(
 ): T {
   const size = statSync(file).size;
   if (size > bytesMax) throw malformed(`${size} bytes are more than the limit of ${bytesMax}`);
+  const text = readTextFile(file);
+  if (text.includes('\uFFFD')) throw malformed('not UTF-8');
   let json: unknown;
   try {
-    json = JSON.parse(readTextFile(file));
+    json = parsePortable(text);
   } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
-    throw malformed('not JSON');
+    throw malformed(error instanceof InexactJson ? error.message : 'not JSON');
   }
   const parsed = schema.safeParse(json);
   if (!parsed.success) {

@@ -5,6 +5,7 @@
 
 import * as z from 'zod';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { parseExact } from '../../crypto/exact-json.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { asEpoch, asHash, asHeight, asWallTime } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
@@ -49,7 +50,7 @@ export const bytesOf = (hex: string): Bytes => fromHex(hex)!;
 /** Returns null if the text is not JSON of this form. */
 export function parseAs<Value>(schema: z.ZodType<Value>, text: string): Value | null {
   try {
-    return schema.parse(JSON.parse(text));
+    return schema.parse(parseExact(text));
   } catch {
     return null;
   }

@@ -8,6 +8,7 @@
 // To add a kind, write a function like `valueFacts`, and give it a line in `answerFacts`. Every tool then accepts it.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { visibleJson } from '../../crypto/exact-text.ts';
 import { BODY_AT } from '../../keys/user-key.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { ClientError } from '../errors.ts';
@@ -20,7 +21,7 @@ import { type ProvenOutcome, verifyOutcomesProof } from '../ledger/proven-outcom
 import { verifyValueProof } from '../ledger/proven-value.ts';
 import { bytesOf, type CertifiedAnswer } from '../ledger/state-statement.ts';
 import { envelopeIn } from '../ledger/user-transaction.ts';
-import { describeOutcome, safeJson } from './words.ts';
+import { describeOutcome } from './words.ts';
 
 interface Answer {
   readonly text: string;
@@ -57,7 +58,7 @@ function stateFacts({ text, document, known }: Answer) {
 
 function subjectOf({ transaction, timer }: ProvenOutcome): string {
   if (transaction) return `the transaction with SHA-256 ${transaction}`;
-  return timer ? `the timer ${safeJson(timer)}` : 'the hook';
+  return timer ? `the timer ${visibleJson(timer)}` : 'the hook';
 }
 
 function outcomeFacts({ text, document, known }: Answer) {
@@ -86,7 +87,7 @@ function fateFacts({ text, document, known }: Answer) {
   return {
     lines: [
       `the transaction with SHA-256 ${fate.transaction} ${verdict}`,
-      `with the body ${safeJson(body)} and the nonce ${nonce} of the signer ${signer},`,
+      `with the body ${visibleJson(body)} and the nonce ${nonce} of the signer ${signer},`,
     ],
     fields: { kind: 'fate' as const, ...fate, signer, nonce, expires, body },
   };
@@ -94,9 +95,9 @@ function fateFacts({ text, document, known }: Answer) {
 
 function valueFacts(key: string, { text, document, known }: Answer) {
   const { value, height, time, epoch, trust } = verifyValueProof(text, document, key, known);
-  const holds = value === undefined ? 'is absent' : `holds ${safeJson(value)}`;
+  const holds = value === undefined ? 'is absent' : `holds ${visibleJson(value)}`;
   return {
-    lines: [`the key ${safeJson(key)} ${holds} after block ${height} of ${new Date(time).toISOString()},`],
+    lines: [`the key ${visibleJson(key)} ${holds} after block ${height} of ${new Date(time).toISOString()},`],
     fields: { kind: 'value' as const, epoch, trust, height, time, key, value },
   };
 }
@@ -106,11 +107,12 @@ function listFacts(data: string, { text, document, known }: Answer) {
   const range = rangeIn(bytesOf(data));
   if (range === null) throw new ClientError('list-unproven', { because: 'the file names no range' });
   const { entries, next, height, time, epoch, trust } = verifyListProof(text, document, range, known);
-  const end = next === null ? 'has no other key' : `has no other key up to ${safeJson(next)}, and goes on from there,`;
+  const end =
+    next === null ? 'has no other key' : `has no other key up to ${visibleJson(next)}, and goes on from there,`;
   return {
     lines: [
-      ...entries.map(([key, value]) => `the key ${safeJson(key)} holds ${safeJson(value)},`),
-      `the range ${safeJson({ ...range, limit: undefined })} ${entries.length === 0 ? 'has no key' : end}`,
+      ...entries.map(([key, value]) => `the key ${visibleJson(key)} holds ${visibleJson(value)},`),
+      `the range ${visibleJson({ ...range, limit: undefined })} ${entries.length === 0 ? 'has no key' : end}`,
       `after block ${height} of ${new Date(time).toISOString()},`,
     ],
     fields: { kind: 'list' as const, epoch, trust, height, time, range, entries, next },

@@ -149,6 +149,9 @@ export class SubmitQueue {
 
   check(transaction: Bytes): void {
     const { transactionBytesMax } = this.#parameters;
+    // [EXACT-1] JavaScript callers may pass a string or an array, whose items would be converted silently.
+    if (!(transaction instanceof Uint8Array))
+      throw new ClientError('option-invalid', { option: 'transaction', need: 'a Uint8Array' });
     if (transaction.length === 0) throw new ClientError('transaction-empty');
     if (transaction.length > transactionBytesMax)
       throw new ClientError('transaction-too-large', { bytes: transaction.length, transactionBytesMax });

@@ -6,6 +6,7 @@
 // quarter of its time on frames pauses the stream, so a flood of messages cannot starve the replica.
 
 import type { Duplex } from 'node:stream';
+import { isWellFormed } from '../../crypto/utf8.ts';
 
 const HEAD_BYTES = 8;
 /** Holds the results of a block in which every transaction is refused with the longest code. */
@@ -25,7 +26,8 @@ export function sendFrame(stream: Duplex, message: object, sent?: (error?: Error
   };
   const detached = (value: unknown): unknown => {
     if (value instanceof Uint8Array) return attach('$bytes', value);
-    if (typeof value === 'string' && value.length > INLINE_CHARS_MAX) return attach('$text', Buffer.from(value));
+    if (typeof value === 'string' && value.length > INLINE_CHARS_MAX && isWellFormed(value))
+      return attach('$text', Buffer.from(value));
     // Data that looks like a reference must not be taken for one.
     const key = (name: string) => (name.startsWith('$') ? `$${name}` : name);
     return mapped(value, detached, key);

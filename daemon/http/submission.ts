@@ -4,9 +4,10 @@
 // interrupted, and is slow on hostile input. So a cheap scan first refuses a body with more commas or brackets than a
 // valid one can have.
 
-import { isUtf8 } from 'node:buffer';
 import { fromBase64 } from '../../crypto/base64.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
+import { InexactJson, parseExact } from '../../crypto/exact-json.ts';
+import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
 import { type Problem, plainProblem, problem } from './problem.ts';
 
@@ -66,12 +67,13 @@ function tooRich(body: Bytes, { bundleTransactionsMax }: Parameters): Problem | 
 function fromJson(body: Bytes, parameters: Parameters): Submission | Problem {
   const refused = tooRich(body, parameters);
   if (refused !== null) return refused;
-  if (!isUtf8(body)) return problem('body-not-json', 'the body is not UTF-8');
+  const text = decodeUtf8(body);
+  if (text === undefined) return problem('body-not-json', 'the body is not UTF-8');
   let json: unknown;
   try {
-    json = JSON.parse(Buffer.from(body.buffer, body.byteOffset, body.length).toString('utf8'));
-  } catch {
-    return problem('body-not-json');
+    json = parseExact(text);
+  } catch (error) {
+    return error instanceof InexactJson ? problem('body-invalid', error.message) : problem('body-not-json');
   }
   if (typeof json !== 'object' || json === null || Array.isArray(json))
     return problem('body-invalid', 'the body is not a JSON object');

@@ -111,9 +111,11 @@ export default class AbciDriver implements Application {
 
 function initChainOf(genesis: AbciGenesis, chainId: string) {
   const { params, validators } = genesis.consensus ?? { ...genesis, params: genesis.consensus_params };
+  // [EXACT-1] CometBFT writes nanoseconds, and `Date.parse` reads only milliseconds.
+  const nanos = Number(/\.\d{3}(\d{1,6})/.exec(genesis.genesis_time)?.[1]?.padEnd(6, '0') ?? 0);
   return {
     chainId,
-    time: timestampOf(Date.parse(genesis.genesis_time)),
+    time: timestampOf(Date.parse(genesis.genesis_time), nanos),
     initialHeight: 1n,
     appStateBytes: Buffer.from(JSON.stringify(genesis.app_state)),
     validators: (validators ?? []).map(({ pub_key, power }) => ({

@@ -4,10 +4,10 @@
 // work. Anybody may call this port, so requests, batches, pages and connections all have limits.
 
 import { once } from 'node:events';
-import { createServer, type IncomingMessage } from 'node:http';
+import { createServer, type IncomingMessage, type Server } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
-import type { AppNode } from '../../ledger/index.ts';
+import { type AppNode, decodeUtf8, parseExact } from '../../ledger/index.ts';
 import { type LocalOptions, parse } from '../shared/setup.ts';
 import type { Abci } from './connection.ts';
 import type { Mempool } from './mempool.ts';
@@ -34,10 +34,23 @@ export interface RpcParts {
   readonly store: ResultStore;
 }
 
-/** GET gives bytes, and JSON gives text in this encoding. */
+/** [EXACT-1] GET gives bytes, and JSON gives text in this encoding. `Buffer.from` alone would skip wrong letters. */
 const bytes = (encoding: 'base64' | 'hex') =>
-  z.union([z.instanceof(Buffer), z.string().transform((text) => Buffer.from(text, encoding))]);
-const text = z.union([z.string(), z.instanceof(Buffer).transform(String)]);
+  z.union([z.instanceof(Buffer), z.string()], `bytes in ${encoding}`).transform((given, context) => {
+    const found = typeof given === 'string' ? decodeExactly(given, encoding) : given;
+    if (found === undefined) context.addIssue(`write the bytes in ${encoding}`);
+    return found ?? z.NEVER;
+  });
+const text = z.preprocess(
+  (value) => (value instanceof Buffer ? (decodeUtf8(value) ?? null) : value),
+  z.string('UTF-8'),
+);
+
+function decodeExactly(text: string, encoding: 'base64' | 'hex'): Buffer | undefined {
+  const found = Buffer.from(text, encoding);
+  return found.toString(encoding) === (encoding === 'hex' ? text.toLowerCase() : text) ? found : undefined;
+}
+
 const whole = z.preprocess((value) => (value === null ? undefined : Number(String(value))), z.int().min(0).optional());
 const ofTx = z.object({ tx: bytes('base64') });
 const ofHeight = z.object({ height: whole.optional() });
@@ -164,10 +177,17 @@ function blockJson({ height, hash, time }: AbciBlock, { chainId, store }: RpcPar
 /** Returns one call, or a batch. In a URL, bytes are `0xHEX` or `"text"`. */
 async function callsIn(request: IncomingMessage): Promise<unknown> {
   if (request.method === 'GET') {
-    const { pathname, searchParams } = new URL(request.url ?? '', 'http://host');
-    const decoded = (text: string) =>
-      text.startsWith('0x') ? Buffer.from(text.slice(2), 'hex') : Buffer.from(text.replace(/^"(.*)"$/s, '$1'));
-    const params = Object.fromEntries([...searchParams].map(([name, text]) => [name, decoded(text)]));
+    const { pathname, search } = new URL(request.url ?? '', 'http://host');
+    const params: Record<string, Buffer> = Object.create(null);
+    // With `%25` for `%`, the parser keeps the escapes. It would replace those that are not UTF-8.
+    for (const [name, escaped] of new URLSearchParams(search.replaceAll('%', '%25'))) {
+      const text = escaped.replace(/%([0-9a-f]{2})/gi, (_, code) => String.fromCharCode(Number(`0x${code}`)));
+      const value = text.startsWith('0x')
+        ? decodeExactly(text.slice(2), 'hex')
+        : Buffer.from(text.replace(/^"(.*)"$/s, '$1'), 'latin1');
+      if (value === undefined || name in params) throw new Error(`give ${name} once, as 0xHEX or as "text"`);
+      params[name] = value;
+    }
     return { id: -1, method: pathname.slice(1), params };
   }
   const chunks: Buffer[] = [];
@@ -177,7 +197,9 @@ async function callsIn(request: IncomingMessage): Promise<unknown> {
     if (size > LIMITS.bodyBytes) throw new Error(`a request has at most ${LIMITS.bodyBytes} bytes`);
     chunks.push(chunk);
   }
-  const calls = JSON.parse(Buffer.concat(chunks).toString());
+  const body = decodeUtf8(Buffer.concat(chunks));
+  if (body === undefined) throw new Error('the body is not UTF-8');
+  const calls = parseExact(body);
   if (Array.isArray(calls) && calls.length > LIMITS.batch) throw new Error(`a batch has at most ${LIMITS.batch} calls`);
   return calls;
 }
@@ -213,7 +235,7 @@ async function answerAll(calls: unknown, parts: RpcParts): Promise<string> {
   return `[${text.slice(1)}]`;
 }
 
-export async function serveRpc({ host, port }: LocalOptions, parts: RpcParts): Promise<void> {
+export async function serveRpc({ host, port }: LocalOptions, parts: RpcParts): Promise<Server> {
   const server = createServer({ keepAliveTimeout: 120_000 }, async (request, response) => {
     const text = await callsIn(request)
       .then((calls) => answerAll(calls, parts))
@@ -222,4 +244,5 @@ export async function serveRpc({ host, port }: LocalOptions, parts: RpcParts): P
   });
   server.maxConnections = LIMITS.connections;
   await once(server.listen(port, host), 'listening');
+  return server;
 }

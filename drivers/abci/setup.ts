@@ -5,6 +5,7 @@
 import { existsSync } from 'node:fs';
 import { delimiter, resolve } from 'node:path';
 import { z } from 'zod';
+import { parsePortable } from '../../ledger/index.ts';
 import {
   callRpc,
   commonSettings,
@@ -14,7 +15,10 @@ import {
   readGenesisFile,
 } from '../shared/setup.ts';
 
-const whole = z.union([z.int(), z.string().regex(/^-?\d{1,19}$/)]).transform((value) => BigInt(value));
+const whole = z
+  .union([z.int(), z.string().regex(/^-?\d{1,19}$/)])
+  .transform((value) => BigInt(value))
+  .pipe(z.int64());
 const consensusParams = z.object({
   block: z.object({ max_bytes: whole.default(22_020_096n), max_gas: whole.default(-1n) }).prefault({}),
   abci: z.object({ vote_extensions_enable_height: z.literal(['0', 0], 'vote extensions cannot work') }).optional(),
@@ -35,7 +39,7 @@ const settingsSchema = z.strictObject({ ...genesisSchema.shape, ...commonSetting
 
 export type AbciGenesis = z.output<typeof genesisSchema>;
 
-export const readSettings = (text: string) => parse(settingsSchema, JSON.parse(text), 'settings');
+export const readSettings = (text: string) => parse(settingsSchema, parsePortable(text), 'settings');
 
 /** [DRV-1] The fields in the settings outrank those in the file. */
 export function genesisOf(settings: string, file: string | undefined): AbciGenesis {

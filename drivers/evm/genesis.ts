@@ -3,6 +3,7 @@
 // are active from the start, and the system contracts that those forks need are installed in the first state.
 
 import { z } from 'zod';
+import { parseExact, parsePortable } from '../../ledger/index.ts';
 import { commonSettings, parse, readGenesisFile } from '../shared/setup.ts';
 
 const address = z
@@ -17,7 +18,13 @@ const account = z.strictObject({
   code: hex.optional(),
   storage: z.record(hex, hex).optional(),
 });
-const alloc = z.record(address, account).default({});
+/** [EXACT-1] Two spellings of one address would become one account, and a balance would vanish. */
+const isUnique = (names: string[]) => new Set(names.map((name) => name.slice(-40).toLowerCase())).size === names.length;
+const alloc = z
+  .record(z.string(), z.unknown())
+  .refine((accounts) => isUnique(Object.keys(accounts)), 'give each address once')
+  .pipe(z.record(address, account))
+  .default({});
 
 const schema = z
   .strictObject({
@@ -34,7 +41,7 @@ const schema = z
 
 export type EvmSettings = z.output<typeof schema>;
 
-export const readSettings = (text: string): EvmSettings => parse(schema, JSON.parse(text), 'settings');
+export const readSettings = (text: string): EvmSettings => parse(schema, parsePortable(text), 'settings');
 
 /** The code is that of the EIPs. geth builds no block without the first four. */
 const systemContracts = {
@@ -63,7 +70,8 @@ const blobs = { target: 6, max: 9, baseFeeUpdateFraction: 5_007_716 };
 
 /** [DRV-2] Returns geth's genesis file. It names synod's chain, so geth refuses the data of another network. */
 export function genesisOf(settings: EvmSettings, synodChainId: string, file: string | undefined): object {
-  const more = parse(z.object({ alloc }), readGenesisFile(settings.genesisSha256, file), '--genesis');
+  // The file's `config` is ignored, and may have a difficulty beyond 2^53.
+  const more = parse(z.object({ alloc }), readGenesisFile(settings.genesisSha256, file, parseExact), '--genesis');
   const contracts = Object.entries(systemContracts).map(([at, code]) => [at, { balance: '0', nonce: '1', code }]);
   return {
     config: {

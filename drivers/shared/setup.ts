@@ -7,6 +7,7 @@ import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { z } from 'zod';
+import { decodeUtf8, parsePortable } from '../../ledger/index.ts';
 
 /** Each function throws an Error whose message names the fault and the remedy. */
 export interface DriverSetup {
@@ -70,10 +71,18 @@ export const sha256 = (...parts: readonly (Uint8Array | string)[]): Buffer =>
   parts.reduce((hash, part) => hash.update(part), createHash('sha256')).digest();
 
 /** [DRV-1] Returns the JSON of the file that the settings name, or an empty object if they name none. */
-export function readGenesisFile(genesisSha256: string | undefined, file: string | undefined): object {
+export function readGenesisFile(
+  genesisSha256: string | undefined,
+  file: string | undefined,
+  read = parsePortable,
+): object {
   if (genesisSha256 === undefined && file === undefined) return {};
   const bytes = file === undefined ? undefined : readFileSync(file);
-  if (bytes !== undefined && sha256(bytes).toString('hex') === genesisSha256) return JSON.parse(bytes.toString());
+  if (bytes !== undefined && sha256(bytes).toString('hex') === genesisSha256) {
+    const text = decodeUtf8(bytes);
+    if (text === undefined) throw new Error(`${file} is not UTF-8`);
+    return Object(read(text));
+  }
   throw new Error(
     genesisSha256 === undefined
       ? 'the settings have no genesisSha256; leave out --genesis'

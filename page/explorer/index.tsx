@@ -18,6 +18,7 @@
 // chain.ts fetches and verifies, pages.tsx has one function for each kind of page, and parts.tsx has their shared
 // parts.
 
+import { visible } from '../../crypto/exact-text.ts';
 import './explorer.css';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { toHex } from '../../crypto/bytes.ts';
@@ -27,7 +28,7 @@ import { giveToken, TOKEN_CODES } from '../console/source.ts';
 import { sentence } from '../format.ts';
 import { ExploredChain, NotProved, type Trusted } from './chain.ts';
 import { pages, searched } from './pages.tsx';
-import { useLoaded, visible } from './parts.tsx';
+import { useLoaded } from './parts.tsx';
 
 /** These outlive a visit to the console. */
 let trusted: Trusted & { readonly file?: File } = { recoveries: [] };

@@ -13,6 +13,7 @@ import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { describeOffence } from '../../client/proofs/offences.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { visible, visibleBytes } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../inspect/why/change.ts';
 import { BODY_AT } from '../../keys/user-key.ts';
@@ -21,7 +22,7 @@ import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeControl, decodeEpochProof } from '../../protocol/verify/verify.ts';
 import { capital, count, explorerAddress, list, sentence } from '../format.ts';
 import { type ExploredChain, jsonAt, NotProved, type ProvedBlock } from './chain.ts';
-import { BytesView, Claimed, dateOf, Facts, Hex, Json, Proved, readingsOf, Save, To, visible } from './parts.tsx';
+import { BytesView, Claimed, dateOf, Facts, Hex, Json, Proved, Save, To } from './parts.tsx';
 
 export interface ExplorerPage {
   readonly title: string;
@@ -30,9 +31,6 @@ export interface ExplorerPage {
 
 const BLOCKS = 12;
 const ROWS = 100;
-/** A signed transaction begins with a public key and a signature. Its body follows. */
-/** The first byte of a body in JSON. */
-const OPENING_BRACE = 0x7b;
 const PREVIEW_BYTES = 200;
 const resultsSchema = z.object({
   results: z.array(z.union([z.literal('applied'), z.object({ refused: z.string() }), z.null()])),
@@ -152,10 +150,6 @@ async function block(chain: ExploredChain, name: string): Promise<ExplorerPage> 
 
 function Transactions({ block: { header, transactions }, results }: { block: ProvedBlock; results: string[] }) {
   const [shown, setShown] = useState(ROWS);
-  const previewOf = (bytes: Bytes) => {
-    const start = bytes[BODY_AT] === OPENING_BRACE ? BODY_AT : 0;
-    return readingsOf(bytes.subarray(start, start + PREVIEW_BYTES))[0]![1];
-  };
   return (
     <>
       <ul class="rows">
@@ -164,7 +158,7 @@ function Transactions({ block: { header, transactions }, results }: { block: Pro
             <To page="transaction" name={`${header.height}/${index}`}>
               Number {index}
             </To>
-            <span class="mono line">{previewOf(bytes)}</span>
+            <span class="mono line">{visibleBytes(bytes, PREVIEW_BYTES)}</span>
             {results[index] && <span class="claim stamp small">the node claims: {results[index]}</span>}
           </li>
         ))}

@@ -1,22 +1,16 @@
 // The parts that all pages of the explorer share: links, the marks "proved" and "claim", the button that saves a proof,
 // and views of bytes.
 //
-// Anybody may have written the bytes of a transaction. So control characters and changes of direction are shown as
-// escapes, and deeply nested JSON is not indented. `Proved` verifies nothing itself: its caller must put only verified
-// facts into it.
+// Anybody may have written the bytes of a transaction. So hidden characters are shown as escapes [EXACT-2], and deeply
+// nested JSON is not indented. `Proved` verifies nothing itself: its caller must put only verified facts into it.
 
 import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { decodeUtf8, visible, visibleJson } from '../../crypto/exact-text.ts';
 import type { Trust } from '../../protocol/base/modes.ts';
 import { explorerAddress } from '../format.ts';
 
-/**
- * Returns the text with escapes for control characters and changes of direction,
- * which could make it look like another text.
- */
-export const visible = (text: string): string =>
-  text.replace(/(?![\n\t])[\p{Cc}\p{Cf}]/gu, (char) => `\\u{${char.codePointAt(0)!.toString(16)}}`);
 export const dateOf = (time: number): string => new Date(time).toLocaleString('en-GB', { timeZoneName: 'short' });
 
 export function To({ page, name, children }: { page: string; name: string | number; children?: ComponentChildren }) {
@@ -62,12 +56,12 @@ export function Facts({ of }: { of: Readonly<Record<string, ComponentChildren>> 
  * JSON could swell a thousandfold.
  */
 function indented(value: unknown): string {
-  const text = JSON.stringify(value);
-  return text.length * text.split(/[[{]/).length > 1 << 22 ? text : JSON.stringify(value, null, 2);
+  const text = visibleJson(value);
+  return text.length * text.split(/[[{]/).length > 1 << 22 ? text : visibleJson(value, 2);
 }
 
 export const Hex = ({ of }: { of: Bytes }) => <span class="mono">{toHex(of)}</span>;
-export const Json = ({ of }: { of: unknown }) => <pre class="mono">{visible(indented(of))}</pre>;
+export const Json = ({ of }: { of: unknown }) => <pre class="mono">{indented(of)}</pre>;
 
 export function Save({ name, label, make }: { name: string; label: string; make(): Promise<Bytes> | Bytes | string }) {
   const [failed, setFailed] = useState(false);
@@ -97,20 +91,21 @@ export function Save({ name, label, make }: { name: string; label: string; make(
   );
 }
 
-const attempt = (read: () => string): string | undefined => {
+/** Returns indented JSON, unless the bytes could not be restored from it, as with a rounded number. */
+function asJson(text: string): string | undefined {
   try {
-    return read();
+    const value = JSON.parse(text);
+    return typeof value === 'object' && JSON.stringify(value) === text ? indented(value) : undefined;
   } catch {
     return undefined;
   }
-};
+}
 
 /** Returns the ways in which these bytes can be read, the best first. */
-export function readingsOf(bytes: Bytes): [name: string, text: string][] {
-  const text = attempt(() => new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes));
-  const json = text?.match(/^[[{]/) ? attempt(() => indented(JSON.parse(text))) : undefined;
-  const readings = { JSON: json, Text: text, Hex: toHex(bytes) };
-  return Object.entries(readings).flatMap(([name, each]) => (each === undefined ? [] : [[name, visible(each)]]));
+function readingsOf(bytes: Bytes) {
+  const text = decodeUtf8(bytes);
+  const readings = { JSON: text && asJson(text), Text: text && visible(text), Hex: toHex(bytes) };
+  return Object.entries(readings).filter(([, each]) => each !== undefined);
 }
 
 export function BytesView({ of }: { of: Bytes }) {

@@ -1,6 +1,7 @@
 // Makes text from a peer or a file safe for a log line or a terminal. A line break in such a text could forge a log
 // entry, and an escape sequence could control the operator's terminal. So the text is cut to a maximum length, and
-// every character outside printable ASCII becomes a question mark.
+// every character outside printable ASCII becomes a question mark. [EXACT-2] A text that was cut ends with three dots.
+// This is for diagnostics. Transactions, keys and values are shown by crypto/exact-text.ts, which loses nothing.
 
 const textCharsMax = 120;
 
@@ -9,4 +10,4 @@ export const printable = (text: string): string => printableUpTo(textCharsMax)(t
 
 /** Returns the same function for another length. */
 export const printableUpTo = (charsMax: number) => (text: string) =>
-  text.slice(0, charsMax).replace(/[^\x20-\x7e]/g, '?');
+  (text.length > charsMax ? `${text.slice(0, charsMax - 3)}...` : text).replace(/[^\x20-\x7e]/g, '?');

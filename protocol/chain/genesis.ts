@@ -11,6 +11,7 @@
 
 import * as z from 'zod';
 import { type Bytes, concat, fromHex } from '../../crypto/bytes.ts';
+import { parseExact } from '../../crypto/exact-json.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { WINDOW_MAX } from '../base/bounds.ts';
 import { domainTag } from '../base/layout.ts';
@@ -174,7 +175,7 @@ const refuse = (field: string, problem: string): GenesisProblem => ({ refused: '
 export function parseGenesis(crypto: Crypto, document: Bytes, text: string): Genesis | GenesisProblem {
   let json: unknown;
   try {
-    json = JSON.parse(text);
+    json = parseExact(text);
   } catch (error) {
     return refuse('(document)', `not JSON: ${error instanceof Error ? error.message : 'unreadable'}`);
   }

@@ -20,6 +20,7 @@
 import * as z from 'zod';
 import { fromBase64, toBase64 } from '../../crypto/base64.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { parseExact } from '../../crypto/exact-json.ts';
 import { half, leafHash, parents, verifyInclusion, verifyRange } from '../../crypto/merkle.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import type { Certificate } from '../base/certificate.ts';
@@ -378,7 +379,7 @@ export function parseReceipt(text: string): TransactionReceipt | VerifyRefusal {
   if (text.length > RECEIPT_CHARS_MAX) return refuseVerify('receipt-malformed', 'receipt', '(size)');
   let json: unknown;
   try {
-    json = JSON.parse(text);
+    json = parseExact(text);
   } catch {
     return refuseVerify('receipt-malformed', 'receipt', '(json)');
   }

@@ -56,6 +56,8 @@ t.test('[OPS-12] text files from Windows', async (t) => {
   }
   process.env.SYNOD_PASSPHRASE = '\uFEFFcórrect\r';
   await t.resolves(openKeyFile(encrypted, undefined), 'from the environment');
+  fs.writeFileSync(at('pass'), 'córrect', 'latin1');
+  await t.rejects(openKeyFile(encrypted, at('pass')), { code: 'key-passphrase-encoding' }, '[EXACT-1]');
   fs.writeFileSync(at('pass'), fromWindows('wrong\n', 'utf8'));
   await t.rejects(openKeyFile(encrypted, at('pass')), { code: 'key-passphrase' });
   fs.writeFileSync(at('genesis.json'), fromWindows(fs.readFileSync(at('genesis.json'), 'utf8'), 'utf8'));

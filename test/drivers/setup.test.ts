@@ -2,16 +2,19 @@
 // Suite: long, every Node, 4 s.
 
 import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { codeHashOf } from '../../daemon/app/code.ts';
 import { appModule, projectPath } from '../../daemon/own-files.ts';
+import { type RpcParts, serveRpc } from '../../drivers/abci/rpc.ts';
 import { genesisOf as abciGenesis } from '../../drivers/abci/setup.ts';
 import { genesisOf, readSettings } from '../../drivers/evm/genesis.ts';
 import { checkGeth, GETH_VERSIONS } from '../../drivers/evm/geth.ts';
 import { readOptions, settingsReader, sha256 } from '../../drivers/shared/setup.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
+import { INEXACT_JSON, LOOKALIKES, UNPORTABLE_JSON } from '../support/wire/nasty.ts';
 
 const ADDRESS = `0x${'ab'.repeat(20)}`;
 const settings = { chainId: 7, alloc: { [ADDRESS]: { balance: '1' } } };
@@ -100,4 +103,49 @@ t.test('a command says what is missing before it writes anything', async (t) => 
     app: { name: 'evm', code: sha256('synod/evm').toString('hex'), settings: JSON.stringify(settings) },
   });
   t.not(codeHashOf(appModule('abci')), codeHashOf(appModule('evm')));
+});
+
+t.test('[EXACT-1] a genesis reaches the program exactly, or is refused', async (t) => {
+  const file = join(testdir(t), 'genesis.json');
+  const fromFile = (content: Buffer) => {
+    writeFileSync(file, content);
+    return abciGenesis(JSON.stringify({ genesisSha256: sha256(content).toString('hex') }), file);
+  };
+  for (const text of [...INEXACT_JSON, ...UNPORTABLE_JSON]) {
+    t.throws(() => abciGenesis(`{"app_state":${text}}`, undefined), SyntaxError);
+    t.throws(() => fromFile(Buffer.from(`{"app_state":${text}}`)), SyntaxError);
+  }
+  t.throws(() => fromFile(Buffer.from('{"app_state":"M\xfcller"}', 'latin1')), /is not UTF-8/);
+  const withGas = (gas: bigint) => abciGenesis(`{"consensus_params":{"block":{"max_gas":"${gas}"}}}`, undefined);
+  t.equal(withGas(2n ** 63n - 1n).consensus_params.block.max_gas, 2n ** 63n - 1n);
+  t.throws(() => withGas(2n ** 63n), /max_gas/);
+  t.throws(() => read({ alloc: { [ADDRESS]: {}, ['AB'.repeat(20)]: {} } }), /alloc: give each address once/);
+});
+
+t.test("[EXACT-1] the RPC hands the program a caller's bytes, or refuses them", async (t) => {
+  const added: Buffer[] = [];
+  const add = async (tx: Buffer) => added.push(tx) && { check: { code: 0, data: Buffer.of() } };
+  const server = await serveRpc(readOptions([], 0), { mempool: { add } } as unknown as RpcParts);
+  t.teardown(() => void server.close().closeAllConnections());
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const get = async (query: string) => (await fetch(`${url}/broadcast_tx_sync?${query}`)).json();
+  const post = async (params: string) => {
+    const body = Buffer.from(`{"id":1,"method":"broadcast_tx_sync","params":${params}}`, 'latin1');
+    return (await fetch(url, { method: 'POST', body })).json();
+  };
+  for (const bytes of LOOKALIKES) {
+    await get(`tx=0x${bytes.toString('hex').toUpperCase()}`);
+    await get(`tx="${bytes.toString('hex').replace(/../g, '%$&')}"`);
+    await post(`{"tx":"${bytes.toString('base64')}"}`);
+    t.strictSame(added.splice(0), [bytes, bytes, bytes]);
+  }
+  for (const query of ['tx=0xaaa', 'tx=0xaazz', 'tx="a"&tx="b"'])
+    t.match(await get(query), { error: { data: /give tx once, as 0xHEX/ } }, query);
+  for (const [params, data] of [
+    ['{"tx":"name=value"}', /params.tx: write the bytes in base64/],
+    ['{"tx":"YQ==","tx":"Yg=="}', /"tx" names two fields/],
+    ['{"tx":"YQ==","note":"\xfc"}', /not UTF-8/],
+  ] as const)
+    t.match(await post(params), { error: { data } }, params);
+  t.strictSame(added, []);
 });

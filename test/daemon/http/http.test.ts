@@ -567,6 +567,7 @@ t.test('HTTP: hostile bodies get a code, and nothing is submitted (A26)', async 
     ['not base64', '{"encoding":"base64","transactions":["a"]}', jsonType, 'body-invalid', 'transactions.0'],
     ['numbers', '{"encoding":"hex","transactions":[1]}', jsonType, 'body-invalid', 'transactions.0'],
     ['an object', '{"encoding":"hex","transactions":{"length":3}}', jsonType, 'body-invalid', 'transactions'],
+    ['twice', '{"encoding":"hex","transactions":["aa"],"transactions":["bb"]}', jsonType, 'body-invalid', undefined],
     ['unknown', '{"encoding":"hex","transactions":["aa"],"x":1}', jsonType, 'body-invalid', 'x'],
     ['__proto__', '{"__proto__":{"encoding":"hex"},"transactions":["aa"]}', jsonType, 'body-invalid', '__proto__'],
     [

@@ -1,0 +1,80 @@
+// [EXACT-1] Reads JSON without changing it. Portable.
+//
+// `JSON.parse` changes two things silently. It rounds a number to the nearest double, so 1000000000000000065 becomes
+// 1000000000000000100. And of two fields with one name it keeps the last, although a person reads the first. Then a
+// signature or a proof covers one text, and the program acts on another. The functions here refuse such a text.
+//
+// Input from people must also mean the same in other languages. So `parsePortable` adds two limits of I-JSON
+// (RFC 7493): no number beyond 2^53 - 1, and no unpaired surrogate.
+//
+// A ledger's members must all accept the same texts. So the scan has no recursion and no pattern that backtracks, and
+// its time is linear in the text.
+
+import { isWellFormed } from './utf8.ts';
+
+const QUOTED_CHARS_MAX = 40;
+const BACKSLASH = 0x5c;
+const QUOTE = 0x22;
+
+/** Valid JSON that cannot be read exactly. The message names the number or the field, and the remedy. */
+export class InexactJson extends SyntaxError {}
+
+/**
+ * Parses JSON as `JSON.parse` does. Every result of `JSON.stringify` passes.
+ *
+ * @throws SyntaxError if the text is not JSON, repeats a name in one object, or has a number that would lose digits
+ */
+export const parseExact = (text: string): unknown => parse(text, false);
+
+/**
+ * Parses JSON that every language reads alike.
+ *
+ * @throws SyntaxError as `parseExact` does, and for a number beyond 2^53 - 1 or an unpaired surrogate
+ */
+export const parsePortable = (text: string): unknown => parse(text, true);
+
+function parse(text: string, isPortable: boolean): unknown {
+  const value: unknown = JSON.parse(text);
+  // The text is valid JSON now, so outside strings a colon follows a name, and a digit belongs to a number.
+  const tokens = /["{}:]|\d[\d.eE+-]*/g;
+  const objects: Set<string>[] = [];
+  let string = '';
+  for (let found = tokens.exec(text); found !== null; found = tokens.exec(text)) {
+    const [token] = found;
+    if (token === '{') objects.push(new Set());
+    else if (token === '}') objects.pop();
+    else if (token === '"') {
+      tokens.lastIndex = endOfString(text, tokens.lastIndex);
+      string = text.slice(found.index + 1, tokens.lastIndex - 1);
+      if (string.includes('\\')) string = JSON.parse(`"${string}"`);
+      if (isPortable && !isWellFormed(string)) throw inexact(string, 'has an unpaired surrogate; write valid Unicode');
+    } else if (token === ':') {
+      const names = objects.at(-1)!;
+      if (names.has(string)) throw inexact(string, 'names two fields of one object; remove one');
+      names.add(string);
+    } else if (!isKept(token, isPortable)) throw inexact(token, 'is too large or too precise; write it as a string');
+  }
+  return value;
+}
+
+/** Returns the position after the closing quote. */
+function endOfString(text: string, start: number): number {
+  let at = start;
+  while (text.charCodeAt(at) !== QUOTE) at += text.charCodeAt(at) === BACKSLASH ? 2 : 1;
+  return at + 1;
+}
+
+/** True if the nearest double prints with the same digits. So 0.1, 1.50 and 1e3 are kept. */
+function isKept(token: string, isPortable: boolean): boolean {
+  const number = Number(token);
+  if (number > (isPortable ? Number.MAX_SAFE_INTEGER : Number.MAX_VALUE)) return false;
+  return String(number) === token || digitsOf(String(number)) === digitsOf(token);
+}
+
+/** Returns the significant digits, or undefined for zero. */
+const digitsOf = (token: string) => /[1-9](\d*[1-9])?/.exec(token.split(/e/i)[0]!.replace('.', ''))?.[0];
+
+function inexact(part: string, problem: string): InexactJson {
+  const start = part.slice(0, QUOTED_CHARS_MAX).replace(/[^ -~]/g, '?');
+  return new InexactJson(`"${start}${part.length > QUOTED_CHARS_MAX ? '...' : ''}" ${problem}`);
+}
