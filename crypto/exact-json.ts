@@ -16,8 +16,10 @@ const QUOTED_CHARS_MAX = 40;
 const BACKSLASH = 0x5c;
 const QUOTE = 0x22;
 
-/** Valid JSON that cannot be read exactly. The message names the number or the field, and the remedy. */
-export class InexactJson extends SyntaxError {}
+/** JSON that cannot be read or written exactly. The message names the number or the field, and the remedy. */
+export class InexactJson extends SyntaxError {
+  readonly code = 'json-inexact';
+}
 
 /**
  * Parses JSON as `JSON.parse` does. Every result of `JSON.stringify` passes.
@@ -32,6 +34,32 @@ export const parseExact = (text: string): unknown => parse(text, false);
  * @throws SyntaxError as `parseExact` does, and for a number beyond 2^53 - 1 or an unpaired surrogate
  */
 export const parsePortable = (text: string): unknown => parse(text, true);
+
+/**
+ * Returns JSON from which `parsePortable` reads the same value. A field that is undefined counts as absent.
+ *
+ * @throws SyntaxError for a part that JSON would change or drop, such as NaN, a bigint, a Date or a Map, and for a part
+ *   that `parsePortable` refuses
+ */
+export function stringifyPortable(value: unknown): string {
+  const text = JSON.stringify(value, function (this: Record<string, unknown>, name) {
+    // The second argument has passed through `toJSON` already.
+    const part = this[name];
+    if (isJson(part) || (part === undefined && !Array.isArray(this))) return part;
+    throw inexact(name, 'is no plain JSON value; write it as a string');
+  });
+  parsePortable(text);
+  return text;
+}
+
+/** True for an array, and for an object of no class. */
+export const isPlain = (value: object): boolean =>
+  Array.isArray(value) || (Object.getPrototypeOf(value) ?? Object.prototype) === Object.prototype;
+
+const isJson = (part: unknown): boolean =>
+  typeof part === 'object'
+    ? part === null || isPlain(part)
+    : typeof part === 'string' || typeof part === 'boolean' || Number.isFinite(part);
 
 function parse(text: string, isPortable: boolean): unknown {
   const value: unknown = JSON.parse(text);

@@ -9,6 +9,7 @@
 // The signature also covers the chain id, so it is invalid on any other chain.
 
 import { type Bytes, concat, toHex } from '../crypto/bytes.ts';
+import { stringifyPortable } from '../crypto/exact-json.ts';
 import { encodeUtf8 } from '../crypto/utf8.ts';
 import { domainTag, LayoutWriter } from '../protocol/base/layout.ts';
 import { SecretKey, signBytes } from './keypair.ts';
@@ -55,8 +56,9 @@ export class UserKey {
    * Returns a transaction. Each call returns another one, also for the same arguments.
    * Most programs call `ledger.as(user).send(body)` instead, which chooses the envelope.
    *
-   * @throws TypeError if the nonce or the expiry is no whole number from 0 on, or if `JSON.stringify` cannot encode the
-   *   body, for example because it holds a bigint
+   * @throws TypeError if the nonce or the expiry is no whole number from 0 on
+   * @throws SyntaxError with the code `json-inexact` if JSON would change the body [EXACT-1]. Examples are NaN, a
+   *   bigint, a Date, and a number beyond 2^53 - 1. Write those as strings.
    */
   sign(chainId: Bytes, body: Readonly<Record<string, unknown>>, envelope: Envelope): Bytes {
     const { nonce, expires = Date.now() + LIFETIME_MS, salt } = Object(envelope);
@@ -64,7 +66,7 @@ export class UserKey {
       throw new TypeError('sign(chainId, body, { nonce, expires }) needs whole numbers from 0 on');
     const fields = new LayoutWriter(BODY_AT - ENVELOPE_AT).u64(nonce).u64(expires);
     fields.bytes(salt ?? crypto.getRandomValues(new Uint8Array(SALT_BYTES)), SALT_BYTES);
-    const content = concat(fields.done(), encodeUtf8(JSON.stringify(body)));
+    const content = concat(fields.done(), encodeUtf8(stringifyPortable(body)));
     return concat(this.#secret.publicKey, signBytes(this.#secret, userSigningBytes(chainId, content)), content);
   }
 }

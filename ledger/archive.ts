@@ -26,7 +26,7 @@ const schema = `
 
 const queries = {
   putResults: 'INSERT OR REPLACE INTO results VALUES (?, ?, ?)',
-  results: 'SELECT codes FROM results WHERE height = ?',
+  results: 'SELECT first, codes FROM results WHERE height = ?',
   putRow: 'INSERT INTO outcomes VALUES (?, ?, ?)',
   row: 'SELECT * FROM outcomes WHERE first <= ? ORDER BY first DESC LIMIT 1',
   oldest: 'SELECT min(first) AS first FROM outcomes',
@@ -109,6 +109,15 @@ export class Archive {
   /** Returns a JSON list, with 0 or the code of the refusal for each transaction. */
   results(height: number): string | undefined {
     return this.#sql.results.all(height)[0]?.codes as string | undefined;
+  }
+
+  /**
+   * Returns the number of the last outcome before this block, or of the block's first if no earlier one is kept.
+   * Undefined if the block's results are not kept.
+   */
+  before(height: number): number | undefined {
+    const first = this.#sql.results.all(height)[0]?.first as number | undefined;
+    return first !== undefined && this.#lines(first - 1, first).length > 0 ? first - 1 : first;
   }
 
   /**

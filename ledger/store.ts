@@ -20,6 +20,7 @@ import { ClientError } from '../client/errors.ts';
 import { rangeIn } from '../client/ledger/list-page.ts';
 import { encodeRangeProof, frontierIn, LOG_KEY, NONCES, OWN_PATHS } from '../client/ledger/outcome-log.ts';
 import { type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
+import { decodeUtf8 } from '../crypto/exact-text.ts';
 import type {
   Answer,
   AppContext,
@@ -205,9 +206,12 @@ export class Store {
   query(path: string, data: Bytes): Answer | Refusal | Promise<Answer | Refusal> {
     const { map, archive } = this.parts;
     this.trim();
-    const text = Buffer.from(data).toString();
+    // [EXACT-1] A hash is the only data that is no text.
+    const isHash = path === OWN_PATHS.position || path === OWN_PATHS.outcome;
+    const text = isHash ? '' : decodeUtf8(data);
+    if (text === undefined) return { refused: 'malformed' };
     const answer = (value: string | undefined) => ({ value: value === undefined ? null : encoder.encode(value) });
-    const found = path === OWN_PATHS.position || path === OWN_PATHS.outcome ? archive.find(toHex(data)) : undefined;
+    const found = isHash ? archive.find(toHex(data)) : undefined;
     switch (path) {
       case 'state':
         return { ...answer(map.get(text)), proof: map.prove(text) };
@@ -227,6 +231,10 @@ export class Store {
         return /^\d{1,15}$/.test(text)
           ? this.#outcomes(Number(text), Number.POSITIVE_INFINITY)
           : { refused: 'malformed' };
+      case OWN_PATHS.blockOutcomes: {
+        const first = archive.before(Number(text) || 0);
+        return first === undefined ? { refused: 'unknown' } : this.#outcomes(first, Number.POSITIVE_INFINITY);
+      }
       case OWN_PATHS.outcome: {
         if (found === undefined) return { refused: 'unknown' };
         if (found.number !== undefined) return this.#outcomes(found.number, 1);

@@ -11,6 +11,7 @@ import type { BodyOf, Typed } from '../client/ledger/ledger-types.ts';
 import { type LedgerOutcome, NONCES } from '../client/ledger/outcome-log.ts';
 import { type ProvenOutcome, provenOutcome } from '../client/ledger/proven-outcome.ts';
 import type { Bytes } from '../crypto/bytes.ts';
+import { stringifyPortable } from '../crypto/exact-json.ts';
 import { LIFETIME_MS, type UserKey } from '../keys/user-key.ts';
 import type { TracedStep } from './application.ts';
 import type { Ledger } from './ledger.ts';
@@ -64,7 +65,7 @@ export class TestChain<L extends Tested = Ledger> {
     if (folder === undefined) process.once('exit', () => rmSync(folder!, { recursive: true, force: true }));
     folder ??= mkdtempSync(join(tmpdir(), 'synod-test-'));
     this.#ledger = ledger;
-    this.#settings = JSON.stringify(settings);
+    this.#settings = stringifyPortable(settings);
     const facts = { chainId: this.chainId, name: 'test', directory: mkdtempSync(join(folder, 'state-')) };
     ledger.open({ ...facts, settings: this.#settings, trace: (steps) => (this.#steps = steps) });
   }

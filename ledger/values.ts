@@ -3,6 +3,8 @@
 // would overflow the stack at a depth that differs between hosts. So each check here has a fixed limit, far below any
 // stack. `isLocalFault` recognises the errors that still depend on the host, which must never become a refusal.
 
+import { isPlain } from '../crypto/exact-json.ts';
+
 /**
  * Sizes count UTF-16 units, like `length`. A value's size is that of its JSON.
  * A transaction or timer that passes a limit is refused with a code that names it: `keyChars` gives `limit-key-chars`.
@@ -29,9 +31,6 @@ export const refusalFor = (limit: Limit): string => `limit-${limit.replace(/[A-Z
 
 export const TOO_LARGE = 'too large';
 export const TOO_DEEP = 'too deep';
-
-const isPlain = (value: object): boolean =>
-  Array.isArray(value) || (Object.getPrototypeOf(value) ?? Object.prototype) === Object.prototype;
 
 /**
  * Returns why JSON would change the value, or `TOO_LARGE` or `TOO_DEEP`. Null if it is valid.

@@ -7,6 +7,7 @@
 
 import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { type Bytes, concat } from '../../crypto/bytes.ts';
+import { InexactJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
 import { UserKey } from '../../keys/user-key.ts';
 import type { OrderedBlock, SampleContext } from '../../ledger/application.ts';
@@ -111,7 +112,13 @@ function signedNonsense(transaction: Bytes, chainId: Bytes, random: DrawBelow): 
   if ('refused' in signed || transaction.length > 2_000) return null;
   const names = Object.keys(signed.body);
   const odd = { [names[random(names.length)] ?? '']: random(6) === 0 ? undefined : JSON.parse(oddValue(random)) };
-  return sampleContext(chainId, random).sign(new UserKey(noise(32, random)), { ...signed.body, ...odd });
+  try {
+    return sampleContext(chainId, random).sign(new UserKey(noise(32, random)), { ...signed.body, ...odd });
+  } catch (error) {
+    // [EXACT-1] No ledger would get this body.
+    if (error instanceof InexactJson) return null;
+    throw error;
+  }
 }
 
 function mutated(bytes: Bytes, random: DrawBelow): Bytes {

@@ -4,12 +4,11 @@
 // (watched.ts), and names the first transaction, hook or timer whose writes or outcome differ. An application that
 // writes no trace gets no such description.
 
+import { envelopeIn } from '../../client/ledger/user-transaction.ts';
 import { visible, visibleBytes } from '../../crypto/exact-text.ts';
+import { BODY_AT } from '../../keys/user-key.ts';
 import type { OrderedBlock, TracedStep } from '../../ledger/application.ts';
 
-/** The body of a signed transaction begins here. */
-const SIGNATURE_END = 96;
-const OPENING_BRACE = 0x7b;
 const SHOWN_CHARS_MAX = 160;
 const shortened = (text: string): string => visibleBytes(Buffer.from(text), SHOWN_CHARS_MAX);
 
@@ -17,7 +16,7 @@ const shortened = (text: string): string => visibleBytes(Buffer.from(text), SHOW
 export function describeStep(name: TracedStep['name'], { transactions, indexes }: OrderedBlock): string {
   if (typeof name === 'string') return visible(name);
   const bytes = Buffer.from(transactions[name] ?? []);
-  const text = bytes.subarray(bytes[SIGNATURE_END] === OPENING_BRACE ? SIGNATURE_END : 0);
+  const text = bytes.subarray(envelopeIn(bytes) === null ? 0 : BODY_AT);
   return `transaction ${indexes?.[name] ?? name} (${visibleBytes(text, SHOWN_CHARS_MAX)})`;
 }
 

@@ -6,8 +6,10 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { Command } from 'commander';
 import { type Fate, LedgerClient, type Signer, UserKey } from '../../client/index.ts';
-import { describeOutcome, safeJson } from '../../client/proofs/words.ts';
+import { describeOutcome } from '../../client/proofs/words.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
+import { visibleJson } from '../../crypto/exact-text.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefault, networkCommand, readNetwork } from '../shared/network.ts';
@@ -107,18 +109,14 @@ async function send(text: string, options: OptionsOf<typeof defineSend>): Promis
   await report(await ledger.as({ id: user.id, sign }).send(body), options);
 }
 
-/** Parses a body. Refuses a number that JavaScript would round, because the user would sign another one. */
+/** [EXACT-1] Parses a body. Refuses one that parsing would change, because the user would sign another one. */
 function bodyOf(text: string): Record<string, unknown> {
   const example = `Give a JSON object in single quotes, such as '{"to":"bob","amount":5}'.`;
   if (!text.trimStart().startsWith('{')) throw usageError('the body is no JSON object', example);
-  const digitsOf = (number: string) => number.replace(/e.*|[-.]/gi, '').replace(/^0+|0+$/g, '');
-  for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|-?\d[\d.e+-]*/gi))
-    if (token[0] !== '"' && digitsOf(token) !== digitsOf(String(Number(token))))
-      throw usageError(`the number ${token} would be signed as ${Number(token)}`, 'Write it as a string.');
   try {
-    return JSON.parse(text);
-  } catch {
-    throw usageError('the body is not JSON', example);
+    return parsePortable(text) as Record<string, unknown>;
+  } catch (error) {
+    throw usageError(error instanceof InexactJson ? `in the body, ${error.message}` : 'the body is not JSON', example);
   }
 }
 
@@ -138,7 +136,7 @@ async function report(fate: Fate, options: Options): Promise<void> {
   const facts = { ...fate, bytes: toHex(fate.bytes), proof: undefined };
   const json = { ...facts, error: error && { code: error.code, action: error.action, message: error.message } };
   process.exitCode = EXITS[fate.status];
-  await writeLine(options.json ? safeJson(json) : describeFate(fate));
+  await writeLine(options.json ? visibleJson(json) : describeFate(fate));
   if (error !== undefined) note(error.message);
   if (!('proof' in fate)) return noteOpen(fate.bytes);
   try {
@@ -167,9 +165,9 @@ async function get(key: string, options: Options): Promise<void> {
   const { value, height, time } = found;
   saveProof(found, options);
   if (options.json || value !== undefined)
-    await writeLine(safeJson(options.json ? { key, value, height, time } : value));
+    await writeLine(visibleJson(options.json ? { key, value, height, time } : value));
   if (value !== undefined) return;
-  note(`${safeJson(key)} is proved to be absent at height ${height}`);
+  note(`${visibleJson(key)} is proved to be absent at height ${height}`);
   process.exitCode = EXIT.failure;
 }
 
@@ -177,11 +175,11 @@ async function list(prefix: string | undefined, options: OptionsOf<typeof define
   const { after, limit } = options;
   for await (const page of (await clientOf(options)).pages({ prefix, after, limit })) {
     const { entries, next, height, time } = page;
-    if (options.json) await writeLine(safeJson({ entries, next, height, time }));
-    else for (const [key, value] of entries) await writeLine(`${safeJson(key)} ${safeJson(value)}`);
+    if (options.json) await writeLine(visibleJson({ entries, next, height, time }));
+    else for (const [key, value] of entries) await writeLine(`${visibleJson(key)} ${visibleJson(value)}`);
     saveProof(page, options);
     // A proof covers one page.
     if (next !== null && (limit !== undefined || options.proof !== undefined))
-      return note(`this is one page, and the list goes on: give --after ${safeJson(next)}`);
+      return note(`this is one page, and the list goes on: give --after ${visibleJson(next)}`);
   }
 }

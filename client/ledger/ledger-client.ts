@@ -19,7 +19,7 @@ import { NONCES, OWN_PATHS } from './outcome-log.ts';
 import { type OutcomesRequest, streamOutcomes } from './outcome-stream.ts';
 import { listIn, listQuestion, type ProvenList } from './proven-list.ts';
 import { hashOfTransaction, outcomeOf, outcomesIn, type ProvenOutcome } from './proven-outcome.ts';
-import { type ProvenValue, valueIn } from './proven-value.ts';
+import { keyQuestion, type ProvenValue, valueIn } from './proven-value.ts';
 import { Journal, type JournalStorage, Sender, type SenderParts, type Signer } from './sender.ts';
 import type { TransactionReader } from './user-transaction.ts';
 
@@ -188,7 +188,7 @@ export class LedgerClient<L = unknown> {
     key: Key,
     options: ReadOptions = {},
   ): Promise<WithProof<ProvenValue<StoredAt<L, Key, NoInfer<Value>>>>> {
-    const ask = (signal: AbortSignal) => this.#ask('state', encoder.encode(key), options, signal);
+    const ask = (signal: AbortSignal) => this.#ask('state', keyQuestion(key), options, signal);
     const { state, file } = await this.#patiently(ask);
     return { ...valueIn<never>(state, key), proof: JSON.stringify(file) };
   }

@@ -13,6 +13,7 @@
 // leaves of the first three. a/1 lies before the range and c/1 beyond it, so b/1 and b/2 are the whole list.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
+import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { compareKeys, leafOf, SENTINEL, textHash, verifyLeaves } from './merkle-map.ts';
 
 /** A page ends after `limit` entries, or earlier if its entries would pass `bytes`. Its first entry may be larger. */
@@ -63,7 +64,7 @@ export function flawIn(range: object, limitMax: number = LIST_LIMITS.entries): {
 /** Returns the range in the data of the query `synod/list`, or null. */
 export function rangeIn(data: Bytes): ListRange | null {
   try {
-    const range = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(data));
+    const range = JSON.parse(decodeUtf8(data) ?? '');
     return typeof range === 'object' && flawIn(range) === null ? range : null;
   } catch {
     return null;

@@ -22,6 +22,8 @@ export const OWN_PATHS = {
   outcome: 'synod/outcome',
   /** The data is a number in decimal. The value has a line for each outcome from that number on, up to a limit. */
   outcomes: 'synod/outcomes',
+  /** The data is a height in decimal. Answers as `outcomes` does, from the last outcome before that block on. */
+  blockOutcomes: 'synod/block-outcomes',
   /**
    * The data is a transaction's expiry, nonce and signer, with a space between them.
    * The value is the outcome that has used this nonce, if the node has it; and else the signer's next nonce.

@@ -2,6 +2,9 @@
 // A quorum certifies the application hash (certified-state.ts), and a Merkle proof leads from the value to that hash.
 // The verifier names the key itself, and never takes it from the file. So a proof about another key does not pass.
 
+import { parseExact } from '../../crypto/exact-json.ts';
+import { decodeUtf8 } from '../../crypto/exact-text.ts';
+import { encodeUtf8, isWellFormed } from '../../crypto/utf8.ts';
 import { ClientError } from '../errors.ts';
 import {
   type CertifiedQuery,
@@ -42,7 +45,7 @@ export function fetchValueProof({ key, ...request }: ValueRequest): Promise<stri
   return certifiedQuery({
     ...request,
     path: 'state',
-    data: new TextEncoder().encode(key),
+    data: keyQuestion(key),
     check: (state) => isProved(state, key),
   });
 }
@@ -66,7 +69,22 @@ export function valueIn<Value>(state: CertifiedState, key: string): ProvenValue<
   if (!isProved(state, key)) throw new ClientError('value-unproven', { key });
   const { unverified, ...facts } = state;
   const { value } = unverified;
-  return { ...facts, value: value === null ? undefined : JSON.parse(new TextDecoder().decode(value)) };
+  return { ...facts, value: value === null ? undefined : (exactValue(value, key) as Value) };
+}
+
+/** [EXACT-1] An application that is no `Ledger` may store JSON that `JSON.parse` would change. */
+function exactValue(bytes: Uint8Array, key: string): unknown {
+  try {
+    return parseExact(decodeUtf8(bytes) ?? '');
+  } catch (error) {
+    throw new ClientError('value-unproven', { key, because: Object(error).message });
+  }
+}
+
+/** [EXACT-1] Returns the data of the query `state`. @throws ClientError `option-invalid` if the key has no UTF-8 form */
+export function keyQuestion(key: string): Uint8Array {
+  if (typeof key === 'string' && isWellFormed(key)) return encodeUtf8(key);
+  throw new ClientError('option-invalid', { option: 'key', need: 'a string without unpaired surrogates' });
 }
 
 const isProved = ({ hash, unverified }: CertifiedState, key: string): boolean =>

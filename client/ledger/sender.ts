@@ -23,6 +23,7 @@
 // `resume`, which submits the same bytes again, and gets their proved fate. Another click with `order-7` gets it too.
 
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
+import { stringifyPortable } from '../../crypto/exact-json.ts';
 import { LIFETIME_MS } from '../../keys/user-key.ts';
 import { ClientError } from '../errors.ts';
 import { refuseUnknown } from '../options.ts';
@@ -188,7 +189,7 @@ export class Sender<L = unknown> {
     if (!Number.isInteger(lifetimeMs) || lifetimeMs < LIFETIME_RANGE.min || lifetimeMs > LIFETIME_RANGE.max)
       throw new ClientError('option-invalid', { option: 'lifetimeMs', ...LIFETIME_RANGE });
     // A copy, because the caller may change the object while this call waits.
-    const intent = { id, body: JSON.parse(JSON.stringify(body)), lifetimeMs, isNamed: options.id !== undefined };
+    const intent = { id, body: copyOf(body), lifetimeMs, isNamed: options.id !== undefined };
     return (await this.#journal.inTurn(this.#user.id, () => this.#pursue(intent))) as never;
   }
 
@@ -288,4 +289,13 @@ interface Intent {
   readonly lifetimeMs?: number;
   /** True if the caller has chosen the id. */
   readonly isNamed?: boolean;
+}
+
+/** [EXACT-1] @throws ClientError `option-invalid` if JSON would change the body */
+function copyOf(body: unknown) {
+  try {
+    return JSON.parse(stringifyPortable(body));
+  } catch (error) {
+    throw new ClientError('option-invalid', { option: 'body', because: Object(error).message });
+  }
 }

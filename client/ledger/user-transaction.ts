@@ -4,6 +4,8 @@
 // crypto/rule.ts, which gives the same answer on every platform.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { parsePortable } from '../../crypto/exact-json.ts';
+import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import { BODY_AT, ENVELOPE_AT, userSigningBytes } from '../../keys/user-key.ts';
 import { LayoutReader } from '../../protocol/base/layout.ts';
@@ -23,8 +25,6 @@ export interface Signed {
 /** Returns what a transaction says, or a refusal. `readSigned` is the reader of a `UserKey`'s transactions. */
 export type TransactionReader = (transaction: Bytes, chainId: Bytes) => Signed | Refusal;
 
-const decoder = new TextDecoder('utf-8', { fatal: true });
-
 /** Returns the signer, the nonce and the expiry, without a check of the signature. Null for another layout. */
 export function envelopeIn(transaction: Bytes): Omit<Signed, 'body'> | null {
   // Only an object begins with a brace.
@@ -36,6 +36,7 @@ export function envelopeIn(transaction: Bytes): Omit<Signed, 'body'> | null {
 
 /**
  * [MAP-3] Returns the signer, the nonce, the expiry and the body; or the refusal `bad-signature` or `malformed`.
+ * [EXACT-1] A body is malformed if it repeats a name, or has a number that JavaScript would round.
  * Never throws. Anybody can submit a transaction again, so the ledger must refuse repeats.
  */
 export function readSigned(transaction: Bytes, chainId: Bytes): Signed | Refusal {
@@ -45,7 +46,7 @@ export function readSigned(transaction: Bytes, chainId: Bytes): Signed | Refusal
   if (!native.verify(transaction.subarray(0, 32), signed, transaction.subarray(32, ENVELOPE_AT)))
     return { refused: 'bad-signature' };
   try {
-    return { ...envelope, body: JSON.parse(decoder.decode(transaction.subarray(BODY_AT))) };
+    return { ...envelope, body: parsePortable(decodeUtf8(transaction.subarray(BODY_AT)) ?? '') as Signed['body'] };
   } catch {
     return { refused: 'malformed' };
   }

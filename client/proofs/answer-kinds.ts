@@ -8,7 +8,7 @@
 // To add a kind, write a function like `valueFacts`, and give it a line in `answerFacts`. Every tool then accepts it.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { visibleJson } from '../../crypto/exact-text.ts';
+import { decodeUtf8, visibleJson } from '../../crypto/exact-text.ts';
 import { BODY_AT } from '../../keys/user-key.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { ClientError } from '../errors.ts';
@@ -40,7 +40,7 @@ export async function answerFacts({ path, data }: CertifiedAnswer, genesis: Gene
   if (path === OWN_PATHS.list || 'entries' in JSON.parse(answer.text)) return listFacts(data, answer);
   if (genesis.initial.app?.name === 'evm') return accountFacts(answer);
   if (path === OWN_PATHS.outcome || path === OWN_PATHS.outcomes) return outcomeFacts(answer);
-  if (path === 'state') return valueFacts(new TextDecoder().decode(bytesOf(data)), answer);
+  if (path === 'state') return valueFacts(decodeUtf8(bytesOf(data)) ?? '', answer);
   return stateFacts(answer);
 }
 
@@ -79,7 +79,7 @@ function fateFacts({ text, document, known }: Answer) {
   const { bytes, proof, ...fate } = verifyFateProof(text, document, undefined, known);
   const { signer, nonce, expires } = envelopeIn(bytes)!;
   // As text, because parsing could round a number.
-  const body = new TextDecoder().decode(bytes.subarray(BODY_AT));
+  const body = decodeUtf8(bytes.subarray(BODY_AT));
   const verdict =
     fate.status === 'never'
       ? `was not applied, and never will be: ${NEVER_WORDS[fate.reason]},`

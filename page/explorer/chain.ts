@@ -25,6 +25,8 @@ import { EpochChain } from '../../protocol/verify/verify.ts';
 import { epochNeeded, receiptSchema } from '../../protocol/verify/verify-receipt.ts';
 import { ask, currentToken } from '../console/source.ts';
 
+export const ANSWER_MS = 8_000;
+
 /** An answer that no honest server gives. */
 export class NotProved extends Error {
   readonly code: string;
@@ -65,6 +67,7 @@ export class ExploredChain {
   readonly genesis: Genesis;
   readonly ledger: LedgerClient;
   readonly epochs: EpochChain;
+  readonly node = { url: new URL('.', location.href).href, token: currentToken() };
 
   static async open(trusted: Trusted): Promise<ExploredChain> {
     return new ExploredChain(trusted.document ?? (await bytesAt('v1/genesis')), trusted);
@@ -73,8 +76,7 @@ export class ExploredChain {
   private constructor(document: Bytes, { recoveries: accepted }: Trusted) {
     const recoveries = accepted.map((hash) => asHash(bytesOf(hash)));
     this.genesis = { ...proved(parseGenesis(crypto, document, new TextDecoder().decode(document))), recoveries };
-    const node = { url: new URL('.', location.href).href, token: currentToken(), timeoutMs: 8_000 };
-    this.ledger = new LedgerClient({ ...node, genesis: document, recoveries });
+    this.ledger = new LedgerClient({ ...this.node, timeoutMs: ANSWER_MS, genesis: document, recoveries });
     this.epochs = this.ledger.epochs;
   }
 

@@ -15,8 +15,8 @@
 // Example: for `#explorer/block/7`, the explorer verifies the epoch proofs, then the certificate that covers block 7,
 // then the block's body against its header. If the server has changed one transaction, the page says "Not proved".
 //
-// chain.ts fetches and verifies, pages.tsx has one function for each kind of page, and parts.tsx has their shared
-// parts.
+// chain.ts and outcomes.ts fetch and verify, pages.tsx has one function for each kind of page, and parts.tsx has their
+// shared parts.
 
 import { visible } from '../../crypto/exact-text.ts';
 import './explorer.css';
@@ -61,7 +61,7 @@ export function Explorer() {
           }}
         >
           <label class="soft small">
-            Search for a block's height, a transaction's SHA-256, a key of the state, or "epoch 2"
+            Search for a block's height, a transaction's SHA-256, a key of the state, "list PREFIX" or "epoch 2"
             <input name="text" class="digest mono" autocomplete="off" spellcheck={false} required />
           </label>
           <button type="submit" class="solid">
@@ -86,7 +86,7 @@ async function load() {
   return page(chain, decodeURIComponent(name));
 }
 
-const LIES = ['value-unproven', 'outcome-unproven', 'epoch-fork'];
+const LIES = ['value-unproven', 'list-unproven', 'outcome-unproven', 'epoch-fork'];
 
 function failureTitle(wantsToken: boolean, isFalse: boolean): string {
   if (wantsToken) return 'This node needs a token';

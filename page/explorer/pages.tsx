@@ -1,20 +1,22 @@
-// The pages of the explorer: the latest blocks, a block, a transaction, a key of the state, an epoch, and evidence
-// (proof of equivocation). Each is a function that fetches and verifies, and then returns what to show. index.tsx
-// chooses one by the address, and shows any error that it throws.
+// The pages of the explorer: the latest blocks, a block, a transaction, an outcome, a key of the state, a list of keys,
+// an epoch, and evidence (proof of equivocation). Each is a function that fetches and verifies, and then returns what
+// to show. index.tsx chooses one by the address, and shows any error that it throws.
 //
 // A fact from chain.ts or the ledger client goes into `Proved`. Anything that only the node says is marked as its
 // claim. The node may point to where a transaction is, but the page then checks that the proved block holds that very
 // hash.
 
 import type { ComponentChildren } from 'preact';
-import { useState } from 'preact/hooks';
+import { useMemo, useState } from 'preact/hooks';
 import * as z from 'zod';
+import type { ProvenOutcome } from '../../client/ledger/proven-outcome.ts';
 import { readSigned } from '../../client/ledger/user-transaction.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { describeOffence } from '../../client/proofs/offences.ts';
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
-import { visible, visibleBytes } from '../../crypto/exact-text.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
+import { visible, visibleBytes, visibleJson } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
+import { isWellFormed } from '../../crypto/utf8.ts';
 import { describeChange } from '../../inspect/why/change.ts';
 import { BODY_AT } from '../../keys/user-key.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
@@ -22,6 +24,7 @@ import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeControl, decodeEpochProof } from '../../protocol/verify/verify.ts';
 import { capital, count, explorerAddress, list, sentence } from '../format.ts';
 import { type ExploredChain, jsonAt, NotProved, type ProvedBlock } from './chain.ts';
+import { type Execution, executionOf, fateAt, outcomeNumbered } from './outcomes.ts';
 import { BytesView, Claimed, dateOf, Facts, Hex, Json, Proved, Save, To } from './parts.tsx';
 
 export interface ExplorerPage {
@@ -134,21 +137,59 @@ async function block(chain: ExploredChain, name: string): Promise<ExplorerPage> 
       </>
     ),
   };
+  const [results, executed] = await Promise.all([resultsAt(header.height), executionOf(chain, found)]);
   const body = (
     <>
       <Proved title="Block" trust={trust}>
         <Facts of={facts} />
         <Save name={`block-${header.height}.chain`} label="Save the proof" make={() => chain.chainFile(found)} />
       </Proved>
+      {executed !== null && executed.steps.length > 0 && (
+        <Proved title="Hook and timers" trust={executed.steps[0]!.trust}>
+          <ul class="rows">
+            {executed.steps.map((step) => (
+              <li key={step.number}>
+                <To page="outcome" name={step.number}>
+                  Outcome {step.number}
+                </To>
+                <span class="line">{subjectOf(step)}</span>
+                <span class="small">{statusOf(step)}</span>
+              </li>
+            ))}
+          </ul>
+          {executed.places === null && <p class="soft small">The node does not prove that this list is complete.</p>}
+        </Proved>
+      )}
       <Proved title={count(header.transactionCount, 'transaction')} trust={trust}>
-        <Transactions block={found} results={await resultsAt(header.height)} />
+        <Transactions block={found} claims={results} places={executed?.places} />
       </Proved>
     </>
   );
   return { title: `Block ${header.height}`, body };
 }
 
-function Transactions({ block: { header, transactions }, results }: { block: ProvedBlock; results: string[] }) {
+const statusOf = ({ refused }: ProvenOutcome) => (refused === undefined ? 'applied' : `refused: ${visible(refused)}`);
+const subjectOf = ({ timer }: ProvenOutcome) =>
+  timer === undefined ? "The block's hook" : `The timer ${visibleJson(timer)}`;
+
+interface TransactionsProps {
+  readonly block: ProvedBlock;
+  readonly claims: string[];
+  readonly places: Execution['places'] | undefined;
+}
+
+/** Leaves out the start of a transaction only if that start is a valid signature with its envelope. */
+function Preview({ bytes, chainId }: { bytes: Bytes; chainId: Bytes }) {
+  const signed = useMemo(() => readSigned(bytes, chainId), [bytes]);
+  return (
+    <span class="mono line">
+      {'signer' in signed && <span class="signer soft small">{signed.signer.slice(0, 8)}… signs </span>}
+      {visibleBytes(bytes.subarray('signer' in signed ? BODY_AT : 0), PREVIEW_BYTES)}
+    </span>
+  );
+}
+
+function Transactions({ block: { header, transactions }, claims, places }: TransactionsProps) {
   const [shown, setShown] = useState(ROWS);
   return (
     <>
@@ -158,8 +199,13 @@ function Transactions({ block: { header, transactions }, results }: { block: Pro
             <To page="transaction" name={`${header.height}/${index}`}>
               Number {index}
             </To>
-            <span class="mono line">{visibleBytes(bytes, PREVIEW_BYTES)}</span>
-            {results[index] && <span class="claim stamp small">the node claims: {results[index]}</span>}
+            <Preview bytes={bytes} chainId={header.chainId} />
+            {places && (
+              <span class="small">{places.has(index) ? statusOf(places.get(index)!) : 'no outcome here'}</span>
+            )}
+            {claims[index] && !places?.has(index) && (
+              <span class="claim stamp small">the node claims: {claims[index]}</span>
+            )}
           </li>
         ))}
       </ul>
@@ -204,12 +250,14 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
     'SHA-256': <span class="mono">{hashOf(bytes)}</span>,
     'Submitted by': <Hex of={bundle.client} />,
     'Signed by': 'signer' in signed && <span class="mono">{signed.signer}</span>,
+    Nonce: 'signer' in signed && signed.nonce,
+    Expires: 'signer' in signed && dateOf(signed.expires),
     'Signed body': 'signer' in signed && <BytesView of={bytes.subarray(BODY_AT)} />,
     [count(bytes.length, 'byte')]: <BytesView of={bytes} />,
   };
   const body = (
     <>
-      {await outcomeOf(chain, bytes, header.height, at)}
+      {await fateSheet(chain, found, at)}
       <Proved title="Order" trust={chain.epochs.trustUpTo(header.epoch)}>
         <Facts of={facts} />
         <Save name={`${header.height}-${at}.receipt`} label="Save the receipt" make={() => chain.receipt(found, at)} />
@@ -219,29 +267,74 @@ async function transaction(chain: ExploredChain, name: string): Promise<Explorer
   return { title: `Transaction ${hashOf(bytes).slice(0, 8)}`, body };
 }
 
-async function outcomeOf({ ledger }: ExploredChain, bytes: Bytes, height: number, index: number) {
-  const outcome = await ledger.outcome(bytes, { height }).catch((error: Error & { code?: string }) => error);
-  if (outcome instanceof Error) {
-    const claim = (await resultsAt(height))[index];
-    if (outcome.code === 'outcome-unproven') throw new NotProved(outcome.code);
+const NEVER = {
+  'nonce-taken': 'Another transaction of this signer has used its nonce.',
+  expired: 'It has expired, and its nonce was not used until then.',
+};
+
+/** [EXP-2] Shows the fate of a transaction's bytes, and whether it is the copy at this index that had the effect. */
+async function fateSheet(chain: ExploredChain, block: ProvedBlock, index: number) {
+  const { header, transactions } = block;
+  const { bytes } = transactions[index]!;
+  const fate = await fateAt(chain, bytes, header.height);
+  const save = (proof: string) => (
+    <Save name={`${hashOf(bytes).slice(0, 8)}.fate`} label="Save the proof" make={() => proof} />
+  );
+  if (fate === null || !('proof' in fate)) {
+    const claim = (await resultsAt(header.height))[index];
     return (
       <Claimed title="Outcome">
         <p class="value">{claim ? capital(claim) : 'Unknown'}</p>
         <p class="soft">
-          No outcome is proved. The same bytes may have had an effect in another place, or may have one later.
+          {fate?.status === 'pruned'
+            ? 'Its nonce is used, but the node says that it has pruned the outcome. Ask a node with more history.'
+            : 'No outcome is proved. The same bytes may have had an effect in another place, or may have one later.'}
+          {fate?.status === 'unknown' && ` The transaction expires at ${dateOf(fate.until)}.`}
         </p>
       </Claimed>
     );
   }
-  const { refused, value, events, trust, proof } = outcome;
+  if (fate.status === 'never')
+    return (
+      <Proved title="Outcome" trust={fate.trust}>
+        <p class="value">Never applied</p>
+        <p>{NEVER[fate.reason]} It has had no effect, and never will.</p>
+        {save(fate.proof)}
+      </Proved>
+    );
+  const isThisBlock = fate.height === header.height;
+  const isAlone = transactions.filter((each) => equalBytes(each.bytes, bytes)).length === 1;
+  const places = isThisBlock && !isAlone ? (await executionOf(chain, block))?.places : null;
+  if (isThisBlock && (isAlone || places?.has(index))) return <Outcome of={fate}>{save(fate.proof)}</Outcome>;
+  const original = [...(places ?? [])].find(([, { number }]) => number === fate.number)?.[0];
+  return (
+    <Proved title="Outcome" trust={fate.trust}>
+      <p class="value">{isThisBlock && !places ? 'One of several copies' : 'A copy, which had no effect'}</p>
+      <p>
+        These bytes were executed only once, in{' '}
+        <To page="block" name={fate.height}>
+          block {fate.height}
+        </To>
+        {original !== undefined && ` as number ${original}`}.{' '}
+        <To page="outcome" name={fate.number}>
+          See that outcome
+        </To>
+        .
+      </p>
+    </Proved>
+  );
+}
+
+function Outcome({ of, children }: { of: ProvenOutcome; children: ComponentChildren }) {
+  const { height, transaction, value, events, trust } = of;
   const facts = {
+    Of: transaction === undefined ? subjectOf(of) : <span class="mono">{transaction}</span>,
     Executed: (
       <>
         in{' '}
-        <To page="block" name={outcome.height}>
-          block {outcome.height}
+        <To page="block" name={height}>
+          block {height}
         </To>
-        {outcome.height !== height && `; the copy in block ${height} had no effect`}
       </>
     ),
     Value: value !== undefined && <Json of={value} />,
@@ -249,31 +342,87 @@ async function outcomeOf({ ledger }: ExploredChain, bytes: Bytes, height: number
   };
   return (
     <Proved title="Outcome" trust={trust}>
-      <p class="value">{refused === undefined ? 'Applied' : `Refused: ${refused}`}</p>
+      <p class="value">{capital(statusOf(of))}</p>
       <Facts of={facts} />
-      <Save name={`${hashOf(bytes).slice(0, 8)}.outcome`} label="Save the proof" make={() => proof} />
+      {children}
     </Proved>
   );
 }
 
+/** The name is a number in the log of outcomes. The outcome may be that of a transaction, a timer or the hook. */
+async function outcome(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const { found, proof } = await outcomeNumbered(chain, Number(name));
+  const body = (
+    <Outcome of={found}>
+      <Save name={`${found.number}.outcomes`} label="Save the proof" make={() => proof} />
+    </Outcome>
+  );
+  return { title: `Outcome ${found.number}`, body };
+}
+
+/** [EXP-3] The name is PREFIX, or for a later page the JSON `[prefix, after]`. */
+const listPage =
+  (isLater: boolean) =>
+  async ({ ledger }: ExploredChain, name: string): Promise<ExplorerPage> => {
+    const [prefix, after]: [string, string?] = isLater ? JSON.parse(name) : [name];
+    const { entries, next, trust, proof, ...state } = await ledger.list({ prefix, after });
+    const facts = {
+      Prefix: <span class="mono">{visibleJson(prefix)}</span>,
+      After: after !== undefined && <span class="mono">{visibleJson(after)}</span>,
+      'As of': <AsOf {...state} />,
+    };
+    const body = (
+      <Proved title={count(entries.length, 'key')} trust={trust}>
+        <Facts of={facts} />
+        <ul class="rows entries">
+          {entries.map(([key, value]) => (
+            <li key={key}>
+              <span class="mono">
+                {isWellFormed(key) ? (
+                  <To page="key" name={key}>
+                    {visible(key)}
+                  </To>
+                ) : (
+                  visible(key)
+                )}
+              </span>
+              <span class="mono line">{visibleJson(value)}</span>
+            </li>
+          ))}
+        </ul>
+        <p>
+          {next === null ? 'No key is missing here, and no more follow.' : 'No key is missing here, and more follow. '}
+          {next !== null && (
+            <To page="list-after" name={JSON.stringify([prefix, next])}>
+              Next page
+            </To>
+          )}
+        </p>
+        <Save name="list.proof" label="Save the proof" make={() => proof} />
+      </Proved>
+    );
+    return { title: 'A list of keys', body };
+  };
+
+function AsOf({ height, time }: { height: number; time: number }) {
+  if (height === 0) return <>the first state</>;
+  return (
+    <>
+      <To page="block" name={height}>
+        block {height}
+      </To>
+      , {dateOf(time)}
+    </>
+  );
+}
+
 async function key({ ledger }: ExploredChain, name: string): Promise<ExplorerPage> {
-  const { value, height, trust, proof } = await ledger.value(name);
+  const { value, trust, proof, ...state } = await ledger.value(name);
   const facts = {
     Key: <span class="mono">{visible(name)}</span>,
     Value:
       value === undefined ? 'The key is absent.' : <BytesView of={new TextEncoder().encode(JSON.stringify(value))} />,
-    'As of': (
-      <>
-        {height === 0 ? (
-          'the first state'
-        ) : (
-          <To page="block" name={height}>
-            block {height}
-          </To>
-        )}
-        ; nothing proves that this is the latest
-      </>
-    ),
+    'As of': <AsOf {...state} />,
   };
   const body = (
     <Proved title="State" trust={trust}>
@@ -355,14 +504,26 @@ async function evidence(chain: ExploredChain, id: string): Promise<ExplorerPage>
   return { title: 'Evidence', body };
 }
 
-export const pages = new Map(Object.entries({ blocks, block, transaction, key, epoch, evidence }));
+export const pages = new Map(
+  Object.entries({
+    blocks,
+    block,
+    transaction,
+    outcome,
+    key,
+    epoch,
+    evidence,
+    list: listPage(false),
+    'list-after': listPage(true),
+  }),
+);
 
 /**
  * Returns the address of the page that a search means.
  * A hash may also be a key, so the node's claim decides between those.
  */
 export async function searched(text: string): Promise<string> {
-  const [, page, name] = /^(block|transaction|key|epoch|evidence) (.*)$/s.exec(text) ?? [];
+  const [, page, name] = /^(block|transaction|outcome|key|list|epoch|evidence) (.*)$/s.exec(text) ?? [];
   if (page !== undefined) return explorerAddress(page, name!);
   const term = text.trim().toLowerCase();
   if (/^\d{1,15}(\/\d+)?$/.test(term)) return explorerAddress(term.includes('/') ? 'transaction' : 'block', term);

@@ -11,7 +11,11 @@ import { decodeUtf8, visible, visibleJson } from '../../crypto/exact-text.ts';
 import type { Trust } from '../../protocol/base/modes.ts';
 import { explorerAddress } from '../format.ts';
 
-export const dateOf = (time: number): string => new Date(time).toLocaleString('en-GB', { timeZoneName: 'short' });
+/** A user may sign an expiry that is beyond the range of `Date`. */
+export const dateOf = (time: number): string =>
+  Number.isNaN(new Date(time).getTime())
+    ? `${time} ms after 1970`
+    : new Date(time).toLocaleString('en-GB', { timeZoneName: 'short' });
 
 export function To({ page, name, children }: { page: string; name: string | number; children?: ComponentChildren }) {
   return <a href={explorerAddress(page, name)}>{children ?? name}</a>;

@@ -105,7 +105,8 @@ t.test("[MAP-3] a user's signature covers every byte and the chain", async (t) =
   t.same(readSigned(transaction, chainId), { signer: alice.id, nonce: 3, expires: 7, body: { a: 1 } });
   t.ok([...flips(transaction), Uint8Array.of(1)].every((bytes) => 'refused' in readSigned(bytes, chainId)));
   t.same(readSigned(transaction, new Uint8Array(32)), { refused: 'bad-signature' });
-  t.same(readSigned(alice.sign(chainId, { toJSON: () => null }, { nonce: 0 }), chainId), { refused: 'malformed' });
+  t.same(readSigned(alice.sign(chainId, [] as never, { nonce: 0 }), chainId), { refused: 'malformed' });
+  t.throws(() => alice.sign(chainId, { toJSON: () => null }, { nonce: 0 }), { code: 'json-inexact' });
 });
 
 t.test('accounts: no repeat, overdraft, odd amount or payment to oneself makes money', async (t) => {

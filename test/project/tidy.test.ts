@@ -99,6 +99,29 @@ t.test('[OPS-11] folders are filled in one way', async (t) => {
     t.equal(otherWays({ path: 'cli/a.ts', text }).length, 1, text);
 });
 
+t.test('[EXACT-1] no entrance or display has a lossy decoder of its own', async (t) => {
+  /** Each of these files may decode leniently, for the reason given. Other files use crypto/exact-text.ts. */
+  const allowed: Readonly<Record<string, string>> = {
+    'crypto/exact-text.ts': 'it is strict',
+    'keys/text-file.ts': 'free text with U+FFFD is refused by its callers',
+    'client/connect.ts': 'a key file is ASCII',
+    'client/ledger/ask-node.ts': 'the proved parts of an answer are hex',
+    'client/proofs/verify-proof.ts': 'the proved parts of a file are hex or base64',
+    'client/ledger/list-page.ts': 'the decoded text is hashed',
+    'client/ledger/outcome-log.ts': 'the decoded text is hashed',
+    'ledger/store.ts': 'the decoded text is hashed',
+    'inspect/reports/self-report.ts': 'it reads diagnostics',
+    'cli/shared/cluster.ts': 'it reads the log of a replica',
+    'cli/shared/passphrase.ts': 'a passphrase with U+FFFD is refused',
+    'drivers/evm/geth.ts': 'the answers of geth are hex',
+  };
+  // The schema of a genesis document allows only ASCII.
+  const isLossy = (line: string) =>
+    /new TextDecoder\(|from 'node:readline'/.test(line) && !/^\s*(\*|\/\/)|parseGenesis\(/.test(line);
+  const lossy = sources.filter(({ folder, text }) => folder !== 'bench' && text.split('\n').some(isLossy));
+  t.strictSame(lossy.map(({ path }) => path).sort(), Object.keys(allowed).sort());
+});
+
 t.test('no test is left out', async (t) => {
   // The one exception: promtool is no npm package, and .ci/run fetches it.
   const checked = tests.filter(({ path }) => path !== 'test/support/hosts/promtool.ts');

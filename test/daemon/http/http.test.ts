@@ -848,7 +848,13 @@ t.test(
 
 t.test('[AUTH-4] HTTP: a flood of idempotency keys displaces only those of its own token', async (t) => {
   const keys = new IdempotencyKeys();
-  const jobOf = (end: Job['committed']): Job => ({ transactions: [], accepted: end, committed: end, position: null, isNamed: false });
+  const jobOf = (end: Job['committed']): Job => ({
+    transactions: [],
+    accepted: end,
+    committed: end,
+    position: null,
+    isNamed: false,
+  });
   const waiting = jobOf(new Promise(() => {}));
   const job = jobOf(
     Promise.resolve({

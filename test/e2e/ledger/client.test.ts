@@ -125,7 +125,7 @@ t.test('a user of a ledger', async (t) => {
     t.match(proof, { code: 0, stdout: /applied/ });
     t.match(JSON.parse(again.stdout), { status: 'applied', signer: id });
     t.match(refused, { code: 1, stdout: /^refused "not-yours"/ });
-    t.match(rounded, { code: 2, stderr: /would be signed as/ });
+    t.match(rounded, { code: 2, stderr: /is too large or too precise; write it as a string/ });
     t.match(never, { code: 7, stdout: /nonce-taken/ });
     t.match(unknown, { code: 8, stderr: /synod ledger fate [0-9a-f]+/ });
     t.has(value, { code: 0, stdout: `"${id}"\n` });

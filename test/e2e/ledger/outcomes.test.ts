@@ -275,11 +275,11 @@ t.test('outcomes', async (t) => {
     await signIn(url);
     await inspect('home');
     await search(String(height));
-    await sheet('3 transactions', /the node claims: refused: no-funds/);
+    await sheet('3 transactions', /Proved.*refused: no-funds.*no outcome here.*the node claims: refused: nonce-used/);
     await inspect('block');
     await saved('Block', new RegExp(`blocks ${height} to`));
     await page.getByRole('link', { name: 'Number 2' }).click();
-    await sheet('Outcome', /Proved.*Applied.*the copy in block \d+ had no effect/);
+    await sheet('Outcome', /Proved.*A copy, which had no effect.*only once, in block \d+/);
     await inspect('copy');
     await saved('Order', /is number 2 in block/);
     await page.emulateMedia({ colorScheme: 'dark' });
