@@ -50,7 +50,7 @@ import { bytesIn, type Database, statementsOf } from './sqlite.ts';
 
 /** These bound the work of a start, and of one write of the tables. */
 const JOURNAL = { rows: 1_024, chars: 4 << 20, entriesAndPages: 16_384 };
-const CACHE_BYTES_MAX = 20 << 20;
+const CACHE_BYTES_MAX = 16 << 20;
 /** The memory of an entry or a page, without its content. */
 const OVERHEAD_BYTES = 600;
 /** A load sorts the leaves by the first byte of their paths. Each part has this many row numbers. */

@@ -11,7 +11,8 @@ export type Matched =
   | { readonly route: Route; readonly path: ReadonlyMap<string, string>; readonly search: string }
   | { readonly problem: Problem /** The allowed methods, if the path exists. */; readonly allow: string | null };
 
-const urlCharsMax = 2048;
+/** The question for a page of a list may hold two keys of the greatest length, in hex. */
+const urlCharsMax = 7_168;
 
 export function matchRoute(routes: readonly Route[], method: string, url: string): Matched {
   if (url.length > urlCharsMax)

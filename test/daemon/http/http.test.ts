@@ -458,7 +458,7 @@ t.test('HTTP: reads', async (t) => {
     ['/v2/blocks', 'not-found'],
     ['/../etc/passwd', 'not-found'],
     ['/%00', 'not-found'],
-    [`/${'x'.repeat(3000)}`, 'path-invalid'],
+    [`/${'x'.repeat(7500)}`, 'path-invalid'],
   ] as const)
     t.equal(codeOf(await ask(url + path)), code, path.slice(0, 60));
   const genesisBytes = new Uint8Array(await (await fetch(`${url}/v1/genesis`)).arrayBuffer());
