@@ -10,16 +10,16 @@ import { describeOutcome } from '../../client/proofs/words.ts';
 import { type Bytes, fromHex, toHex } from '../../crypto/bytes.ts';
 import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
 import { visibleJson } from '../../crypto/exact-text.ts';
-import { EXIT, usageError } from '../shared/errors.ts';
+import { EXIT, explainError, usageError } from '../shared/errors.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefault, networkCommand, readNetwork } from '../shared/network.ts';
 import { type OptionsOf, passphraseFileOption, timeoutOption, wholeNumber } from '../shared/options.ts';
-import { note, writeLine } from '../shared/output.ts';
-import { authorizationFor, fetchEpochs } from '../shared/replica-http.ts';
+import { note, ReaderGone, writeLine } from '../shared/output.ts';
+import { authorizationFor, fetchStatus } from '../shared/replica-http.ts';
 
 const EXITS = { applied: EXIT.ok, refused: EXIT.failure, never: EXIT.never, unknown: EXIT.open, pruned: EXIT.open };
 /** The time that a node has to show that it runs. */
-const PROBE_MS = 2_000;
+const PROBE_MS = 5_000;
 
 const subcommand = (name: string, summary: string) =>
   networkCommand(name)
@@ -51,14 +51,14 @@ export const ledgerCommand = () =>
       'Use an application that extends `Ledger`, as one of its users. Every answer is verified, so you need not ' +
         'trust the node. The command asks the HTTP API that you give with --replica, or else the first that answers.',
     )
-    .addCommand(defineSend().action(send))
+    .addCommand(defineSend().action(exiting(send)))
     .addCommand(
       subcommand('fate', 'print the fate of a transaction that was sent before')
         .argument('<transaction>', 'the file from `send --save`, or the signed transaction in hex')
-        .action(fate),
+        .action(exiting(fate)),
     )
-    .addCommand(subcommand('get', 'print the current value of a key').argument('<key>', 'the key').action(get))
-    .addCommand(defineList().action(list))
+    .addCommand(subcommand('get', 'print the current value of a key').argument('<key>', 'the key').action(exiting(get)))
+    .addCommand(defineList().action(exiting(list)))
     .addHelpText(
       'after',
       `
@@ -73,17 +73,28 @@ Examples:
   $ synod ledger list score/ --network net --json`,
     );
 
+/** Wraps an action, so that no failure exits with 1. Here that code means a proved refusal or a proved absence. */
+const exiting =
+  <Args extends unknown[]>(action: (...args: Args) => Promise<void>) =>
+  (...args: Args) =>
+    action(...args).catch((error) => {
+      if (error instanceof ReaderGone) return;
+      const { text, exit } = explainError(error);
+      if (exit !== EXIT.failure) throw error;
+      process.stderr.write(text);
+      // A fate that is already known keeps its code.
+      process.exitCode ??= error.action === 'distrust' ? EXIT.notProved : EXIT.usage;
+    });
+
 async function clientOf(options: Options): Promise<LedgerClient> {
   const { document, genesis, epochs, endpoints } = readNetwork(options);
   const known = endpoints.flatMap(({ http }) => http ?? []);
   const given = known.filter((http) => options.replica?.some(({ url }) => url === http));
   const urls = given.length > 0 ? given : known;
   if (urls[0] === undefined) throw usageError('no HTTP API is known', 'Give --replica http://HOST:PORT.');
-  let url = urls[0];
-  for (const each of urls.length > 1 ? urls : []) {
-    url = each;
-    if ((await fetchEpochs(url, genesis, PROBE_MS)) !== null) break;
-  }
+  // The status needs the same role as a read, so a node for which this user has no token is skipped too.
+  const probe = async (each: string) => ((await fetchStatus(each, PROBE_MS)) ? each : Promise.reject());
+  const url = (urls.length > 1 && (await Promise.any(urls.map(probe)).catch(() => null))) || urls[0];
   const token = authorizationFor(`${url}/v1/`).authorization?.replace('Bearer ', '');
   const history = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [] };
   return new LedgerClient({ genesis: document, url, token, timeoutMs: options.timeout, ...history });

@@ -111,7 +111,7 @@ t.test('a user of a ledger', async (t) => {
     t.match(await send(take, '--save', 'take.signed', '--proof', 'take.json'), { code: 0, stdout: /^applied, events/ });
     const seed = await openKeyFile(join(net.dir, 'user.key'), undefined);
     const signed = (nonce: number) => toHex(new UserKey(seed).sign(ledger.chainId, {}, { nonce }));
-    const [proof, again, refused, rounded, never, unknown, value, absent, list] = await Promise.all([
+    const [proof, again, refused, rounded, never, unknown, value, absent, list, closed] = await Promise.all([
       net.synod('verify', 'take.json', '--network', 'net'),
       use('fate', 'take.signed', '--json'),
       send(take),
@@ -121,6 +121,7 @@ t.test('a user of a ledger', async (t) => {
       use('get', 'seat/A001'),
       use('get', 'seat/B002'),
       use('list', 'seat/'),
+      use('get', 'seat/A001', '--replica', url),
     ]);
     t.match(proof, { code: 0, stdout: /applied/ });
     t.match(JSON.parse(again.stdout), { status: 'applied', signer: id });
@@ -129,6 +130,7 @@ t.test('a user of a ledger', async (t) => {
     t.match(never, { code: 7, stdout: /nonce-taken/ });
     t.match(unknown, { code: 8, stderr: /synod ledger fate [0-9a-f]+/ });
     t.has(value, { code: 0, stdout: `"${id}"\n` });
+    t.match(closed, { code: 2, stderr: /token-missing/ });
     t.has(absent, { code: 1, stdout: '' });
     t.has(list, { code: 0, stdout: `"seat/A001" "${id}"\n` });
   });
