@@ -22,8 +22,8 @@ import { testdir } from '../../support/testdir.ts';
 t.setTimeout(0);
 
 const OPERATIONS = Number(process.env.SYNOD_OPERATIONS ?? 500);
-const USERS = 12;
-const KEYS = ['a', 'b', 'c', 'd'];
+const USERS = Math.max(12, Math.min(OPERATIONS / 150, 64));
+const KEYS = Array.from({ length: USERS / 4 }, (_, index) => `key-${index}`);
 const FAULTS = ['pause the leader', 'kill a node', 'pause a node', 'kill the leader'] as const;
 const seed = Number(process.env.SYNOD_SEED ?? Date.now() % 1e6);
 t.comment(`SYNOD_SEED=${seed}`);
@@ -85,7 +85,7 @@ async function record(t: Test, { net, names, urls, run, at }: World, consistency
       const key = random.pick(KEYS);
       const value = ++begun;
       const call = now();
-      if (random.chance(0.3)) {
+      if (random.chance(0.2)) {
         const { status } = await ledger.as(user).send({ key, value });
         // A write with an unknown fate may take effect at any later time.
         if (status !== 'never')
@@ -99,7 +99,7 @@ async function record(t: Test, { net, names, urls, run, at }: World, consistency
   });
   const trouble = async () => {
     while (!isOver()) {
-      const due = begun + Math.min(OPERATIONS / 4, 600);
+      const due = begun + Math.max(100, OPERATIONS / 10);
       await net.eventually('the users go on', async () => isOver() || begun >= due, 600_000);
       if (isOver()) return;
       const fault = FAULTS[faults.length % FAULTS.length]!;
