@@ -49,7 +49,7 @@ async function serve(t: Test, listener: RequestListener): Promise<string> {
 async function start(t: Test, protocol: string) {
   const net = new EpochNet(t, testdir(t));
   const app = modulePath('test/support/ledgers/registers.ts');
-  await net.ok('init', 'net', '--unencrypted', '--protocol', protocol, '--param', 'viewTimeoutMs=1500');
+  await net.ok('init', 'net', '--unencrypted', '--protocol', protocol, '--param', 'viewTimeoutMs=3000');
   const genesis = readFileSync(join(net.dir, 'net/genesis.json'));
   const members: { name: string; address: string }[] = JSON.parse(`${genesis}`).members;
   const names = members.map(({ name }) => name);
@@ -108,7 +108,7 @@ async function record(t: Test, { net, names, urls, run, at }: World, consistency
       const { child, ended } = net.nodes.get(name)!;
       if (fault.startsWith('pause')) {
         child.kill('SIGSTOP');
-        await pause(2_500); // longer than the view timeout
+        await pause(4_000); // longer than the view timeout
         child.kill('SIGCONT');
       } else {
         child.kill('SIGKILL');
